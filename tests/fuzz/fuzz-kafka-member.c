@@ -3,7 +3,7 @@
 /* The data of a Kafka group member: its stored details, and a consumer's subscription. Whatever is
  * found in them must lie within the input. */
 
-#include "drmqd/core/kafka/classic.h"
+#include "drmqd/core/kafka/groups/classic.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 

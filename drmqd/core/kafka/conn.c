@@ -10,7 +10,7 @@
 #include "drmqd/core/kafka/access.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/sasl.h"
-#include "drmqd/core/kafka/share-session.h"
+#include "drmqd/core/kafka/groups/share-session.h"
 #include "drmqd/core/node/hooks.h"
 
 /* What a handler may allocate, mostly for its response. */

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/text/parse.h"
-#include "drmqd/core/kafka/acl.h"
+#include "drmqd/core/kafka/admin/acl.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/leaders.h"
 #include "drmqd/core/node/route.h"

@@ -1,0 +1,307 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* DescribeAcls and DeleteAcls, which select rules with a filter. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "drmqd/core/kafka/admin/acl.h"
+#include "drmqd/core/kafka/apis.h"
+
+/* Of filters times rules in one request. */
+#define COMPARISONS_MAX 1000000u
+
+/* A rule, and its ACL without the operation. */
+struct shown_rule {
+        struct acl acl;
+        const char *user;
+        Drmq__Proto__AccessRule rule;
+        unsigned revoked;
+};
+
+static int show_rule(struct kafka_call *call,
+                     const char *principal,
+                     enum access_resource resource,
+                     const struct access_rule *rule,
+                     struct shown_rule *ret) {
+        static const int8_t types[_RESOURCE_MAX] = { ACL_TOPIC, ACL_GROUP, ACL_TRANSACTION };
+        const size_t n = strlen(rule->pattern);
+        /* A pattern with another '*' has no equivalent. It is shown as it is, because it must not be hidden. */
+        const bool is_prefix = n > 1 && strcspn(rule->pattern, "*") == n - 1;
+
+        ret->acl = (struct acl){
+                .resource = types[resource],
+                .name = arena_string(&call->arena, rule->pattern, n - is_prefix),
+                .pattern = is_prefix ? ACL_PREFIXED : ACL_LITERAL,
+                .principal = principal,
+                .host = "*",
+                .permission = ACL_ALLOW,
+        };
+        ret->user = principal + strlen(ACL_USER_PREFIX);
+        drmq__proto__access_rule__init(&ret->rule);
+        ret->rule.resource = resource;
+        ret->rule.pattern = rule->pattern;
+        ret->rule.rights = rule->rights;
+        return ret->acl.name ? 0 : -ENOMEM;
+}
+
+/* Returns all rules, sorted by user, or NULL without memory. They are valid only within this step. */
+static struct shown_rule *show_rules(struct kafka_call *call, const struct access *users) {
+        struct shown_rule *all = kafka_new(call, struct shown_rule, users->n_rules), *next = all;
+
+        MAP_FOREACH(&users->users, n) {
+                const struct access_user *u = CONTAINER_OF(n, struct access_user, by_name);
+                const size_t size = sizeof(ACL_USER_PREFIX) + strlen(u->name);
+                char *principal = kafka_new(call, char, size);
+
+                if (!all || !principal)
+                        return NULL;
+                (void) snprintf(principal, size, ACL_USER_PREFIX "%s", u->name);
+                for (unsigned i = 0; i < _RESOURCE_MAX; i++)
+                        MAP_FOREACH(u->rules + i, r)
+                                if (show_rule(call,
+                                              principal,
+                                              i,
+                                              CONTAINER_OF(r, struct access_rule, by_pattern),
+                                              next++) < 0)
+                                        return NULL;
+        }
+        return all;
+}
+
+static void check_filter(struct kafka_call *call, struct acl *f) {
+        if (f->resource < ACL_ANY || f->resource >= _ACL_RESOURCE_MAX || f->pattern < ACL_ANY ||
+            f->pattern >= _ACL_PATTERN_MAX || f->operation < ACL_ANY ||
+            f->operation >= _ACL_OPERATION_MAX || f->permission < ACL_ANY ||
+            f->permission >= _ACL_PERMISSION_MAX)
+                kafka_item_fail(
+                        call, &f->item, KAFKA_INVALID_REQUEST, "The filter has an unknown value");
+}
+
+static bool is_match(const struct acl *f, const struct shown_rule *s) {
+        const struct acl *a = &s->acl;
+
+        return (f->resource == ACL_ANY || f->resource == a->resource) &&
+               (f->permission == ACL_ANY || f->permission == a->permission) &&
+               (f->pattern <= ACL_MATCH || f->pattern == a->pattern) &&
+               (!f->principal || streq(f->principal, a->principal)) &&
+               (!f->host || streq(f->host, a->host)) &&
+               (!f->name ||
+                (f->pattern == ACL_MATCH ? strlen(f->name) <= ACCESS_PATTERN_MAX &&
+                                                   access_pattern_matches(s->rule.pattern, f->name)
+                                         : streq(f->name, a->name)));
+}
+
+/* The rights of a rule that include the filter's operation. */
+static unsigned selected_rights(const struct acl *f, const struct shown_rule *s) {
+        unsigned rights = 0;
+
+        if (!is_match(f, s))
+                return 0;
+        if (f->operation == ACL_ANY || (f->operation == ACL_ALL && s->rule.rights == RIGHTS_ALL))
+                return s->rule.rights;
+        for (unsigned right = RIGHT_READ; right <= RIGHT_MANAGE; right <<= 1)
+                if (acl_operations(s->rule.resource, right) & 1 << f->operation)
+                        rights |= right;
+        return rights & s->rule.rights;
+}
+
+/* Sets f->matches, and adds the matching rights to each rule's @revoked. */
+static int
+apply_filter(struct kafka_call *call, struct acl *f, struct shown_rule *rules, size_t n) {
+        /* The first pass counts. */
+        for (int pass = 0; pass < 2; pass++) {
+                if (pass == 1 && !(f->matches = kafka_new(call, struct acl, f->n_matches)))
+                        return -ENOMEM;
+                f->n_matches = 0;
+                for (struct shown_rule *s = rules; s < rules + n; s++) {
+                        const unsigned rights = selected_rights(f, s);
+                        int32_t operations = rights == RIGHTS_ALL
+                                                     ? 1 << ACL_ALL
+                                                     : acl_operations(s->rule.resource, rights);
+
+                        s->revoked |= rights;
+                        for (; operations != 0; operations &= operations - 1, f->n_matches++)
+                                if (pass == 1) {
+                                        f->matches[f->n_matches] = s->acl;
+                                        f->matches[f->n_matches].operation =
+                                                (int8_t) __builtin_ctz((unsigned) operations);
+                                }
+                }
+        }
+        return 0;
+}
+
+/* DescribeAcls */
+
+KAFKA_SCHEMA_OF(entry,
+                acl,
+                KAFKA_FIELD(principal),
+                KAFKA_FIELD(host),
+                KAFKA_FIELD(operation),
+                KAFKA_FIELD(permission))
+KAFKA_SCHEMA_OF(resource,
+                acl,
+                KAFKA_FIELD(resource),
+                KAFKA_FIELD(name),
+                KAFKA_FIELD(pattern, .since = 1),
+                KAFKA_STRUCTS(matches, entry))
+KAFKA_SCHEMA_OF(describe_response,
+                acl,
+                KAFKA_THROTTLE(),
+                KAFKA_FIELD(item.error),
+                KAFKA_FIELD(item.message, .is_nullable = true),
+                KAFKA_STRUCTS(matches, resource))
+
+static int resource_compare(const struct acl *x, const struct acl *y) {
+        return CMP(x->resource, y->resource) ?: CMP(x->pattern, y->pattern) ?: strcmp(x->name, y->name);
+}
+
+static int entry_compare(const void *a, const void *b) {
+        const struct acl *x = a, *y = b;
+
+        return resource_compare(x, y) ?: strcmp(x->principal, y->principal) ?: CMP(x->operation, y->operation);
+}
+
+static int describe(struct kafka_call *call) {
+        struct acl *f = call->body, response = {};
+        const struct access *users = kafka_users(call, &f->item);
+        struct shown_rule *rules;
+
+        check_filter(call, f);
+        if (f->item.error)
+                return kafka_respond(call, f);
+        rules = show_rules(call, users);
+        if (!rules || apply_filter(call, f, rules, users->n_rules) < 0 ||
+            !(response.matches = kafka_new(call, struct acl, f->n_matches)))
+                return -ENOMEM;
+
+        qsort(f->matches, f->n_matches, sizeof(f->matches[0]), entry_compare);
+        for (struct acl *a = f->matches; a < f->matches + f->n_matches; a++) {
+                if (a == f->matches || resource_compare(a - 1, a) != 0) {
+                        response.matches[response.n_matches] = *a;
+                        response.matches[response.n_matches++].matches = a;
+                }
+                response.matches[response.n_matches - 1].n_matches++;
+        }
+        return kafka_respond(call, &response);
+}
+
+static int handle_describe(struct kafka_call *call) {
+        return kafka_admin_begin(call, describe);
+}
+
+/* DeleteAcls */
+
+struct deletions {
+        struct acl *filters;
+        size_t n_filters;
+};
+KAFKA_SCHEMA_OF(delete_request, deletions, KAFKA_STRUCTS(filters, acl_request))
+KAFKA_SCHEMA_OF(deleted,
+                acl,
+                KAFKA_FIELD(item.error),
+                KAFKA_FIELD(item.message, .is_nullable = true),
+                KAFKA_FIELD(resource),
+                KAFKA_FIELD(name),
+                KAFKA_FIELD(pattern, .since = 1),
+                KAFKA_FIELD(principal),
+                KAFKA_FIELD(host),
+                KAFKA_FIELD(operation),
+                KAFKA_FIELD(permission))
+KAFKA_SCHEMA_OF(filter_result,
+                acl,
+                KAFKA_FIELD(item.error),
+                KAFKA_FIELD(item.message, .is_nullable = true),
+                KAFKA_STRUCTS(matches, deleted))
+KAFKA_SCHEMA(deletions, KAFKA_THROTTLE(), KAFKA_STRUCTS(filters, filter_result))
+
+/* One user's change. */
+struct revocation {
+        struct revocation *next;
+        const char *principal;
+        struct kafka_item item;
+};
+
+static int respond_deleted(struct kafka_call *call) {
+        const struct deletions *q = call->body;
+
+        for (struct revocation *r = call->state; r; r = r->next)
+                kafka_user_item_finish(call, &r->item);
+        /* Both lists are sorted by user. */
+        for (const struct acl *f = q->filters; f < q->filters + q->n_filters; f++) {
+                const struct revocation *r = call->state;
+
+                for (struct acl *a = f->matches; a < f->matches + f->n_matches; a++) {
+                        while (r && r->principal != a->principal)
+                                r = r->next;
+                        assert(r);
+                        a->item = r->item;
+                }
+        }
+        return kafka_respond(call, q);
+}
+
+static int revoke(struct kafka_call *call, struct shown_rule *rules, size_t n) {
+        Drmq__Proto__AccessChangeRequest change = DRMQ__PROTO__ACCESS_CHANGE_REQUEST__INIT;
+        struct revocation *first = NULL, **last = &first;
+
+        change.change = DRMQ__PROTO__ACCESS_CHANGE__ACCESS_REVOKE;
+        change.rule = kafka_new(call, Drmq__Proto__AccessRule *, n);
+        if (!change.rule)
+                return -ENOMEM;
+        for (struct shown_rule *s = rules; s < rules + n; s++) {
+                s->rule.rights = s->revoked;
+                if (s->revoked != 0)
+                        change.rule[change.n_rule++] = &s->rule;
+                if (change.n_rule == 0 || (s + 1 < rules + n && s[1].user == s->user))
+                        continue;
+
+                *last = kafka_new(call, struct revocation, 1);
+                if (!*last)
+                        return -ENOMEM;
+                change.user = (char *) s->user;
+                (*last)->principal = s->acl.principal;
+                (*last)->item.reply = kafka_change_user(call, &change);
+                last = &(*last)->next;
+                change.n_rule = 0;
+        }
+        call->state = first;
+        return kafka_then(call, respond_deleted, KAFKA_CHANGE_USEC);
+}
+
+static int delete_matches(struct kafka_call *call) {
+        const struct deletions *q = call->body;
+        struct kafka_item whole = {};
+        const struct access *users = kafka_users(call, &whole);
+        const size_t n_rules = users ? users->n_rules : 0;
+        struct shown_rule *rules = users ? show_rules(call, users) : NULL;
+
+        if (users && !rules)
+                return -ENOMEM;
+        for (size_t i = 0; i < q->n_filters; i++) {
+                struct acl *f = q->filters + i;
+
+                f->item = whole;
+                check_filter(call, f);
+                if (i * n_rules > COMPARISONS_MAX)
+                        kafka_item_fail(call,
+                                        &f->item,
+                                        KAFKA_POLICY_VIOLATION,
+                                        "The request has too many filters. Send this one again");
+                if (!f->item.error && apply_filter(call, f, rules, n_rules) < 0)
+                        return -ENOMEM;
+        }
+        return users ? revoke(call, rules, n_rules) : kafka_respond(call, q);
+}
+
+static int handle_delete(struct kafka_call *call) {
+        return kafka_admin_begin(call, delete_matches);
+}
+
+const struct kafka_api kafka_acl_filter_apis[] = {
+        { .wire = { "DescribeAcls", 29, 0, 3, 2, acl_request_schema, describe_response_schema },
+          .handle = handle_describe,
+          .is_read_only = true },
+        { .wire = { "DeleteAcls", 31, 0, 3, 2, delete_request_schema, deletions_schema },
+          .handle = handle_delete },
+        {},
+};

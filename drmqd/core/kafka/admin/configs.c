@@ -1,0 +1,355 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. */
+#include "drmqd/core/kafka/apis.h"
+#include "drmqd/core/kafka/admin/group-configs.h"
+#include "drmqd/core/kafka/admin/topic-configs.h"
+
+#define RESOURCE_TOPIC 2
+#define RESOURCE_BROKER 4
+#define KEY_INCREMENTAL_ALTER 44
+
+/* These two serve the requests and the responses of all three config APIs. */
+struct resource {
+        struct kafka_item item;
+        const char **keys; /* NULL: all */
+        size_t n_keys;
+        struct kafka_config *configs;
+        size_t n_configs;
+};
+
+struct resources {
+        struct resource *all;
+        size_t n_all;
+        bool validate_only;
+};
+
+/* ---- Describe ---- */
+
+KAFKA_SCHEMA_OF(wanted_resource,
+                resource,
+                KAFKA_FIELD(item.type),
+                KAFKA_FIELD(item.name),
+                KAFKA_ARRAY(keys, .is_nullable = true))
+KAFKA_SCHEMA_OF(describe_request,
+                resources,
+                KAFKA_STRUCTS(all, wanted_resource),
+                KAFKA_FIXED(KAFKA_BOOL, false, .since = 1), /* include synonyms */
+                KAFKA_FIXED(KAFKA_BOOL, false, .since = 3)) /* include documentation */
+
+KAFKA_SCHEMA_OF(described_config,
+                kafka_config,
+                KAFKA_FIELD(name),
+                KAFKA_FIELD(value, .is_nullable = true),
+                KAFKA_FIELD(is_read_only),
+                KAFKA_FIELD(is_default, .before = 1),
+                KAFKA_FIELD(source, .since = 1),
+                KAFKA_FIXED(KAFKA_BOOL, false),                           /* is sensitive */
+                KAFKA_FIXED(KAFKA_INT8, 0, .since = 1, .is_array = true), /* synonyms */
+                KAFKA_FIELD(type, .since = 3),
+                KAFKA_FIXED(KAFKA_STRING, 0, .since = 3, .is_nullable = true)) /* documentation */
+KAFKA_SCHEMA_OF(described_resource,
+                resource,
+                KAFKA_FIELD(item.error),
+                KAFKA_FIELD(item.message, .is_nullable = true),
+                KAFKA_FIELD(item.type),
+                KAFKA_FIELD(item.name),
+                KAFKA_STRUCTS(configs, described_config))
+KAFKA_SCHEMA_OF(describe_response,
+                resources,
+                KAFKA_THROTTLE(),
+                KAFKA_STRUCTS(all, described_resource))
+
+/* The source of a key of drmq.conf. */
+static int8_t setting_source(const struct broker *b, const char *key) {
+        for (size_t i = 0; key && i < b->n_settings; i++)
+                if (streq(b->settings[i].name, key) && !streq(b->settings[i].source, "default"))
+                        return streq(b->settings[i].source, "cluster") ? KAFKA_SOURCE_CLUSTER
+                                                                       : KAFKA_SOURCE_NODE;
+        return KAFKA_SOURCE_DEFAULT;
+}
+
+static void add_broker_config(const struct broker *b,
+                              struct resource *r,
+                              struct kafka_config c,
+                              const char *key) {
+        c.source = setting_source(b, key);
+        c.is_default = c.source == KAFKA_SOURCE_DEFAULT;
+        c.is_read_only = true;
+        /* The empty name stands for what is set for the whole cluster. */
+        if (r->item.name[0] || c.source == KAFKA_SOURCE_CLUSTER)
+                r->configs[r->n_configs++] = c;
+}
+
+/* Lists the Kafka configs that have an equivalent, and then the keys of drmq.conf. */
+static int describe_broker(struct kafka_call *call, struct resource *r) {
+        const struct broker *b = call->broker;
+        const int64_t id = (int64_t) datadir_identity(b->datadir)->node_id;
+        const char *id_text = kafka_config_number(call, id);
+        const struct {
+                const char *name, *key;
+                int8_t type;
+                int64_t value;
+        } known[] = {
+                { "auto.create.topics.enable",
+                  "topics.auto_create",
+                  KAFKA_CONFIG_BOOLEAN,
+                  b->auto_create },
+                { "broker.id", "node.id", KAFKA_CONFIG_INT, id },
+                { "default.replication.factor",
+                  NULL,
+                  KAFKA_CONFIG_INT,
+                  kafka_replication_factor(call, NULL) },
+                { "group.initial.rebalance.delay.ms",
+                  "groups.initial_rebalance_delay",
+                  KAFKA_CONFIG_INT,
+                  (int64_t) (b->initial_rebalance_usec / USEC_PER_MSEC) },
+                { "log.retention.ms",
+                  "log.max_age",
+                  KAFKA_CONFIG_LONG,
+                  kafka_log_retention_ms(call) },
+                { "max.connections",
+                  "limits.connections",
+                  KAFKA_CONFIG_INT,
+                  (int64_t) b->connections_max },
+                { "message.max.bytes",
+                  "limits.batch_size",
+                  KAFKA_CONFIG_INT,
+                  (int64_t) b->batch_bytes_max },
+                { "num.partitions", "topics.partitions", KAFKA_CONFIG_INT, b->default_partitions },
+                { "transaction.max.timeout.ms",
+                  "transactions.max_timeout",
+                  KAFKA_CONFIG_INT,
+                  (int64_t) MIN(b->transaction_limits.timeout_usec_max / USEC_PER_MSEC,
+                                (usec_t) INT32_MAX) },
+                { "transaction.partition.verification.enable", NULL, KAFKA_CONFIG_BOOLEAN, true },
+                { "transaction.two.phase.commit.enable", NULL, KAFKA_CONFIG_BOOLEAN, false },
+                { "transactional.id.expiration.ms",
+                  "transactions.id_expiry",
+                  KAFKA_CONFIG_INT,
+                  (int64_t) MIN(b->transaction_limits.id_expiry_usec / USEC_PER_MSEC,
+                                (usec_t) INT32_MAX) },
+        };
+
+        if (!id_text)
+                return -ENOMEM;
+        if (r->item.name[0] && !streq(r->item.name, id_text)) {
+                kafka_item_fail(call,
+                                &r->item,
+                                KAFKA_INVALID_REQUEST,
+                                "This is node %s. Ask each node for its own configs",
+                                id_text);
+                return 0;
+        }
+
+        r->configs = kafka_new(call, struct kafka_config, ELEMENTSOF(known) + b->n_settings);
+        if (!r->configs)
+                return -ENOMEM;
+        for (size_t i = 0; i < ELEMENTSOF(known); i++) {
+                const char *value = known[i].type != KAFKA_CONFIG_BOOLEAN
+                                            ? kafka_config_number(call, known[i].value)
+                                    : known[i].value ? "true"
+                                                     : "false";
+
+                if (!value)
+                        return -ENOMEM;
+                add_broker_config(
+                        b,
+                        r,
+                        (struct kafka_config){ known[i].name, value, .type = known[i].type },
+                        known[i].key);
+        }
+        for (const struct broker_setting *s = b->settings; s < b->settings + b->n_settings; s++)
+                add_broker_config(
+                        b,
+                        r,
+                        (struct kafka_config){ s->name, s->value, .type = KAFKA_CONFIG_STRING },
+                        s->name);
+        return 0;
+}
+
+static void keep_wanted_configs(struct resource *r) {
+        size_t n = 0;
+
+        for (size_t i = 0; i < r->n_configs; i++) {
+                bool is_wanted = r->n_keys == 0;
+
+                for (size_t k = 0; !is_wanted && k < r->n_keys; k++)
+                        is_wanted = streq(r->keys[k], r->configs[i].name);
+                if (is_wanted)
+                        r->configs[n++] = r->configs[i];
+        }
+        r->n_configs = n;
+}
+
+static int describe_resource(struct kafka_call *call, struct resource *r) {
+        const struct topic *t;
+
+        if (r->item.type == KAFKA_RESOURCE_GROUP)
+                return kafka_describe_group_configs(call, &r->item, &r->configs, &r->n_configs);
+        if (r->item.type == RESOURCE_BROKER && kafka_cluster_denial(call, ROLE_MONITOR)) {
+                kafka_item_fail(call,
+                                &r->item,
+                                KAFKA_CLUSTER_AUTHORIZATION_FAILED,
+                                "User %s may not read the cluster's settings",
+                                call->conn->principal.name);
+                return 0;
+        }
+        if (r->item.type == RESOURCE_BROKER)
+                return describe_broker(call, r);
+        if (r->item.type != RESOURCE_TOPIC)
+                kafka_item_fail(call,
+                                &r->item,
+                                KAFKA_INVALID_REQUEST,
+                                "Only topics, groups and brokers have configs");
+        if (!kafka_is_fresh(call->state))
+                kafka_item_fail(call,
+                                &r->item,
+                                KAFKA_REQUEST_TIMED_OUT,
+                                "The leader of shard 0 cannot be reached");
+        t = kafka_item_topic(call, &r->item);
+        return t ? kafka_describe_topic_configs(call, t, &t->policy, &r->configs, &r->n_configs)
+                 : 0;
+}
+
+static int describe(struct kafka_call *call) {
+        struct resources *q = call->body;
+
+        if (kafka_admin_limit_repeats(call, q->all, q->n_all, sizeof(q->all[0])) < 0)
+                return -ENOMEM;
+        for (size_t i = 0; i < q->n_all; i++) {
+                if (q->all[i].item.error == KAFKA_NONE && describe_resource(call, q->all + i) < 0)
+                        return -ENOMEM;
+                keep_wanted_configs(q->all + i);
+        }
+        return kafka_respond(call, q);
+}
+
+static int handle_describe(struct kafka_call *call) {
+        return kafka_admin_begin(call, describe);
+}
+
+/* ---- Alter ---- */
+
+KAFKA_SCHEMA_OF(new_config,
+                kafka_config,
+                KAFKA_FIELD(name),
+                KAFKA_FIELD(value, .is_nullable = true))
+KAFKA_SCHEMA_OF(new_resource,
+                resource,
+                KAFKA_FIELD(item.type),
+                KAFKA_FIELD(item.name),
+                KAFKA_STRUCTS(configs, new_config))
+KAFKA_SCHEMA_OF(alter_request,
+                resources,
+                KAFKA_STRUCTS(all, new_resource),
+                KAFKA_FIELD(validate_only))
+
+KAFKA_SCHEMA_OF(changed_config,
+                kafka_config,
+                KAFKA_FIELD(name),
+                KAFKA_FIELD(operation),
+                KAFKA_FIELD(value, .is_nullable = true))
+KAFKA_SCHEMA_OF(changed_resource,
+                resource,
+                KAFKA_FIELD(item.type),
+                KAFKA_FIELD(item.name),
+                KAFKA_STRUCTS(configs, changed_config))
+KAFKA_SCHEMA_OF(incremental_request,
+                resources,
+                KAFKA_STRUCTS(all, changed_resource),
+                KAFKA_FIELD(validate_only))
+
+KAFKA_SCHEMA_OF(altered_resource,
+                resource,
+                KAFKA_FIELD(item.error),
+                KAFKA_FIELD(item.message, .is_nullable = true),
+                KAFKA_FIELD(item.type),
+                KAFKA_FIELD(item.name))
+KAFKA_SCHEMA_OF(alter_response, resources, KAFKA_THROTTLE(), KAFKA_STRUCTS(all, altered_resource))
+
+static int on_altered(struct kafka_call *call) {
+        struct resources *q = call->body;
+
+        for (size_t i = 0; i < q->n_all; i++)
+                kafka_item_finish(call, &q->all[i].item, /* e= */ NULL, KAFKA_INVALID_CONFIG);
+        return kafka_respond(call, q);
+}
+
+static int alter_resource(struct kafka_call *call, struct resource *r, bool validate_only) {
+        Drmq__Proto__TopicAlterRequest native = DRMQ__PROTO__TOPIC_ALTER_REQUEST__INIT;
+        struct kafka_topic_change change;
+        const struct topic *t;
+
+        if (r->item.type == KAFKA_RESOURCE_GROUP)
+                return kafka_alter_group_configs(call,
+                                                 &r->item,
+                                                 r->configs,
+                                                 r->n_configs,
+                                                 call->header.key == KEY_INCREMENTAL_ALTER,
+                                                 validate_only);
+        if (r->item.type != RESOURCE_TOPIC)
+                kafka_item_fail(call,
+                                &r->item,
+                                KAFKA_INVALID_REQUEST,
+                                "Only the configs of topics and groups can be altered. For nodes, "
+                                "use: drmqctl config set");
+        t = kafka_item_topic(call, &r->item);
+        if (!t)
+                return 0;
+
+        if (kafka_change_topic_configs(call,
+                                       &r->item,
+                                       t,
+                                       r->configs,
+                                       r->n_configs,
+                                       call->header.key == KEY_INCREMENTAL_ALTER,
+                                       &change) < 0)
+                return -ENOMEM;
+
+        native.setting = change.settings;
+        native.n_setting = change.n_settings;
+        native.name = (char *) r->item.name;
+        if (r->item.error == KAFKA_NONE && native.n_setting > 0 && !validate_only)
+                r->item.reply =
+                        kafka_ask_controller(call,
+                                             FRAME_TOPIC_ALTER,
+                                             &native,
+                                             &drmq__proto__topic_alter_response__descriptor);
+        return 0;
+}
+
+static int alter(struct kafka_call *call) {
+        struct resources *q = call->body;
+        int r = kafka_admin_check(call, q->all, q->n_all, sizeof(q->all[0]));
+
+        for (size_t i = 0; r >= 0 && i < q->n_all; i++)
+                r = alter_resource(call, q->all + i, q->validate_only);
+        return r < 0 ? r : kafka_then(call, on_altered, KAFKA_CHANGE_USEC);
+}
+
+static int handle_alter(struct kafka_call *call) {
+        return kafka_admin_begin(call, alter);
+}
+
+const struct kafka_api kafka_config_apis[] = {
+        { .wire = { "DescribeConfigs",
+                    32,
+                    0,
+                    4,
+                    4,
+                    describe_request_schema,
+                    describe_response_schema },
+          .handle = handle_describe,
+          .is_read_only = true },
+        { .wire = { "AlterConfigs", 33, 0, 2, 2, alter_request_schema, alter_response_schema },
+          .handle = handle_alter },
+        { .wire = { "IncrementalAlterConfigs",
+                    KEY_INCREMENTAL_ALTER,
+                    0,
+                    1,
+                    1,
+                    incremental_request_schema,
+                    alter_response_schema },
+          .handle = handle_alter },
+        {},
+};
