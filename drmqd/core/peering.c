@@ -15,7 +15,7 @@
 #include "drmqd/core/peering.h"
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/watch.h"
-#include "drmqd/core/shard/compactor.h"
+#include "drmqd/core/shard/cleaner/compactor.h"
 #include "state/cluster/cluster.h"
 
 static void on_rows(void *userdata, const struct raft_message *rows, size_t n) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Where the partitions end in the oldest segments. Not here: what is done about it
- * (drmqd/core/shard/retention.h). */
+ * (drmqd/core/shard/cleaner/retention.h). */
 #include "log/ends.h"
 
 #include <stdlib.h>

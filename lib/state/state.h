@@ -44,7 +44,7 @@
  *                   delete: name
  *                   drop: partition id   (on the partition's shard)
  *                   log start: last index that goes, number of partitions, for each its id and its
- *                           new first offset   (drmqd/core/shard/retention.h)
+ *                           new first offset   (drmqd/core/shard/cleaner/retention.h)
  *                   loss: first index, last index   (a person accepted that they are lost)
  *                   node set: id, incarnation (8 bytes), address, state u8 (enum node_state)
  *                   node remove: id

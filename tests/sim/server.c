@@ -17,8 +17,8 @@
 #include "drmqd/core/cold/tiering.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/repair/scrub.h"
-#include "drmqd/core/shard/cleaner.h"
-#include "drmqd/core/shard/compactor.h"
+#include "drmqd/core/shard/cleaner/cleaner.h"
+#include "drmqd/core/shard/cleaner/compactor.h"
 
 /* How long a broker that ended by itself is down: as a service manager would wait. */
 #define RESTART_USEC (100 * USEC_PER_MSEC)

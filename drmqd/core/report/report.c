@@ -27,7 +27,7 @@
 #include "drmqd/core/report/report-transactions.h"
 #include "drmqd/core/report/report.h"
 #include "drmqd/core/report/shortfalls.h"
-#include "drmqd/core/shard/compactor.h"
+#include "drmqd/core/shard/cleaner/compactor.h"
 
 #define COUNTER "counter"
 #define GAUGE "gauge"

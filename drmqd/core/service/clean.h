@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* Starts the cleaners of this node's replicas (shard/cleaner.h), and reports their progress. */
+/* Starts the cleaners of this node's replicas (shard/cleaner/cleaner.h), and reports their progress. */
 
 #include "drmqd/core/conn/request.h"
 

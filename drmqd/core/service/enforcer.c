@@ -11,7 +11,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/service/trim.h"
-#include "drmqd/core/shard/compactor.h"
+#include "drmqd/core/shard/cleaner/compactor.h"
 
 /* Rounds that are not urgent begin at most this often. */
 #define ROUND_USEC USEC_PER_SEC

@@ -4,7 +4,7 @@
 /*
  * The enforcer runs on the leader of each data shard. It copies topic settings from shard 0 into the
  * shard's log, and logs what they delete (state/topics/policy.h). It also enforces log.max_age to the message,
- * which works on a quiet log; shard/retention.h handles the limits that go by whole files.
+ * which works on a quiet log; shard/cleaner/retention.h handles the limits that go by whole files.
  *
  * It also enables the cleaner if the log is mostly padding.
  *

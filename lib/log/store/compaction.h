@@ -7,7 +7,7 @@
  * rewrites those that hold a superseded message or an old tombstone. All partitions share a pass, so a pack
  * is rewritten once for all of them.
  *
- * A pass is a series of tasks (drmqd/core/shard/cleaner.h), each of which rewrites at most one pack. Others
+ * A pass is a series of tasks (drmqd/core/shard/cleaner/cleaner.h), each of which rewrites at most one pack. Others
  * may change the store in between.
  *
  *  I1  No message below compacted_offset is superseded by another one below it. That offset moves only

@@ -15,7 +15,7 @@
  *     publish it                   shard_log_set_store()                      (loop)
  *     unlink what nobody reads     store_sweep()                              (job)
  *
- * In the daemon, only the cleaner does this (drmqd/core/shard/cleaner.h); others hand it a task.
+ * In the daemon, only the cleaner does this (drmqd/core/shard/cleaner/cleaner.h); others hand it a task.
  *
  *  I1  Packs are sorted by their ranges of entry indices, which do not overlap and end at or below
  *      last_index. So the offsets of each partition ascend from pack to pack.

@@ -3,7 +3,7 @@
 
 /*
  * The logged decisions about key compaction. Each replica compacts a partition up to its compaction horizon,
- * and drops the tombstones below its tombstone horizon, at its own pace (drmqd/core/shard/compactor.h).
+ * and drops the tombstones below its tombstone horizon, at its own pace (drmqd/core/shard/cleaner/compactor.h).
  *
  * The tombstone horizon moves in three steps. A compaction horizon becomes the partition's mark. When all
  * members have compacted past the mark, the leader logs that, and the tombstone retention begins. When it

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The cleaner in a whole broker: what it frees and when, and a crash or a full disk at each of its steps. */
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/shard/cleaner-plan.h"
+#include "drmqd/core/shard/cleaner/cleaner-plan.h"
 #include "drmqd/core/shard/shard.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

@@ -3,7 +3,7 @@
 #include "base/crc32c.h"
 #include "batch/filter.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/shard/compactor.h"
+#include "drmqd/core/shard/cleaner/compactor.h"
 #include "log/store/key-map.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

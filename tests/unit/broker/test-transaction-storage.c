@@ -3,7 +3,7 @@
 #include "drmqd/core/cold/tiering.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/shard/compactor.h"
+#include "drmqd/core/shard/cleaner/compactor.h"
 #include "log/store/cold-marker.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"

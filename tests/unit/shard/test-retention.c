@@ -3,7 +3,7 @@
 /* Retention on a simulated disk: what is decided, what is logged, what goes when; and that after a
  * power cut at any moment all that was not dropped by decision is there. */
 
-#include "drmqd/core/shard/retention.h"
+#include "drmqd/core/shard/cleaner/retention.h"
 
 #include "base/alloc.h"
 #include "drmqd/core/shard/checkpointer.h"

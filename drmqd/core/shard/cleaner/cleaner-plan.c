@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/core/shard/cleaner-plan.h"
+#include "drmqd/core/shard/cleaner/cleaner-plan.h"
 
 #include "log/store/store-rewrite.h"
 

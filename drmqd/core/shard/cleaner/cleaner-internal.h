@@ -4,8 +4,8 @@
 /* Shared by cleaner.c, which runs tasks, and cleaner-work.c, which has the cleaner's own tasks and decides
  * when they are due. The invariants are those of cleaner.h. */
 
-#include "drmqd/core/shard/cleaner-plan.h"
-#include "drmqd/core/shard/cleaner.h"
+#include "drmqd/core/shard/cleaner/cleaner-plan.h"
+#include "drmqd/core/shard/cleaner/cleaner.h"
 #include "drmqd/core/shard/shard-internal.h"
 
 /* How often the cleaner looks again while it waits for something that sends no event. */

@@ -3,8 +3,8 @@
 
 /* Shared by compactor.c, which runs on every replica, and compactor-decide.c, which runs on the leader. */
 
-#include "drmqd/core/shard/cleaner-internal.h"
-#include "drmqd/core/shard/compactor.h"
+#include "drmqd/core/shard/cleaner/cleaner-internal.h"
+#include "drmqd/core/shard/cleaner/compactor.h"
 
 struct compactor {
         struct cleaner *cleaner;

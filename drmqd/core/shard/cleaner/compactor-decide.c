@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The leader's decisions about the horizons. The invariants are those of compactor.h. */
-#include "drmqd/core/shard/compactor-internal.h"
+#include "drmqd/core/shard/cleaner/compactor-internal.h"
 
 #include <stdlib.h>
 

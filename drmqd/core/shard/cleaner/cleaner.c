@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs the tasks that change a shard's store: steps, the manifest, and the removal of old files. */
-#include "drmqd/core/shard/cleaner-internal.h"
+#include "drmqd/core/shard/cleaner/cleaner-internal.h"
 
 #include <inttypes.h>
 
 #include "base/alloc.h"
 #include "base/messages.h"
-#include "drmqd/core/shard/compactor.h"
+#include "drmqd/core/shard/cleaner/compactor.h"
 
 /* The cleaners of all shards share one thread. It is not the background thread, which the log writers
  * depend on for zeroed space. */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Retention. The invariants I1 to I4 are those of retention.h. What the entries mean is
  * state/state.h; unlinking is log/shard-log.h. */
-#include "drmqd/core/shard/retention.h"
+#include "drmqd/core/shard/cleaner/retention.h"
 
 #include <inttypes.h>
 
@@ -9,7 +9,7 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/messages.h"
-#include "drmqd/core/shard/cleaner-plan.h"
+#include "drmqd/core/shard/cleaner/cleaner-plan.h"
 #include "drmqd/core/shard/shard.h"
 #include "log/ends.h"
 

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The cleaner's own tasks, and when each of them is due. */
-#include "drmqd/core/shard/cleaner-internal.h"
+#include "drmqd/core/shard/cleaner/cleaner-internal.h"
 
 #include <inttypes.h>
 
 #include "base/alloc.h"
 #include "base/messages.h"
 #include "batch/batch-format.h"
-#include "drmqd/core/shard/compactor.h"
+#include "drmqd/core/shard/cleaner/compactor.h"
 
 #define RETRY_USEC (10 * USEC_PER_SEC)
 /* Segments per manifest. */

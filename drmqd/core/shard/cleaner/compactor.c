@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs the passes of one replica. The invariants are those of compactor.h. */
-#include "drmqd/core/shard/compactor-internal.h"
+#include "drmqd/core/shard/cleaner/compactor-internal.h"
 
 #include "base/alloc.h"
 
