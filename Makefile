@@ -498,7 +498,7 @@ check-long: deps-more all
 # ThreadSanitizer needs a build of its own, so the stream tests link only the few objects that they use.
 stream_tests := $(addprefix $(B)/tests/streams/,test-stream-threads test-io)
 stream_src := $(call c_files,lib/base lib/io lib/loop) tests/lib/test.c
-$(B)/tests/streams/test-io: $(call objects,$(patsubst %,tests/sim/%.c,disk image net trace world zones))
+$(B)/tests/streams/test-io: $(call objects,$(patsubst %,tests/sim/world/%.c,disk image net trace world zones))
 $(stream_tests): $(B)/tests/streams/%: $(B)/obj/tests/unit/io/%.o $(call objects,$(sort $(stream_src)))
 	@mkdir -p $(@D)
 	$(call say,LINK)$(link)

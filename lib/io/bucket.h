@@ -3,7 +3,7 @@
 
 /*
  * A bucket: objects under a prefix of an S3 service, in a directory (both in s3/s3.h), or in the
- * simulator (tests/sim/bucket.h). The broker's bucket is io->bucket. tests/unit/io/test-bucket.c
+ * simulator (tests/sim/world/bucket.h). The broker's bucket is io->bucket. tests/unit/io/test-bucket.c
  * holds all three to this contract.
  *
  *  B1  Every call blocks, and may be made from any thread. In the broker it belongs in a job of

@@ -8,7 +8,7 @@
  *
  *     loop/io-loop.h     the daemon and the client library: epoll, threads, sockets
  *     io/io-posix.h      blocking, for tools and tests that only want files; no streams
- *     tests/sim/world.h  the simulator: a seeded network, disk and clock
+ *     tests/sim/world/world.h  the simulator: a seeded network, disk and clock
  *
  * The contract
  *  C1  Callbacks (timers, job completions, streams) are called from the loop, never from inside a

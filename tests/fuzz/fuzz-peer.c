@@ -10,7 +10,7 @@
 #include "base/alloc.h"
 #include "drmqd/core/peer/peer-internal.h"
 #include "state/cluster/cluster.h"
-#include "tests/sim/world.h"
+#include "tests/sim/world/world.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 

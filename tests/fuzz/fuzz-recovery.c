@@ -16,7 +16,7 @@
 #include "base/crc32c.h"
 #include "log/segments/recovery.h"
 #include "log/segments/segment.h"
-#include "tests/sim/disk.h"
+#include "tests/sim/world/disk.h"
 
 #define FIX_CHECKSUMS 1u
 #define KEEP_LENGTHS 2u

@@ -6,7 +6,7 @@
 #include "base/text/parse.h"
 #include "proto/message.h"
 #include "tests/lib/test.h"
-#include "tests/sim/net.h"
+#include "tests/sim/world/net.h"
 
 static const struct address address = { .host = (char *) "access", .port = 9092 };
 

@@ -15,7 +15,7 @@
 #include "proto/error.h"
 #include "proto/frame.h"
 #include "proto/table.h"
-#include "tests/sim/world.h"
+#include "tests/sim/world/world.h"
 
 #define BROKER_FIXTURE_DIR "/data"
 /* What should come, comes within this. */

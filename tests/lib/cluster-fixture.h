@@ -8,8 +8,8 @@
 
 #include "base/text/parse.h"
 #include "tests/lib/broker-fixture.h"
-#include "tests/sim/check.h"
-#include "tests/sim/server.h"
+#include "tests/sim/checkers/check.h"
+#include "tests/sim/world/server.h"
 
 #define CLUSTER_FIXTURE_NODES 3u
 #define CLUSTER_FIXTURE_NODES_MAX 5u

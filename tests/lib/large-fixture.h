@@ -8,7 +8,7 @@
 
 #include "base/text/parse.h"
 #include "tests/lib/broker-fixture.h"
-#include "tests/sim/server.h"
+#include "tests/sim/world/server.h"
 
 /* The simulated network has few machines. Servers share the first, unless a test moves them. */
 #define LARGE_MACHINE 1u

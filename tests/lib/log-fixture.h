@@ -10,7 +10,7 @@
  */
 
 #include "log/shard-log.h"
-#include "tests/sim/disk.h"
+#include "tests/sim/world/disk.h"
 
 #define LOG_FIXTURE_SHARD 1u
 #define LOG_FIXTURE_DIR "shard-1"

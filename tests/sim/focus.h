@@ -7,7 +7,7 @@
  * The seed chooses the rest, and the checkers are the same. No focus knows which bug is planted.
  */
 
-#include "tests/sim/nemesis.h"
+#include "tests/sim/actors/nemesis.h"
 
 /* The optional parts of a run. Senders and readers are always there. */
 enum sim_part {

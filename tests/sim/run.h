@@ -8,9 +8,9 @@
  * once more and started again, everything is read, the checkers judge, and it stops in good order.
  */
 
-#include "tests/sim/check-cluster.h"
+#include "tests/sim/checkers/check-cluster.h"
 #include "tests/sim/focus.h"
-#include "tests/sim/operator.h"
+#include "tests/sim/actors/operator.h"
 
 struct sim_run_options {
         uint64_t seed;

@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "base/macro.h"
-#include "tests/sim/image.h"
+#include "tests/sim/world/image.h"
 
 #define CHUNK_BYTES ((size_t) 1 << 20)
 

@@ -13,8 +13,8 @@
 #include "drmqd/core/node/route.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
-#include "tests/sim/check.h"
-#include "tests/sim/server.h"
+#include "tests/sim/checkers/check.h"
+#include "tests/sim/world/server.h"
 
 #define N 3u
 

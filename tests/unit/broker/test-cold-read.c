@@ -8,7 +8,7 @@
 #include "drmqd/core/shard/lag.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
-#include "tests/sim/bucket.h"
+#include "tests/sim/world/bucket.h"
 
 #define RECORDS 4u
 #define VALUE_BYTES 500u

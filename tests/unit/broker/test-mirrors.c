@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Mirrored topics on a simulated broker. tests/sim/mirrors.c has competing mirrors and changes of leader. */
+/* Mirrored topics on a simulated broker. tests/sim/actors/mirrors.c has competing mirrors and changes of leader. */
 #include "batch/envelope.h"
 #include "batch/filler.h"
 #include "drmqd/core/node/route.h"

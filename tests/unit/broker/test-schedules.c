@@ -5,7 +5,7 @@
 #include "drmqd/core/service/schedules/scheduler.h"
 #include "tests/lib/access-fixture.h"
 #include "tests/lib/test.h"
-#include "tests/sim/disk.h"
+#include "tests/sim/world/disk.h"
 
 #define HOUR_MS INT64_C(3600000)
 #define DAY_MS (24 * HOUR_MS)

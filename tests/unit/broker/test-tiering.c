@@ -12,7 +12,7 @@
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
-#include "tests/sim/bucket.h"
+#include "tests/sim/world/bucket.h"
 
 #define VALUE_BYTES 2000u
 #define HOUR_MS UINT64_C(3600000)

@@ -8,7 +8,7 @@
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
-#include "tests/sim/bucket.h"
+#include "tests/sim/world/bucket.h"
 
 #define SETTLE_USEC (15 * USEC_PER_SEC)
 #define TEXT_BYTES 128u

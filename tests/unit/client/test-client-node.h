@@ -24,7 +24,7 @@
 #include "proto/message.h"
 #include "proto/table.h"
 #include "tests/lib/test.h"
-#include "tests/sim/world.h"
+#include "tests/sim/world/world.h"
 
 #define NODE_ADDRESS "node:9092"
 #define NODES_MAX 3u

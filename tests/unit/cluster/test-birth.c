@@ -12,8 +12,8 @@
 #include "log/datadir.h"
 #include "offline/walk.h"
 #include "tests/lib/test.h"
-#include "tests/sim/check.h"
-#include "tests/sim/server.h"
+#include "tests/sim/checkers/check.h"
+#include "tests/sim/world/server.h"
 
 #define WAIT_USEC (30 * USEC_PER_SEC)
 

@@ -10,7 +10,7 @@
 #include "io/io-posix.h"
 #include "s3/s3.h"
 #include "tests/lib/test.h"
-#include "tests/sim/bucket.h"
+#include "tests/sim/world/bucket.h"
 
 #define MIB ((size_t) 1 << 20)
 

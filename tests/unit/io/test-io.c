@@ -13,8 +13,8 @@
 #include "loop/io-loop.h"
 #include "loop/listen.h"
 #include "loop/stream-threads.h"
-#include "tests/sim/disk.h"
-#include "tests/sim/world.h"
+#include "tests/sim/world/disk.h"
+#include "tests/sim/world/world.h"
 
 #define WAIT_USEC (10 * USEC_PER_SEC)
 

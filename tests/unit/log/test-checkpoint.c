@@ -16,7 +16,7 @@
 #include "log/checkpoint.h"
 #include "log/format.h"
 #include "tests/lib/test.h"
-#include "tests/sim/disk.h"
+#include "tests/sim/world/disk.h"
 
 #define SHARD 7u
 #define BODY_BYTES 3000u

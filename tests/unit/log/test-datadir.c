@@ -15,7 +15,7 @@
 #include "log/shard-log.h"
 #include "io/io-posix.h"
 #include "tests/lib/test.h"
-#include "tests/sim/disk.h"
+#include "tests/sim/world/disk.h"
 
 struct fixture {
         struct sim_disk *disk;

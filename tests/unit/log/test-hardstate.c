@@ -3,7 +3,7 @@
 #include "base/crc32c.h"
 #include "log/hardstate.h"
 #include "tests/lib/test.h"
-#include "tests/sim/disk.h"
+#include "tests/sim/world/disk.h"
 
 #define PATH "hardstate"
 

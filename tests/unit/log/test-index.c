@@ -5,7 +5,7 @@
 
 #include "base/alloc.h"
 #include "io/io-posix.h"
-#include "tests/sim/disk.h"
+#include "tests/sim/world/disk.h"
 #include "tests/unit/log/test-log-samples.h"
 
 #define N_POINTS_MAX 64u

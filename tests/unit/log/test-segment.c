@@ -4,7 +4,7 @@
 #include "base/crc32c.h"
 #include "log/segments/segment.h"
 #include "tests/lib/test.h"
-#include "tests/sim/disk.h"
+#include "tests/sim/world/disk.h"
 
 #define SALT UINT32_C(0xfeedbeef)
 

@@ -12,7 +12,7 @@
 #include "raft/membership.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
-#include "tests/sim/disk.h"
+#include "tests/sim/world/disk.h"
 #include "tests/unit/offline/test-node-samples.h"
 
 #define OPEN_FILE SAMPLE_SHARD "/00000000000000000009.log"

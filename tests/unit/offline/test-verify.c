@@ -8,7 +8,7 @@
 #include "offline/offline-log.h"
 #include "offline/offline.h"
 #include "tests/lib/test.h"
-#include "tests/sim/disk.h"
+#include "tests/sim/world/disk.h"
 #include "tests/unit/offline/test-node-samples.h"
 
 static struct sim_disk *disk_of_sample(struct sample_node *n) {

@@ -13,7 +13,7 @@
 #include "proto/drmq.pb-c.h"
 #include "proto/message.h"
 #include "tests/lib/test.h"
-#include "tests/sim/world.h"
+#include "tests/sim/world/world.h"
 
 #define WAIT_USEC (30 * USEC_PER_SEC)
 #define N_NODES_MAX 3u

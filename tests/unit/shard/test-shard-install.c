@@ -18,7 +18,7 @@
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
-#include "tests/sim/disk.h"
+#include "tests/sim/world/disk.h"
 
 #define DIR "shard-1"
 #define NUMBER 1u

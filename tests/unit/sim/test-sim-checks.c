@@ -8,11 +8,11 @@
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "log/format.h"
-#include "tests/sim/check-disk.h"
-#include "tests/sim/check-groups.h"
-#include "tests/sim/check-messages.h"
-#include "tests/sim/check-positions.h"
-#include "tests/sim/check-topics.h"
+#include "tests/sim/checkers/check-disk.h"
+#include "tests/sim/checkers/check-groups.h"
+#include "tests/sim/checkers/check-messages.h"
+#include "tests/sim/checkers/check-positions.h"
+#include "tests/sim/checkers/check-topics.h"
 
 #define SIZE 40u
 #define DIR "/data"

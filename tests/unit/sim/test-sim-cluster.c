@@ -9,9 +9,9 @@
 
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
-#include "tests/sim/check-cluster.h"
-#include "tests/sim/check-snapshots.h"
-#include "tests/sim/clients.h"
+#include "tests/sim/checkers/check-cluster.h"
+#include "tests/sim/checkers/check-snapshots.h"
+#include "tests/sim/actors/clients.h"
 
 #define N_SERVERS 3u
 #define SHARD 1u

@@ -3,7 +3,7 @@
 /* The simulator's disk forgets what a real one may forget, and nothing else. */
 
 #include "tests/lib/test.h"
-#include "tests/sim/disk.h"
+#include "tests/sim/world/disk.h"
 
 #define SEEDS 200u
 #define SECTOR IO_SECTOR_BYTES

@@ -2,7 +2,7 @@
 
 /* The checker of histories: what must pass, what must not, and what is too much. */
 
-#include "tests/sim/check-history.h"
+#include "tests/sim/checkers/check-history.h"
 
 #include "base/random.h"
 #include "tests/lib/test.h"

@@ -3,7 +3,7 @@
 /* The simulated world: time, jobs, streams, and the deaths of processes. */
 
 #include "tests/lib/test.h"
-#include "tests/sim/world.h"
+#include "tests/sim/world/world.h"
 
 #include "base/text/parse.h"
 

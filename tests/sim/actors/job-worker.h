@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* A worker of the job queue (dispatcher.h). It holds each job for a while, and then acknowledges it, fails it with
+ * a reason, releases it or lets its lease expire. Now and then it crashes and starts again. */
+
+#include "tests/sim/checkers/check-jobs.h"
+
+#define SIM_JOB_WORKER_HELD_MAX 16u
+
+struct sim_job_worker {
+        struct sim_clients *all;
+        struct sim_jobs *check;
+        struct random random;
+        unsigned group;
+        bool is_calm; /* it acknowledges everything at once */
+
+        uint64_t last_offset; /* that it has received */
+        struct sim_process *process;
+        struct roster *roster;
+        struct sharer *sharer;
+        struct io_timer timer;
+        struct sharer_run held[SIM_JOB_WORKER_HELD_MAX];
+        size_t n_held;
+        bool wants_restart;
+};
+
+/* Set the members above the empty line first. */
+void sim_job_worker_start(struct sim_job_worker *w);
+void sim_job_worker_kill(struct sim_job_worker *w);
