@@ -23,7 +23,7 @@
 #include "log/checkpoint.h"
 #include "log/store/cold-marker.h"
 #include "log/hardstate.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "log/store/store.h"
 #include "offline/recover.h"
 #include "offline/staging.h"

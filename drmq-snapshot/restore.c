@@ -28,7 +28,7 @@
 #include "log/checkpoint.h"
 #include "log/datadir.h"
 #include "log/hardstate.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "offline/recover.h"
 #include "offline/staging.h"
 #include "offline/transactions.h"

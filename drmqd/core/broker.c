@@ -53,7 +53,7 @@
 #include "drmqd/core/service/schedules/scheduler.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/transactions/transactions.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 
 /* Answers that a client does not take at a stop are given up after this. */
 #define GOODBYE_USEC (2 * USEC_PER_SEC)

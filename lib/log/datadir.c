@@ -27,7 +27,7 @@
 #include "base/messages.h"
 #include "log/format.h"
 #include "log/hardstate.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "log/shard-log.h"
 
 #define NODE_MAGIC UINT32_C(0x444e5244) /* "DRND" */

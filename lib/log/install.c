@@ -13,7 +13,7 @@
 #include "log/checkpoint.h"
 #include "log/segments/cursor.h"
 #include "log/segments/index.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "log/shard-log-internal.h"
 #include "log/store/store.h"
 

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The end of what a crash interrupted; the steps are those of log/segments/recovery.h and log/install.h. */
+/* The end of what a crash interrupted; the steps are those of log/recovery.h and log/install.h. */
 #include "log/intent.h"
 
 #include "log/install.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 
 int intent_carry_out(
         struct io *io, const char *dir, uint64_t shard, struct io_file *file, struct hardstate *h) {

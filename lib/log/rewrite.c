@@ -10,7 +10,7 @@
 #include "base/messages.h"
 #include "log/install.h"
 #include "log/intent.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "log/shard-log-internal.h"
 #include "log/store/store.h"
 

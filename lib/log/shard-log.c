@@ -12,7 +12,7 @@
 #include "log/segments/appender.h"
 #include "log/intent.h"
 #include "log/reader.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "log/shard-log-internal.h"
 #include "log/store/store.h"
 

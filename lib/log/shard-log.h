@@ -8,7 +8,7 @@
  * shard_log_open() and shard_log_replay(), which are for start-up.
  *
  * The file format, and which byte is checked where, is log/format.h. How a log is recovered and
- * truncated is log/segments/recovery.h.
+ * truncated is log/recovery.h.
  *
  * Invariants
  *  I1  Indices are dense: an entry's index is the last index + 1.
@@ -145,7 +145,7 @@ int shard_log_recover(struct io *io,
  * @events: borrows until shard_log_free()
  *
  * Syncs the newest file and reads it past the page cache, carries out an intent, cuts what did not
- * finish (log/segments/recovery.h). Blocks: start-up only.
+ * finish (log/recovery.h). Blocks: start-up only.
  *
  * Return: 0; -EBADMSG own metadata is bad in both copies, or missing (the node stops, nothing is
  * deleted); -EPROTONOSUPPORT a newer format; -ENOSPC, -EIO, … of the disk.
@@ -244,7 +244,7 @@ int shard_log_save_hardstate(struct shard_log *l,
 void shard_log_forget_floor(struct shard_log *l);
 
 /**
- * shard_log_truncate() - drop all behind an index, by intent (log/segments/recovery.h)
+ * shard_log_truncate() - drop all behind an index, by intent (log/recovery.h)
  * @last_index: stays; not below the commit index
  *
  * Waits for the group write under way, forgets what gathered, then on_truncated(). Appends give

@@ -16,7 +16,7 @@
 #include "log/checkpoint.h"
 #include "log/datadir.h"
 #include "log/segments/index.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "log/segments/segment.h"
 #include "log/shard-log.h"
 #include "batch/filler.h"

@@ -9,7 +9,7 @@
 #include "log/segments/appender.h"
 #include "log/checkpoint.h"
 #include "log/hardstate.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "offline/accept-loss.h"
 #include "offline/walk.h"
 #include "raft/membership.h"

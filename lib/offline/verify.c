@@ -6,7 +6,7 @@
  *
  *  I1  A finding names a place, and what it costs: entries by index, and where what follows tells,
  *      messages by offset.
- *  I2  The judgement of an open file's end is that of a start (log/segments/recovery.h): unfinished is a
+ *  I2  The judgement of an open file's end is that of a start (log/recovery.h): unfinished is a
  *      note, what a start would not cut is damage.
  */
 #include "offline/verify.h"
@@ -23,7 +23,7 @@
 #include "log/entry.h"
 #include "log/hardstate.h"
 #include "log/segments/index.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "log/segments/segment.h"
 #include "offline/offline-log.h"
 #include "offline/store-walk.h"

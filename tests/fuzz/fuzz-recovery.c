@@ -14,7 +14,7 @@
 
 #include "base/alloc.h"
 #include "base/crc32c.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "log/segments/segment.h"
 #include "tests/sim/world/disk.h"
 

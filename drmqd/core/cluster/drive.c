@@ -13,7 +13,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 
 /* While something is under way it is looked at again after this. */
 #define LOOK_USEC (250 * USEC_PER_MSEC)

@@ -11,7 +11,7 @@
 #include "base/bug.h"
 #include "base/messages.h"
 #include "log/checkpoint.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 
 /* ---- Failing ---- */
 

@@ -5,7 +5,7 @@
 #include "base/alloc.h"
 #include "log/hardstate.h"
 #include "log/intent.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "log/segments/segment.h"
 
 void appender_init(struct appender *a, struct segment *s) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Truncation: finding the cut, and making it. The policy is in log/segments/recovery.h.
+ * Truncation: finding the cut, and making it. The policy is in log/recovery.h.
  *
  *  I1  What stays is not written to, but for the header of the group that is cut in two, and the
  *      sector where it ends from now on; where there is no room for a copy, the file's own header too.
@@ -10,7 +10,7 @@
  *  I4  On a device with sectors above 512 bytes, a sector that holds entries that stay is rewritten
  *      only if the file cannot be copied.
  */
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 
 #include "base/alloc.h"
 #include "base/bytes.h"

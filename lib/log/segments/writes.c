@@ -26,7 +26,7 @@
 
 #include "base/alloc.h"
 #include "base/bug.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "log/shard-log-internal.h"
 
 #define PAGE_BYTES 4096u

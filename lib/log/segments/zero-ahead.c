@@ -23,7 +23,7 @@
 
 #include "base/alloc.h"
 #include "base/messages.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "log/shard-log-internal.h"
 
 #define ZERO_STEP_BYTES_MAX (UINT64_C(16) << 20)

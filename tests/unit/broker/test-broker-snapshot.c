@@ -11,7 +11,7 @@
 #include "drmqd/core/node/route.h"
 #include "log/datadir.h"
 #include "log/hardstate.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "offline/recover.h"
 #include "proto/message.h"
 #include "snapshot/manifest.h"

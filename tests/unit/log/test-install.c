@@ -5,7 +5,7 @@
 #include "io/io-posix.h"
 #include "log/checkpoint.h"
 #include "log/install.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "log/segments/segment.h"
 #include "tests/lib/log-fixture.h"
 #include "tests/lib/test.h"

@@ -7,7 +7,7 @@
 #include "base/random.h"
 #include "log/checkpoint.h"
 #include "log/reader.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "log/segments/segment.h"
 #include "tests/lib/log-fixture.h"
 #include "tests/lib/test.h"

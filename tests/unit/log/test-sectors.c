@@ -6,7 +6,7 @@
  */
 
 #include "log/segments/appender.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "tests/lib/log-fixture.h"
 #include "tests/lib/test.h"
 

@@ -5,7 +5,7 @@
 #include "base/bytes.h"
 #include "io/io-posix.h"
 #include "log/segments/index.h"
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 #include "log/segments/segment.h"
 #include "log/shard-log-internal.h"
 #include "log/segments/window.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a start makes of what it finds. Policy and source: log/segments/recovery.h; truncation is truncate.c.
+ * What a start makes of what it finds. Policy and source: log/recovery.h; truncation is truncate.c.
  *
  *  I1  Nothing is written before all is read that decides about it.
  *  I2  Zeroes are written over an unfinished group, and over what only the page cache shows behind
@@ -13,7 +13,7 @@
  *      begun again. The headers that go with it name as durable nothing but good groups: else they
  *      stay (scan.bad.follows_bad, scan.proof_index).
  */
-#include "log/segments/recovery.h"
+#include "log/recovery.h"
 
 #include <inttypes.h>
 
