@@ -5,7 +5,7 @@
 
 # highest_level TREE: the highest feature level of a source tree.
 highest_level() {
-        sed -n 's/^#define FEATURE_LEVEL_MAX \([0-9]*\)u$/\1/p' "$1/lib/state/cluster/cluster.h" | grep .
+        sed -n 's/^#define FEATURE_LEVEL_MAX \([0-9]*\)u$/\1/p' "$(find "$1/lib/state" -name cluster.h)" | grep .
 }
 release_level=$(highest_level "${DRMQ_RELEASE:?is set by make check-upgrade for a test named SUITE@COMMIT}")
 current_level=$(highest_level "$BATS_TEST_DIRNAME/../..")
