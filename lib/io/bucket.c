@@ -100,6 +100,30 @@ int io_bucket_put_bytes(struct io_bucket *b,
         return begin(b, key, error) ?: b->ops->put(b, key, &source, error);
 }
 
+int io_bucket_create(struct io_bucket *b,
+                     const char *key,
+                     const void *p,
+                     size_t n,
+                     struct io_bucket_error *error) {
+        const struct io_bucket_source source = { .data = p, .size_bytes = n, .is_exclusive = true };
+        _cleanup_(mem_freep) void *found = NULL;
+        uint64_t size;
+        int r;
+
+        r = begin(b, key, error) ?: b->ops->put(b, key, &source, error);
+        if (r != -EEXIST)
+                return r;
+
+        found = mem_alloc(n + 1);
+        if (!found)
+                return io_bucket_fail(error, IO_BUCKET_LOCAL, "Out of memory");
+        r = begin(b, key, error) ?: b->ops->get(b, key, found, n + 1, 0, &size, error);
+        if (r < 0 || (size == n && memcmp(found, p, n) == 0))
+                return r;
+        io_bucket_fail(error, IO_BUCKET_SERVICE, "Object %s already exists", key);
+        return -EEXIST;
+}
+
 int io_bucket_get(struct io_bucket *b,
                   const char *key,
                   void *p,

@@ -56,6 +56,8 @@ struct io_bucket_source {
         struct io_file *file;
         const void *data;
         uint64_t size_bytes;
+        /* Never replace an object. The put may then also return -EEXIST or -EOPNOTSUPP. */
+        bool is_exclusive;
 };
 
 struct io_bucket_page {
@@ -105,6 +107,15 @@ int io_bucket_put_bytes(struct io_bucket *b,
                         const void *p,
                         size_t n,
                         struct io_bucket_error *error);
+/* Creates an object only if it is absent. Returns 0 if the object holds these bytes, even if it did before,
+ * so a call can be repeated after a lost response; rival writers must write different bytes. Two more
+ * failures are possible: -EEXIST if it holds other bytes, and -EOPNOTSUPP if the store rejects the
+ * condition. Some stores ignore the condition, and replace the object. */
+int io_bucket_create(struct io_bucket *b,
+                     const char *key,
+                     const void *p,
+                     size_t n,
+                     struct io_bucket_error *error);
 /* Reads exactly @n bytes at @pos, with one request. */
 int io_bucket_get(struct io_bucket *b,
                   const char *key,

@@ -45,6 +45,7 @@ struct task {
         void *buffer;
         size_t n;
         uint64_t pos, size_bytes;
+        bool is_exclusive;
         struct io_bucket_page page; /* its objects are in the buffer */
 
         int (*step)(struct task *t);
@@ -146,6 +147,22 @@ static int sync_parent(const struct task *t, size_t n) {
         return fd < 0 || fsync(fd) < 0 ? -errno : 0;
 }
 
+static int publish(struct task *t) {
+        const unsigned flags = t->is_exclusive ? RENAME_NOREPLACE : 0;
+
+        if (renameat2(t->root_fd, t->temporary, t->root_fd, t->key, flags) >= 0) {
+                t->temporary[0] = '\0';
+                return 0;
+        }
+        if (!t->is_exclusive || errno != EINVAL)
+                return -errno;
+
+        /* NFS lacks the flag, but has hard links. */
+        if (linkat(t->root_fd, t->temporary, t->root_fd, t->key, 0) >= 0)
+                return 0;
+        return errno == EPERM || errno == ENOSYS ? -EOPNOTSUPP : -errno;
+}
+
 static int step_commit(struct task *t) {
         size_t n_parent = 0;
         int r;
@@ -165,10 +182,11 @@ static int step_commit(struct task *t) {
                 n_parent = (size_t) (slash - t->key);
         }
 
-        if (renameat(t->root_fd, t->temporary, t->root_fd, t->key) < 0)
-                return -errno;
-        t->temporary[0] = '\0';
-        return sync_parent(t, n_parent) ?: step_close(t);
+        /* An object that exists may come from an attempt that failed before this sync. */
+        r = publish(t);
+        if (r < 0 && r != -EEXIST)
+                return r;
+        return sync_parent(t, n_parent) ?: r ?: step_close(t);
 }
 
 static int step_get(struct task *t) {
@@ -426,7 +444,9 @@ static int task_run(struct task **task,
                 return s3_check_cancelled(error) ?: IO_BUCKET_FAILED;
         }
         pthread_join(thread, NULL);
-        return t->result < 0 ? task_failed(t, t->result, error) : 0;
+        r = t->result < 0 ? task_failed(t, t->result, error) : 0;
+        return t->is_exclusive && (t->result == -EEXIST || t->result == -EOPNOTSUPP) ? t->result
+                                                                                     : r;
 }
 
 static void task_freep(struct task **task) {
@@ -506,6 +526,7 @@ static int directory_put(struct io_bucket *b,
         r = upload_begin(CONTAINER_OF(b, struct s3_backend, bucket), key, &upload, error);
         if (!upload)
                 return r;
+        ((struct upload *) upload)->task->is_exclusive = source->is_exclusive;
         r = upload_part(upload, source, error) ?: upload_finish(upload, error);
         upload_free(upload);
         return r;

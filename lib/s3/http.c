@@ -289,6 +289,8 @@ static bool set_request(struct transfer *t) {
               SET(READFUNCTION, on_read) && SET(READDATA, t) && SET(SEEKFUNCTION, on_seek) &&
               SET(SEEKDATA, t)))
                 return false;
+        if (x->source && x->source->is_exclusive && !add_header(t, "If-None-Match", "*"))
+                return false;
         return SET(URL, x->url) && SET(CUSTOMREQUEST, x->method) && SET(WRITEFUNCTION, on_write) &&
                SET(WRITEDATA, t) && SET(HEADERFUNCTION, on_header) && SET(HEADERDATA, t);
 }

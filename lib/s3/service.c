@@ -160,6 +160,16 @@ static int request(struct service *s,
         return r;
 }
 
+static bool has_code(const struct s3_exchange *x, const char *wanted) {
+        char code[S3_VALUE_MAX];
+
+        return s3_xml_find(x->body.data, x->body.size, "Error/Code", code) && streq(code, wanted);
+}
+
+static bool rejects_condition(const struct s3_exchange *x) {
+        return x->status == 501 || has_code(x, "NotImplemented") || has_code(x, "InvalidArgument");
+}
+
 static int service_put(struct io_bucket *b,
                        const char *key,
                        const struct io_bucket_source *source,
@@ -167,7 +177,11 @@ static int service_put(struct io_bucket *b,
         _cleanup_(s3_exchange_done) struct s3_exchange x = { .method = "PUT", .source = source };
         struct service *s = service_of(b);
 
-        return request(s, key, "", &x, error) ?: x.etag[0] ? 0 : malformed(s, "no ETag", error);
+        if (request(s, key, "", &x, error) >= 0)
+                return x.etag[0] ? 0 : malformed(s, "no ETag", error);
+        if (source->is_exclusive && (x.status == 412 || x.status == 304))
+                return -EEXIST;
+        return source->is_exclusive && rejects_condition(&x) ? -EOPNOTSUPP : IO_BUCKET_FAILED;
 }
 
 static int service_get(struct io_bucket *b,

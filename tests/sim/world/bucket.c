@@ -13,6 +13,7 @@
 struct object {
         struct list link; /* in the deferred puts */
         struct io_bucket_object info;
+        bool is_exclusive;
         uint8_t data[];
 };
 
@@ -59,6 +60,10 @@ static void insert(struct sim_bucket *b, struct object *o) {
         const size_t i = lower_bound(b, o->info.key);
         struct object *old = find(b, o->info.key);
 
+        if (old && o->is_exclusive) {
+                free(o);
+                return;
+        }
         if (!old) {
                 b->objects = must(realloc(b->objects, (b->n_objects + 1) * sizeof(*b->objects)));
                 memmove(b->objects + i + 1,
@@ -103,8 +108,11 @@ static int bucket_put(struct io_bucket *bucket,
         r = begin(b, &b->counts.n_puts, key, error);
         if (r < 0)
                 return r;
+        if (source->is_exclusive && find(b, key))
+                return -EEXIST;
 
         o = must(calloc(1, sizeof(*o) + source->size_bytes));
+        o->is_exclusive = source->is_exclusive;
         o->info.size_bytes = source->size_bytes;
         (void) snprintf(o->info.key, sizeof(o->info.key), "%s", key);
         r = io_bucket_source_read(source, o->data, source->size_bytes, 0, error);
@@ -245,9 +253,10 @@ void sim_bucket_set_faults(struct sim_bucket *b, const struct sim_bucket_faults 
 bool sim_bucket_land(struct sim_bucket *b) {
         struct object *o = list_pop(&b->deferred, struct object, link);
 
-        if (o)
-                insert(b, o);
-        return o;
+        if (!o)
+                return false;
+        insert(b, o);
+        return true;
 }
 
 void sim_bucket_on_delete(struct sim_bucket *b,

@@ -156,6 +156,17 @@ CONTRACT(an_object_is_replaced_and_deleted) {
         assert_keys(b, "", "", "");
 }
 
+CONTRACT(an_object_is_created_only_once) {
+        ASSERT_DONE(io_bucket_create(b, "d/a", "first", 5, &error));
+        ASSERT_DONE(io_bucket_create(b, "d/a", "first", 5, &error));
+        /* Old releases of some services ignore the condition. */
+        if (strncmp(b->url, "http", 4) == 0 && io_bucket_create(b, "d/a", "", 0, &error) == 0)
+                return;
+        ASSERT_EQ(io_bucket_create(b, "d/a", "other", 5, &error), -EEXIST);
+        ASSERT_EQ(io_bucket_create(b, "d/a", "firs", 4, &error), -EEXIST);
+        assert_object(b, "d/a", "first", 5);
+}
+
 CONTRACT(a_list_selects_by_prefix_and_position) {
         static const char *const keys[] = { "marker", "c/10/a", "c/1/b", "c/1/a", "c/2/x/y" };
 

@@ -178,6 +178,23 @@ TEST(a_web_server_does_not_pass_for_a_bucket) {
         stop(&s);
 }
 
+TEST(a_conditional_write_reports_each_outcome) {
+        struct server s;
+
+        start(&s,
+              (struct s3_config){},
+              SCRIPT(FAILURE("412", "PreconditionFailed", ""),
+                     RESPONSE("206", RANGE("0-3/4"), 4, "mine"),
+                     FAILURE("412", "PreconditionFailed", ""),
+                     RESPONSE("206", RANGE("0-3/4"), 4, "hers"),
+                     FAILURE("501", "NotImplemented", "")));
+        ASSERT_OK(io_bucket_create(s.bucket, "k", "mine", 4, &error));
+        ASSERT_EQ(io_bucket_create(s.bucket, "k", "mine", 4, &error), -EEXIST);
+        ASSERT_EQ(io_bucket_create(s.bucket, "k", "mine", 4, &error), -EOPNOTSUPP);
+        stop(&s);
+        ASSERT_NOT_NULL(strstr(s.requests[0], "If-None-Match: *\r\n"));
+}
+
 TEST(no_proxy_or_redirect_is_used) {
         char url[64], redirect[200];
         unsigned port;
