@@ -119,6 +119,8 @@ programs := $(addprefix $(B)/bin/,$(tools) $(if $(wildcard tests/sim/main.c),drm
 C := $(B)/completions
 completions := $(tools:%=$(C)/bash/%) $(tools:%=$(C)/zsh/_%) $(tools:%=$(C)/fish/%.fish)
 
+pages := $(patsubst man/drmq-protocol.7,$(B)/man/drmq-protocol.7,$(wildcard man/*.[1-8]))
+
 unit_tests := $(patsubst %.c,$(B)/%,$(sort $(wildcard tests/unit/*/test-*.c)))
 fuzz_names := $(patsubst tests/fuzz/fuzz-%.c,%,$(sort $(wildcard tests/fuzz/fuzz-*.c)))
 replays := $(addprefix $(B)/tests/fuzz/replay-,$(fuzz_names))
@@ -137,7 +139,7 @@ benches := $(patsubst tests/bench/%.c,$(B)/bench/%,$(sort $(wildcard tests/bench
 all: product $(programs) $(private_lib) $(core_lib)
 
 # Everything that is installed, which excludes the simulator.
-product: $(addprefix $(B)/bin/,$(tools)) $(shared_lib) $(completions)
+product: $(addprefix $(B)/bin/,$(tools)) $(shared_lib) $(completions) $(pages)
 
 help:
 	@echo 'make                      everything, to build/bin and build/lib'
@@ -219,6 +221,10 @@ deps-more:
 $(B)/gen/proto/%.pb-c.c $(B)/gen/proto/%.pb-c.h &: lib/proto/%.proto
 	@mkdir -p $(B)/gen
 	$(call say,PROTOC)$(PROTOC_C) --proto_path=lib --c_out=$(B)/gen $<
+
+$(B)/man/drmq-protocol.7: man/messages.awk lib/proto/drmq.proto man/drmq-protocol.7
+	@mkdir -p $(@D)
+	$(call say,GEN)awk -f $^ > $@
 
 $(B)/obj/gen/%.o: $(B)/gen/%.c $(B)/flags
 	@mkdir -p $(@D)
@@ -584,7 +590,7 @@ units := $(notdir $(wildcard systemd/*.service systemd/*.socket systemd/*.timer)
 functions_in_page := sed -n '/^\.Sh NAME/,/^\.Nd/s/^\.Nm \(drmq_[a-z0-9_]*\).*/\1/p'
 
 # What is built, without a look at whether it is: what the tests install.
-install-built: $(if $(filter install,$(MAKECMDGOALS)),product)
+install-built: $(pages) $(if $(filter install,$(MAKECMDGOALS)),product)
 	install -d $(DESTDIR)$(BINDIR) $(DESTDIR)$(LIBDIR)/pkgconfig $(DESTDIR)$(INCLUDEDIR)
 	$(if $(tools),install $(addprefix $(B)/bin/,$(tools)) $(DESTDIR)$(BINDIR)/)
 	install -m 644 $(B)/lib/libdrmq.so.0 $(filter %.a,$(shared_lib)) $(DESTDIR)$(LIBDIR)/
@@ -594,7 +600,7 @@ install-built: $(if $(filter install,$(MAKECMDGOALS)),product)
 	  lib/libdrmq.pc.in > $(DESTDIR)$(LIBDIR)/pkgconfig/libdrmq.pc
 	install -d $(DESTDIR)$(EXAMPLEDIR)
 	install -m 644 $(wildcard man/examples/*) $(DESTDIR)$(EXAMPLEDIR)/
-	for page in $(wildcard man/*.[1-8]); do \
+	for page in $(pages); do \
 	  install -D -m 644 $$page $(DESTDIR)$(MANDIR)/man$${page##*.}/$${page##*/} || exit; done
 # `man drmq_producer_send` shows the page that has it.
 	for page in $(wildcard man/*.3); do \

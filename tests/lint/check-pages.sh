@@ -6,6 +6,7 @@ scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
 mapfile -t pages < <(files 'man/*.[1-8]')
+pages+=("${DRMQ_BUILD:-build}/man/drmq-protocol.7")
 
 { [ ${#pages[@]} -eq 0 ] || mandoc -T lint -W warning "${pages[@]}" || true; } | rule "mandoc finds nothing in man/"
 

@@ -19,19 +19,14 @@ perl -Mutf8 -CSD -ne 's/\\\(dq/"/g; print "$1 $2 $3\n" if /^\.It (\d+|\\&\.\.\.)
 perl -Mutf8 -CSD -ne 'print "$1 $2 $3\n" if /^ \* +(\d+|…) +(\d+|…)  ([\w"]+(?: [\w"]+)?)/' lib/log/format.h |
         compare lib/log/format.h man/drmq-log.5 "$page" | rule "drmq-log(5) has the tables of format.h"
 
-perl -ne '
-        if (/^\.Sh/) { $on = /MESSAGES/ }
-        elsif ($on && /^\.Ss (\w+)/) { print "$1\n" }
-        elsif ($on && /^\.It (\d+) Ta (\w+) Ta (\w+(?: \*)?) Ta/) { print "$1 $2 $3\n" }
-        elsif ($on && /^\.It (\d+) Ta (\w+) Ta/) { print "$1 $2\n" }' man/drmq-protocol.7 |
-        sed -E 's/^([0-9]+ [A-Z]+_[A-Z_]+) .*/\1/' >"$page"
+sed -n '/^\.Sh MESSAGES/,/^\.Sh ERROR/{s/^\.Ss //p;s/^\.It "\(.*\)"/\1/p}' "${DRMQ_BUILD:-build}/man/drmq-protocol.7" >"$page"
 perl -0777 -ne '
         s|//.*||g;
         while (/(?:message|enum)\s+(\w+)\s*\{([^}]*)\}/g) {
                 my ($name, $body) = ($1, $2);
                 print "$name\n";
                 while ($body =~ /(?:(repeated\s+)?(\w+)\s+)?(\w+)\s*=\s*(\d+)\s*;/g) {
-                        print $2 ? "$4 $3 $2" . ($1 ? " *" : "") . "\n" : "$4 $3\n";
+                        print $2 ? "$4 $3 ($1$2)\n" : "$4 $3\n";
                 }
         }' lib/proto/drmq.proto |
         compare lib/proto/drmq.proto man/drmq-protocol.7 "$page" | rule "drmq-protocol(7) has the messages of drmq.proto"
