@@ -115,7 +115,7 @@ planted_daemon := $(if $(wildcard drmqd/main.c),$(P)/bin/drmqd)
 tools := $(patsubst %/main.c,%,$(wildcard drmq*/main.c))
 programs := $(addprefix $(B)/bin/,$(tools) $(if $(wildcard tests/sim/main.c),drmq-sim))
 
-# A tool's completions are what all tools share, and its own.
+# The completion scripts ask the tool itself; see lib/cli/complete.h.
 C := $(B)/completions
 completions := $(tools:%=$(C)/bash/%) $(tools:%=$(C)/zsh/_%) $(tools:%=$(C)/fish/%.fish)
 
@@ -273,16 +273,13 @@ $(B)/gen/gateway-openapi.inc: $(sort $(wildcard drmq-gateway/openapi/*.json)) dr
 	$(call say,GEN)cat $(filter %.json,$^) | od -A n -v -t u1 | sed 's/[0-9][0-9]*/&,/g' > $@.new
 	$(quiet)if cmp -s $@.new $@; then rm $@.new; else mv $@.new $@; fi
 
-$(C)/bash/%: lib/cli/completion/common.bash %/completion.bash
-	@mkdir -p $(@D)
-	$(quiet)cat $^ > $@
-$(C)/fish/%.fish: lib/cli/completion/common.fish %/completion.fish
-	@mkdir -p $(@D)
-	$(quiet)cat $^ > $@
-# zsh wants to read what it is for in the first line.
-$(C)/zsh/_%: %/completion.zsh lib/cli/completion/common.zsh
-	@mkdir -p $(@D)
-	$(quiet){ head -n 1 $< && cat lib/cli/completion/common.zsh && tail -n +2 $<; } > $@
+write_completion = $(quiet)mkdir -p $(@D) && sed 's/@TOOL@/$*/g' $< > $@
+$(C)/bash/%: lib/cli/completion/tool.bash
+	$(write_completion)
+$(C)/fish/%.fish: lib/cli/completion/tool.fish
+	$(write_completion)
+$(C)/zsh/_%: lib/cli/completion/tool.zsh
+	$(write_completion)
 
 $(planted_lib): $(planted_obj)
 	$(call say,AR)rm -f $@ && ar rcs $@ $^

@@ -39,98 +39,107 @@ enum {
 };
 
 static const struct option_spec options[] = {
-        { ARG_SIZE, "size", "SIZE", "the size of a message (default 100)", true },
-        { ARG_PRODUCERS, "producers", "N", "send on N connections (default 1)", true },
-        { ARG_CONSUMERS, "consumers", "N", "receive on N connections", true },
-        { ARG_RATE, "rate", "RATE", "send on a fixed schedule, such as 5000/s", true },
-        { ARG_IN_FLIGHT, "in-flight", "N", "allow N unacknowledged messages per connection", true },
-        { ARG_WARMUP, "warmup", "TIME", "run for TIME before measuring", true },
-        { ARG_LINGER, "linger", "TIME", "wait up to TIME for a batch to fill", true },
-        { ARG_BATCH, "batch", "SIZE", "the maximum size of a batch (default 256K)", true },
-        { ARG_NODE, "node", "ID", "read from this node", true },
-        { ARG_BATCH_ACKS, "batch-acks", NULL, "acknowledge once per poll, not per message", true },
-        { ARG_DEADLINE,
-          "deadline",
-          "TIME",
-          "count acknowledgements within TIME (default 1s)",
-          true },
-        { 'n', "count", "N", "stop after N messages", false },
-        { ARG_DURATION, "duration", "TIME", "stop after TIME", false },
-        { ARG_INTERVAL, "interval", "TIME", "also report the rate of each period of TIME", false },
-        { ARG_PROGRESS,
-          "progress",
-          NULL,
-          "show progress, even if stderr is not a terminal",
-          false },
-        { ARG_NO_PROGRESS, "no-progress", NULL, "do not show progress", false },
-        { ARG_JSON, "json", NULL, "print the result as one JSON object", false },
-        { ARG_TABLE, "table", NULL, "print units, even in a pipe", false },
-        { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
+        { 'n', "count", "N", "stop after N messages", NULL },
+        { ARG_DURATION, "duration", "TIME", "stop after TIME", NULL },
+        { ARG_INTERVAL, "interval", "TIME", "also report the rate of each period of TIME", NULL },
+        { ARG_PROGRESS, "progress", NULL, "show progress, even if stderr is not a terminal", NULL },
+        { ARG_NO_PROGRESS, "no-progress", NULL, "do not show progress", NULL },
+        { ARG_JSON, "json", NULL, "print the result as one JSON object", NULL },
+        { ARG_TABLE, "table", NULL, "print units, even in a pipe", NULL },
+        { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", NULL },
         OPTIONS_TLS,
         OPTIONS_LOGIN,
         { ARG_TIMEOUT,
           "timeout",
           "TIME",
           "give up after TIME without progress (default 30s)",
-          false },
+          NULL },
         OPTIONS_COMMON,
 };
 
-#define SENDING_OPTIONS ARG_SIZE, ARG_RATE, ARG_IN_FLIGHT, ARG_LINGER, ARG_BATCH
+/* clang-format off */
+#define OPTION_SIZE { "size", "SIZE", "the size of a message (default 100)", .id = ARG_SIZE }
+#define OPTION_PRODUCERS { "producers", "N", "send on N connections (default 1)", .id = ARG_PRODUCERS }
+#define OPTION_CONSUMERS { "consumers", "N", "receive on N connections", .id = ARG_CONSUMERS }
+#define OPTION_RATE { "rate", "RATE", "send on a fixed schedule, such as 5000/s", .id = ARG_RATE }
+#define OPTION_IN_FLIGHT { "in-flight", "N", "allow N unacknowledged messages per connection", .id = ARG_IN_FLIGHT }
+#define OPTION_WARMUP { "warmup", "TIME", "run for TIME before measuring", .id = ARG_WARMUP }
+#define OPTION_LINGER { "linger", "TIME", "wait up to TIME for a batch to fill", .id = ARG_LINGER }
+#define OPTION_BATCH { "batch", "SIZE", "the maximum size of a batch (default 256K)", .id = ARG_BATCH }
+#define OPTION_NODE { "node", "ID", "read from this node", .id = ARG_NODE }
+/* clang-format on */
+#define SENDING_OPTIONS OPTION_SIZE, OPTION_RATE, OPTION_IN_FLIGHT, OPTION_LINGER, OPTION_BATCH
 
-static const int send_options[] = { SENDING_OPTIONS, ARG_PRODUCERS, ARG_WARMUP, 0 };
-static const int recv_options[] = { ARG_CONSUMERS, ARG_NODE, 0 };
-static const int latency_options[] = { SENDING_OPTIONS, ARG_PRODUCERS, ARG_WARMUP,
-                                       ARG_CONSUMERS,   ARG_NODE,      0 };
-static const int queue_options[] = { ARG_CONSUMERS, ARG_IN_FLIGHT, ARG_BATCH_ACKS, 0 };
-static const int failover_options[] = { SENDING_OPTIONS, ARG_DEADLINE, 0 };
+static const struct verb_option send_options[] = {
+        SENDING_OPTIONS,
+        OPTION_PRODUCERS,
+        OPTION_WARMUP,
+        {},
+};
+
+static const struct verb_option recv_options[] = {
+        OPTION_CONSUMERS,
+        OPTION_NODE,
+        {},
+};
+
+static const struct verb_option latency_options[] = {
+        SENDING_OPTIONS, OPTION_PRODUCERS, OPTION_WARMUP, OPTION_CONSUMERS, OPTION_NODE, {},
+};
+
+static const struct verb_option queue_options[] = {
+        OPTION_CONSUMERS,
+        OPTION_IN_FLIGHT,
+        { "batch-acks", NULL, "acknowledge once per poll, not per message", .id = ARG_BATCH_ACKS },
+        {},
+};
+
+static const struct verb_option failover_options[] = {
+        SENDING_OPTIONS,
+        { "deadline",
+          "TIME",
+          "count acknowledgements within TIME (default 1s)",
+          .id = ARG_DEADLINE },
+        {},
+};
 
 static const struct verb verbs[] = {
         [WORKLOAD_SEND] = { "send",
                             "TOPIC",
-                            1,
-                            1,
-                            send_options,
                             "measure throughput and the time to acknowledgement",
                             .example = "send bench --producers 200 --in-flight 1 --size 50",
                             .details =
-                                    "Runs for 10 seconds by default. The messages stay in the topic." },
+                                    "Runs for 10 seconds by default. The messages stay in the topic.",
+                            .options = send_options },
         [WORKLOAD_RECV] = { "recv",
                             "TOPIC",
-                            1,
-                            1,
-                            recv_options,
                             "measure how fast a topic is read",
                             .example = "recv bench",
                             .details =
-                                    "Each consumer reads the whole topic. Fill it with send first." },
+                                    "Each consumer reads the whole topic. Fill it with send first.",
+                            .options = recv_options },
         [WORKLOAD_LATENCY] = { "latency",
                                "TOPIC",
-                               1,
-                               1,
-                               latency_options,
                                "measure the time from publish to delivery",
                                .example = "latency bench --rate 5000/s",
                                .details =
-                                       "Sends 1000 messages per second for 10 seconds by default. With --consumers, the members of a temporary group receive them." },
+                                       "Sends 1000 messages per second for 10 seconds by default. With --consumers, the members of a temporary group receive them.",
+                               .options = latency_options },
         [WORKLOAD_QUEUE] = { "queue",
                              "TOPIC",
-                             1,
-                             1,
-                             queue_options,
                              "measure how fast a group acknowledges a topic",
                              .example = "queue bench --consumers 8 --in-flight 100",
                              .details =
-                                     "The members of a temporary group share the messages that are in the topic. Fill it with send first." },
+                                     "The members of a temporary group share the messages that are in the topic. Fill it with send first.",
+                             .options = queue_options },
         [WORKLOAD_FAILOVER] = { "failover",
                                 "TOPIC",
-                                1,
-                                1,
-                                failover_options,
                                 "measure stalls while you stop nodes; check for loss",
                                 .example = "failover bench --duration 10min",
                                 .details =
-                                        "Sends 1000 messages per second for a minute by default, and then reads them back. It does not stop any node itself." },
+                                        "Sends 1000 messages per second for a minute by default, and then reads them back. It does not stop any node itself.",
+                                .options = failover_options },
+        {},
 };
 
 static const struct program program = {
@@ -140,8 +149,8 @@ static const struct program program = {
                 "Measure the throughput and latency of a cluster. Use a topic that holds\nnothing else.",
         .options = options,
         .n_options = ELEMENTSOF(options),
-        .verbs = verbs,
-        .n_verbs = ELEMENTSOF(verbs),
+        .groups = &(const struct verb_group){ "Verbs", .tables = { verbs } },
+        .n_groups = 1,
 };
 
 static int parse_positive_duration(const struct options *o, const char *value, usec_t *ret) {

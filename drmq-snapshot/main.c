@@ -14,19 +14,10 @@
 enum {
         ARG_JSON = OPTION_LONG(0),
         ARG_TABLE,
-        ARG_TO,
-        ARG_DIR,
-        ARG_NAME,
-        ARG_DATA_DIR,
         ARG_LEVEL,
-        ARG_KEEP,
-        ARG_ACCEPT_SPLIT,
-        ARG_FROM_BUCKET,
-        ARG_BUCKET,
         ARG_ENDPOINT,
         ARG_REGION,
         ARG_CREDENTIALS_FILE,
-        ARG_PROGRESS,
         ARG_TIMEOUT,
 };
 
@@ -34,113 +25,122 @@ enum {
 #define KEEP_DEFAULT 7u
 
 static const struct option_spec options[] = {
-        { ARG_TO, "to", "FILE", "create: write an archive to FILE or URL; - is stdout", true },
-        { ARG_DIR, "dir", "DIR", "create: back up a stopped node's data directory", true },
-        { ARG_NAME, "name", "NAME", "create: the name of the snapshot", true },
-        { ARG_LEVEL,
-          "level",
-          "N",
-          "create, rotate: zstd compression level, 1 (default) to 19",
-          true },
-        { ARG_KEEP, "keep", "N", "rotate: the number of backups to keep (default 7)", true },
-        { ARG_DATA_DIR, "data-dir", "DIR", "restore: the data directory to create", true },
-        { ARG_ACCEPT_SPLIT,
-          "accept-split",
-          NULL,
-          "restore: accept transactions that may be incomplete",
-          true },
-        { ARG_FROM_BUCKET,
-          "from-bucket",
-          "URL",
-          "restore: use the cold data at URL, not an archive",
-          true },
-        { ARG_BUCKET, "bucket", "URL", "create, rotate, verify: check the cold data at URL", true },
-        { ARG_ENDPOINT, "endpoint", "URL", "the service for s3:// URLs", false },
-        { ARG_REGION, "region", "NAME", "the region of the bucket", false },
+        { ARG_ENDPOINT, "endpoint", "URL", "the service for s3:// URLs", NULL },
+        { ARG_REGION, "region", "NAME", "the region of the bucket", NULL },
         { ARG_CREDENTIALS_FILE,
           "credentials-file",
           "FILE",
           "read the keys for the bucket from FILE",
-          false },
-        { ARG_PROGRESS, "progress", NULL, "create, rotate, restore, verify: show progress", true },
-        { ARG_JSON, "json", NULL, "print JSON, one object per line", false },
-        { ARG_TABLE, "table", NULL, "print headers and units, even in a pipe", false },
-        { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", false },
+          NULL },
+        { ARG_JSON, "json", NULL, "print JSON, one object per line", NULL },
+        { ARG_TABLE, "table", NULL, "print headers and units, even in a pipe", NULL },
+        { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", NULL },
         OPTIONS_TLS,
         OPTIONS_LOGIN,
-        { ARG_TIMEOUT, "timeout", "TIME", "give up after TIME (default 30s)", false },
+        { ARG_TIMEOUT, "timeout", "TIME", "give up after TIME (default 30s)", NULL },
         OPTIONS_COMMON,
 };
 
-static const int create_options[] = { ARG_TO,     ARG_DIR,      ARG_NAME, ARG_LEVEL,
-                                      ARG_BUCKET, ARG_PROGRESS, 0 };
-static const int rotate_options[] = { ARG_KEEP, ARG_LEVEL, ARG_BUCKET, ARG_PROGRESS, 0 };
-static const int verify_options[] = { ARG_BUCKET, ARG_PROGRESS, 0 };
-static const int restore_options[] = {
-        ARG_DATA_DIR, ARG_FROM_BUCKET, ARG_ACCEPT_SPLIT, ARG_PROGRESS, 0
+static struct tool arg_tool = { .timeout_usec = CONNECT_TIMEOUT_USEC, .n_keep = KEEP_DEFAULT };
+
+/* clang-format off */
+#define OPTION_LEVEL { "level", "N", "zstd compression level, 1 (default) to 19", .id = ARG_LEVEL }
+#define OPTION_BUCKET { "bucket", "URL", "check the cold data at URL", .text = &arg_tool.bucket }
+#define OPTION_PROGRESS { "progress", NULL, "show progress", .flag = &arg_tool.progress }
+/* clang-format on */
+
+static const struct verb_option create_options[] = {
+        { "to", "FILE", "write an archive to FILE or URL; - is stdout", .text = &arg_tool.to },
+        { "dir",
+          "DIR",
+          "back up a stopped node's data directory",
+          .text = &arg_tool.dir,
+          .excludes = "brokers" },
+        { "name", "NAME", "the name of the snapshot", .text = &arg_tool.name },
+        OPTION_LEVEL,
+        OPTION_BUCKET,
+        OPTION_PROGRESS,
+        {},
+};
+
+static const struct verb_option rotate_options[] = {
+        { "keep",
+          "N",
+          "the number of backups to keep (default 7)",
+          .u64 = &arg_tool.n_keep,
+          .min = 1 },
+        OPTION_LEVEL,
+        OPTION_BUCKET,
+        OPTION_PROGRESS,
+        {},
+};
+
+static const struct verb_option verify_options[] = {
+        OPTION_BUCKET,
+        OPTION_PROGRESS,
+        {},
+};
+
+static const struct verb_option restore_options[] = {
+        { "data-dir", "DIR", "the data directory to create", .text = &arg_tool.data_dir },
+        { "from-bucket",
+          "URL",
+          "use the cold data at URL, not an archive",
+          .text = &arg_tool.from_bucket },
+        { "accept-split",
+          NULL,
+          "accept transactions that may be incomplete",
+          .flag = &arg_tool.accepts_split },
+        OPTION_PROGRESS,
+        {},
 };
 
 static const struct verb verbs[] = {
         { "create",
           "",
-          0,
-          0,
-          create_options,
           "create a snapshot on the node, or an archive (--to)",
           create_run,
           .example = "create --to backup.tar.zst",
-          .details = "Without --to, the node keeps the snapshot until you delete it." },
+          .details = "Without --to, the node keeps the snapshot until you delete it.",
+          .options = create_options },
         { "rotate",
           "DIR",
-          1,
-          1,
-          rotate_options,
           "add a verified backup to DIR and delete the oldest",
           rotate_run,
           .example = "rotate ./backups --keep 14",
-          .details = "No backup is deleted unless the new one has been verified." },
+          .details = "No backup is deleted unless the new one has been verified.",
+          .options = rotate_options },
         { "list",
           "[URL]",
-          0,
-          1,
-          NULL,
           "list the snapshots on the node, or the archives at URL",
           list_run,
           .example = "list" },
         { "delete",
           "NAME...",
-          1,
-          VERB_ANY,
-          NULL,
           "delete snapshots from the node",
           delete_run,
-          .example = "delete before-upgrade" },
+          .example = "delete before-upgrade",
+          .completes = "SNAPSHOT..." },
         { "inspect",
           "FILE",
-          1,
-          1,
-          NULL,
           "show the contents of an archive",
           inspect_run,
           .example = "inspect backup.tar.zst" },
         { "verify",
           "FILE",
-          1,
-          1,
-          verify_options,
           "check an archive and the log inside it",
           verify_run,
-          .example = "verify backup.tar.zst --progress" },
+          .example = "verify backup.tar.zst --progress",
+          .options = verify_options },
         { "restore",
           "[FILE]...",
-          0,
-          VERB_ANY,
-          restore_options,
           "create a data directory from an archive",
           restore_run,
           .example = "restore backup.tar.zst --data-dir ./restored",
           .details =
-                  "--data-dir is required. The restored node forms a new single-node cluster. If no node has all shards, name the archives of several nodes." },
+                  "--data-dir is required. The restored node forms a new single-node cluster. If no node has all shards, name the archives of several nodes.",
+          .options = restore_options },
+        {},
 };
 
 static const struct program program = {
@@ -149,11 +149,10 @@ static const struct program program = {
         .summary = "Back up a running node, or restore a node from a backup.",
         .options = options,
         .n_options = ELEMENTSOF(options),
-        .verbs = verbs,
-        .n_verbs = ELEMENTSOF(verbs),
+        .groups = &(const struct verb_group){ "Verbs", .tables = { verbs } },
+        .n_groups = 1,
 };
 
-static struct tool arg_tool = { .timeout_usec = CONNECT_TIMEOUT_USEC, .n_keep = KEEP_DEFAULT };
 static const struct verb *arg_verb;
 static char **arg_args;
 static size_t arg_n_args;
@@ -168,18 +167,6 @@ static int parse_option(struct options *o, int id, const char *value) {
         int r;
 
         switch (id) {
-        case ARG_TO:
-                arg_tool.to = value;
-                return 0;
-        case ARG_ACCEPT_SPLIT:
-                arg_tool.accepts_split = true;
-                return 0;
-        case ARG_FROM_BUCKET:
-                arg_tool.from_bucket = value;
-                return 0;
-        case ARG_BUCKET:
-                arg_tool.bucket = value;
-                return 0;
         case ARG_ENDPOINT:
                 bucket_options.endpoint = value;
                 return 0;
@@ -189,25 +176,11 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_CREDENTIALS_FILE:
                 bucket_options.credentials_file = value;
                 return 0;
-        case ARG_DIR:
-                arg_tool.dir = value;
-                return 0;
-        case ARG_NAME:
-                arg_tool.name = value;
-                return 0;
-        case ARG_DATA_DIR:
-                arg_tool.data_dir = value;
-                return 0;
         case ARG_LEVEL:
                 r = options_uint(o, value, 1, LEVEL_MAX, &v);
                 if (r >= 0)
                         arg_tool.level = (int) v;
                 return r;
-        case ARG_KEEP:
-                return options_uint(o, value, 1, UINT64_MAX, &arg_tool.n_keep);
-        case ARG_PROGRESS:
-                arg_tool.progress = true;
-                return 0;
         case ARG_TABLE:
                 arg_tool.form = OUTPUT_TABLE;
                 return 0;
@@ -250,9 +223,6 @@ static int parse_argv(int argc, char **argv) {
                         &o, "--dir needs --to: a stopped node can only be backed up to an archive");
         if (arg_tool.level > 0 && !arg_tool.to && arg_verb->run != rotate_run)
                 return options_error(&o, "--level needs --to: only archives are compressed");
-        r = options_exclude(&o, ARG_DIR, 'b');
-        if (r < 0)
-                return r;
         if (arg_verb->run == list_run && arg_n_args > 0 && !s3_is_url(arg_args[0]))
                 return options_error(&o, "list takes no argument but the URL of a bucket");
         if (arg_verb->run == restore_run && (arg_n_args > 0) == (arg_tool.from_bucket != NULL))

@@ -10,7 +10,20 @@
 #include <unistd.h>
 
 #include "base/logging.h"
+#include "cli/connect.h"
 #include "cli/exit-code.h"
+
+bool arg_yes;
+const struct verb_option yes_options[] = { OPTION_YES, {} };
+
+int view_connect(struct view *v) {
+        const int r = connect_new(v->brokers, v->timeout_usec, &v->client);
+
+        if (r < 0)
+                return r == -EINVAL ? EXIT_USAGE : r;
+        connect_set_identity(v->client);
+        return 0;
+}
 
 int view_show(const struct view *v, const struct output *o) {
         int r;
@@ -47,13 +60,11 @@ bool view_ask(const char *format, ...) {
         return yes;
 }
 
-int view_confirm(const struct view *v, const char *format, ...) {
+int view_confirm(const char *format, ...) {
         va_list ap;
         bool yes;
 
-        assert(v);
-
-        if (v->yes)
+        if (arg_yes)
                 return 0;
         if (!isatty(STDIN_FILENO)) {
                 log_error("This command needs --yes when stdin is not a terminal");

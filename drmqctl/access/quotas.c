@@ -1,5 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqctl/access/quotas.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -11,6 +10,7 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "drmqctl/every-node.h"
+#include "drmqctl/view.h"
 
 #define QUOTAS (DRMQ_QUOTA_CONNECTIONS + 1)
 #define QUOTA_MAX (UINT64_C(1) << 40)
@@ -18,8 +18,7 @@
 static uint64_t arg_quotas[QUOTAS];
 static unsigned arg_given; /* one bit for each quota */
 
-int quota_parse_option(struct options *o, int id, const char *value) {
-        const unsigned quota = (unsigned) (id - ARG_QUOTA_PRODUCE);
+static int parse_quota(const struct options *o, int quota, const char *value) {
         const size_t n = strlen(value);
         char number[32];
 
@@ -27,13 +26,14 @@ int quota_parse_option(struct options *o, int id, const char *value) {
         arg_quotas[quota] = 0;
         if (word_is(value, "none"))
                 return 0;
-        if (id != ARG_QUOTA_CONNECTIONS && n > 2 && n < sizeof(number) &&
+        if (quota != DRMQ_QUOTA_CONNECTIONS && n > 2 && n < sizeof(number) &&
             streq(value + n - 2, "/s")) {
                 (void) snprintf(number, sizeof(number), "%.*s", (int) n - 2, value);
                 value = number;
         }
-        return id <= ARG_QUOTA_CONSUME ? options_size(o, value, 1, QUOTA_MAX, arg_quotas + quota)
-                                       : options_uint(o, value, 1, QUOTA_MAX, arg_quotas + quota);
+        return quota <= DRMQ_QUOTA_CONSUME
+                       ? options_size(o, value, 1, QUOTA_MAX, arg_quotas + quota)
+                       : options_uint(o, value, 1, QUOTA_MAX, arg_quotas + quota);
 }
 
 static int change(const struct view *v, const char *user, unsigned quotas, const uint64_t *values) {
@@ -47,7 +47,7 @@ static int change(const struct view *v, const char *user, unsigned quotas, const
         return EXIT_DONE;
 }
 
-int quota_set(char **args, size_t n_args, void *userdata) {
+static int quota_set(char **args, size_t n_args, void *userdata) {
         (void) n_args;
         if (arg_given == 0) {
                 log_error("quota set needs --produce, --consume, --requests or --connections");
@@ -56,14 +56,14 @@ int quota_set(char **args, size_t n_args, void *userdata) {
         return change(userdata, args[0], arg_given, arg_quotas);
 }
 
-int quota_remove(char **args, size_t n_args, void *userdata) {
+static int quota_remove(char **args, size_t n_args, void *userdata) {
         static const uint64_t none[QUOTAS];
 
         (void) n_args;
         return change(userdata, args[0], (1u << QUOTAS) - 1, none);
 }
 
-int quota_list(char **args, size_t n_args, void *userdata) {
+static int quota_list(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "USER", "user", OUTPUT_TEXT },
                 { "PRODUCE/S", "produce_bytes_per_second", OUTPUT_BYTES },
@@ -106,7 +106,7 @@ static void add_connection(struct output *o, const struct drmq_connection_info *
         output_text(o, c->client_name[0] ? c->client_name : NULL);
 }
 
-int connections_list(char **args, size_t n_args, void *userdata) {
+static int connections_list(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "NODE", "node", OUTPUT_NUMBER },      { "USER", "user", OUTPUT_TEXT },
                 { "ADDRESS", "address", OUTPUT_TEXT },  { "PROTOCOL", "protocol", OUTPUT_TEXT },
@@ -142,3 +142,50 @@ int connections_list(char **args, size_t n_args, void *userdata) {
         r = view_show(v, o);
         return r < 0 ? r : ns.status;
 }
+
+static const struct verb_option quota_options[] = {
+        { "produce",
+          "RATE",
+          "bytes in, such as 10M/s, or none",
+          .parse = parse_quota,
+          .key = DRMQ_QUOTA_PRODUCE },
+        { "consume",
+          "RATE",
+          "bytes out, such as 10M/s, or none",
+          .parse = parse_quota,
+          .key = DRMQ_QUOTA_CONSUME },
+        { "requests",
+          "RATE",
+          "requests, such as 500/s, or none",
+          .parse = parse_quota,
+          .key = DRMQ_QUOTA_REQUESTS },
+        { "connections",
+          "N",
+          "connections, or none",
+          .parse = parse_quota,
+          .key = DRMQ_QUOTA_CONNECTIONS },
+        {},
+};
+
+const struct verb quotas_verbs[] = {
+        { "quota list", "[USER]", "list quotas", quota_list, .example = "quota list" },
+        { "quota set",
+          "USER",
+          "limit a user on each node",
+          quota_set,
+          .example = "quota set billing --produce 10M/s --connections 100",
+          .details =
+                  "Each node applies the quota by itself. A client that exceeds a rate is slowed down. Quotas that are not named stay as they are.",
+          .options = quota_options },
+        { "quota remove",
+          "USER",
+          "remove all quotas of a user",
+          quota_remove,
+          .example = "quota remove billing" },
+        { "connections",
+          "[USER]",
+          "list who is connected, on all nodes",
+          connections_list,
+          .example = "connections" },
+        {},
+};

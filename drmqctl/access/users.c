@@ -1,5 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqctl/access/users.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,6 +14,8 @@
 #include "cli/prompt.h"
 #include "drmqctl/view.h"
 
+static bool arg_if_not_exists;
+
 #define TOKEN_ID_DIGITS 16u
 
 static const char *const role_names[] = { "user", "monitor", "admin" };
@@ -28,59 +29,33 @@ static struct drmq_token_limit arg_limit;
 static struct drmq_rule *arg_rules;
 static size_t arg_n_rules, arg_n_rules_allocated;
 
-int users_parse_option(struct options *o, int id, const char *value) {
-        int r;
-
-        switch (id) {
-        case ARG_ADMIN:
-        case ARG_MONITOR:
-                arg_role = id == ARG_ADMIN ? DRMQ_ROLE_ADMIN : DRMQ_ROLE_MONITOR;
-                return options_exclude(o, ARG_ADMIN, ARG_MONITOR);
-        case ARG_NO_PASSWORD:
-                arg_no_password = true;
-                return 0;
-        case ARG_PASSWORD_FILE:
-                arg_password_file = value;
-                return 0;
-        case ARG_LABEL:
-                arg_label = value;
-                return 0;
-        case ARG_TOKEN_READ:
-        case ARG_TOKEN_WRITE:
-                if (arg_limit.topic)
-                        return options_error(o, "A token can have only one --read or --write");
-                arg_limit = (struct drmq_token_limit){ value,
-                                                       id == ARG_TOKEN_READ ? DRMQ_RIGHT_READ
-                                                                            : DRMQ_RIGHT_WRITE };
-                return 0;
-        case ARG_EXPIRES:
-                r = options_duration(o, value, &arg_expires_usec);
-                if (r >= 0 && arg_expires_usec == 0)
-                        return options_error(o, "Option --expires: the time must not be 0");
-                if (arg_expires_usec == USEC_INFINITY)
-                        arg_expires_usec = 0;
-                return r;
-        default:
-                if (!grow(arg_rules, arg_n_rules_allocated, arg_n_rules + 1))
-                        return log_oom();
-                arg_rules[arg_n_rules++] = (struct drmq_rule){
-                        .resource = id == ARG_TOPIC_PATTERN   ? DRMQ_RESOURCE_TOPIC
-                                    : id == ARG_GROUP_PATTERN ? DRMQ_RESOURCE_GROUP
-                                                              : DRMQ_RESOURCE_TRANSACTION,
-                        .pattern = value,
-                };
-                return 0;
-        }
+static int parse_role(_unused_ const struct options *o, int role, _unused_ const char *value) {
+        arg_role = role;
+        return 0;
 }
 
-int users_finish_options(const struct options *o, const char *verb) {
-        if (streq(verb, "users add") || streq(verb, "users passwd"))
-                return options_exclude(o, ARG_PASSWORD_FILE, ARG_NO_PASSWORD);
-        if ((streq(verb, "acl allow") || streq(verb, "acl revoke")) && arg_n_rules == 0)
-                return options_error(o, "%s needs --topic, --group or --transactional-id", verb);
-        return arg_password_file && setenv("DRMQ_PASSWORD_FILE", arg_password_file, 1) < 0
-                       ? log_oom()
-                       : 0;
+static int parse_limit(const struct options *o, int right, const char *value) {
+        if (arg_limit.topic)
+                return options_error(o, "A token can have only one --read or --write");
+        arg_limit = (struct drmq_token_limit){ value, right };
+        return 0;
+}
+
+static int parse_expires(const struct options *o, _unused_ int key, const char *value) {
+        const int r = options_duration(o, value, &arg_expires_usec);
+
+        if (r >= 0 && arg_expires_usec == 0)
+                return options_error(o, "Option --expires: the time must not be 0");
+        if (arg_expires_usec == USEC_INFINITY)
+                arg_expires_usec = 0;
+        return r;
+}
+
+static int parse_rule(_unused_ const struct options *o, int resource, const char *value) {
+        if (!grow(arg_rules, arg_n_rules_allocated, arg_n_rules + 1))
+                return log_oom();
+        arg_rules[arg_n_rules++] = (struct drmq_rule){ .resource = resource, .pattern = value };
+        return 0;
 }
 
 static const char *role_name(enum drmq_role role) {
@@ -133,7 +108,7 @@ static int get_new_password(const char *user, struct password *p) {
         return 0;
 }
 
-int users_add(char **args, size_t n_args, void *userdata) {
+static int users_add(char **args, size_t n_args, void *userdata) {
         _cleanup_(password_done) struct password p = { 0 };
         const struct view *v = userdata;
         int r = get_new_password(args[0], &p);
@@ -142,12 +117,12 @@ int users_add(char **args, size_t n_args, void *userdata) {
         if (r != 0)
                 return r;
         r = drmq_user_add(v->client, args[0], p.text[0] ? p.text : NULL, arg_role);
-        if (r < 0 && !(r == -EEXIST && v->if_not_exists))
+        if (r < 0 && !(r == -EEXIST && arg_if_not_exists))
                 return connect_error(v->client, r, "Cannot add the user");
         return EXIT_DONE;
 }
 
-int users_passwd(char **args, size_t n_args, void *userdata) {
+static int users_passwd(char **args, size_t n_args, void *userdata) {
         _cleanup_(password_done) struct password p = { 0 };
         const struct view *v = userdata;
         int r = get_new_password(args[0], &p);
@@ -159,7 +134,7 @@ int users_passwd(char **args, size_t n_args, void *userdata) {
         return r < 0 ? connect_error(v->client, r, "Cannot change the password") : EXIT_DONE;
 }
 
-int users_role(char **args, size_t n_args, void *userdata) {
+static int users_role(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
 
         (void) n_args;
@@ -174,14 +149,14 @@ int users_role(char **args, size_t n_args, void *userdata) {
         return EXIT_USAGE;
 }
 
-int users_remove(char **args, size_t n_args, void *userdata) {
+static int users_remove(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         int r;
 
         (void) n_args;
         /* Unlike the deletion of a topic, this loses no message, so a script needs no --yes. */
-        if (!v->yes && prompt_is_possible() && isatty(STDIN_FILENO)) {
-                r = view_confirm(v, "Remove user %s with its permissions and tokens?", args[0]);
+        if (!arg_yes && prompt_is_possible() && isatty(STDIN_FILENO)) {
+                r = view_confirm("Remove user %s with its permissions and tokens?", args[0]);
                 if (r != 0)
                         return r;
         }
@@ -189,7 +164,7 @@ int users_remove(char **args, size_t n_args, void *userdata) {
         return r < 0 ? connect_error(v->client, r, "Cannot remove the user") : EXIT_DONE;
 }
 
-int users_list(char **args, size_t n_args, void *userdata) {
+static int users_list(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "USER", "user", OUTPUT_TEXT },
                 { "ROLE", "role", OUTPUT_TEXT },
@@ -217,7 +192,7 @@ int users_list(char **args, size_t n_args, void *userdata) {
         return show(v, o);
 }
 
-int whoami_show(char **args, size_t n_args, void *userdata) {
+static int whoami_show(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "USER", "user", OUTPUT_TEXT },
                 { "ROLE", "role", OUTPUT_TEXT },
@@ -272,6 +247,11 @@ static int change_rules(const struct view *v, char **args, bool allows) {
         const unsigned rights = parse_rights(args[1]);
         int r;
 
+        if (arg_n_rules == 0) {
+                log_error("acl %s needs --topic, --group or --transactional-id",
+                          allows ? "allow" : "revoke");
+                return EXIT_USAGE;
+        }
         if (rights == 0) {
                 log_error(
                         "'%s' is not a list of rights; use read, write and manage with commas, or all",
@@ -284,12 +264,12 @@ static int change_rules(const struct view *v, char **args, bool allows) {
         return r < 0 ? connect_error(v->client, r, "Cannot change the permissions") : EXIT_DONE;
 }
 
-int acl_allow(char **args, size_t n_args, void *userdata) {
+static int acl_allow(char **args, size_t n_args, void *userdata) {
         (void) n_args;
         return change_rules(userdata, args, /* allows= */ true);
 }
 
-int acl_revoke(char **args, size_t n_args, void *userdata) {
+static int acl_revoke(char **args, size_t n_args, void *userdata) {
         (void) n_args;
         return change_rules(userdata, args, /* allows= */ false);
 }
@@ -308,7 +288,7 @@ static void output_rights(struct output *o, unsigned rights) {
         output_text(o, text);
 }
 
-int acl_list(char **args, size_t n_args, void *userdata) {
+static int acl_list(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "USER", "user", OUTPUT_TEXT },
                 { "RESOURCE", "resource", OUTPUT_TEXT },
@@ -346,7 +326,7 @@ static void output_token_id(struct output *o, uint64_t id) {
         output_text(o, text);
 }
 
-int tokens_create(char **args, size_t n_args, void *userdata) {
+static int tokens_create(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "TOKEN", "token", OUTPUT_TEXT },
                 { NULL, "id", OUTPUT_TEXT },
@@ -373,7 +353,7 @@ int tokens_create(char **args, size_t n_args, void *userdata) {
         return show(v, o);
 }
 
-int tokens_revoke(char **args, size_t n_args, void *userdata) {
+static int tokens_revoke(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         int r;
 
@@ -388,7 +368,7 @@ int tokens_revoke(char **args, size_t n_args, void *userdata) {
         return r < 0 ? connect_error(v->client, r, "Cannot revoke the token") : EXIT_DONE;
 }
 
-int tokens_list(char **args, size_t n_args, void *userdata) {
+static int tokens_list(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "ID", "id", OUTPUT_TEXT },           { "USER", "user", OUTPUT_TEXT },
                 { "CREATED", "created", OUTPUT_TIME }, { "EXPIRES", "expires", OUTPUT_TIME },
@@ -420,3 +400,137 @@ int tokens_list(char **args, size_t n_args, void *userdata) {
         }
         return show(v, o);
 }
+
+static const struct verb_option user_options[] = {
+        { "password-file",
+          "FILE",
+          "read the new password from FILE; - is stdin",
+          .text = &arg_password_file,
+          .excludes = "no-password" },
+        { "admin",
+          NULL,
+          "make the user an administrator",
+          .parse = parse_role,
+          .key = DRMQ_ROLE_ADMIN,
+          .excludes = "monitor" },
+        { "monitor",
+          NULL,
+          "let the user see all names and metrics",
+          .parse = parse_role,
+          .key = DRMQ_ROLE_MONITOR },
+        { "no-password", NULL, "the user has no password", .flag = &arg_no_password },
+        { "if-not-exists", NULL, "allow a repeat", .flag = &arg_if_not_exists },
+        {},
+};
+
+static const struct verb_option passwd_options[] = {
+        { "password-file",
+          "FILE",
+          "read the new password from FILE; - is stdin",
+          .text = &arg_password_file,
+          .excludes = "no-password" },
+        { "no-password", NULL, "the user has no password", .flag = &arg_no_password },
+        {},
+};
+
+static const struct verb_option acl_options[] = {
+        { "topic",
+          "PATTERN",
+          "topics; repeatable",
+          .parse = parse_rule,
+          .key = DRMQ_RESOURCE_TOPIC },
+        { "group",
+          "PATTERN",
+          "groups; repeatable",
+          .parse = parse_rule,
+          .key = DRMQ_RESOURCE_GROUP },
+        { "transactional-id",
+          "PATTERN",
+          "transactional ids; repeatable",
+          .parse = parse_rule,
+          .key = DRMQ_RESOURCE_TRANSACTION },
+        {},
+};
+
+static const struct verb_option token_options[] = {
+        { "expires", "TIME", "expire after TIME (default never)", .parse = parse_expires },
+        { "label", "TEXT", "a note for tokens list", .text = &arg_label },
+        { "read", "TOPIC", "it can only read TOPIC", .parse = parse_limit, .key = DRMQ_RIGHT_READ },
+        { "write",
+          "TOPIC",
+          "it can only write to TOPIC",
+          .parse = parse_limit,
+          .key = DRMQ_RIGHT_WRITE },
+        {},
+};
+
+const struct verb users_verbs[] = {
+        { "whoami",
+          "",
+          "show the user and the role that the node sees",
+          whoami_show,
+          .example = "whoami" },
+        { "users list", "[USER]", "list users", users_list, .example = "users list" },
+        { "users add",
+          "USER",
+          "add a user",
+          users_add,
+          .example = "users add billing --password-file pw.txt",
+          .details =
+                  "Without --password-file, it asks for the password on the terminal. A user without a password logs in with a client certificate or a token.",
+          .completes = "",
+          .options = user_options },
+        { "users passwd",
+          "USER",
+          "change the password of a user",
+          users_passwd,
+          .example = "users passwd billing --password-file pw.txt",
+          .details = "Open connections and tokens stay valid.",
+          .options = passwd_options },
+        { "users role",
+          "USER ROLE",
+          "make a user an admin, a monitor or a plain user",
+          users_role,
+          .example = "users role billing monitor",
+          .completes = "USER admin|monitor|user" },
+        { "users remove",
+          "USER",
+          "remove a user and close its connections",
+          users_remove,
+          .example = "users remove billing",
+          .options = yes_options },
+        { "acl list", "[USER]", "list permission rules", acl_list, .example = "acl list billing" },
+        { "acl allow",
+          "USER RIGHTS",
+          "grant rights on topics or groups",
+          acl_allow,
+          .example = "acl allow billing read,write --topic 'orders*'",
+          .details =
+                  "RIGHTS is a list of read, write and manage with commas, or all. In a pattern, * stands for any characters.",
+          .completes = "USER read|write|manage|all",
+          .options = acl_options },
+        { "acl revoke",
+          "USER RIGHTS",
+          "take rights away",
+          acl_revoke,
+          .example = "acl revoke billing write --topic 'orders*'",
+          .details =
+                  "The pattern must be the one that acl list shows. The user's connections are closed, and its clients reconnect.",
+          .completes = "USER read|write|manage|all",
+          .options = acl_options },
+        { "tokens list", "[USER]", "list bearer tokens", tokens_list, .example = "tokens list" },
+        { "tokens create",
+          "USER",
+          "print a new bearer token with the rights of a user",
+          tokens_create,
+          .example = "tokens create billing --expires 90d",
+          .details =
+                  "The token is shown only once. With --read or --write, it also works in a URL of the gateway.",
+          .options = token_options },
+        { "tokens revoke",
+          "ID",
+          "revoke a token and close its connections",
+          tokens_revoke,
+          .example = "tokens revoke 5f0c2a9e71d4b803" },
+        {},
+};

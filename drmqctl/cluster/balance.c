@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqctl/cluster/balance.h"
 
 #include <inttypes.h>
 
 #include "base/logging.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
+#include "drmqctl/view.h"
 
 static void output_known(struct output *o, uint64_t value, bool is_known) {
         if (is_known)
@@ -128,7 +128,7 @@ static void log_obstacles(const struct drmq_balance_info *info) {
                                    info->nodes[i].node_id);
 }
 
-int balance_show(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
+static int balance_show(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "State", "state", OUTPUT_TEXT },
                 { NULL, "paused", OUTPUT_YES_NO },
@@ -162,7 +162,7 @@ int balance_show(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         return r;
 }
 
-int balance_pause(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
+static int balance_pause(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         const struct view *v = userdata;
         const int r = drmq_balance_pause(v->client);
 
@@ -173,7 +173,7 @@ int balance_pause(_unused_ char **args, _unused_ size_t n_args, void *userdata) 
         return EXIT_DONE;
 }
 
-int balance_resume(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
+static int balance_resume(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         const struct view *v = userdata;
         const int r = drmq_balance_resume(v->client);
 
@@ -182,3 +182,19 @@ int balance_resume(_unused_ char **args, _unused_ size_t n_args, void *userdata)
         log_info("Balancing is resumed");
         return EXIT_DONE;
 }
+
+const struct verb balance_verbs[] = {
+        { "balance",
+          "",
+          "show how even the cluster is, and the planned and running moves",
+          balance_show,
+          .example = "balance --json" },
+        { "balance pause",
+          "",
+          "stop starting moves and replacing dead nodes",
+          balance_pause,
+          .example = "balance pause",
+          .details = "Running moves finish. Drains and removals of nodes still proceed." },
+        { "balance resume", "", "end a pause", balance_resume, .example = "balance resume" },
+        {},
+};

@@ -13,6 +13,9 @@
 #include "cli/exit-code.h"
 #include "cli/progress.h"
 #include "drmqctl/every-node.h"
+#include "drmqctl/view.h"
+
+static bool arg_progress, arg_wait;
 
 static const struct drmq_cleaner_info *cleaners_of(const struct node_client *n) {
         return n->infos;
@@ -60,13 +63,13 @@ static struct totals nodes_sum(const struct every_node *ns) {
         return sum;
 }
 
-static void nodes_wait(const struct view *v, struct every_node *ns) {
+static void nodes_wait(struct every_node *ns) {
         const struct totals first = nodes_sum(ns);
         struct progress progress;
         bool is_cleaning;
 
         progress_init(
-                &progress, v->progress ? PROGRESS_ALWAYS : PROGRESS_ON_TERMINAL, "replicas", 0);
+                &progress, arg_progress ? PROGRESS_ALWAYS : PROGRESS_ON_TERMINAL, "replicas", 0);
         do {
                 const struct timespec pause = { .tv_nsec = 50L * 1000 * 1000 };
                 char freed[FORMAT_MAX], note[FORMAT_MAX + 16];
@@ -161,15 +164,36 @@ static int run(const struct view *v, bool start) {
          * asked before. */
         if (start && ns.n > 1)
                 (void) nodes_ask(&ns, start);
-        if (nodes_ask(&ns, start) && v->wait)
-                nodes_wait(v, &ns);
+        if (nodes_ask(&ns, start) && arg_wait)
+                nodes_wait(&ns);
         return nodes_show_cleaners(v, &ns);
 }
 
-int clean_start(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
+static int clean_start(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         return run(userdata, /* start= */ true);
 }
 
-int clean_status(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
+static int clean_status(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         return run(userdata, /* start= */ false);
 }
+
+static const struct verb_option start_options[] = {
+        { "wait", NULL, "wait until it is finished", .flag = &arg_wait },
+        { "progress", NULL, "show progress", .flag = &arg_progress },
+        {},
+};
+
+const struct verb clean_verbs[] = {
+        { "clean",
+          "",
+          "free the disk space of deleted messages now, on all nodes",
+          clean_start,
+          .example = "clean --wait",
+          .options = start_options },
+        { "clean status",
+          "",
+          "show the cleaner of each replica",
+          clean_status,
+          .example = "clean status --table" },
+        {},
+};

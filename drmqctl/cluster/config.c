@@ -68,7 +68,7 @@ static void say_unknown(const struct drmq_config_key *keys, size_t n, const char
                   best ? "?" : "");
 }
 
-int config_show(char **args, size_t n_args, void *userdata) {
+static int config_show(char **args, size_t n_args, void *userdata) {
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
         const struct drmq_config_key *keys;
@@ -175,7 +175,7 @@ static bool restricts_caller(drmq_client *c, const char *key, const char *value)
                drmq_caller(c, &caller) >= 0 && streq(caller->name, "anonymous");
 }
 
-int config_set(char **args, size_t n_args, void *userdata) {
+static int config_set(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         const struct drmq_user_info *users;
         bool is_restricted;
@@ -210,7 +210,7 @@ int config_set(char **args, size_t n_args, void *userdata) {
         return EXIT_DONE;
 }
 
-int config_unset(char **args, size_t n_args, void *userdata) {
+static int config_unset(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         int r;
 
@@ -219,3 +219,25 @@ int config_unset(char **args, size_t n_args, void *userdata) {
         r = drmq_config_set(v->client, args[0], /* value= */ NULL);
         return r < 0 ? connect_error(v->client, r, "Cannot unset %s", args[0]) : EXIT_DONE;
 }
+
+const struct verb config_verbs[] = {
+        { "config show",
+          "[KEY]...",
+          "show configuration values and their sources",
+          config_show,
+          .example = "config show log.max_age",
+          .completes = "CONFIG..." },
+        { "config set",
+          "KEY VALUE",
+          "set a key on all nodes that do not override it",
+          config_set,
+          .example = "config set log.max_age 30d",
+          .completes = "CONFIG" },
+        { "config unset",
+          "KEY",
+          "remove a cluster-wide setting",
+          config_unset,
+          .example = "config unset log.max_age",
+          .completes = "CONFIG" },
+        {},
+};

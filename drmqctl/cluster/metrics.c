@@ -157,7 +157,7 @@ static int put_json(struct writer *w, const char *s) {
         return text.n == 0 ? 0 : -EPROTO;
 }
 
-int metrics_show(char **args, size_t n_args, void *userdata) {
+static int metrics_show(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         struct writer w;
         const char *text;
@@ -194,3 +194,12 @@ int metrics_show(char **args, size_t n_args, void *userdata) {
         writer_done(&w);
         return r < 0 ? r : EXIT_DONE;
 }
+
+const struct verb metrics_verbs[] = {
+        { "metrics",
+          "",
+          "print node metrics in Prometheus format",
+          metrics_show,
+          .example = "metrics" },
+        {},
+};

@@ -77,7 +77,7 @@ static int add_row(struct output *o, const struct drmq_cluster_info *info, size_
         return 0;
 }
 
-int nodes_show(char **args, size_t n_args, void *userdata) {
+static int nodes_show(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "NODE", "node", OUTPUT_NUMBER },
                 { "ADDRESS", "address", OUTPUT_TEXT },
@@ -148,7 +148,7 @@ static int changed(const struct view *v, int r, const char *what, uint64_t node,
         return EXIT_DONE;
 }
 
-int node_add(char **args, size_t n_args, void *userdata) {
+static int node_add(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         uint64_t node;
         int r;
@@ -185,7 +185,7 @@ static int warn_of_shortfalls(const struct view *v, uint64_t node) {
         return 0;
 }
 
-int node_remove(char **args, size_t n_args, void *userdata) {
+static int node_remove(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         uint64_t node;
         int r;
@@ -197,7 +197,7 @@ int node_remove(char **args, size_t n_args, void *userdata) {
                 r = warn_of_shortfalls(v, node);
         if (r != 0)
                 return r;
-        r = view_confirm(v, "Permanently remove node %s from the cluster?", args[0]);
+        r = view_confirm("Permanently remove node %s from the cluster?", args[0]);
         if (r != 0)
                 return r;
         return changed(v,
@@ -224,17 +224,17 @@ static int node_set_drained(const struct view *v, char **args, bool on) {
                           : "The node can become a leader again");
 }
 
-int node_drain(char **args, size_t n_args, void *userdata) {
+static int node_drain(char **args, size_t n_args, void *userdata) {
         (void) n_args;
         return node_set_drained(userdata, args, /* on= */ true);
 }
 
-int node_undrain(char **args, size_t n_args, void *userdata) {
+static int node_undrain(char **args, size_t n_args, void *userdata) {
         (void) n_args;
         return node_set_drained(userdata, args, /* on= */ false);
 }
 
-int node_replace(char **args, size_t n_args, void *userdata) {
+static int node_replace(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         uint64_t node;
         int r;
@@ -246,8 +246,7 @@ int node_replace(char **args, size_t n_args, void *userdata) {
                 r = check_address(args[1]);
         if (r != 0)
                 return r;
-        r = view_confirm(v,
-                         "Replace node %s with an empty node? Data that exists only on "
+        r = view_confirm("Replace node %s with an empty node? Data that exists only on "
                          "its disk will be lost.",
                          args[0]);
         if (r != 0)
@@ -259,3 +258,43 @@ int node_replace(char **args, size_t n_args, void *userdata) {
                        "The replacement may now join: start it with --join and the "
                        "address of any existing node");
 }
+
+const struct verb nodes_verbs[] = {
+        { "nodes",
+          "",
+          "list the nodes and the links between them",
+          nodes_show,
+          .example = "nodes --table" },
+        { "node add",
+          "NODE ADDRESS",
+          "allow a new node to join the cluster",
+          node_add,
+          .example = "node add 4 node4.example.com:9092",
+          .details = "Afterwards, start the new node with drmqd --join and the address of any "
+                     "existing node." },
+        { "node remove",
+          "NODE",
+          "move all replicas off a node and remove it permanently",
+          node_remove,
+          .example = "node remove 3",
+          .details = "Asks for confirmation on a terminal, and otherwise needs --yes.",
+          .options = yes_options },
+        { "node drain",
+          "NODE",
+          "move leaderships and replicas to other nodes",
+          node_drain,
+          .example = "node drain 3" },
+        { "node undrain",
+          "NODE",
+          "cancel a drain or a removal in progress",
+          node_undrain,
+          .example = "node undrain 3" },
+        { "node replace",
+          "NODE ADDRESS",
+          "replace a node whose disk is lost with an empty one",
+          node_replace,
+          .example = "node replace 3 node3.example.com:9092",
+          .details = "Asks for confirmation on a terminal, and otherwise needs --yes.",
+          .options = yes_options },
+        {},
+};

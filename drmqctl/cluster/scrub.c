@@ -1,5 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqctl/cluster/scrub.h"
 
 #include <inttypes.h>
 #include <time.h>
@@ -10,6 +9,9 @@
 #include "cli/exit-code.h"
 #include "cli/progress.h"
 #include "drmqctl/every-node.h"
+#include "drmqctl/view.h"
+
+static bool arg_progress, arg_wait;
 
 /* Asks all nodes that have not failed. Returns whether any of them is still busy. */
 static bool ask(struct every_node *ns, bool start) {
@@ -32,11 +34,11 @@ static bool ask(struct every_node *ns, bool start) {
         return is_busy;
 }
 
-static void wait_for_all(const struct view *v, struct every_node *ns) {
+static void wait_for_all(struct every_node *ns) {
         struct progress progress;
         bool is_busy;
 
-        progress_init(&progress, v->progress ? PROGRESS_ALWAYS : PROGRESS_ON_TERMINAL, "nodes", 0);
+        progress_init(&progress, arg_progress ? PROGRESS_ALWAYS : PROGRESS_ON_TERMINAL, "nodes", 0);
         do {
                 const struct timespec pause = { .tv_nsec = 50L * 1000 * 1000 };
                 struct progress_state state = { 0 };
@@ -197,15 +199,36 @@ static int run(const struct view *v, bool start) {
         if (r != 0)
                 return r;
 
-        if (ask(&ns, start) && v->wait)
-                wait_for_all(v, &ns);
+        if (ask(&ns, start) && arg_wait)
+                wait_for_all(&ns);
         return show(v, &ns);
 }
 
-int scrub_start(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
+static int scrub_start(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         return run(userdata, /* start= */ true);
 }
 
-int scrub_status(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
+static int scrub_status(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         return run(userdata, /* start= */ false);
 }
+
+static const struct verb_option start_options[] = {
+        { "wait", NULL, "wait until it is finished", .flag = &arg_wait },
+        { "progress", NULL, "show progress", .flag = &arg_progress },
+        {},
+};
+
+const struct verb scrub_verbs[] = {
+        { "scrub start",
+          "",
+          "verify all files now, on all nodes, and repair what is corrupt",
+          scrub_start,
+          .example = "scrub start --wait",
+          .options = start_options },
+        { "scrub status",
+          "",
+          "show the scrubber of each node, and what is corrupt",
+          scrub_status,
+          .example = "scrub status --table" },
+        {},
+};

@@ -14,6 +14,10 @@
 #include "drmqctl/members.h"
 #include "drmqctl/view.h"
 
+static bool arg_is_auto;
+static const char *arg_to;
+static uint32_t arg_n_replicas;
+
 /* A shard that is added is there by then, if its nodes are; looked for at each event, and as often as this. */
 #define MADE_USEC (10 * USEC_PER_SEC)
 #define LOOK_USEC (100 * USEC_PER_MSEC)
@@ -25,7 +29,7 @@ static int parse_shard(const char *s, uint64_t *ret) {
         return EXIT_USAGE;
 }
 
-int shards_show(char **args, size_t n_args, void *userdata) {
+static int shards_show(char **args, size_t n_args, void *userdata) {
         _cleanup_(gathering_freep) struct gathering *g = NULL;
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
@@ -74,7 +78,7 @@ static int wait_for_shard(drmq_client *c, uint64_t shard) {
         return r;
 }
 
-int shards_add(char **args, size_t n_args, void *userdata) {
+static int shards_add(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = { { "SHARD", "shard", OUTPUT_NUMBER } };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
@@ -84,7 +88,7 @@ int shards_add(char **args, size_t n_args, void *userdata) {
         (void) args;
         (void) n_args;
 
-        r = drmq_shard_add(v->client, v->n_replicas, &shard);
+        r = drmq_shard_add(v->client, arg_n_replicas, &shard);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot add a shard");
         /* It is decided, whatever comes of it here: who asked again would get another one. */
@@ -122,7 +126,7 @@ static int list_shards(drmq_client *c, uint64_t **ret, size_t *ret_n) {
         return 0;
 }
 
-int shards_alter(char **args, size_t n_args, void *userdata) {
+static int shards_alter(char **args, size_t n_args, void *userdata) {
         _cleanup_(mem_freep) uint64_t *numbers = NULL;
         const struct view *v = userdata;
         uint64_t one;
@@ -131,7 +135,7 @@ int shards_alter(char **args, size_t n_args, void *userdata) {
 
         (void) n_args;
 
-        if (v->n_replicas == 0) {
+        if (arg_n_replicas == 0) {
                 log_error("'shards alter' needs --replicas; see drmqctl --help");
                 return EXIT_USAGE;
         }
@@ -143,7 +147,7 @@ int shards_alter(char **args, size_t n_args, void *userdata) {
         for (size_t i = 0; i < n; i++) {
                 const uint64_t shard = numbers ? numbers[i] : one;
 
-                r = drmq_shard_set_replicas(v->client, shard, v->n_replicas);
+                r = drmq_shard_set_replicas(v->client, shard, arg_n_replicas);
                 if (r < 0)
                         return connect_error(v->client, r, "Cannot alter shard %" PRIu64, shard);
         }
@@ -159,7 +163,7 @@ static int unpin_leader(drmq_client *c, uint64_t shard) {
         return EXIT_DONE;
 }
 
-int transfer_leader(char **args, size_t n_args, void *userdata) {
+static int transfer_leader(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         uint64_t shard, to = 0, leader;
         int r;
@@ -169,10 +173,10 @@ int transfer_leader(char **args, size_t n_args, void *userdata) {
         r = parse_shard(args[0], &shard);
         if (r != 0)
                 return r;
-        if (v->is_auto)
+        if (arg_is_auto)
                 return unpin_leader(v->client, shard);
-        if (v->to && (parse_uint64(v->to, &to) < 0 || to == 0)) {
-                log_error("Option --to: '%s' is not a node number; see drmqctl --help", v->to);
+        if (arg_to && (parse_uint64(arg_to, &to) < 0 || to == 0)) {
+                log_error("Option --to: '%s' is not a node number; see drmqctl --help", arg_to);
                 return EXIT_USAGE;
         }
 
@@ -184,7 +188,7 @@ int transfer_leader(char **args, size_t n_args, void *userdata) {
         return EXIT_DONE;
 }
 
-int leader_show(char **args, size_t n_args, void *userdata) {
+static int leader_show(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "SHARD", "shard", OUTPUT_NUMBER },
                 { "LEADER", "leader", OUTPUT_NUMBER },
@@ -231,3 +235,57 @@ int leader_show(char **args, size_t n_args, void *userdata) {
                 return r;
         return n_led == g->n_shards ? EXIT_DONE : EXIT_UNREACHABLE;
 }
+
+static const struct verb_option replicas_options[] = {
+        { "replicas",
+          "N",
+          "number of replicas",
+          .u32 = &arg_n_replicas,
+          .min = 1,
+          .max = VIEW_REPLICAS_MAX },
+        {},
+};
+
+static const struct verb_option transfer_options[] = {
+        { "to",
+          "NODE",
+          "the new leader (default: the most up-to-date replica)",
+          .text = &arg_to,
+          .excludes = "auto" },
+        { "auto", NULL, "let the balancer choose the leader again", .flag = &arg_is_auto },
+        {},
+};
+
+const struct verb shards_verbs[] = {
+        { "leader",
+          "[SHARD]",
+          "show the leader of each shard, or of one shard",
+          leader_show,
+          .example = "leader 1" },
+        { "shards",
+          "",
+          "list the replicas of each shard and their lag",
+          shards_show,
+          .example = "shards --json" },
+        { "shards add",
+          "",
+          "add a data shard",
+          shards_add,
+          .example = "shards add --replicas 3",
+          .options = replicas_options },
+        { "shards alter",
+          "SHARD|all",
+          "change the number of replicas of a shard",
+          shards_alter,
+          .example = "shards alter all --replicas 3",
+          .details = "--replicas is required, and cannot exceed the number of nodes.",
+          .options = replicas_options },
+        { "transfer-leader",
+          "SHARD",
+          "move the leadership of a shard to another node",
+          transfer_leader,
+          .example = "transfer-leader 1 --to 2",
+          .details = "--to pins the leadership to that node until you use --auto.",
+          .options = transfer_options },
+        {},
+};

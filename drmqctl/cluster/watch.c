@@ -69,7 +69,7 @@ static int show_lines(const struct drmq_event *events, size_t n) {
         return log_error_errno(-errno, "Cannot write to stdout: %m");
 }
 
-int watch_show(char **args, size_t n_args, void *userdata) {
+static int watch_show(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         struct drmq_watch at = {};
         const struct drmq_event *events;
@@ -95,3 +95,12 @@ int watch_show(char **args, size_t n_args, void *userdata) {
                         return EXIT_DONE;
         }
 }
+
+const struct verb watch_verbs[] = {
+        { "watch",
+          "",
+          "follow elections, membership changes and lag",
+          watch_show,
+          .example = "watch" },
+        {},
+};

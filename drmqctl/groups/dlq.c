@@ -13,11 +13,15 @@
 #include "cli/compacted.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
+#include "cli/rate.h"
 #include "cli/interrupt.h"
 #include "cli/progress.h"
 #include "cli/writer.h"
 #include "dlq/redrive.h"
 #include "drmqctl/groups/dlq.h"
+#include "drmqctl/view.h"
+
+static double arg_rate;
 
 /* Rows that are shown together. */
 #define SHOW_ROWS 1000u
@@ -94,7 +98,7 @@ static int find_topics(drmq_client *c,
         return 0;
 }
 
-int dlq_list(char **args, size_t n_args, void *userdata) {
+static int dlq_list(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "GROUP", "group", OUTPUT_TEXT },          { "TOPIC", "topic", OUTPUT_TEXT },
                 { "MESSAGES", "messages", OUTPUT_NUMBER },  { "LAST", "last_append", OUTPUT_TIME },
@@ -400,7 +404,7 @@ static int find_letters(const struct view *v, char **args, struct dead_topic *t)
                                      : r;
 }
 
-int dlq_show(char **args, size_t n_args, void *userdata) {
+static int dlq_show(char **args, size_t n_args, void *userdata) {
         _cleanup_(dead_topic_done) struct dead_topic t = {};
         struct show s = { .view = userdata, .letters = &t };
         int r;
@@ -427,7 +431,7 @@ int dlq_show(char **args, size_t n_args, void *userdata) {
 
 /* Waits until the next one may go; keeps the lease on it. */
 static int pace(const struct view *v, usec_t begun_usec, uint64_t n_sent) {
-        const double rate = v->rate;
+        const double rate = arg_rate;
         usec_t due;
 
         if (rate <= 0)
@@ -543,7 +547,7 @@ static int warn_of_other_groups(drmq_client *c, const struct dead_topic *t) {
         return 0;
 }
 
-int dlq_redrive(char **args, size_t n_args, void *userdata) {
+static int dlq_redrive(char **args, size_t n_args, void *userdata) {
         _cleanup_(dead_topic_done) struct dead_topic t = {};
         const struct view *v = userdata;
         struct progress progress;
@@ -599,7 +603,7 @@ int dlq_redrive(char **args, size_t n_args, void *userdata) {
 
 /* ---- Purge ---- */
 
-int dlq_purge(char **args, size_t n_args, void *userdata) {
+static int dlq_purge(char **args, size_t n_args, void *userdata) {
         _cleanup_(dead_topic_done) struct dead_topic t = {};
         const struct view *v = userdata;
         int r;
@@ -611,8 +615,7 @@ int dlq_purge(char **args, size_t n_args, void *userdata) {
                 return none_there(v, args[0], args[1]);
         if (r < 0)
                 return r;
-        r = view_confirm(v,
-                         "Delete %" PRIu64 " dead %s of group %s for topic %s?",
+        r = view_confirm("Delete %" PRIu64 " dead %s of group %s for topic %s?",
                          t.n_left,
                          plural(t.n_left, "letter", "letters"),
                          args[0],
@@ -623,3 +626,43 @@ int dlq_purge(char **args, size_t n_args, void *userdata) {
         return r < 0 && r != -ENOENT ? connect_error(v->client, r, "Cannot delete %s", t.name)
                                      : EXIT_DONE;
 }
+
+static int parse_rate(const struct options *o, _unused_ int key, const char *value) {
+        return options_rate(o, value, &arg_rate);
+}
+
+static const struct verb_option redrive_options[] = {
+        { "rate", "N[/s|/min|/h]", "maximum message rate", .parse = parse_rate },
+        {},
+};
+
+const struct verb dlq_verbs[] = {
+        { "dlq list",
+          "[GROUP [TOPIC]]",
+          "count dead letters by group and topic",
+          dlq_list,
+          .example = "dlq list billing" },
+        { "dlq show",
+          "GROUP TOPIC",
+          "show dead letters and why they failed",
+          dlq_show,
+          .example = "dlq show billing orders" },
+        { "dlq redrive",
+          "GROUP TOPIC",
+          "resend each dead letter to its topic once; every group that "
+          "reads the topic receives it again",
+          dlq_redrive,
+          .example = "dlq redrive billing orders --rate 100/s",
+          .details = "The dead letters are appended to TOPIC as new messages. Other groups that "
+                     "had already finished these messages therefore process them a second time. "
+                     "The command names those groups on stderr. dlq retry sends to one group only.",
+          .options = redrive_options },
+        { "dlq purge",
+          "GROUP TOPIC",
+          "delete dead letters",
+          dlq_purge,
+          .example = "dlq purge billing orders",
+          .details = "Asks for confirmation on a terminal, and otherwise needs --yes.",
+          .options = yes_options },
+        {},
+};

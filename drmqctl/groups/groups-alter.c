@@ -9,13 +9,15 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/group-settings.h"
+#include "drmqctl/view.h"
 
 #define ERROR_TEXT_MAX 512u
 
 static struct drmq_group_setting arg_settings[DRMQ_GROUP_KEYS];
 static size_t arg_n_settings;
 
-int groups_alter_parse_option(const struct options *o, enum drmq_group_key key, const char *value) {
+static int parse_setting(const struct options *o, int id, const char *value) {
+        const enum drmq_group_key key = id;
         size_t i = 0;
 
         while (i < arg_n_settings && arg_settings[i].key != key)
@@ -50,7 +52,7 @@ static int warn_of_limits(const struct view *v, const char *group) {
         return 0;
 }
 
-int groups_alter(char **args, _unused_ size_t n_args, void *userdata) {
+static int groups_alter(char **args, _unused_ size_t n_args, void *userdata) {
         const struct view *v = userdata;
         int r;
 
@@ -147,3 +149,56 @@ void group_note_kept_settings(const struct view *v, const char *group) {
                          group,
                          group);
 }
+
+static const struct verb_option group_alter_options[] = {
+        { "rate",
+          "N[/s|/min|/h]",
+          "maximum message rate",
+          .parse = parse_setting,
+          .key = DRMQ_GROUP_RATE },
+        { "concurrency",
+          "N",
+          "lease up to N messages at a time, or none",
+          .parse = parse_setting,
+          .key = DRMQ_GROUP_CONCURRENCY },
+        { "per-key",
+          "N",
+          "lease up to N messages of one key, or none",
+          .parse = parse_setting,
+          .key = DRMQ_GROUP_PER_KEY },
+        { "lease",
+          "TIME",
+          "the time of a lease (default 30s)",
+          .parse = parse_setting,
+          .key = DRMQ_GROUP_LEASE },
+        { "tries",
+          "N",
+          "dead-letter after N failures (default 5)",
+          .parse = parse_setting,
+          .key = DRMQ_GROUP_TRIES },
+        { "backoff",
+          "MIN[:MAX]",
+          "retry delay (default 1s:5min)",
+          .parse = parse_setting,
+          .key = DRMQ_GROUP_BACKOFF },
+        { "breaker",
+          "on|off",
+          "pause if most messages become dead letters",
+          .parse = parse_setting,
+          .key = DRMQ_GROUP_BREAKER,
+          .completes = "on|off|default" },
+        {},
+};
+
+const struct verb groups_alter_verbs[] = {
+        { "groups alter",
+          "GROUP",
+          "change the settings and limits of a group",
+          groups_alter,
+          .example = "groups alter billing --rate 10/s --tries 8",
+          .details =
+                  "The settings hold for all topics and workers of the group, and override the "
+                  "workers' options. The group need not exist. The value \"default\" removes a setting.",
+          .options = group_alter_options },
+        {},
+};

@@ -21,6 +21,11 @@
 #include "drmqctl/topics/transactions.h"
 #include "drmqctl/view.h"
 
+static bool arg_has_partition;
+static const char *arg_to, *arg_reason;
+static uint32_t arg_partition;
+static uint64_t arg_delay_usec;
+
 /* The oldest messages are read of so many partitions. */
 #define OLDEST_PARTITIONS_MAX 100u
 #define OLDEST_WAIT_USEC USEC_PER_SEC
@@ -80,7 +85,7 @@ static void list_shared(const struct drmq_groups_survey *survey, struct output *
         }
 }
 
-int groups_list(char **args, size_t n_args, void *userdata) {
+static int groups_list(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "GROUP", "group", OUTPUT_TEXT },
                 { "TOPIC", "topic", OUTPUT_TEXT },
@@ -307,7 +312,7 @@ describe_single(const struct view *v, const char *group, struct output **positio
         return view_show(v, o);
 }
 
-int groups_describe(char **args, size_t n_args, void *userdata) {
+static int groups_describe(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "Group", "group", OUTPUT_TEXT },
                 { "Kind", "kind", OUTPUT_TEXT },
@@ -398,8 +403,8 @@ static int find_partition(const struct view *v, const char *topic, uint32_t *ret
         const struct drmq_topic_info *t;
         int r;
 
-        if (v->has_partition) {
-                *ret = v->partition;
+        if (arg_has_partition) {
+                *ret = arg_partition;
                 return 0;
         }
         r = drmq_topic_describe(v->client, topic, &t);
@@ -514,7 +519,7 @@ parse_job(const struct view *v, char **args, uint32_t *ret_partition, uint64_t *
                 log_error("'%.64s' is not a job: expected OFFSET or PARTITION:OFFSET", args[2]);
                 return EXIT_USAGE;
         }
-        if (v->has_partition && v->partition != id.partition) {
+        if (arg_has_partition && arg_partition != id.partition) {
                 log_error("Job %s is not in the partition that --partition names", args[2]);
                 return EXIT_USAGE;
         }
@@ -550,7 +555,7 @@ static int find_by_position(const struct view *v,
         return 0;
 }
 
-int groups_why(char **args, size_t n_args, void *userdata) {
+static int groups_why(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "Group", "group", OUTPUT_TEXT },
                 { "Topic", "topic", OUTPUT_TEXT },
@@ -660,10 +665,10 @@ int groups_why(char **args, size_t n_args, void *userdata) {
 
 /* ---- Changes ---- */
 
-static int parse_to(const struct view *v, enum drmq_from *ret, int64_t *ret_value) {
-        if (where_parse(v->to, ret, ret_value) >= 0)
+static int parse_to(enum drmq_from *ret, int64_t *ret_value) {
+        if (where_parse(arg_to, ret, ret_value) >= 0)
                 return 0;
-        log_error("Option --to: '%s' is not one of: " WHERE_FORMS "; see drmqctl --help", v->to);
+        log_error("Option --to: '%s' is not one of: " WHERE_FORMS "; see drmqctl --help", arg_to);
         return EXIT_USAGE;
 }
 
@@ -709,20 +714,20 @@ static int warn_of_offset(const struct view *v,
         return 0;
 }
 
-int groups_reset(char **args, size_t n_args, void *userdata) {
+static int groups_reset(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
-        uint32_t partition = v->has_partition ? v->partition : DRMQ_PARTITION_ANY;
+        uint32_t partition = arg_has_partition ? arg_partition : DRMQ_PARTITION_ANY;
         enum drmq_from from;
         int64_t value;
         int r;
 
         (void) n_args;
 
-        if (!v->to) {
+        if (!arg_to) {
                 log_error("'groups reset' needs --to; see drmqctl --help");
                 return EXIT_USAGE;
         }
-        r = parse_to(v, &from, &value);
+        r = parse_to(&from, &value);
         if (r == 0 && from == DRMQ_FROM_OFFSET) {
                 r = find_partition(v, args[1], &partition);
                 if (r == 0)
@@ -733,11 +738,11 @@ int groups_reset(char **args, size_t n_args, void *userdata) {
         if (r != 0)
                 return r;
         /* No message is lost by it: a script need not say --yes. */
-        if (!v->yes && isatty(STDIN_FILENO) &&
+        if (!arg_yes && isatty(STDIN_FILENO) &&
             !view_ask("Discard the progress of group %s in %s and resume from %s?",
                       args[0],
                       args[1],
-                      v->to)) {
+                      arg_to)) {
                 log_error("Group %s was not reset", args[0]);
                 return EXIT_FAILED;
         }
@@ -748,7 +753,7 @@ int groups_reset(char **args, size_t n_args, void *userdata) {
         return EXIT_DONE;
 }
 
-int groups_pause(char **args, size_t n_args, void *userdata) {
+static int groups_pause(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         int r;
 
@@ -761,7 +766,7 @@ int groups_pause(char **args, size_t n_args, void *userdata) {
         return EXIT_DONE;
 }
 
-int groups_resume(char **args, size_t n_args, void *userdata) {
+static int groups_resume(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         int r;
 
@@ -796,13 +801,12 @@ static int check_deserted(const struct view *v, const char *group, const char *t
         return 0;
 }
 
-int groups_delete(char **args, size_t n_args, void *userdata) {
+static int groups_delete(char **args, size_t n_args, void *userdata) {
         const char *topic = n_args > 1 ? args[1] : NULL;
         const struct view *v = userdata;
         int r;
 
-        r = view_confirm(
-                v, "Delete group %s and its progress in %s?", args[0], topic ?: "all topics");
+        r = view_confirm("Delete group %s and its progress in %s?", args[0], topic ?: "all topics");
         if (r == 0)
                 r = check_deserted(v, args[0], topic);
         if (r == 0)
@@ -855,8 +859,8 @@ nack_with_reason(const struct view *v, const struct drmq_lease *leases, size_t n
                                                            receipts + i,
                                                            1,
                                                            /* reject= */ false,
-                                                           v->delay_usec,
-                                                           v->reason,
+                                                           arg_delay_usec,
+                                                           arg_reason,
                                                            &op);
                 if (r >= 0)
                         r = drmq_operation_wait(op);
@@ -882,8 +886,8 @@ static int settle(const struct view *v, enum drmq_outcome outcome, char **args, 
 
         for (size_t i = 0; i < n; i++)
                 results[i] = 1;
-        r = v->reason ? nack_with_reason(v, leases, n, results)
-                      : drmq_leases_settle(v->client, outcome, leases, n, v->delay_usec, results);
+        r = arg_reason ? nack_with_reason(v, leases, n, results)
+                       : drmq_leases_settle(v->client, outcome, leases, n, arg_delay_usec, results);
         if (r < 0 && results[0] == 1)
                 return connect_error(v->client, r, "Cannot acknowledge or nack the messages");
         for (size_t i = 0; i < n; i++) {
@@ -908,17 +912,17 @@ static int settle(const struct view *v, enum drmq_outcome outcome, char **args, 
         return EXIT_PARTLY;
 }
 
-int groups_ack(char **args, size_t n_args, void *userdata) {
+static int groups_ack(char **args, size_t n_args, void *userdata) {
         return settle(userdata, DRMQ_OUTCOME_ACK, args, n_args);
 }
 
-int groups_nack(char **args, size_t n_args, void *userdata) {
+static int groups_nack(char **args, size_t n_args, void *userdata) {
         return settle(userdata, DRMQ_OUTCOME_NACK, args, n_args);
 }
 
 /* ---- Single mode ---- */
 
-int groups_commit(char **args, size_t n_args, void *userdata) {
+static int groups_commit(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         drmq_consumer *k = NULL;
         uint32_t partition;
@@ -948,3 +952,103 @@ int groups_commit(char **args, size_t n_args, void *userdata) {
         drmq_consumer_free(k);
         return r < 0 ? r : EXIT_DONE;
 }
+
+static int parse_delay(const struct options *o, _unused_ int key, const char *value) {
+        return options_delay(o, value, &arg_delay_usec);
+}
+
+static const struct verb_option why_options[] = {
+        { "partition",
+          "N",
+          "the partition",
+          .flag = &arg_has_partition,
+          .u32 = &arg_partition,
+          .max = VIEW_PARTITIONS_MAX - 1 },
+        {},
+};
+
+static const struct verb_option reset_options[] = {
+        { "to",
+          "WHERE",
+          "beginning, end, an offset, -N or a time (required)",
+          .text = &arg_to,
+          .completes = "beginning|end" },
+        { "partition",
+          "N",
+          "the partition",
+          .flag = &arg_has_partition,
+          .u32 = &arg_partition,
+          .max = VIEW_PARTITIONS_MAX - 1 },
+        OPTION_YES,
+        {},
+};
+
+static const struct verb_option nack_options[] = {
+        { "delay", "TIME", "redeliver after TIME", .parse = parse_delay },
+        { "reason", "TEXT", "why the attempt failed", .text = &arg_reason },
+        {},
+};
+
+const struct verb groups_verbs[] = {
+        { "groups list",
+          "",
+          "list consumer groups with their topics and lag",
+          groups_list,
+          .example = "groups list" },
+        { "groups describe",
+          "GROUP",
+          "show a group with its partitions, members and leases",
+          groups_describe,
+          .example = "groups describe billing" },
+        { "groups why",
+          "GROUP TOPIC OFFSET",
+          "show the delivery state of a message in a group",
+          groups_why,
+          .example = "groups why billing orders 4711 --partition 0",
+          .options = why_options },
+        { "groups reset",
+          "GROUP TOPIC",
+          "move a group to another offset",
+          groups_reset,
+          .example = "groups reset billing orders --to -1h",
+          .details = "All current leases are revoked. Stop a standalone consumer first, or its "
+                     "next commit will overwrite the new offset.",
+          .options = reset_options },
+        { "groups ack",
+          "LEASE...",
+          "acknowledge messages; drmq-recv --no-commit --json prints their leases",
+          groups_ack,
+          .example = "groups ack 1-1-0-4711-1" },
+        { "groups nack",
+          "LEASE...",
+          "mark messages as failed so that they are redelivered",
+          groups_nack,
+          .example = "groups nack 1-1-0-4711-1 --delay 5min",
+          .options = nack_options },
+        { "groups commit",
+          "GROUP TOPIC OFFSET",
+          "set the committed offset of a standalone consumer",
+          groups_commit,
+          .example = "groups commit audit orders 4711",
+          .options = why_options },
+        { "groups pause",
+          "GROUP [TOPIC]",
+          "stop delivering messages to a group",
+          groups_pause,
+          .example = "groups pause billing orders",
+          .details = "Members keep the messages that they already hold. A standalone consumer "
+                     "cannot be paused." },
+        { "groups resume",
+          "GROUP [TOPIC]",
+          "resume delivery to a paused group",
+          groups_resume,
+          .example = "groups resume billing" },
+        { "groups delete",
+          "GROUP [TOPIC]",
+          "delete a group and its progress",
+          groups_delete,
+          .example = "groups delete billing",
+          .details = "Asks for confirmation on a terminal, and otherwise needs --yes.",
+          .options = yes_options },
+        {},
+};

@@ -2,8 +2,6 @@
 
 /* drmqctl jobs list, cancel and run, and dlq retry and delete. */
 
-#include "drmqctl/groups/jobs.h"
-
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/text/text.h"
@@ -13,6 +11,12 @@
 #include "cli/writer.h"
 #include "dlq/job-text.h"
 #include "drmqctl/groups/dlq.h"
+#include "drmqctl/view.h"
+
+#define JOBS_LIMIT_DEFAULT 100u
+
+static const char *arg_job_state, *arg_cursor;
+static uint64_t arg_limit;
 
 /* Text output shows this many bytes of a key, a value or an error. JSON has all that the broker sends. */
 #define SHOWN_BYTES 60u
@@ -99,7 +103,7 @@ static bool put_job(const struct view *v,
         output_text(o, job_id_format(j->id, id));
         output_number(o, j->id.partition);
         output_number(o, j->id.offset);
-        output_text(o, v->job_state);
+        output_text(o, arg_job_state);
         output_number(o, j->priority);
         output_number(o, j->n_failures + (state == DRMQ_JOB_RUNNING));
         output_number(o, j->n_deliveries);
@@ -134,21 +138,21 @@ show_page(const struct view *v, enum drmq_job_state state, const struct drmq_job
         return view_show(v, o);
 }
 
-int jobs_list(char **args, _unused_ size_t n_args, void *userdata) {
+static int jobs_list(char **args, _unused_ size_t n_args, void *userdata) {
         const struct view *v = userdata;
-        const uint64_t limit = v->limit ?: JOBS_LIMIT_DEFAULT;
+        const uint64_t limit = arg_limit ?: JOBS_LIMIT_DEFAULT;
         struct drmq_job_cursor cursor = {};
         char text[JOB_CURSOR_SIZE];
         enum drmq_job_state state;
         uint64_t n_shown = 0;
         int has_more = 1;
 
-        if (!v->job_state || job_state_parse(v->job_state, &state) < 0) {
+        if (!arg_job_state || job_state_parse(arg_job_state, &state) < 0) {
                 log_error("Option --state must be " JOB_STATES);
                 return EXIT_USAGE;
         }
-        if (v->cursor && job_cursor_parse(v->cursor, &cursor) < 0) {
-                log_error("Option --cursor: '%.64s' is not from an earlier listing", v->cursor);
+        if (arg_cursor && job_cursor_parse(arg_cursor, &cursor) < 0) {
+                log_error("Option --cursor: '%.64s' is not from an earlier listing", arg_cursor);
                 return EXIT_USAGE;
         }
 
@@ -270,7 +274,7 @@ static int change_finish(struct change *x, int r) {
         return r > 0 || x->n_failed + x->n_unaffected > 0 ? EXIT_FAILED : EXIT_DONE;
 }
 
-int jobs_cancel(char **args, size_t n_args, void *userdata) {
+static int jobs_cancel(char **args, size_t n_args, void *userdata) {
         _cleanup_(change_done) struct change x = {};
         const struct view *v = userdata;
         const int r = change_init(&x, v, "cancel", args + 1, n_args - 1);
@@ -295,14 +299,63 @@ static int change_for_group(const struct view *v,
         return r == EXIT_DONE && x.n_done == 0 ? none_there(v, args[0], args[1]) : r;
 }
 
-int jobs_run(char **args, size_t n_args, void *userdata) {
+static int jobs_run(char **args, size_t n_args, void *userdata) {
         return change_for_group(userdata, "run", drmq_jobs_run, args, n_args);
 }
 
-int dlq_retry(char **args, size_t n_args, void *userdata) {
+static int dlq_retry(char **args, size_t n_args, void *userdata) {
         return change_for_group(userdata, "retry", drmq_jobs_retry_dead, args, n_args);
 }
 
-int dlq_delete(char **args, size_t n_args, void *userdata) {
+static int dlq_delete(char **args, size_t n_args, void *userdata) {
         return change_for_group(userdata, "delete", drmq_jobs_delete_dead, args, n_args);
 }
+
+static const struct verb_option jobs_options[] = {
+        { "state",
+          "STATE",
+          "ready, delayed, retrying, running or dead",
+          .text = &arg_job_state,
+          .completes = "ready|delayed|retrying|running|dead" },
+        { "limit", "N", "show at most N jobs (default 100)", .u64 = &arg_limit, .min = 1 },
+        { "cursor", "CURSOR", "continue an earlier listing", .text = &arg_cursor },
+        {},
+};
+
+const struct verb jobs_verbs[] = {
+        { "jobs list",
+          "GROUP TOPIC",
+          "list the jobs of a lease group that are in one state",
+          jobs_list,
+          .example = "jobs list send mail --state retrying",
+          .details =
+                  "Needs --state. If there may be more jobs, stderr names the --cursor of the next page.",
+          .options = jobs_options },
+        { "jobs cancel",
+          "TOPIC JOB...",
+          "keep jobs from being delivered to any lease group",
+          jobs_cancel,
+          .example = "jobs cancel mail 17",
+          .details =
+                  "A JOB is [PARTITION:]OFFSET. A job that is already running is not stopped, but is not retried." },
+        { "jobs run",
+          "GROUP TOPIC JOB...",
+          "make delayed or retrying jobs due now",
+          jobs_run,
+          .example = "jobs run send mail 17",
+          .details = "A JOB is [PARTITION:]OFFSET. Other groups keep their own times." },
+        { "dlq retry",
+          "GROUP TOPIC [JOB...]",
+          "queue dead letters again, for this group only",
+          dlq_retry,
+          .example = "dlq retry billing orders 17",
+          .details =
+                  "A JOB is the [PARTITION:]OFFSET that the message had in TOPIC. Without one, all dead letters are retried. Each gets a new offset, which no other reader receives." },
+        { "dlq delete",
+          "GROUP TOPIC JOB...",
+          "delete single dead letters",
+          dlq_delete,
+          .example = "dlq delete billing orders 17",
+          .details = "A JOB is the [PARTITION:]OFFSET that the message had in TOPIC." },
+        {},
+};

@@ -8,13 +8,15 @@
 #include "cli/where.h"
 #include "drmqctl/view.h"
 
+static const char *arg_at;
+
 static int parse_at(const char *at, enum drmq_from *ret, int64_t *ret_value) {
         if (where_parse(at ?: "end", ret, ret_value) < 0)
                 return -EINVAL;
         return *ret == DRMQ_FROM_OFFSET || *ret == DRMQ_FROM_LAST ? -EINVAL : 0;
 }
 
-int offsets_show(char **args, size_t n_args, void *userdata) {
+static int offsets_show(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { NULL, "topic", OUTPUT_TEXT },
                 { "PARTITION", "partition", OUTPUT_NUMBER },
@@ -31,10 +33,10 @@ int offsets_show(char **args, size_t n_args, void *userdata) {
 
         (void) n_args;
 
-        r = parse_at(v->at, &from, &value);
+        r = parse_at(arg_at, &from, &value);
         if (r < 0) {
                 log_error("Option --at: '%s' is not beginning, end or a time; see drmqctl --help",
-                          v->at);
+                          arg_at);
                 return EXIT_USAGE;
         }
 
@@ -53,3 +55,22 @@ int offsets_show(char **args, size_t n_args, void *userdata) {
         }
         return view_show(v, o);
 }
+
+static const struct verb_option offsets_options[] = {
+        { "at",
+          "WHEN",
+          "beginning, end (default), or a time",
+          .text = &arg_at,
+          .completes = "beginning|end" },
+        {},
+};
+
+const struct verb offsets_verbs[] = {
+        { "offsets",
+          "TOPIC",
+          "show the offset of each partition of a topic",
+          offsets_show,
+          .example = "offsets orders --at -1h",
+          .options = offsets_options },
+        {},
+};

@@ -29,6 +29,10 @@
 #include "offline/store-walk.h"
 #include "offline/verify.h"
 
+static bool arg_has_shard, arg_groups, arg_progress;
+static const char *arg_to;
+static uint64_t arg_shard, arg_from_index;
+
 #define OUTPUT_BYTES ((size_t) 256 << 10)
 
 /* Logs, and returns what to exit with. */
@@ -47,8 +51,8 @@ static int fail(int r, const char *what, const char *path, const char *detail) {
         return exit_code_of(r);
 }
 
-static enum progress_when when(const struct view *v) {
-        return v->progress ? PROGRESS_ALWAYS : PROGRESS_ON_TERMINAL;
+static enum progress_when when(void) {
+        return arg_progress ? PROGRESS_ALWAYS : PROGRESS_ON_TERMINAL;
 }
 
 /* Logs what is wrong with the files of a store. Returns the number of files that cannot be read. */
@@ -396,11 +400,11 @@ static int dump_entries(struct dump *d) {
         d->has_checked_store = false;
         r = dir ? offline_node_open_log(d->node, d->shard, &l) : -ENOMEM;
         if (r >= 0)
-                r = dump_store(d, dir, d->view->from_index, &index);
+                r = dump_store(d, dir, arg_from_index, &index);
         if (r < 0)
                 return r;
 
-        offline_log_seek(l, MAX(MAX(offline_log_first_index(l), index), d->view->from_index));
+        offline_log_seek(l, MAX(MAX(offline_log_first_index(l), index), arg_from_index));
         while (r >= 0 && interrupt_count() == 0 && d->output.error == 0 &&
                (r = offline_log_next(l, offline_log_last_index(l), &e)) != 0)
                 if (r == -EBADMSG)
@@ -509,7 +513,7 @@ static int dump_packs(struct dump *d, const char *dir) {
         for (size_t i = 0; i < store->n_packs; i++) {
                 const struct pack *p = store->packs[i];
 
-                if (p->info.last_index < d->view->from_index)
+                if (p->info.last_index < arg_from_index)
                         continue;
                 put_member(d, "", d->shard);
                 writer_put_string(&d->output, "\tpack\t");
@@ -535,38 +539,38 @@ static int dump_groups(struct dump *d) {
         if (r >= 0)
                 r = segment_list(d->io, dir, &indices, &n);
         for (size_t i = 0; i < n && r >= 0; i++)
-                if (i + 1 == n || indices[i + 1] > d->view->from_index)
+                if (i + 1 == n || indices[i + 1] > arg_from_index)
                         r = dump_file(d, dir, indices[i]);
         return r;
 }
 
 static int dump_shards(struct dump *d) {
         const struct datadir_info *info = offline_node_info(d->node);
-        bool is_there = !d->view->has_shard;
+        bool is_there = !arg_has_shard;
         int r = 0;
 
         for (size_t i = 0; i < info->n_shards && r >= 0; i++) {
-                if (d->view->has_shard && info->shards[i] != d->view->shard)
+                if (arg_has_shard && info->shards[i] != arg_shard)
                         continue;
                 is_there = true;
                 d->shard = info->shards[i];
-                r = d->view->groups ? dump_groups(d) : dump_entries(d);
+                r = arg_groups ? dump_groups(d) : dump_entries(d);
         }
         if (!is_there) {
-                log_error("%s has no shard %" PRIu64, d->path, d->view->shard);
+                log_error("%s has no shard %" PRIu64, d->path, arg_shard);
                 return EXIT_FAILED;
         }
         return r;
 }
 
-int log_dump(char **args, size_t n_args, void *userdata) {
+static int log_dump(char **args, size_t n_args, void *userdata) {
         struct dump d = { .view = userdata, .path = args[0] };
         _cleanup_(mem_freep) char *what = NULL;
         int r, k;
 
         (void) n_args;
 
-        if (d.view->groups && d.view->form != OUTPUT_AUTO) {
+        if (arg_groups && d.view->form != OUTPUT_AUTO) {
                 log_error("--groups has no %s form; see drmqctl --help",
                           d.view->form == OUTPUT_JSON ? "JSON" : "table");
                 return EXIT_USAGE;
@@ -695,7 +699,7 @@ static bool on_verify_progress(void *userdata, uint64_t n_bytes) {
         return interrupt_count() == 0;
 }
 
-int log_verify(char **args, size_t n_args, void *userdata) {
+static int log_verify(char **args, size_t n_args, void *userdata) {
         static const struct verify_events events = {
                 .on_finding = on_finding,
                 .on_progress = on_verify_progress,
@@ -717,7 +721,7 @@ int log_verify(char **args, size_t n_args, void *userdata) {
                 v.node = NULL; /* then partitions have numbers */
         if (r >= 0 && v.view->form == OUTPUT_TABLE)
                 writer_put_string(&v.output, "KIND\tFILE\tPOSITION\tFINDING\n");
-        progress_init(&v.progress, when(v.view), "MiB", n_bytes);
+        progress_init(&v.progress, when(), "MiB", n_bytes);
         if (r >= 0)
                 r = verify_directory(io, args[0], &events, &v, &sums);
         progress_finish(&v.progress,
@@ -784,13 +788,12 @@ static void on_lost(void *userdata, uint64_t partition_id, uint64_t first, uint6
                   last);
 }
 
-int log_salvage(char **args, size_t n_args, void *userdata) {
+static int log_salvage(char **args, size_t n_args, _unused_ void *userdata) {
         static const struct salvage_events events = {
                 .on_progress = on_salvage_progress,
                 .on_lost = on_lost,
                 .on_warning = warn,
         };
-        const struct view *view = userdata;
         struct salvage_view v = {};
         _cleanup_(mem_freep) char *what = NULL;
         struct salvage_sums sums = {};
@@ -801,7 +804,7 @@ int log_salvage(char **args, size_t n_args, void *userdata) {
 
         (void) n_args;
 
-        if (!view->to) {
+        if (!arg_to) {
                 log_error("log salvage needs --to; see drmqctl --help");
                 return EXIT_USAGE;
         }
@@ -812,9 +815,9 @@ int log_salvage(char **args, size_t n_args, void *userdata) {
                 v.node = NULL;
         if (r >= 0)
                 (void) log_warn_of_packs(args[0]);
-        progress_init(&v.progress, when(view), "MiB", n_bytes);
+        progress_init(&v.progress, when(), "MiB", n_bytes);
         if (r >= 0)
-                r = staging_new(io, view->to, ".part", &to, &what);
+                r = staging_new(io, arg_to, ".part", &to, &what);
         if (r >= 0)
                 r = salvage_run(io, args[0], to, &events, &v, &sums);
         staging_free(to);
@@ -834,7 +837,7 @@ int log_salvage(char **args, size_t n_args, void *userdata) {
                          plural(sums.n_messages, "message", "messages"),
                          sums.n_batches,
                          plural(sums.n_batches, "batch", "batches"),
-                         view->to);
+                         arg_to);
                 if (sums.n_users > 0)
                         log_info("Kept %" PRIu64 " %s, with permissions and tokens",
                                  sums.n_users,
@@ -921,8 +924,7 @@ static bool is_agreed(const char *path) {
         return fgets(answer, sizeof(answer), stdin) && (answer[0] == 'y' || answer[0] == 'Y');
 }
 
-int log_accept_loss(char **args, size_t n_args, void *userdata) {
-        const struct view *view = userdata;
+static int log_accept_loss(char **args, size_t n_args, _unused_ void *userdata) {
         _cleanup_(mem_freep) char *what = NULL;
         const struct accept_shard *shards;
         struct offline_node *node = NULL;
@@ -981,14 +983,14 @@ int log_accept_loss(char **args, size_t n_args, void *userdata) {
                 r = log_error_errno(-errno, "Cannot write to stdout: %m; nothing was changed");
                 goto finish;
         }
-        if (!view->yes && !isatty(STDIN_FILENO)) {
+        if (!arg_yes && !isatty(STDIN_FILENO)) {
                 log_error("Accepting a loss needs --yes when stdin is not a terminal; "
                           "nothing was changed");
                 r = EXIT_USAGE;
                 goto finish;
         }
         /* Who interrupted the reading, which may take long, accepts nothing. */
-        if (interrupt_count() > 0 || (!view->yes && !is_agreed(args[0]))) {
+        if (interrupt_count() > 0 || (!arg_yes && !is_agreed(args[0]))) {
                 log_error("%s was not changed", args[0]);
                 r = EXIT_FAILED;
                 goto finish;
@@ -1009,3 +1011,57 @@ finish:
         io_posix_free(io);
         return r;
 }
+
+static const struct verb_option dump_options[] = {
+        { "shard", "N", "only this shard", .flag = &arg_has_shard, .u64 = &arg_shard },
+        { "from", "INDEX", "start at this entry", .u64 = &arg_from_index, .min = 1 },
+        { "groups",
+          NULL,
+          "show segment headers, group commits and footers instead of entries",
+          .flag = &arg_groups },
+        {},
+};
+
+static const struct verb_option verify_options[] = {
+        { "progress", NULL, "show progress", .flag = &arg_progress },
+        {},
+};
+
+static const struct verb_option salvage_options[] = {
+        { "to", "DIR", "the directory to create (required)", .text = &arg_to },
+        { "progress", NULL, "show progress", .flag = &arg_progress },
+        {},
+};
+
+const struct verb log_verbs[] = {
+        { "log dump",
+          "DIR",
+          "print the log entries in a data directory",
+          log_dump,
+          .example = "log dump ./data-1 --shard 1",
+          .options = dump_options,
+          .is_offline = true },
+        { "log verify",
+          "DIR",
+          "check every byte of a data directory; exit status 0 intact, 1 corrupt",
+          log_verify,
+          .example = "log verify ./data-1",
+          .options = verify_options,
+          .is_offline = true },
+        { "log salvage",
+          "DIR",
+          "copy all intact data to a new data directory",
+          log_salvage,
+          .example = "log salvage ./data-1 --to ./rescued",
+          .options = salvage_options,
+          .is_offline = true },
+        { "log accept-loss",
+          "DIR",
+          "accept data loss on a stopped node so that it can store messages again",
+          log_accept_loss,
+          .example = "log accept-loss ./data-1",
+          .details = "Asks for confirmation on a terminal, and otherwise needs --yes.",
+          .options = yes_options,
+          .is_offline = true },
+        {},
+};

@@ -18,19 +18,23 @@
 #include "io/io-posix.h"
 #include "offline/recover.h"
 
+static bool arg_accept_loss, arg_has_shard;
+static const char *arg_data_dir;
+static uint64_t arg_shard;
+
 /* A node that does not answer so soon says nothing. */
 #define NODE_USEC (5 * USEC_PER_SEC)
 
-static bool is_asked(const struct view *v, const struct recover_shard *s) {
-        return !v->has_shard || s->number == v->shard;
+static bool is_asked(const struct recover_shard *s) {
+        return !arg_has_shard || s->number == arg_shard;
 }
 
 /* Who interrupts the reading, which may take long, accepts no loss. */
-static int check_interrupt(const struct view *v) {
+static int check_interrupt(void) {
         return interrupt_count() > 0
                        ? log_error_errno(-ECANCELED,
                                          "Interrupted: %s still belongs to its original cluster",
-                                         v->data_dir)
+                                         arg_data_dir)
                        : 0;
 }
 
@@ -62,7 +66,7 @@ static int tell(const struct view *v, const struct recover *rec) {
         for (size_t i = 0; i < n; i++) {
                 const struct recover_shard *s = shards + i;
 
-                if (!is_asked(v, s))
+                if (!is_asked(s))
                         continue;
                 output_number(o, s->number);
                 output_number(o, s->is_here);
@@ -81,7 +85,7 @@ static int tell(const struct view *v, const struct recover *rec) {
                 return r;
 
         for (size_t i = 0; i < n; i++)
-                if (!is_asked(v, shards + i))
+                if (!is_asked(shards + i))
                         continue;
                 else if (!shards[i].is_here)
                         log_warning("Shard %" PRIu64
@@ -102,7 +106,7 @@ static int tell(const struct view *v, const struct recover *rec) {
 }
 
 /* What a node says of the shard that is asked for; NULL: it does not answer. The client's. */
-static const struct drmq_shard_view *ask_node(const struct view *v, drmq_client *c) {
+static const struct drmq_shard_view *ask_node(drmq_client *c) {
         const struct drmq_shard_view *views;
         size_t n;
 
@@ -110,7 +114,7 @@ static const struct drmq_shard_view *ask_node(const struct view *v, drmq_client 
             drmq_shards(c, &views, &n, /* ret_node_id= */ NULL) < 0)
                 return NULL;
         for (size_t i = 0; i < n; i++)
-                if (views[i].shard == v->shard)
+                if (views[i].shard == arg_shard)
                         return views + i;
         return NULL;
 }
@@ -137,7 +141,7 @@ static int ask_others(const struct view *v,
                 return connect_error(v->client,
                                      r,
                                      "Cannot query the other nodes about shard %" PRIu64,
-                                     v->shard);
+                                     arg_shard);
 
         for (size_t i = 0; i < info->n_nodes; i++) {
                 const struct drmq_cluster_node *n = info->nodes + i;
@@ -147,23 +151,23 @@ static int ask_others(const struct view *v,
                 if (n->node_id == recover_identity(rec)->node_id || streq(n->state, "removed"))
                         continue;
                 if (n->is_up && connect_other(n->address, &c) >= 0)
-                        its = ask_node(v, c);
+                        its = ask_node(c);
                 if (its && streq(its->role, "leader"))
                         log_error("Node %" PRIu64 " leads shard %" PRIu64
                                   ": there is nothing to recover",
                                   n->node_id,
-                                  v->shard);
+                                  arg_shard);
                 else if (its && has_more(its, s))
                         log_error("Node %" PRIu64 " has a more recent log of shard %" PRIu64 ", up "
                                   "to entry %" PRIu64 ": recover the shard on that node",
                                   n->node_id,
-                                  v->shard,
+                                  arg_shard,
                                   its->last_index);
                 else if (!its && !streq(n->state, "leaving")) /* given up */
                         log_error("Node %" PRIu64 " did not report its state of shard %" PRIu64 " "
                                   "and may have a more recent log: start that node or remove it",
                                   n->node_id,
-                                  v->shard);
+                                  arg_shard);
                 else {
                         *ret_term = MAX(*ret_term, its ? its->term : 0);
                         continue;
@@ -182,13 +186,13 @@ static int recover_one(const struct view *v, struct recover *rec) {
 
         shards = recover_shards(rec, &n);
         for (size_t i = 0; i < n; i++)
-                if (is_asked(v, shards + i))
+                if (is_asked(shards + i))
                         s = shards + i;
         if (!s || !s->is_here) {
                 log_error("%s has no replica of shard %" PRIu64 "; 'drmqctl shards' shows "
                           "which nodes have one",
-                          v->data_dir,
-                          v->shard);
+                          arg_data_dir,
+                          arg_shard);
                 return EXIT_FAILED;
         }
 
@@ -198,7 +202,7 @@ static int recover_one(const struct view *v, struct recover *rec) {
         if (s->is_own) {
                 log_notice("This node is the only voter of shard %" PRIu64 ": there is "
                            "nothing to recover",
-                           v->shard);
+                           arg_shard);
                 return EXIT_DONE;
         }
         if (!s->has_lost && s->last_index > 0) {
@@ -206,38 +210,38 @@ static int recover_one(const struct view *v, struct recover *rec) {
                           "nodes. If a node has lost its disk, run 'drmqctl node replace' "
                           "and start that node with an empty data directory. Then start "
                           "this node briefly so that it learns of the replacement",
-                          v->shard);
+                          arg_shard);
                 return EXIT_FAILED;
         }
         r = ask_others(v, rec, s, &others_term);
         if (r != 0)
                 return r;
-        if (!v->accept_loss) {
+        if (!arg_accept_loss) {
                 log_error("Nothing was changed. With --accept-loss, shard %" PRIu64 " %s",
-                          v->shard,
+                          arg_shard,
                           s->last_index > 0 ? "continues from the data on this node"
                                             : "restarts empty");
                 return EXIT_USAGE;
         }
 
-        r = check_interrupt(v);
+        r = check_interrupt();
         if (r < 0)
                 return r;
-        r = recover_run_shard(rec, v->shard, others_term);
+        r = recover_run_shard(rec, arg_shard, others_term);
         if (r < 0)
                 return log_error_errno(
                         r,
                         "Cannot write to %s: %m; it is safe to run the command again",
-                        v->data_dir);
+                        arg_data_dir);
         log_notice("Shard %" PRIu64 " continues from the data on this node. Start "
                    "node %" PRIu64 " as usual; the other nodes will copy the shard "
                    "from it",
-                   v->shard,
+                   arg_shard,
                    recover_identity(rec)->node_id);
         return EXIT_DONE;
 }
 
-int node_recover(char **args, size_t n_args, void *userdata) {
+static int node_recover(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         _cleanup_(mem_freep) char *what = NULL;
         struct recover *rec = NULL;
@@ -249,46 +253,51 @@ int node_recover(char **args, size_t n_args, void *userdata) {
         (void) args;
         (void) n_args;
 
-        if (!v->data_dir) {
+        if (!arg_data_dir) {
                 log_error("node recover needs --data-dir");
                 return EXIT_USAGE;
         }
-        if (v->has_shard && v->shard == 0) {
+        if (arg_has_shard && arg_shard == 0) {
                 log_error("Shard 0 holds the cluster metadata: to recover it, run node "
                           "recover without --shard");
                 return EXIT_USAGE;
         }
 
+        /* The rest of the cluster is still running if only one shard is recovered. */
+        r = arg_has_shard ? view_connect(userdata) : 0;
+        if (r != 0)
+                return r;
+
         r = io_posix_new(NULL, &io);
         if (r >= 0)
                 r = recover_new(io,
-                                v->data_dir,
-                                v->accept_loss && !v->has_shard ? accepts_loss : NULL,
+                                arg_data_dir,
+                                arg_accept_loss && !arg_has_shard ? accepts_loss : NULL,
                                 &rec,
                                 &what);
         if (r == -EBUSY)
-                r = log_error_errno(r, "%s is in use: stop its daemon first", v->data_dir);
+                r = log_error_errno(r, "%s is in use: stop its daemon first", arg_data_dir);
         else if (r == -ECANCELED)
-                r = check_interrupt(v);
+                r = check_interrupt();
         else if (r == -ENODATA)
                 r = log_error_errno(
-                        r, "%s belongs to no cluster: there is nothing to recover", v->data_dir);
+                        r, "%s belongs to no cluster: there is nothing to recover", arg_data_dir);
         else if (r == -ENOTDIR)
-                log_error("%s is not a node's data directory", v->data_dir);
-        else if (r == -EBADMSG && what && !v->accept_loss && !v->has_shard)
+                log_error("%s is not a node's data directory", arg_data_dir);
+        else if (r == -EBADMSG && what && !arg_accept_loss && !arg_has_shard)
                 r = log_error_errno(r,
                                     "%s: %s; 'drmqctl log verify' lists the corruption, and "
                                     "--accept-loss recovers without the corrupt data",
-                                    v->data_dir,
+                                    arg_data_dir,
                                     what);
         else if (r < 0 && what)
-                r = log_error_errno(r, "%s cannot be recovered: %s", v->data_dir, what);
+                r = log_error_errno(r, "%s cannot be recovered: %s", arg_data_dir, what);
         else if (r < 0)
-                r = log_error_errno(r, "Cannot read %s: %m", v->data_dir);
+                r = log_error_errno(r, "Cannot read %s: %m", arg_data_dir);
         if (r < 0)
                 goto finish;
-        (void) log_warn_of_packs(v->data_dir);
-        if (v->has_shard) {
+        (void) log_warn_of_packs(arg_data_dir);
+        if (arg_has_shard) {
                 r = recover_one(v, rec);
                 goto finish;
         }
@@ -297,21 +306,22 @@ int node_recover(char **args, size_t n_args, void *userdata) {
                 log_warning("The corrupt data in %u shard(s) of %s is lost; their logs "
                             "continue after it",
                             recover_n_accepted(rec),
-                            v->data_dir);
+                            arg_data_dir);
         r = tell(v, rec);
         if (r < 0)
                 goto finish;
         if (recover_is_done(rec)) {
                 log_notice("%s is already a single-node cluster (node %" PRIu64 "): there "
                            "is nothing to recover%s",
-                           v->data_dir,
+                           arg_data_dir,
                            recover_identity(rec)->node_id,
                            recover_n_accepted(rec) > 0 ? "" : ", and nothing was changed");
                 log_warn_of_review(recover_review(rec), /* had_other_nodes= */ false);
-                r = recover_n_accepted(rec) > 0 ? log_end_transactions(io, v->data_dir) : EXIT_DONE;
+                r = recover_n_accepted(rec) > 0 ? log_end_transactions(io, arg_data_dir)
+                                                : EXIT_DONE;
                 goto finish;
         }
-        if (!v->accept_loss) {
+        if (!arg_accept_loss) {
                 log_error("Nothing was changed. With --accept-loss, this node becomes a "
                           "new cluster without the %zu other nodes; they must never be "
                           "started again with their old data",
@@ -321,7 +331,7 @@ int node_recover(char **args, size_t n_args, void *userdata) {
         }
 
         if (recover_n_accepted(rec) == 0) { /* else there is no way back */
-                r = check_interrupt(v);
+                r = check_interrupt();
                 if (r < 0)
                         goto finish;
         }
@@ -329,12 +339,12 @@ int node_recover(char **args, size_t n_args, void *userdata) {
         if (r < 0)
                 r = log_error_errno(r,
                                     "Cannot write to %s: %m; it is safe to run the command again",
-                                    v->data_dir);
+                                    arg_data_dir);
         else {
                 log_notice("%s is now the single-node cluster %s. Start node %" PRIu64 " as "
                            "usual; add other nodes with 'drmqctl node add' and empty data "
                            "directories",
-                           v->data_dir,
+                           arg_data_dir,
                            format_id128(text, id.cluster_id),
                            id.node_id);
                 log_warn_of_review(recover_review(rec), recover_n_others(rec) > 0);
@@ -342,7 +352,7 @@ int node_recover(char **args, size_t n_args, void *userdata) {
                         log_warning(
                                 "%zu topic(s) require more than one replica, so the cluster is degraded until enough nodes have joined it",
                                 recover_n_replicated_topics(rec));
-                r = log_end_transactions(io, v->data_dir);
+                r = log_end_transactions(io, arg_data_dir);
         }
 
 finish:
@@ -350,3 +360,26 @@ finish:
         io_posix_free(io);
         return r;
 }
+
+static const struct verb_option recover_options[] = {
+        { "data-dir", "DIR", "data directory of a surviving node", .text = &arg_data_dir },
+        { "shard", "N", "only this shard", .flag = &arg_has_shard, .u64 = &arg_shard },
+        { "accept-loss",
+          NULL,
+          "perform the recovery; data that only other nodes had is lost",
+          .flag = &arg_accept_loss },
+        {},
+};
+
+const struct verb recover_verbs[] = {
+        { "node recover",
+          "",
+          "recover from a permanent loss of quorum",
+          node_recover,
+          .example = "node recover --data-dir ./data-1",
+          .details = "Stop the node's daemon first. Without --accept-loss, the command only "
+                     "prints a report. Read drmqctl(1) before you use it.",
+          .options = recover_options,
+          .is_offline = true },
+        {},
+};

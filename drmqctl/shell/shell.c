@@ -93,7 +93,7 @@ static int greet(const struct shell *s) {
         return 0;
 }
 
-int shell_run(char **args, size_t n_args, void *userdata) {
+static int shell_run(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         struct source from = { .lines.client = v->client };
         bool is_terminal = isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
@@ -116,3 +116,14 @@ int shell_run(char **args, size_t n_args, void *userdata) {
         shell_done(&s);
         return r == SHELL_QUIT || r == -EPIPE ? EXIT_DONE : r;
 }
+
+const struct verb shell_verbs[] = {
+        { "shell",
+          "",
+          "send, receive and acknowledge messages interactively or from a "
+          "script on stdin",
+          shell_run,
+          .example = "shell",
+          .details = "In the shell, help lists the commands." },
+        {},
+};

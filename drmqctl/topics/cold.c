@@ -2,8 +2,6 @@
 
 /* drmqctl cold: the messages in the cluster's bucket. */
 
-#include "drmqctl/topics/cold.h"
-
 #include <inttypes.h>
 
 #include "base/logging.h"
@@ -11,6 +9,8 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "drmqctl/view.h"
+
+static bool arg_force, arg_wait;
 
 static struct output *shard_table(const struct drmq_cold_info *info) {
         static const struct output_column columns[] = {
@@ -129,40 +129,38 @@ static int show(const struct view *v, bool fails_with_cluster) {
         return sum.all.failure ? EXIT_FAILED : 0;
 }
 
-int cold_show_status(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
+static int cold_show_status(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         return show(userdata, /* fails_with_cluster= */ true);
 }
 
-int cold_run_flush(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
+static int cold_run_flush(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         const struct view *v = userdata;
-        const int r = drmq_cold_flush(v->client, v->wait);
+        const int r = drmq_cold_flush(v->client, arg_wait);
 
         if (r < 0)
                 return connect_error(v->client, r, "Cannot flush to the bucket");
         return show(v, /* fails_with_cluster= */ false);
 }
 
-int cold_run_takeover(char **args, _unused_ size_t n_args, void *userdata) {
+static int cold_run_takeover(char **args, _unused_ size_t n_args, void *userdata) {
         const struct view *v = userdata;
         int r;
 
         r = view_confirm(
-                v,
                 "Take the bucket over? Any other copy of cluster %.32s can then no longer use it%s.",
                 args[0],
-                v->force ? ", and the objects that this cluster does not know will be lost" : "");
+                arg_force ? ", and the objects that this cluster does not know will be lost" : "");
         if (r != 0)
                 return r;
-        r = drmq_cold_take_over(v->client, args[0], v->force);
+        r = drmq_cold_take_over(v->client, args[0], arg_force);
         return r < 0 ? connect_error(v->client, r, "Cannot take the bucket over") : 0;
 }
 
-int cold_run_accept_loss(char **args, size_t n_args, void *userdata) {
+static int cold_run_accept_loss(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         int r;
 
         r = view_confirm(
-                v,
                 "Give up the messages that cannot be read from %zu object(s)? Groups will skip them.",
                 n_args);
         for (size_t i = 0; r == 0 && i < n_args; i++) {
@@ -172,3 +170,42 @@ int cold_run_accept_loss(char **args, size_t n_args, void *userdata) {
         }
         return r;
 }
+
+static const struct verb_option wait_options[] = {
+        { "wait", NULL, "wait until it is finished", .flag = &arg_wait },
+        {},
+};
+
+static const struct verb_option takeover_options[] = {
+        { "force", NULL, "even if data may be lost", .flag = &arg_force },
+        OPTION_YES,
+        {},
+};
+
+const struct verb cold_verbs[] = {
+        { "cold status",
+          "",
+          "show local and cold bytes, the upload lag and errors",
+          cold_show_status,
+          .example = "cold status --table" },
+        { "cold flush",
+          "",
+          "upload messages to the bucket now, and remove their local copies",
+          cold_run_flush,
+          .example = "cold flush --wait",
+          .options = wait_options },
+        { "cold takeover",
+          "CLUSTER",
+          "let a restored cluster write to the bucket of the original",
+          cold_run_takeover,
+          .example = "cold takeover 5a0c77e1d2b94f60a1c3e5f708192a3b",
+          .details = "CLUSTER is the id of the original, which cold status reports.",
+          .options = takeover_options },
+        { "cold accept-loss",
+          "KEY...",
+          "give up the messages in missing or corrupt objects",
+          cold_run_accept_loss,
+          .example = "cold accept-loss CLUSTER/1/NAME.pack",
+          .options = yes_options },
+        {},
+};

@@ -1,14 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-#include "drmqctl/topics/dedup.h"
-
 #include <inttypes.h>
 
 #include "base/text/format.h"
 #include "base/logging.h"
 #include "cli/connect.h"
+#include "drmqctl/view.h"
 
-int dedup_show(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
+static int dedup_show(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "SHARD", "shard", OUTPUT_NUMBER },
                 { "IDS", "ids", OUTPUT_NUMBER },
@@ -47,3 +46,12 @@ int dedup_show(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         }
         return view_show(v, o);
 }
+
+const struct verb dedup_verbs[] = {
+        { "dedup",
+          "",
+          "show how many de-duplication ids each shard remembers, and for how long",
+          dedup_show,
+          .example = "dedup" },
+        {},
+};

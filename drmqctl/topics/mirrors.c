@@ -1,5 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqctl/topics/mirrors.h"
 
 #include <fnmatch.h>
 
@@ -8,12 +7,15 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "state/groups/dead-letter.h"
+#include "drmqctl/view.h"
+
+static bool arg_force;
 
 #define PROMOTE_WAIT_USEC (10 * USEC_PER_SEC)
 /* The limit of drmq_mirrors_promote(). */
 #define PROMOTE_TOPICS_MAX 1000u
 
-int mirrors_list(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
+static int mirrors_list(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "TOPIC", "topic", OUTPUT_TEXT },
                 { "SOURCE", "source", OUTPUT_TEXT },
@@ -127,7 +129,7 @@ static int select_topics(drmq_client *client, char **args, size_t n_args, struct
 static int promote_some(const struct view *v, char **topics, size_t n, struct output *o) {
         const struct drmq_promotion *results;
         const int r = drmq_mirrors_promote(
-                v->client, (const char *const *) topics, n, v->force, PROMOTE_WAIT_USEC, &results);
+                v->client, (const char *const *) topics, n, arg_force, PROMOTE_WAIT_USEC, &results);
 
         if (r < 0)
                 return connect_error(v->client, r, "Cannot promote");
@@ -144,7 +146,7 @@ static int promote_some(const struct view *v, char **topics, size_t n, struct ou
         return r;
 }
 
-int mirrors_promote(char **args, size_t n_args, void *userdata) {
+static int mirrors_promote(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "TOPIC", "topic", OUTPUT_TEXT },
                 { "PROMOTED", "promoted", OUTPUT_YES_NO },
@@ -184,3 +186,26 @@ int mirrors_promote(char **args, size_t n_args, void *userdata) {
                 r = view_show(v, o);
         return r < 0 ? r : EXIT_FAILED;
 }
+
+static const struct verb_option promote_options[] = {
+        { "force", NULL, "even if data may be lost", .flag = &arg_force },
+        {},
+};
+
+const struct verb mirrors_verbs[] = {
+        { "mirrors list",
+          "",
+          "list mirrored topics with their source, state and lag",
+          mirrors_list,
+          .example = "mirrors list" },
+        { "mirrors promote",
+          "TOPIC...",
+          "stop mirroring topics, and accept writes",
+          mirrors_promote,
+          .example = "mirrors promote orders",
+          .details = "A running drmq-mirror must confirm that the source has nothing more. "
+                     "TOPIC may be a pattern, such as 'orders*'.",
+          .completes = "MIRROR...",
+          .options = promote_options },
+        {},
+};

@@ -1,5 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqctl/topics/schedules.h"
 
 #include <inttypes.h>
 
@@ -13,13 +12,16 @@
 #include "drmqctl/view.h"
 #include "state/topics/schedules.h"
 
+static bool arg_if_not_exists, arg_has_partition;
+static uint32_t arg_partition;
+
 #define HEADER_NAME_MAX 255u
 
 static struct drmq_header arg_headers[SCHEDULE_HEADERS_MAX];
 static char arg_header_names[SCHEDULE_HEADERS_MAX][HEADER_NAME_MAX + 1];
 static struct drmq_schedule arg_schedule = { .value = "", .headers = arg_headers };
 
-static int parse_header(const struct options *o, const char *value) {
+static int parse_header(const struct options *o, _unused_ int key, const char *value) {
         const size_t n = strcspn(value, "="), i = arg_schedule.n_headers;
 
         if (n == 0 || !value[n])
@@ -37,36 +39,31 @@ static int parse_header(const struct options *o, const char *value) {
         return 0;
 }
 
-int schedules_parse_option(struct options *o, int id, const char *value) {
-        uint64_t priority = 0;
+enum { ARG_CRON, ARG_ZONE, ARG_EVERY, ARG_KEY, ARG_VALUE };
+
+static int parse_option(const struct options *o, int id, const char *value) {
         int r;
 
         switch (id) {
-        case ARG_SCHEDULE_CRON:
+        case ARG_CRON:
                 arg_schedule.cron = value;
                 return value[0] ? 0 : options_error(o, "Option --cron: the expression is empty");
-        case ARG_SCHEDULE_ZONE:
+        case ARG_ZONE:
                 arg_schedule.zone = value;
                 return value[0] ? 0 : options_error(o, "Option --zone: the name is empty");
-        case ARG_SCHEDULE_EVERY:
+        case ARG_EVERY:
                 r = options_duration(o, value, &arg_schedule.every_usec);
                 if (r >= 0 && arg_schedule.every_usec < USEC_PER_SEC)
                         return options_error(o, "Option --every: '%s' is less than 1s", value);
                 return r;
-        case ARG_SCHEDULE_KEY:
+        case ARG_KEY:
                 arg_schedule.key = value;
                 arg_schedule.key_size = strlen(value);
                 return 0;
-        case ARG_SCHEDULE_VALUE:
+        default:
                 arg_schedule.value = value;
                 arg_schedule.value_size = strlen(value);
                 return 0;
-        case ARG_SCHEDULE_HEADER:
-                return parse_header(o, value);
-        default:
-                r = options_uint(o, value, 0, SCHEDULE_PRIORITY_MAX, &priority);
-                arg_schedule.priority = (uint32_t) priority;
-                return r;
         }
 }
 
@@ -145,7 +142,7 @@ static int check_existing(const struct view *v, int64_t *ret_next_ms) {
         return 0;
 }
 
-int schedules_add(char **args, _unused_ size_t n_args, void *userdata) {
+static int schedules_add(char **args, _unused_ size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "SCHEDULE", "name", OUTPUT_TEXT },
                 { "NEXT", "next", OUTPUT_TIME },
@@ -161,9 +158,9 @@ int schedules_add(char **args, _unused_ size_t n_args, void *userdata) {
         }
         arg_schedule.name = args[0];
         arg_schedule.topic = args[1];
-        arg_schedule.partition = v->has_partition ? v->partition : DRMQ_PARTITION_ANY;
+        arg_schedule.partition = arg_has_partition ? arg_partition : DRMQ_PARTITION_ANY;
         r = drmq_schedule_add(v->client, &arg_schedule, &next_ms);
-        if (r == -EEXIST && v->if_not_exists) {
+        if (r == -EEXIST && arg_if_not_exists) {
                 r = check_existing(v, &next_ms);
                 if (r < 0)
                         return r;
@@ -219,7 +216,7 @@ static int add_row(struct output *o, const struct drmq_schedule_info *i) {
         return add_bytes(o, s->value, s->value_size);
 }
 
-int schedules_list(char **args, size_t n_args, void *userdata) {
+static int schedules_list(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "SCHEDULE", "name", OUTPUT_TEXT },    { "TOPIC", "topic", OUTPUT_TEXT },
                 { "WHEN", "when", OUTPUT_TEXT },        { "STATE", "state", OUTPUT_TEXT },
@@ -257,7 +254,7 @@ int schedules_list(char **args, size_t n_args, void *userdata) {
         return EXIT_PARTLY;
 }
 
-int schedules_run(char **args, _unused_ size_t n_args, void *userdata) {
+static int schedules_run(char **args, _unused_ size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "PARTITION", "partition", OUTPUT_NUMBER },
                 { "OFFSET", "offset", OUTPUT_NUMBER },
@@ -286,14 +283,90 @@ static int change(const struct view *v,
         return r < 0 ? fail(v, r, verb) : EXIT_DONE;
 }
 
-int schedules_pause(char **args, _unused_ size_t n_args, void *userdata) {
+static int schedules_pause(char **args, _unused_ size_t n_args, void *userdata) {
         return change(userdata, args[0], drmq_schedule_pause, "pause");
 }
 
-int schedules_resume(char **args, _unused_ size_t n_args, void *userdata) {
+static int schedules_resume(char **args, _unused_ size_t n_args, void *userdata) {
         return change(userdata, args[0], drmq_schedule_resume, "resume");
 }
 
-int schedules_remove(char **args, _unused_ size_t n_args, void *userdata) {
+static int schedules_remove(char **args, _unused_ size_t n_args, void *userdata) {
         return change(userdata, args[0], drmq_schedule_remove, "remove");
 }
+
+static const struct verb_option schedule_options[] = {
+        { "cron",
+          "EXPRESSION",
+          "fire at these times, such as '0 3 * * *'",
+          .parse = parse_option,
+          .key = ARG_CRON },
+        { "zone",
+          "NAME",
+          "time zone of --cron (default UTC)",
+          .parse = parse_option,
+          .key = ARG_ZONE },
+        { "every", "TIME", "fire at this interval", .parse = parse_option, .key = ARG_EVERY },
+        { "key", "TEXT", "key of the message", .parse = parse_option, .key = ARG_KEY },
+        { "value",
+          "TEXT",
+          "value of the message (default empty)",
+          .parse = parse_option,
+          .key = ARG_VALUE },
+        { "header", "NAME=VALUE", "a header; repeatable", .parse = parse_header },
+        { "priority",
+          "N",
+          "priority from 0 (default) to 3",
+          .u32 = &arg_schedule.priority,
+          .max = SCHEDULE_PRIORITY_MAX },
+        { "partition",
+          "N",
+          "the partition (default: by key, or else by name)",
+          .flag = &arg_has_partition,
+          .u32 = &arg_partition,
+          .max = VIEW_PARTITIONS_MAX - 1 },
+        { "if-not-exists", NULL, "allow a repeat", .flag = &arg_if_not_exists },
+        {},
+};
+
+const struct verb schedules_verbs[] = {
+        { "schedules list",
+          "[NAME]",
+          "list schedules with their state and next time",
+          schedules_list,
+          .example = "schedules list",
+          .completes = "SCHEDULE" },
+        { "schedules add",
+          "NAME TOPIC",
+          "append a message to a topic at recurring times",
+          schedules_add,
+          .example = "schedules add ping checks --every 5s --value ping",
+          .details =
+                  "Either --cron or --every is required. The fields of --cron are minute, hour, day of month, month and day of week: '0 3 * * *' is 03:00 every day.",
+          .options = schedule_options },
+        { "schedules pause",
+          "NAME",
+          "stop a schedule until it is resumed",
+          schedules_pause,
+          .example = "schedules pause nightly",
+          .completes = "SCHEDULE" },
+        { "schedules resume",
+          "NAME",
+          "continue a schedule with its next occurrence",
+          schedules_resume,
+          .example = "schedules resume nightly",
+          .completes = "SCHEDULE" },
+        { "schedules run",
+          "NAME",
+          "append the message of a schedule now",
+          schedules_run,
+          .example = "schedules run nightly",
+          .completes = "SCHEDULE" },
+        { "schedules remove",
+          "NAME",
+          "remove a schedule",
+          schedules_remove,
+          .example = "schedules remove nightly",
+          .completes = "SCHEDULE" },
+        {},
+};

@@ -19,7 +19,13 @@
 #include "cli/where.h"
 #include "drmqctl/topics/replica-sets.h"
 #include "drmqctl/topics/transactions.h"
+#include "drmqctl/topics/topic-settings.h"
 #include "drmqctl/view.h"
+
+static bool arg_if_not_exists, arg_is_rack_aware, arg_has_partition;
+static const char *arg_before, *arg_with;
+static uint32_t arg_n_partitions, arg_n_replicas, arg_partition;
+static struct topic_settings arg_settings;
 
 /* Names in one request. */
 #define CREATE_MAX 1000u
@@ -42,7 +48,7 @@ static int show_usage(const struct view *v,
         return r;
 }
 
-int topics_list(char **args, size_t n_args, void *userdata) {
+static int topics_list(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "TOPIC", "topic", OUTPUT_TEXT },
                 { "PARTITIONS", "partitions", OUTPUT_NUMBER },
@@ -156,7 +162,7 @@ static void output_pin(struct output *o, const struct drmq_topic_usage *u) {
         output_text(o, text);
 }
 
-int topics_describe(char **args, size_t n_args, void *userdata) {
+static int topics_describe(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "Topic", "topic", OUTPUT_TEXT },
                 { "Created", "created", OUTPUT_TIME },
@@ -255,11 +261,11 @@ static int tally_status(const struct tally *t, const char *done) {
 }
 
 static void cannot_create(const struct view *v, const char *name, int r) {
-        const char *with = v->with;
+        const char *with = arg_with;
 
         if (r == -EEXIST)
                 log_error("Cannot create %s: it exists already", name);
-        else if (r == -EINVAL && v->settings.n == 0)
+        else if (r == -EINVAL && arg_settings.n == 0)
                 log_error(
                         "Cannot create %s: the node rejected the name or the number of partitions",
                         name);
@@ -302,26 +308,26 @@ static int create(const struct view *v, const char *const *names, size_t n, stru
 
         for (size_t i = 0; i < n; i++)
                 results[i] = 1; /* not asked for */
-        if (v->with)
+        if (arg_with)
                 r = drmq_topics_create_configured(v->client,
                                                   names,
                                                   n,
-                                                  v->n_partitions,
-                                                  /* if_missing= */ v->if_not_exists,
-                                                  v->with,
-                                                  v->settings.items,
-                                                  v->settings.n,
+                                                  arg_n_partitions,
+                                                  /* if_missing= */ arg_if_not_exists,
+                                                  arg_with,
+                                                  arg_settings.items,
+                                                  arg_settings.n,
                                                   results);
         else
                 r = drmq_topics_create_replicated(v->client,
                                                   names,
                                                   n,
-                                                  v->n_partitions,
-                                                  /* if_missing= */ v->if_not_exists,
-                                                  v->n_replicas,
-                                                  v->is_rack_aware,
-                                                  v->settings.items,
-                                                  v->settings.n,
+                                                  arg_n_partitions,
+                                                  /* if_missing= */ arg_if_not_exists,
+                                                  arg_n_replicas,
+                                                  arg_is_rack_aware,
+                                                  arg_settings.items,
+                                                  arg_settings.n,
                                                   results);
         if (r < 0 && is_unanswered(results, n)) {
                 for (size_t i = 0; i < n; i++)
@@ -421,25 +427,25 @@ static int create_from_stdin(const struct view *v, struct tally *t) {
 }
 
 /* Logs why the options cannot be used together, if so. */
-static bool settings_conflict(const struct view *v, bool is_new) {
-        const char *conflict = topic_settings_conflict(&v->settings, is_new);
+static bool settings_conflict(bool is_new) {
+        const char *conflict = topic_settings_conflict(&arg_settings, is_new);
 
         if (conflict)
                 log_error("%s; see drmqctl --help", conflict);
         return conflict;
 }
 
-int topics_create(char **args, size_t n_args, void *userdata) {
+static int topics_create(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         struct tally t = { 0 };
         int r;
 
-        if (settings_conflict(v, /* is_new= */ true))
+        if (settings_conflict(/* is_new= */ true))
                 return EXIT_USAGE;
-        if (v->with && (v->n_replicas > 0 || v->is_rack_aware)) {
+        if (arg_with && (arg_n_replicas > 0 || arg_is_rack_aware)) {
                 log_error(
                         "--with cannot be used with --replicas or --rack-aware: the new topic has the replicas of %.249s; see drmqctl --help",
-                        v->with);
+                        arg_with);
                 return EXIT_USAGE;
         }
         if (n_args == 1 && streq(args[0], "-")) {
@@ -463,10 +469,10 @@ int topics_create(char **args, size_t n_args, void *userdata) {
                 r = create_arguments(v, args, n_args, &t);
         }
 
-        if (t.n_done > 0 && v->n_replicas == 1)
+        if (t.n_done > 0 && arg_n_replicas == 1)
                 log_warning(
                         "With 1 replica, a partition stops if its node fails, and its messages are lost with that node's disk. 3 replicas survive the failure of one node.");
-        else if (t.n_done > 0 && v->n_replicas == 2)
+        else if (t.n_done > 0 && arg_n_replicas == 2)
                 log_warning(
                         "With 2 replicas, a partition stops if one of them fails, because a write needs a majority. 3 replicas survive the failure of one node.");
         if (r < 0 && t.error == 0)
@@ -500,7 +506,7 @@ static void warn_of_moved_keys(drmq_client *c, const char *topic) {
                             drmq_client_error(c));
 }
 
-int topics_alter(char **args, size_t n_args, void *userdata) {
+static int topics_alter(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         const struct drmq_topic_info *t;
         bool grows;
@@ -508,16 +514,17 @@ int topics_alter(char **args, size_t n_args, void *userdata) {
 
         (void) n_args;
 
-        if (settings_conflict(v, /* is_new= */ false))
+        if (settings_conflict(/* is_new= */ false))
                 return EXIT_USAGE;
-        if (v->n_partitions == 0 && v->settings.n == 0) {
+        if (arg_n_partitions == 0 && arg_settings.n == 0) {
                 log_error(
                         "'topics alter' needs --partitions, or a setting such as --retention; see drmqctl --help");
                 return EXIT_USAGE;
         }
-        grows = v->n_partitions > 0 && (drmq_topic_describe(v->client, args[0], &t) < 0 ||
-                                        t->n_partitions < v->n_partitions);
-        r = drmq_topic_alter(v->client, args[0], v->n_partitions, v->settings.items, v->settings.n);
+        grows = arg_n_partitions > 0 && (drmq_topic_describe(v->client, args[0], &t) < 0 ||
+                                         t->n_partitions < arg_n_partitions);
+        r = drmq_topic_alter(
+                v->client, args[0], arg_n_partitions, arg_settings.items, arg_settings.n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot alter %s", args[0]);
         if (grows && topic_is_compacted(v->client, args[0]) > 0)
@@ -529,7 +536,7 @@ int topics_alter(char **args, size_t n_args, void *userdata) {
         return EXIT_DONE;
 }
 
-int topics_purge(char **args, size_t n_args, void *userdata) {
+static int topics_purge(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "Topic", "topic", OUTPUT_TEXT },
                 { "Purged", "purged", OUTPUT_NUMBER },
@@ -544,29 +551,29 @@ int topics_purge(char **args, size_t n_args, void *userdata) {
 
         (void) n_args;
 
-        if (v->before && (where_parse(v->before, &before, &value) < 0 ||
-                          before == DRMQ_FROM_BEGINNING || before == DRMQ_FROM_LAST)) {
+        if (arg_before && (where_parse(arg_before, &before, &value) < 0 ||
+                           before == DRMQ_FROM_BEGINNING || before == DRMQ_FROM_LAST)) {
                 log_error("Option --before: '%s' is not an offset or a time (such as -1h); see "
                           "drmqctl --help",
-                          v->before);
+                          arg_before);
                 return EXIT_USAGE;
         }
-        if (v->has_partition)
+        if (arg_has_partition)
                 (void) snprintf(place,
                                 sizeof(place),
                                 "partition %" PRIu32 " of %.249s",
-                                v->partition,
+                                arg_partition,
                                 args[0]);
         else
                 (void) snprintf(place, sizeof(place), "topic %.249s", args[0]);
-        r = v->before ? view_confirm(v, "Delete the messages of %s before %s?", place, v->before)
-                      : view_confirm(v, "Delete all messages of %s?", place);
+        r = arg_before ? view_confirm("Delete the messages of %s before %s?", place, arg_before)
+                       : view_confirm("Delete all messages of %s?", place);
         if (r != 0)
                 return r;
 
         r = drmq_topic_purge(v->client,
                              args[0],
-                             v->has_partition ? (int32_t) v->partition : -1,
+                             arg_has_partition ? (int32_t) arg_partition : -1,
                              before,
                              value,
                              &n_messages);
@@ -580,12 +587,12 @@ int topics_purge(char **args, size_t n_args, void *userdata) {
         return view_show(v, o);
 }
 
-int topics_delete(char **args, size_t n_args, void *userdata) {
+static int topics_delete(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         struct tally t = { 0 };
         int r;
 
-        if (!v->yes && !isatty(STDIN_FILENO)) {
+        if (!arg_yes && !isatty(STDIN_FILENO)) {
                 log_error("Deleting a topic needs --yes when stdin is not a terminal");
                 return EXIT_USAGE;
         }
@@ -596,7 +603,7 @@ int topics_delete(char **args, size_t n_args, void *userdata) {
                         tally_add(&t, -ECANCELED);
                         continue;
                 }
-                if (!v->yes && !view_ask("Delete topic %s and all of its messages?", args[i])) {
+                if (!arg_yes && !view_ask("Delete topic %s and all of its messages?", args[i])) {
                         log_error("Topic %s was not deleted", args[i]);
                         tally_add(&t, -ECANCELED);
                         continue;
@@ -608,3 +615,158 @@ int topics_delete(char **args, size_t n_args, void *userdata) {
         }
         return tally_status(&t, "deleted");
 }
+
+static int parse_setting(const struct options *o, int key, const char *value) {
+        return topic_settings_parse(&arg_settings, o, key, value);
+}
+
+static const struct verb_option setting_options[] = {
+        { "retention",
+          "TIME",
+          "keep messages for TIME, or forever",
+          "forever|default",
+          .key = DRMQ_SETTING_RETENTION_MS },
+        { "retention-bytes",
+          "SIZE",
+          "trim each partition to SIZE",
+          "default",
+          .key = DRMQ_SETTING_RETENTION_BYTES },
+        { "local-retention",
+          "TIME",
+          "move older messages to the bucket",
+          "forever|default",
+          .key = DRMQ_SETTING_LOCAL_RETENTION_MS },
+        { "cleanup",
+          "POLICY",
+          "delete (default), compact or acked",
+          "delete|compact|acked|default",
+          .key = DRMQ_SETTING_CLEANUP },
+        { "tombstone-retention",
+          "TIME",
+          "keep tombstones for TIME (default 1d)",
+          "default",
+          .key = DRMQ_SETTING_TOMBSTONE_MS },
+        { "min-compaction-lag",
+          "TIME",
+          "compact no message younger than TIME",
+          "default",
+          .key = DRMQ_SETTING_MIN_COMPACTION_LAG_MS },
+        { "max-compaction-lag",
+          "TIME",
+          "start to compact after at most TIME",
+          "default",
+          .key = DRMQ_SETTING_MAX_COMPACTION_LAG_MS },
+        { "max-message-bytes",
+          "SIZE",
+          "reject messages larger than SIZE",
+          "default",
+          .key = DRMQ_SETTING_MAX_MESSAGE_BYTES },
+        { "timestamps",
+          "TYPE",
+          "create (default) or append time",
+          "create|append|default",
+          .key = DRMQ_SETTING_TIMESTAMPS },
+        { "timestamp-before",
+          "TIME",
+          "reject timestamps older than TIME",
+          "default",
+          .key = DRMQ_SETTING_TIMESTAMP_BEFORE_MS },
+        { "timestamp-after",
+          "TIME",
+          "reject timestamps over TIME ahead",
+          "default",
+          .key = DRMQ_SETTING_TIMESTAMP_AFTER_MS },
+        {},
+};
+
+static bool setting_option_at(size_t i, struct verb_option *ret) {
+        *ret = setting_options[i];
+        ret->parse = parse_setting;
+        return ret->name != NULL;
+}
+
+static const struct verb_option create_options[] = {
+        { "partitions",
+          "N",
+          "number of partitions",
+          .u32 = &arg_n_partitions,
+          .min = 1,
+          .max = VIEW_PARTITIONS_MAX },
+        { "if-not-exists", NULL, "allow a repeat", .flag = &arg_if_not_exists },
+        { "with", "TOPIC", "use the same shards as TOPIC", .text = &arg_with },
+        { "replicas",
+          "N",
+          "number of replicas",
+          .u32 = &arg_n_replicas,
+          .min = 1,
+          .max = VIEW_REPLICAS_MAX },
+        { "rack-aware", NULL, "put each replica in another rack", .flag = &arg_is_rack_aware },
+        {},
+};
+
+static const struct verb_option alter_options[] = {
+        { "partitions",
+          "N",
+          "number of partitions",
+          .u32 = &arg_n_partitions,
+          .min = 1,
+          .max = VIEW_PARTITIONS_MAX },
+        {},
+};
+
+static const struct verb_option purge_options[] = {
+        { "before", "WHERE", "only messages before this offset or time", .text = &arg_before },
+        { "partition",
+          "N",
+          "the partition",
+          .flag = &arg_has_partition,
+          .u32 = &arg_partition,
+          .max = VIEW_PARTITIONS_MAX - 1 },
+        OPTION_YES,
+        {},
+};
+
+const struct verb topics_verbs[] = {
+        { "topics list", "", "list all topics", topics_list, .example = "topics list" },
+        { "topics create",
+          "NAME...|-",
+          "create topics; - reads names from stdin",
+          topics_create,
+          .example = "topics create orders billing --partitions 8",
+          .details = "With -, stdin has one name per line. For a name, " TOPIC_NAME_RULE ".",
+          .options = create_options,
+          .option_at = setting_option_at },
+        { "topics describe",
+          "NAME",
+          "show a topic and its partitions",
+          topics_describe,
+          .example = "topics describe orders",
+          .completes = "TOPIC" },
+        { "topics alter",
+          "NAME",
+          "change the settings of a topic, or add partitions",
+          topics_alter,
+          .example = "topics alter orders --partitions 16",
+          .details = "The value 'default' removes a setting. --partitions cannot be less than the "
+                     "current number; afterwards, a key may map to a different partition.",
+          .completes = "TOPIC",
+          .options = alter_options,
+          .option_at = setting_option_at },
+        { "topics purge",
+          "NAME",
+          "delete the oldest messages of a topic, or all of them",
+          topics_purge,
+          .example = "topics purge events --before -1h --yes",
+          .details = "Asks for confirmation on a terminal, and otherwise needs --yes.",
+          .completes = "TOPIC",
+          .options = purge_options },
+        { "topics delete",
+          "NAME...",
+          "delete topics and all of their messages",
+          topics_delete,
+          .example = "topics delete orders",
+          .details = "Asks for confirmation on a terminal, and otherwise needs --yes.",
+          .completes = "TOPIC...",
+          .options = yes_options },
+        {},
+};

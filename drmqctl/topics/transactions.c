@@ -25,7 +25,7 @@ static void output_transaction(struct output *o, const struct drmq_transaction_i
         output_number(o, t->shard);
 }
 
-int transactions_list(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
+static int transactions_list(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "ID", "id", OUTPUT_TEXT },
                 { "STATE", "state", OUTPUT_TEXT },
@@ -69,7 +69,7 @@ static struct output *partition_rows(const struct drmq_transaction_info *t) {
         return o;
 }
 
-int transactions_describe(char **args, _unused_ size_t n_args, void *userdata) {
+static int transactions_describe(char **args, _unused_ size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "Id", "id", OUTPUT_TEXT },
                 { "State", "state", OUTPUT_TEXT },
@@ -97,7 +97,7 @@ int transactions_describe(char **args, _unused_ size_t n_args, void *userdata) {
         return view_show(v, o);
 }
 
-int transactions_abort(char **args, _unused_ size_t n_args, void *userdata) {
+static int transactions_abort(char **args, _unused_ size_t n_args, void *userdata) {
         const struct view *v = userdata;
         const char *state;
         const int r = drmq_transactions_abort(v->client, args[0], &state);
@@ -140,3 +140,24 @@ int transactions_explain_blocking(drmq_client *c,
                                 format_duration(timeout, oldest->timeout_usec));
         return 0;
 }
+
+const struct verb transactions_verbs[] = {
+        { "transactions list",
+          "",
+          "list transactional ids and their state",
+          transactions_list,
+          .example = "transactions list" },
+        { "transactions describe",
+          "ID",
+          "show a transaction and its partitions",
+          transactions_describe,
+          .example = "transactions describe billing-1",
+          .completes = "TRANSACTION" },
+        { "transactions abort",
+          "ID",
+          "abort an open transaction",
+          transactions_abort,
+          .example = "transactions abort billing-1",
+          .completes = "TRANSACTION" },
+        {},
+};

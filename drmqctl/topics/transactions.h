@@ -1,15 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* The verbs for transactions, and what other verbs say about them. */
+/* What other verbs say about transactions. */
 
 #include "drmq.h"
 
 #define BLOCKING_TEXT_MAX (DRMQ_TRANSACTION_ID_MAX + 200u)
-
-int transactions_list(char **args, size_t n_args, void *userdata);
-int transactions_describe(char **args, size_t n_args, void *userdata);
-int transactions_abort(char **args, size_t n_args, void *userdata);
 
 /* Describes the oldest open transaction that keeps readers from @offset of a partition. With
  * DRMQ_PARTITION_ANY and UINT64_MAX, that is the oldest one of the topic. @ret is empty if there is none.

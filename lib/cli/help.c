@@ -64,18 +64,18 @@ static void print_usage(FILE *f, const struct program *p) {
         }
 }
 
-static void print_option(FILE *f, const struct option_spec *s, const char *text) {
+static void print_option(FILE *f, const struct option_spec *s) {
         char term[OPTION_WIDTH], letter[] = "-x, ";
 
         letter[1] = (char) s->id;
         (void) snprintf(term,
                         sizeof(term),
                         "%s--%s%s%s",
-                        s->id < OPTION_LONG(0) ? letter : "    ",
+                        s->id > 0 && s->id < OPTION_LONG(0) ? letter : "    ",
                         s->name,
                         s->argument ? "=" : "",
                         s->argument ? s->argument : "");
-        print_item(f, term, text);
+        print_item(f, term, s->help);
 }
 
 static void print_verb_item(FILE *f, const struct verb *v) {
@@ -86,58 +86,76 @@ static void print_verb_item(FILE *f, const struct verb *v) {
         print_item(f, term, v->help);
 }
 
+static void print_group(FILE *f, const struct program *p, const struct verb_group *g) {
+        char nouns[OPTION_WIDTH] = "";
+
+        if (g->heading)
+                (void) fprintf(f, "\n%s:\n", g->heading);
+        for (size_t i = 0; i < ELEMENTSOF(g->tables); i++)
+                for (const struct verb *v = g->tables[i]; v && v->name; v++) {
+                        const int n = verbs_new_noun(p, v);
+                        const size_t at = strlen(nouns);
+
+                        if (!g->help)
+                                print_verb_item(f, v);
+                        else if (n > 0)
+                                (void) snprintf(nouns + at,
+                                                sizeof(nouns) - at,
+                                                "%s%.*s",
+                                                at > 0 ? ", " : "",
+                                                n,
+                                                v->name);
+                }
+        if (g->help)
+                print_item(f, nouns, g->help);
+}
+
 static void print_program(FILE *f, const struct program *p) {
         print_usage(f, p);
         (void) fprintf(f, "%s\n", p->summary);
-
-        if (p->n_verbs > 0) {
-                (void) fputs("\nVerbs:\n", f);
-                for (size_t i = 0; i < p->n_verbs; i++)
-                        print_verb_item(f, &p->verbs[i]);
-                print_item(f, "help [VERB]", "show the options of a verb, with an example");
-        }
+        for (size_t i = 0; i < p->n_groups; i++)
+                print_group(f, p, &p->groups[i]);
 
         (void) fputs("\nOptions:\n", f);
         for (size_t i = 0; i < p->n_options; i++)
-                print_option(f, &p->options[i], p->options[i].help);
+                print_option(f, &p->options[i]);
+        if (p->n_groups > 0)
+                (void) fprintf(f,
+                               "\nFor options and examples, run: %s help VERB (or: help all)\n",
+                               p->name);
         if (p->footer)
                 (void) fprintf(f, "\n%s\n", p->footer);
 }
 
 static void print_family_items(FILE *f, const struct program *p, const char *family) {
-        for (size_t i = 0; i < p->n_verbs; i++)
-                if (verb_is_in_family(&p->verbs[i], family))
-                        print_verb_item(f, &p->verbs[i]);
+        const struct verb *v;
+
+        for (size_t i = 0; (v = verbs_at(p, i)); i++)
+                if (verb_is_in_family(v, family))
+                        print_verb_item(f, v);
 }
 
 static void print_family(FILE *f, const struct program *p, const char *family) {
+        const struct verb *v;
+
         (void) fprintf(
                 f, "Usage: %s %s VERB [OPTION]... [ARGUMENT]...\n\nVerbs:\n", p->name, family);
         print_family_items(f, p, family);
 
         (void) fputs("\nExamples:\n", f);
-        for (size_t i = 0; i < p->n_verbs; i++)
-                if (verb_is_in_family(&p->verbs[i], family) && p->verbs[i].example)
-                        (void) fprintf(f, "  %s %s\n", p->name, p->verbs[i].example);
+        for (size_t i = 0; (v = verbs_at(p, i)); i++)
+                if (verb_is_in_family(v, family) && v->example)
+                        (void) fprintf(f, "  %s %s\n", p->name, v->example);
         (void) fprintf(f, "\nFor the options of a verb, run: %s help %s VERB\n", p->name, family);
 }
 
-static void print_verb_options(FILE *f, const struct program *p, const struct verb *v) {
-        if (v->options)
-                (void) fputs("\nOptions:\n", f);
-        for (size_t i = 0; i < p->n_options; i++) {
-                const struct option_spec *s = &p->options[i];
-                const char *colon;
+static void print_verb_options(FILE *f, const struct verb *v) {
+        struct verb_option o;
 
-                if (!verb_takes_option(v, s->id))
-                        continue;
-                if (v->own_option && v->own_option->id == s->id) {
-                        print_option(f, v->own_option, v->own_option->help);
-                        continue;
-                }
-                /* In the full help, the text starts with the verbs that take the option. */
-                colon = strstr(s->help, ": ");
-                print_option(f, s, colon ? colon + 2 : s->help);
+        for (size_t i = 0; verb_option_at(v, i, &o); i++) {
+                if (i == 0)
+                        (void) fputs("\nOptions:\n", f);
+                print_option(f, &(struct option_spec){ o.id, o.name, o.argument, o.help, NULL });
         }
 }
 
@@ -159,9 +177,23 @@ static void print_verb(FILE *f, const struct program *p, const struct verb *v) {
                 print_wrapped(f, v->details, /* at= */ 0, /* indent= */ 0);
         }
 
-        print_verb_options(f, p, v);
+        print_verb_options(f, v);
         if (v->example)
                 (void) fprintf(f, "\nExample:\n  %s %s\n", p->name, v->example);
+}
+
+static void print_all(FILE *f, const struct program *p) {
+        const struct verb *v;
+
+        print_program(f, p);
+        for (size_t i = 0; (v = verbs_at(p, i)); i++) {
+                (void) fputc('\n', f);
+                print_verb(f, p, v);
+        }
+}
+
+static void print_verb_page(FILE *f, const struct program *p, const struct verb *v) {
+        print_verb(f, p, v);
         if (verbs_has_family(p, v->name)) {
                 (void) fputs("\nRelated verbs:\n", f);
                 print_family_items(f, p, v->name);
@@ -185,7 +217,9 @@ char *help_text(const struct program *p, char **words, size_t n_words) {
 
         v = verbs_match(p, words, n_words, /* ret_n_words= */ NULL);
         if (v)
-                print_verb(f, p, v);
+                print_verb_page(f, p, v);
+        else if (n_words > 0 && streq(words[0], "all"))
+                print_all(f, p);
         else if (n_words > 0 && verbs_has_family(p, words[0]))
                 print_family(f, p, words[0]);
         else

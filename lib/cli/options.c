@@ -12,13 +12,18 @@
 #include "base/text/format.h"
 #include "base/logging.h"
 #include "base/text/parse.h"
+#include "cli/complete.h"
 #include "cli/exit-code.h"
 #include "cli/help.h"
+#include "cli/verbs.h"
+
+/* The id of the @i-th long option, if its table gives it none. */
+#define OPTION_UNNAMED(i) OPTION_LONG(8192 + (int) (i))
 
 static const struct option_spec *spec_by_id(const struct options *o, int id) {
-        for (size_t i = 0; i < o->program->n_options; i++)
-                if (o->program->options[i].id == id)
-                        return &o->program->options[i];
+        for (size_t i = 0; i < o->n_specs; i++)
+                if (o->specs[i].id == id)
+                        return &o->specs[i];
         return NULL;
 }
 
@@ -26,34 +31,81 @@ static bool spec_has_letter(const struct option_spec *s) {
         return s->id < OPTION_LONG(0);
 }
 
-void options_init(struct options *o, const struct program *p, int argc, char **argv) {
-        char *s;
+/* Makes an option known to getopt_long(). Returns its id, or 0 if the name is already known. */
+static int add_name(struct options *o, int id, const char *name, const char *argument) {
+        const int has_arg = argument ? required_argument : no_argument;
+        size_t i;
 
+        for (i = 0; o->long_options[i].name; i++)
+                if (streq(o->long_options[i].name, name)) {
+                        assert(o->long_options[i].has_arg == has_arg);
+                        return 0;
+                }
+        assert(i < OPTION_NAMES_MAX);
+        id = id ?: OPTION_UNNAMED(i);
+        o->long_options[i] = (struct option){ .name = name, .has_arg = has_arg, .val = id };
+        if (id < OPTION_LONG(0)) {
+                char *end = strchr(o->short_options, '\0');
+
+                end[0] = (char) id;
+                end[1] = argument ? ':' : '\0';
+        }
+        return id;
+}
+
+static void add_spec(struct options *o, struct option_spec s) {
+        assert(o->n_specs < OPTIONS_MAX);
+        s.id = add_name(o, s.id, s.name, s.argument);
+        if (s.id != 0)
+                o->specs[o->n_specs++] = s;
+}
+
+/* @verb: optional. */
+static void add_options(struct options *o, const struct verb *verb) {
+        struct verb_option v;
+
+        memset(o->long_options, 0, sizeof(o->long_options));
+        memset(o->short_options, 0, sizeof(o->short_options));
+        /* Only find_words() uses the "-". With ":", a missing value differs from an unknown option. */
+        strcpy(o->short_options, "-:");
+        o->n_specs = 0;
+
+        while (verb && verb_option_at(verb, o->n_verb_options, &v)) {
+                add_spec(o, (struct option_spec){ v.id, v.name, v.argument, v.help, v.completes });
+                o->verb_options[o->n_verb_options++] = v;
+                assert(o->n_specs == o->n_verb_options);
+        }
+        for (size_t i = 0; i < o->program->n_options; i++)
+                add_spec(o, o->program->options[i]);
+        for (size_t i = 0; (verb = verbs_at(o->program, i)); i++)
+                for (size_t k = 0; verb_option_at(verb, k, &v); k++)
+                        (void) add_name(o, v.id, v.name, v.argument);
+        optind = 0; /* starts anew: getopt(3), "Notes" */
+        opterr = 0;
+}
+
+/* Options may come before the verb that gives them their meaning. This looks ahead, without reordering argv. */
+static void find_words(struct options *o) {
+        int id;
+
+        while ((id = getopt_long(o->argc, o->argv, o->short_options, o->long_options, NULL)) >= 0)
+                if (id == 1 && o->n_words < ELEMENTSOF(o->words))
+                        o->words[o->n_words++] = optarg;
+        for (int i = optind; i < o->argc && o->n_words < ELEMENTSOF(o->words); i++)
+                o->words[o->n_words++] = o->argv[i];
+}
+
+void options_init(struct options *o, const struct program *p, int argc, char **argv) {
         assert(o);
         assert(p);
-        assert(p->n_options <= OPTIONS_MAX);
         assert(argv);
 
         *o = (struct options){ .program = p, .argc = argc, .argv = argv };
-        s = o->short_options;
-        *s++ = ':'; /* a missing argument is told apart from an unknown option */
-        for (size_t i = 0; i < p->n_options; i++) {
-                const struct option_spec *spec = &p->options[i];
-
-                o->long_options[i] = (struct option){
-                        .name = spec->name,
-                        .has_arg = spec->argument ? required_argument : no_argument,
-                        .val = spec->id,
-                };
-                if (!spec_has_letter(spec))
-                        continue;
-                *s++ = (char) spec->id;
-                if (spec->argument)
-                        *s++ = ':';
-        }
-        *s = '\0';
-        optind = 0; /* starts anew: getopt(3), "Notes" */
-        opterr = 0;
+        add_options(o, /* verb= */ NULL);
+        if (p->n_groups == 0)
+                return;
+        find_words(o);
+        add_options(o, verbs_match(p, o->words, o->n_words, /* ret_n_words= */ NULL));
 }
 
 int options_error(const struct options *o, const char *format, ...) {
@@ -102,25 +154,58 @@ static int bad_option(const struct options *o, bool is_argument_missing) {
         return options_error(o, "Unknown option %s", o->argv[optind - 1]);
 }
 
-/* Prints the help that --help asks for. The verb may come after the option, so this skips the remaining options
- * without validating them. */
 static int print_help(struct options *o) {
-        char **words;
-        size_t n_words;
+        const size_t skip = o->n_words > 0 && streq(o->words[0], "help");
 
-        while (getopt_long(o->argc, o->argv, o->short_options, o->long_options, NULL) >= 0)
-                ;
-        words = o->argv + optind;
-        n_words = (size_t) (o->argc - optind);
-        if (n_words > 0 && streq(words[0], "help"))
-                return help_print(o->program, words + 1, n_words - 1);
-        return help_print(o->program, words, n_words);
+        return help_print(o->program, o->words + skip, o->n_words - skip);
+}
+
+/* Notes an option that only other verbs take. verbs_find() reports it, unless --help follows. */
+static bool skip_foreign(struct options *o, int id) {
+        for (const struct option *l = o->long_options + o->n_specs; l->name; l++)
+                if (l->val == id) {
+                        o->foreign = o->foreign ?: l->name;
+                        return true;
+                }
+        return false;
+}
+
+static int check_exclusions(const struct options *o) {
+        for (size_t i = 0; i < o->n_verb_options; i++)
+                for (size_t k = 0; o->verb_options[i].excludes && k < o->n_specs; k++)
+                        if (streq(o->specs[k].name, o->verb_options[i].excludes) &&
+                            options_exclude(o, o->specs[i].id, o->specs[k].id) < 0)
+                                return -EINVAL;
+        return 0;
+}
+
+/* Stores the value of the current option where its verb wants it. Returns 1, 0 if the option is the caller's to
+ * handle, or a negative errno. */
+static int store(const struct options *o, const char *value) {
+        const struct verb_option *v = &o->verb_options[o->current - o->specs];
+        uint64_t n = 0;
+        int r = 0;
+
+        if (v->flag)
+                *v->flag = true;
+        if (v->text)
+                *v->text = value;
+        else if (v->parse)
+                r = v->parse(o, v->key, value);
+        else if (v->u64)
+                r = options_uint(o, value, v->min, v->max ?: UINT64_MAX, v->u64);
+        else if (v->u32) {
+                r = options_uint(o, value, v->min, v->max ?: UINT32_MAX, &n);
+                *v->u32 = (uint32_t) n;
+        } else if (!v->flag)
+                return 0;
+        return r < 0 ? r : 1;
 }
 
 void options_select(struct options *o, int id) {
         o->current = spec_by_id(o, id);
         assert(o->current);
-        o->is_seen[o->current - o->program->options] = true;
+        o->is_seen[o->current - o->specs] = true;
 }
 
 static int next_option(struct options *o, const char **ret_value) {
@@ -129,7 +214,9 @@ static int next_option(struct options *o, const char **ret_value) {
         assert(o);
         assert(ret_value);
 
-        id = getopt_long(o->argc, o->argv, o->short_options, o->long_options, NULL);
+        do
+                id = getopt_long(o->argc, o->argv, o->short_options + 1, o->long_options, NULL);
+        while (skip_foreign(o, id == '?' || id == ':' ? optopt : id));
         if (id == '?' || id == ':')
                 return bad_option(o, /* is_argument_missing= */ id == ':');
 
@@ -137,7 +224,7 @@ static int next_option(struct options *o, const char **ret_value) {
                 o->args = o->argv + optind;
                 o->n_args = (size_t) (o->argc - optind);
                 o->current = NULL;
-                return 0;
+                return check_exclusions(o);
         }
 
         options_select(o, id);
@@ -157,8 +244,7 @@ bool options_have_tls(void) {
         return have_tls;
 }
 
-/* The environment variable that an option sets, or NULL. */
-static const char *variable_of(int id) {
+const char *options_variable(int id) {
         switch (id) {
         case OPTION_USER:
                 return "DRMQ_USER";
@@ -178,11 +264,18 @@ static const char *variable_of(int id) {
 }
 
 int options_next(struct options *o, const char **ret_value) {
+        if (o->argc > 2 && streq(o->argv[1], "--complete"))
+                return complete_print(o->program, o->argc - 1, o->argv + 1);
+
         for (;;) {
                 const char *value = "";
-                const int id = next_option(o, &value);
+                const int id = next_option(o, &value), r = id > 0 ? store(o, value) : 0;
 
-                if (!variable_of(id)) {
+                if (r < 0)
+                        return r;
+                if (r > 0)
+                        continue;
+                if (!options_variable(id)) {
                         if (id > 0)
                                 *ret_value = value;
                         return id;
@@ -195,7 +288,7 @@ int options_next(struct options *o, const char **ret_value) {
                         return -EINVAL;
                 if (id == OPTION_TOKEN_FILE)
                         (void) unsetenv("DRMQ_USER"); /* which would take precedence */
-                if (setenv(variable_of(id), value, /* overwrite= */ 1) < 0)
+                if (setenv(options_variable(id), value, /* overwrite= */ 1) < 0)
                         return log_oom();
                 have_tls = have_tls || (id >= OPTION_CA && id <= OPTION_CERT_KEY);
         }
@@ -215,7 +308,7 @@ int options_exit_code(int r) {
 bool options_has(const struct options *o, int id) {
         const struct option_spec *s = spec_by_id(o, id);
 
-        return s && o->is_seen[s - o->program->options];
+        return s && o->is_seen[s - o->specs];
 }
 
 int options_exclude(const struct options *o, int a, int b) {

@@ -30,7 +30,8 @@
 #include "base/macro.h"
 #include "base/time.h"
 
-#define OPTIONS_MAX 96u
+#define OPTIONS_MAX 96u       /* of a program and one of its verbs */
+#define OPTION_NAMES_MAX 512u /* of a program and all of its verbs */
 #define OPTION_WIDTH 80u
 
 /* Identities of options without a letter. */
@@ -42,13 +43,35 @@ struct option_spec {
         const char *name;     /* without the "--" */
         const char *argument; /* what help calls it; NULL: takes none */
         const char *help;     /* one sentence, small, wrapped where needed */
-        bool is_of_verbs;     /* only with the verbs that name it (cli/verbs.h) */
+        const char *
+                completes; /* the kind of the value (cli/complete.h), if @argument does not name it */
+};
+
+struct options;
+
+/* An option of one verb. Other verbs may give the name another meaning, but must agree on whether it has a value.
+ * It replaces an option of the program that has the same name. */
+struct verb_option {
+        const char *name, *argument, *help, *completes; /* as in struct option_spec */
+        const char *excludes; /* the name of an option that cannot be used with this one */
+        int id;               /* optional: a letter or OPTION_LONG(n) */
+
+        /* Where the value goes. If none of these is set, options_next() returns @id. */
+        bool *flag; /* set if the option is given; may be combined with one of the others */
+        const char **text;
+        uint32_t *u32;
+        uint64_t *u64;
+        /* Returns 0, or a negative errno after logging it. */
+        int (*parse)(const struct options *o, int key, const char *value);
+
+        uint64_t min, max; /* for @u32 and @u64; a @max of 0 is the maximum of the type */
+        int key;           /* for @parse */
 };
 
 /* The last lines of every table. options_next() deals with them itself. */
 #define OPTIONS_COMMON                                                                             \
-        { 'h', "help", NULL, "show this help", false }, {                                          \
-                OPTION_VERSION, "version", NULL, "show the version", false                         \
+        { 'h', "help", NULL, "show this help", NULL }, {                                           \
+                OPTION_VERSION, "version", NULL, "show the version", NULL                          \
         }
 
 /* For the table of every program that has -b. options_next() puts their values into $DRMQ_CA,
@@ -58,9 +81,9 @@ struct option_spec {
 #define OPTION_CERT_KEY OPTION_LONG(4099)
 /* clang-format off */
 #define OPTIONS_TLS \
-        { OPTION_CA, "ca", "FILE", "verify tls:// brokers with the CAs in FILE", false }, \
-        { OPTION_CERT, "cert", "FILE", "present this client certificate to tls:// brokers", false }, \
-        { OPTION_CERT_KEY, "cert-key", "FILE", "the private key of --cert", false }
+        { OPTION_CA, "ca", "FILE", "verify tls:// brokers with the CAs in FILE", NULL }, \
+        { OPTION_CERT, "cert", "FILE", "present this client certificate to tls:// brokers", NULL }, \
+        { OPTION_CERT_KEY, "cert-key", "FILE", "the private key of --cert", NULL }
 /* clang-format on */
 /* Whether options_next() has seen one of them. */
 bool options_have_tls(void);
@@ -71,14 +94,18 @@ bool options_have_tls(void);
 #define OPTION_TOKEN_FILE OPTION_LONG(4112)
 /* clang-format off */
 #define OPTIONS_IDENTITY \
-        { OPTION_USER, "user", "NAME", "log in as this user", false }, \
-        { OPTION_TOKEN_FILE, "token-file", "FILE", "log in with the token in FILE", false }
+        { OPTION_USER, "user", "NAME", "log in as this user", NULL }, \
+        { OPTION_TOKEN_FILE, "token-file", "FILE", "log in with the token in FILE", NULL }
 #define OPTIONS_LOGIN \
         OPTIONS_IDENTITY, \
-        { OPTION_PASSWORD_FILE, "password-file", "FILE", "read the password of --user from FILE", false }
+        { OPTION_PASSWORD_FILE, "password-file", "FILE", "read the password of --user from FILE", NULL }
 /* clang-format on */
 
+/* The environment variable that one of these options sets, or NULL. */
+const char *options_variable(int id);
+
 struct verb;
+struct verb_group;
 
 /* A program as its help shows it. */
 struct program {
@@ -87,8 +114,8 @@ struct program {
         const char *summary; /* a sentence or a few lines, broken by hand */
         const struct option_spec *options;
         size_t n_options; /* up to OPTIONS_MAX */
-        const struct verb *verbs;
-        size_t n_verbs;
+        const struct verb_group *groups;
+        size_t n_groups;
         const char *footer; /* lines below; NULL: none */
 };
 
@@ -96,9 +123,17 @@ struct options {
         const struct program *program;
         int argc;
         char **argv;
-        char short_options[2 * OPTIONS_MAX + 2];
-        struct option long_options[OPTIONS_MAX + 1];
-        bool is_seen[OPTIONS_MAX];         /* by place in the table */
+        char *words[3]; /* the first arguments: enough for "help" and a verb */
+        size_t n_words;
+        /* The options that are valid here. Those of the verb come first. */
+        struct option_spec specs[OPTIONS_MAX];
+        struct verb_option verb_options[OPTIONS_MAX];
+        size_t n_specs, n_verb_options;
+        bool is_seen[OPTIONS_MAX]; /* by place in @specs */
+        /* These also have the options of the other verbs. */
+        char short_options[2 * OPTIONS_MAX + 3];
+        struct option long_options[OPTION_NAMES_MAX + 1];
+        const char *foreign; /* the name of a given option that only other verbs take */
         const struct option_spec *current; /* what options_next() gave last */
         char **args; /* set at the end: what is no option; borrows from argv */
         size_t n_args;

@@ -8,6 +8,34 @@
 
 #include "cli/help.h"
 
+const struct verb *verbs_at(const struct program *p, size_t i) {
+        for (size_t g = 0; g < p->n_groups; g++)
+                for (size_t t = 0; t < ELEMENTSOF(p->groups[g].tables); t++)
+                        for (const struct verb *v = p->groups[g].tables[t]; v && v->name; v++)
+                                if (i-- == 0)
+                                        return v;
+        return NULL;
+}
+
+bool verb_option_at(const struct verb *v, size_t i, struct verb_option *ret) {
+        for (const struct verb_option *o = v->options; o && o->name; o++)
+                if (i-- == 0) {
+                        *ret = *o;
+                        return true;
+                }
+        return v->option_at && v->option_at(i, ret);
+}
+
+int verbs_new_noun(const struct program *p, const struct verb *v) {
+        const size_t n = strcspn(v->name, " ");
+        const struct verb *other;
+
+        for (size_t i = 0; (other = verbs_at(p, i)) != v; i++)
+                if (strcspn(other->name, " ") == n && memcmp(other->name, v->name, n) == 0)
+                        return 0;
+        return (int) n;
+}
+
 /* How many of the arguments the name of @v is: its words, or 0. */
 static size_t words_matched(const struct verb *v, char **args, size_t n_args) {
         const char *name = v->name;
@@ -27,16 +55,16 @@ static size_t words_matched(const struct verb *v, char **args, size_t n_args) {
 
 const struct verb *
 verbs_match(const struct program *p, char **args, size_t n_args, size_t *ret_n_words) {
-        const struct verb *found = NULL;
+        const struct verb *found = NULL, *v;
         size_t n_words = 0;
 
         /* The longest name: there are "shards" and "shards add". */
-        for (size_t i = 0; i < p->n_verbs; i++) {
-                size_t n = words_matched(&p->verbs[i], args, n_args);
+        for (size_t i = 0; (v = verbs_at(p, i)); i++) {
+                size_t n = words_matched(v, args, n_args);
 
                 if (n > n_words) {
                         n_words = n;
-                        found = &p->verbs[i];
+                        found = v;
                 }
         }
         if (ret_n_words)
@@ -51,8 +79,10 @@ bool verb_is_in_family(const struct verb *v, const char *family) {
 }
 
 bool verbs_has_family(const struct program *p, const char *family) {
-        for (size_t i = 0; i < p->n_verbs; i++)
-                if (verb_is_in_family(&p->verbs[i], family))
+        const struct verb *v;
+
+        for (size_t i = 0; (v = verbs_at(p, i)); i++)
+                if (verb_is_in_family(v, family))
                         return true;
         return false;
 }
@@ -60,13 +90,14 @@ bool verbs_has_family(const struct program *p, const char *family) {
 /* Second words of verbs whose first is @noun: "list, create, …"; "" where there is no such noun. */
 static void list_below(const struct program *p, const char *noun, char *dest, size_t n_dest) {
         size_t n_noun = strlen(noun), n = 0;
+        const struct verb *v;
 
         *dest = '\0';
-        for (size_t i = 0; i < p->n_verbs; i++) {
-                const char *name = p->verbs[i].name;
+        for (size_t i = 0; (v = verbs_at(p, i)); i++) {
+                const char *name = v->name;
                 int k;
 
-                if (!verb_is_in_family(&p->verbs[i], noun))
+                if (!verb_is_in_family(v, noun))
                         continue;
                 k = snprintf(dest + n, n_dest - n, "%s%s", n > 0 ? ", " : "", name + n_noun + 1);
                 assert(k >= 0 && (size_t) k < n_dest - n);
@@ -85,11 +116,15 @@ static int not_found(const struct options *o, char **args, size_t n_args) {
         return options_error(o, "'%s' has no verb '%s'; use one of %s", args[0], args[1], list);
 }
 
-bool verb_takes_option(const struct verb *v, int id) {
-        for (const int *p = v->options; p && *p != 0; p++)
-                if (*p == id)
-                        return true;
-        return false;
+static void count_arguments(const struct verb *v, size_t *ret_min, size_t *ret_max) {
+        *ret_min = *ret_max = 0;
+        for (const char *s = v->arguments; *s; s++)
+                if (s == v->arguments || s[-1] == ' ') {
+                        *ret_min += *s != '[';
+                        *ret_max += 1;
+                }
+        if (strstr(v->arguments, "..."))
+                *ret_max = SIZE_MAX;
 }
 
 /* The verb "help". Unlike --help, it rejects a verb that does not exist. */
@@ -98,7 +133,8 @@ static int run_help(const struct options *o) {
         size_t n_words = o->n_args - 1;
 
         if (n_words > 0 && !verbs_match(o->program, words, n_words, /* ret_n_words= */ NULL) &&
-            !(n_words == 1 && (streq(words[0], "help") || verbs_has_family(o->program, words[0]))))
+            !(n_words == 1 && (streq(words[0], "help") || streq(words[0], "all") ||
+                               verbs_has_family(o->program, words[0]))))
                 return not_found(o, words, n_words);
         return help_print(o->program, words, n_words);
 }
@@ -109,7 +145,7 @@ int verbs_find(const struct options *o,
                size_t *ret_n_args) {
 
         const struct verb *found;
-        size_t n_words, n_args;
+        size_t n_words, n_args, n_min, n_max;
 
         assert(o);
         assert(o->args);
@@ -126,21 +162,16 @@ int verbs_find(const struct options *o,
         if (!found)
                 return not_found(o, o->args, o->n_args);
 
-        for (size_t i = 0; i < o->program->n_options; i++) {
-                const struct option_spec *s = &o->program->options[i];
+        if (o->foreign)
+                return options_error(o, "'%s' does not accept --%s", found->name, o->foreign);
 
-                if (o->is_seen[i] && s->is_of_verbs && !verb_takes_option(found, s->id))
-                        return options_error(o, "'%s' does not accept --%s", found->name, s->name);
-        }
-
+        count_arguments(found, &n_min, &n_max);
         n_args = o->n_args - n_words;
-        if (n_args < found->n_args_min)
+        if (n_args < n_min)
                 return options_error(o, "'%s' needs %s", found->name, found->arguments);
-        if (n_args > found->n_args_max)
-                return options_error(o,
-                                     "'%s': unexpected argument '%s'",
-                                     found->name,
-                                     o->args[n_words + found->n_args_max]);
+        if (n_args > n_max)
+                return options_error(
+                        o, "'%s': unexpected argument '%s'", found->name, o->args[n_words + n_max]);
 
         *ret = found;
         *ret_args = o->args + n_words;

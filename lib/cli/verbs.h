@@ -8,30 +8,43 @@
 
 #include "cli/options.h"
 
-#define VERB_ANY UINT32_MAX
-
+/* A table of verbs ends with an empty row. */
 struct verb {
         const char *name;
-        const char *arguments;           /* as help shows them; "" for none */
-        unsigned n_args_min, n_args_max; /* VERB_ANY: no limit */
-        const int *options; /* ids of the options of verbs that it takes, ends in 0; NULL: none */
+        /* As help shows them; "" for none. This also sets their number: "[A]" is optional, and "A..." repeats. */
+        const char *arguments;
         const char *help;
         int (*run)(char **args, size_t n_args, void *userdata);
 
-        /* For the verb's own help. */
         const char *example; /* a command line without the program's name */
         const char *details; /* a paragraph; optional */
-        /* Describes one of the options, if it means something different for each verb; optional. */
-        const struct option_spec *own_option;
+        const char *
+                completes; /* the kinds of the arguments (cli/complete.h), if @arguments does not name them */
+        const struct verb_option *options; /* ends with an empty row; optional */
+        /* Further options, which are built from another table. Returns false if @i is past the last. Optional. */
+        bool (*option_at)(size_t i, struct verb_option *ret);
+        bool is_offline; /* the program does not create a client for it */
 };
+
+/* One line of the program's help, which names the first words of the verbs in @tables. */
+struct verb_group {
+        const char *heading; /* starts a section; optional */
+        const char *help;    /* if NULL, each verb gets a line of its own instead */
+        const struct verb *tables[3];
+};
+
+/* These iterate. Past the end, they return NULL or false. */
+const struct verb *verbs_at(const struct program *p, size_t i);
+bool verb_option_at(const struct verb *v, size_t i, struct verb_option *ret);
 
 /* Returns the verb with the longest name that @args start with, or NULL. @ret_n_words: optional. */
 const struct verb *
 verbs_match(const struct program *p, char **args, size_t n_args, size_t *ret_n_words);
-bool verb_takes_option(const struct verb *v, int id);
 /* A family is the first word of two-word verbs: "topics" for "topics list". */
 bool verb_is_in_family(const struct verb *v, const char *family);
 bool verbs_has_family(const struct program *p, const char *family);
+/* Returns the length of the first word of @v, or 0 if an earlier verb has the same first word. */
+int verbs_new_noun(const struct program *p, const struct verb *v);
 
 /**
  * verbs_find() - the verb that the arguments begin with

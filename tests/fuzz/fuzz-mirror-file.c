@@ -8,10 +8,10 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 
 static const struct option_spec options[] = {
-        { OPTION_LONG(0), "from", "LIST", "", false },
-        { OPTION_LONG(1), "topics", "LIST", "", false },
-        { OPTION_LONG(2), "from-user", "NAME", "", false },
-        { 'e', "exit", NULL, "", false },
+        { OPTION_LONG(0), "from", "LIST", "", NULL },
+        { OPTION_LONG(1), "topics", "LIST", "", NULL },
+        { OPTION_LONG(2), "from-user", "NAME", "", NULL },
+        { 'e', "exit", NULL, "", NULL },
 };
 static const struct program program = { .options = options, .n_options = ELEMENTSOF(options) };
 

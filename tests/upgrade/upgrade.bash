@@ -189,7 +189,7 @@ keeps() {
 }
 
 options() { # TOOL [VERB]...
-        "$@" --help | sed -nE 's/^ +(-.*)/\1/p' | sed -E 's/  .*//' | grep -oE -- '--?[a-zA-Z0-9][a-z0-9-]*'
+        "$@" --help all | sed -nE 's/^ +(-.*)/\1/p' | sed -E 's/  .*//' | grep -oE -- '--?[a-zA-Z0-9][a-z0-9-]*'
 }
 
 # Prints each metric of the report on stdin, once alone and once with each of its labels.

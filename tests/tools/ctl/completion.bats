@@ -72,6 +72,47 @@ has() { # LINES... — are what there is on standard input
         bash_completes 'drmq-snapshot verify sn' | has snapshot.tar.zst
 }
 
+@test "every tool completes the verbs and options of its help" {
+        local tool verb words
+
+        for tool in "$completions"/bash/*; do
+                tool=${tool##*/}
+                while read -r verb; do
+                        read -ra words <<<"$verb"
+                        diff <({ "$tool" --help; "$tool" "${words[@]}" --help; } | sed -nE 's/^  (-.,|   ) (--[a-z-]+=?).*/\2/p' | sort -u) \
+                                <("$tool" --complete "${words[@]}" -- | tail -n +2 | cut -f 1 | sort)
+                        [ -z "$verb" ] || "$tool" --complete "${words[@]}" | cut -f 1 | grep -x -- "${words[-1]}"
+                done < <(echo; "$tool" --help all | sed -nE 's/^Usage: [^ ]+ ([a-z -]+) \[OPTION.*/\1/p')
+        done
+}
+
+@test "bash: the candidates depend on the verb and the position" {
+        drmqctl schedules add nightly numbers --every 1d
+        drmq-recv numbers -g readers -e
+        cd "$BATS_TEST_TMPDIR"
+        mkdir backups
+        touch beer
+        bash_completes 'drmqctl schedules pause ' | has nightly
+        bash_completes 'drmqctl dlq list ' | has readers
+        bash_completes 'drmqctl dlq list readers n' | has numbers
+        bash_completes 'drmqctl dlq list readers numbers ' | has ''
+        bash_completes 'drmqctl groups reset --to b' | has beginning
+        bash_completes 'drmqctl log salvage --to=b' | has backups
+        bash_completes 'drmqctl help scrub ' | has start status
+        bash_completes 'drmq-send numbers b' | has ''
+        bash_completes 'drmq-send --file numbers beer b' | has backups beer
+}
+
+# shellcheck disable=SC2016 # the name must stay text
+@test "a name from the cluster is quoted, not expanded" {
+        cd "$BATS_TEST_TMPDIR"
+        printf '#!/bin/sh\necho %s\n' "'"'a:b $(echo c)'"'" >drmqctl
+        chmod +x drmqctl
+        PATH=$PWD:$PATH bash_completes 'drmq-recv a' | has 'a:b\ \$\(echo\ c\)'
+        command -v zsh >/dev/null || skip "zsh is not installed"
+        [ "$(PATH=$PWD:$PATH zsh_completes 'drmq-recv a')" = 'drmq-recv a:b\ \$\(echo\ c\) ' ]
+}
+
 @test "bash: behind a colon only what is missing" {
         bash_completes 'drmq-recv -b 127.0.0.1:9' | has 9092
 }
@@ -99,6 +140,9 @@ has() { # LINES... — are what there is on standard input
         [ "$(zsh_completes 'drmqd --check')" = 'drmqd --check-config ' ]
         [ "$(zsh_completes 'drmq-snapshot ins')" = 'drmq-snapshot inspect ' ]
         [ "$(zsh_completes 'drmq-bench recv nu')" = 'drmq-bench recv numbers ' ]
+        [ "$(zsh_completes 'drmq-send --ling')" = 'drmq-send --linger=' ]
+        [ "$(zsh_completes 'drmqctl topics describe --js')" = 'drmqctl topics describe --json ' ]
+        [ "$(zsh_completes 'drmqd --data-dir=/et')" = 'drmqd --data-dir=/etc/' ]
 }
 
 @test "fish: topics, verbs, options" {
@@ -114,4 +158,7 @@ has() { # LINES... — are what there is on standard input
         fish_completes 'drmqd --check' | has --check-config
         fish_completes 'drmq-snapshot ins' | has inspect
         fish_completes 'drmq-bench queue nu' | has numbers
+        fish_completes 'drmqctl scrub ' | has start status
+        fish_completes 'drmq-send --compress=zs' | has --compress=zstd
+        fish_completes 'drmqd --data-dir=/et' | has --data-dir=/etc/
 }

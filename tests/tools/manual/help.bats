@@ -11,7 +11,7 @@ setup() {
 }
 
 verbs_of() { # TOOL
-        "$1" --help | sed -nE '/^Verbs:/,/^$/s/^  ([a-z-]+( [a-z-]+)?)( .*)?$/\1/p' | grep -vx help
+        "$1" help all | sed -nE 's/^Usage: [^ ]+ ([a-z -]+) \[OPTION.*/\1/p'
 }
 
 # check_verbs TOOL MINIMUM — without a broker and without files an example fails, but not with a usage error.
@@ -40,7 +40,7 @@ check_verbs() {
 }
 
 @test "drmqctl: every verb has its own help, with an example that is accepted" {
-        check_verbs drmqctl 44
+        check_verbs drmqctl 89
 }
 
 @test "drmq-snapshot: every verb has its own help, with an example that is accepted" {
@@ -51,9 +51,30 @@ check_verbs() {
         check_verbs drmq-bench 5
 }
 
+@test "the overview of drmqctl names every noun in at most 50 lines" {
+        drmqctl --help >overview
+        [ "$(wc -l <overview)" -le 50 ]
+        diff <(verbs_of drmqctl | cut -d ' ' -f 1 | sort -u) \
+                <(grep -oE '^  [a-z][a-z-]*(, [a-z-]+)*' overview | grep -oE '[a-z-]+' | sort)
+}
+
+@test "an option may be abbreviated, and may come before the verb that defines it" {
+        run_timeout drmqctl --rat 100/15min groups --timeout 1ms -- alter g
+        expect 5
+        run_timeout drmqctl --rat 100/15min dlq redrive g t
+        expect 2
+        says 'is not a rate'
+        run_timeout drmqctl topics create t --partitions
+        says 'Option --partitions needs N'
+        run_timeout drmqctl -n 1 topics list
+        says "'topics list' does not accept --count"
+        run_timeout drmqctl --auto transfer-leader 1 --to 2
+        says '--to and --auto cannot be used together'
+}
+
 @test "the help of a verb has only its own options, as that verb uses them" {
-        [ "$(drmqctl help groups reset | grep -oE '^ +--[^ ]+' | xargs)" = '--yes --to=WHERE --partition=N' ]
-        [ "$(drmq-snapshot help restore | grep -oE '^ +--[^ ]+' | xargs)" = '--data-dir=DIR --accept-split --from-bucket=URL --progress' ]
+        [ "$(drmqctl help groups reset | grep -oE '^ +--[^ ]+' | xargs)" = '--to=WHERE --partition=N --yes' ]
+        [ "$(drmq-snapshot help restore | grep -oE '^ +--[^ ]+' | xargs)" = '--data-dir=DIR --from-bucket=URL --accept-split --progress' ]
         run_timeout drmqctl log salvage -h
         [[ $output == *'--to=DIR '* && $output != *leader* && $output != *'log dump'* ]]
 }
@@ -80,7 +101,7 @@ check_verbs() {
         [[ $output == 'Usage: drmqctl shards [OPTION]...'*'shards alter SHARD'* ]]
 }
 
-@test "help without a verb is the full help; an unknown verb is an error" {
+@test "help without a verb is the overview; an unknown verb is an error" {
         [ "$(drmqctl help)" = "$(drmqctl --help)" ]
         run_timeout drmqctl help dance
         expect 2

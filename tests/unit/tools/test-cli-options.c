@@ -12,14 +12,13 @@
 #include "tests/lib/test.h"
 
 static const struct option_spec specs[] = {
-        { 'b', "brokers", "LIST", "where", false },
+        { 'b', "brokers", "LIST", "where", NULL },
         { OPTION_LONG(0),
           "count",
           "N",
           "how many; a long text that does not fit into one line of help",
-          false },
-        { OPTION_LONG(1), "force", NULL, "only with a verb", true },
-        { 'e', "end", NULL, "stop", false },
+          NULL },
+        { 'e', "end", NULL, "stop", NULL },
         OPTIONS_COMMON,
 };
 
@@ -30,19 +29,21 @@ static int run_nothing(char **args, size_t n_args, void *userdata) {
         return 0;
 }
 
-static const int take_options[] = { OPTION_LONG(1), 0 };
+static const struct verb_option take_options[] = {
+        { "force", NULL, "only with a verb", .id = OPTION_LONG(1) },
+        {},
+};
 
 static const struct verb verbs[] = {
-        { "status", "", 0, 0, NULL, "how it is", run_nothing, .example = "status" },
+        { "status", "", "how it is", run_nothing, .example = "status" },
         { "thing take",
           "NAME",
-          1,
-          1,
-          take_options,
           "take it",
           run_nothing,
-          .example = "thing take it" },
-        { "thing list", "", 0, VERB_ANY, NULL, "list them", run_nothing, .example = "thing list" },
+          .example = "thing take it",
+          .options = take_options },
+        { "thing list", "[NAME]...", "list them", run_nothing, .example = "thing list" },
+        {},
 };
 
 static const struct program program = {
@@ -51,8 +52,8 @@ static const struct program program = {
         .summary = "Does things.",
         .options = specs,
         .n_options = ELEMENTSOF(specs),
-        .verbs = verbs,
-        .n_verbs = ELEMENTSOF(verbs),
+        .groups = &(const struct verb_group){ "Verbs", .tables = { verbs } },
+        .n_groups = 1,
 };
 
 /* The last message that was logged. */
