@@ -21,6 +21,10 @@ setup() {
         py_case transactions fencing "$topic"
 }
 
+@test "after a lost response, a retry is stored once, and an abort costs the next transaction no message" {
+        py_case transactions lost_responses "$topic"
+}
+
 @test "a timeout aborts the transaction, and one above the limit is rejected" {
         py_case transactions timeouts "$topic"
 }

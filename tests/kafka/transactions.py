@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """The cases of transactions.bats and transactions-cluster.bats, with librdkafka."""
+import contextlib
 import os
 import signal
+import socket
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -78,6 +80,58 @@ def timeouts(topic):
     subprocess.run(["drmq-send", "--partition", "0", topic, "next"], check=True)
     until(lambda: read(topic) == ["next"])
     assert error_of(p.commit_transaction, TIMEOUT).code() == KafkaError._FENCED
+
+
+def start_lossy_proxy(losses: dict[bytes, threading.Event]) -> str:
+    """Drops the connection in place of the first response to a request with a key of losses. Returns its address."""
+    host, port = os.environ["KAFKA"].split(":")
+    listener = socket.create_server((host, 0))
+    own_port = listener.getsockname()[1]
+
+    def frame(s: socket.socket) -> bytes:
+        size = s.recv(4, socket.MSG_WAITALL)
+        return size + s.recv(int.from_bytes(size, "big"), socket.MSG_WAITALL)
+
+    def relay() -> None:
+        client = listener.accept()[0]
+        threading.Thread(target=relay, daemon=True).start()
+        with client, socket.create_connection((host, int(port))) as node, contextlib.suppress(OSError):
+            while request := frame(client):
+                node.sendall(request)
+                response = frame(node)
+                for text, lost in losses.items():
+                    if text in request and not lost.is_set():
+                        client.close()
+                        return lost.set()
+                client.sendall(response.replace(*(host.encode() + n.to_bytes(4, "big") for n in (int(port), own_port))))
+
+    threading.Thread(target=relay, daemon=True).start()
+    return f"{host}:{own_port}"
+
+
+def lost_responses(topic: str) -> None:
+    losses = {b"retried": threading.Event(), b"abandoned": threading.Event()}
+    errors: list[KafkaError] = []
+    p = producer(topic, **{"bootstrap.servers": start_lossy_proxy(losses), "retry.backoff.ms": 1000,
+                           "error_cb": errors.append})
+    begin(p, topic, "retried")
+    p.commit_transaction(TIMEOUT)
+
+    errors.clear()
+    p.begin_transaction()
+    p.produce(topic, "abandoned", partition=0)
+    assert losses[b"abandoned"].wait(TIMEOUT)
+    until(lambda: p.poll(0.1) == 0 and errors)  # the batch now waits for its retry
+    p.abort_transaction(TIMEOUT)
+    try:
+        begin(p, topic, "next")
+        p.commit_transaction(TIMEOUT)
+    except KafkaException as e:
+        assert e.args[0].txn_requires_abort(), e
+        p.abort_transaction(TIMEOUT)
+        begin(p, topic, "next")
+        p.commit_transaction(TIMEOUT)
+    assert read(topic) == ["retried", "next"], read(topic)
 
 
 def poll(c):

@@ -799,6 +799,12 @@ static void produce_go(struct produce *p,
                         if (j->error == DRMQ_ERROR_NONE &&
                             !transaction_owns_batch(p->transaction, &j->view))
                                 j->error = DRMQ_ERROR_MALFORMED;
+                        if (j->error == DRMQ_ERROR_NONE && p->transaction &&
+                            transaction_sequence_is_spent(j->shard,
+                                                          p->transaction,
+                                                          j->partition_id,
+                                                          j->view.base_sequence))
+                                j->error = DRMQ_ERROR_OUT_OF_SEQUENCE;
                         if (j->error == DRMQ_ERROR_NONE)
                                 j->error = check_settings(p, i, j);
                         /* The key replaces sequence numbers, so a partition can have several batches. */

@@ -186,6 +186,23 @@ static bool is_well_formed(struct request *r, const Drmq__Proto__ProducerTransac
         return false;
 }
 
+/* The applied state suffices, because a transaction begins only after the previous END has been applied. */
+bool transaction_sequence_is_spent(const struct shard *s,
+                                   const Drmq__Proto__ProducerTransaction *x,
+                                   uint64_t partition_id,
+                                   int32_t sequence) {
+        const struct producer *p = state_producer(s->state, partition_id, x->producer_id);
+
+        for (unsigned i = 0; p && p->window.epoch == x->epoch && i < p->window.n_batches; i++)
+                if (p->window.batches[i].base_sequence == sequence) {
+                        const struct open_range *open =
+                                transaction_find_range(s->state, partition_id, x->producer_id);
+
+                        return !open || p->window.batches[i].base_offset < open->first;
+                }
+        return false;
+}
+
 bool transaction_may_produce(struct request *r, const Drmq__Proto__ProduceRequest *q) {
         const struct produce_slice *rows = (const void *) r->frame.table.data;
         const char *what = r->type != FRAME_PRODUCE                  ? "de-duplication ids"

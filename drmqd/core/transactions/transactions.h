@@ -66,6 +66,14 @@ static inline bool transaction_owns_batch(const Drmq__Proto__ProducerTransaction
                  : !batch_is_transactional(v);
 }
 
+/* Whether a stored batch of an earlier transaction begins with @sequence. librdkafka uses the number again if
+ * it aborts before a response arrives. Such a batch cannot be told from a late retry, so it must be neither
+ * stored nor acknowledged as a duplicate. */
+bool transaction_sequence_is_spent(const struct shard *s,
+                                   const Drmq__Proto__ProducerTransaction *x,
+                                   uint64_t partition_id,
+                                   int32_t sequence);
+
 /* The next three return false if the request has ended or is deferred. @handler then starts it again. After
  * an admission, the caller must propose its entries within the same event. */
 

@@ -8,6 +8,7 @@
 #include "drmqd/core/kafka/transactions.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/record-rules.h"
+#include "drmqd/core/transactions/transactions.h"
 
 /* Earlier versions carry message formats 0 and 1. They are offered all the same, because librdkafka
  * would otherwise silently stop compressing. */
@@ -175,7 +176,20 @@ static void fill_result(const struct kafka_call *call,
                         const struct produce_result *row,
                         struct partition_result *result) {
         const enum drmq_error error = row ? le32_get(row->error) : reply->error;
+        const struct produce *p = call->state;
         uint64_t first, next;
+        struct shard *s;
+
+        /* After this error a client aborts and raises its epoch. The usual one is fatal in librdkafka. */
+        if (row && error == DRMQ_ERROR_OUT_OF_SEQUENCE && p->transaction.id &&
+            broker_route(call->broker, le64_get(row->partition_id), &s) == DRMQ_ERROR_NONE &&
+            transaction_sequence_is_spent(
+                    s, &p->transaction, le64_get(row->partition_id), result->sequence.number)) {
+                result->error = KAFKA_UNKNOWN_PRODUCER_ID;
+                result->message =
+                        "An earlier transaction has used this sequence number. Abort, and try again";
+                return;
+        }
 
         result->error = produce_error(call, error);
         if (!row || result->error != KAFKA_NONE) {
