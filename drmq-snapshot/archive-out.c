@@ -107,6 +107,11 @@ static int open_object(struct archive_out *o) {
         return 0;
 }
 
+void archive_out_expect(struct archive_out *o, const struct manifest *contents) {
+        if (o->writer)
+                s3_writer_expect(o->writer, contents->n_bytes);
+}
+
 static int start_zstd(struct archive_out *o, int level) {
         size_t k;
 

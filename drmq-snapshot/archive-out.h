@@ -19,6 +19,8 @@ int archive_out_new(const char *path, int level, struct archive_out **ret);
 struct archive_out *archive_out_free(struct archive_out *o);
 DEFINE_CLEANUP(struct archive_out *, archive_out_free)
 
+/* Announces the contents before the first member, so that an upload can choose the size of its parts. */
+void archive_out_expect(struct archive_out *o, const struct manifest *contents);
 /* A member: its header, then its bytes, as many as that says. Return: 0; what write(2) says,
  * logged, but for -EPIPE. */
 int archive_out_member(struct archive_out *o, const char *name, uint64_t n_bytes, int64_t time_ms);

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmq-snapshot/bucket.h"
 
-#include <poll.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
@@ -10,10 +9,11 @@
 #include "cli/interrupt.h"
 #include "drmq-snapshot/tool.h"
 
-#define ATTEMPTS_MAX 6u
-#define FIRST_RETRY_MS 250
+static bool is_interrupted(void) {
+        return interrupt_count() > 0;
+}
 
-struct s3_config bucket_options;
+struct s3_config bucket_options = { .is_interrupted = is_interrupted };
 
 int bucket_log_error(const struct io_bucket_error *error, const char *verb, const char *what) {
         log_error("Cannot %s %s: %s", verb, what, error->text);
@@ -65,22 +65,10 @@ void object_reader_done(struct object_reader *o) {
         o->bucket = s3_close(o->bucket);
 }
 
-static bool may_pass(enum io_bucket_cause cause) {
-        return cause == IO_BUCKET_UNREACHABLE || cause == IO_BUCKET_TIMEOUT ||
-               cause == IO_BUCKET_SERVICE;
-}
-
 ssize_t object_reader_read(struct object_reader *o, void *p, size_t n) {
-        struct pollfd interruption = { .fd = interrupt_fd(), .events = POLLIN };
-
         n = (size_t) MIN((uint64_t) n, o->size_bytes - o->pos);
-        for (unsigned i = 0; n > 0 && io_bucket_get(o->bucket, o->key, p, n, o->pos, &o->error) < 0;
-             i++) {
-                if (i + 1 == ATTEMPTS_MAX || !may_pass(o->error.cause))
-                        return IO_BUCKET_FAILED;
-                if (poll(&interruption, 1, FIRST_RETRY_MS << i) > 0)
-                        return -ECANCELED;
-        }
+        if (io_bucket_get(o->bucket, o->key, p, n, o->pos, &o->error) < 0)
+                return is_interrupted() ? -ECANCELED : IO_BUCKET_FAILED;
         o->pos += n;
         return (ssize_t) n;
 }

@@ -166,6 +166,7 @@ int create_archive(const struct tool *t, enum create_mode mode) {
         r = t->dir ? snapshot_source_of_directory(t, &s) : snapshot_source_of_node(t, &s);
         if (r != 0)
                 return r;
+        archive_out_expect(o, s->contents);
         r = write_archive(o, s, &c, t);
         segments_done(&c.segments);
         if (r == -EPIPE)

@@ -5,7 +5,8 @@
  * unattended, because a failure never costs an existing backup.
  *
  *  I1  A file has the name of a backup only if it was read back and verified. An object cannot be
- *      renamed, so it is deleted if that fails.
+ *      renamed, so it is deleted if it fails the check. It stays if an outage prevents the check, because
+ *      its log was verified as it was written, and the service has verified the upload.
  *  I2  Nothing but the unverified archive is deleted before the new backup's name is synced.
  *  I3  The new backup is never deleted, even if the clock has been set back.
  *  I4  A backup is deleted only if it is known to be of the same cluster and node as the new one.
@@ -284,7 +285,10 @@ int rotate_run(char **args, _unused_ size_t n_args, void *userdata) {
         if (status != 0 && status != EXIT_PARTLY && (!is_url || status != -EBADMSG))
                 return status;
         r = status < 0 ? status : accept_archive(&t, &b, name);
-        if (is_url && !b.has_new) /* I1 */
+        if (is_url && !b.has_new && r == IO_BUCKET_FAILED)
+                log_warning("Keeping %s, which could not be checked. No backup was deleted.",
+                            unverified);
+        else if (is_url && !b.has_new) /* I1 */
                 (void) backups_delete(&b, name);
         return r ?: status;
 }

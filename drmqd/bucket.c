@@ -10,15 +10,22 @@
 #include "base/logging.h"
 #include "base/messages.h"
 
-int bucket_open(const struct config *c, struct io_bucket **ret) {
+/* Few, because the node reports an outage at once, and repeats its work later. */
+#define ATTEMPTS 3u
+
+int bucket_open(const struct config *c, bool is_check, struct io_bucket **ret) {
+        static const char *const addressings[] = { NULL, "path", "virtual" };
         const char *directory = getenv("CREDENTIALS_DIRECTORY");
         struct s3_config config = {
                 .url = c->cold.url,
+                .addressing = addressings[c->cold.addressing],
                 .region = c->cold.region,
                 .credentials_file = c->cold.credentials_file,
                 .profile = c->cold.profile,
                 .ca_file = c->cold.ca_file,
                 .timeout_usec = c->cold.timeout_usec,
+                .n_attempts = ATTEMPTS,
+                .may_lack_files = !is_check,
         };
         struct io_bucket_error error;
         char path[PATH_MAX];
@@ -37,8 +44,15 @@ int bucket_open(const struct config *c, struct io_bucket **ret) {
                 (void) snprintf(path, sizeof(path), "%s/cold-credentials", directory);
                 config.credentials_file = access(path, F_OK) < 0 ? NULL : path;
         }
-        if (s3_open(&config, ret, &error) >= 0)
+        if (s3_open(&config, ret, &error) >= 0) {
+                if (io_bucket_check_files(*ret, &error) < 0)
+                        log_event(LOG_WARNING,
+                                  DRMQ_MESSAGE_CONFIG_PROBLEM,
+                                  /* fields= */ NULL,
+                                  "Cold storage is unavailable until this is fixed: %s",
+                                  error.text);
                 return EX_OK;
+        }
 
         log_event(LOG_ERR,
                   DRMQ_MESSAGE_START_FAILED,

@@ -218,6 +218,9 @@ const struct config_key config_keys[] = {
 
         { "cold.url", CONFIG_URL, MEMBER(cold.url), 0, 0, "none", false,
           "the bucket or directory for cold data", {} },
+        { "cold.addressing", CONFIG_CHOICE, MEMBER(cold.addressing), 0, 0, "auto", false,
+          "whether the path or the host of cold.url names the bucket",
+          { { "auto", 0 }, { "path", 1 }, { "virtual", 2 } } },
         { "cold.region", CONFIG_NAME, MEMBER(cold.region), 1, 63, "us-east-1", false,
           "region of the bucket", {} },
         { "cold.credentials_file", CONFIG_FILENAME, MEMBER(cold.credentials_file), 0, 0, "none", false,
@@ -397,15 +400,22 @@ char *config_key_describe(const struct config_key *k) {
                             words);
 }
 
+/* cold.addressing may be set later, so a missing bucket is reported only when it is opened. */
+static int check_url(const char *text, struct io_bucket_error *error) {
+        const struct s3_config config = { .url = text, .addressing = "virtual" };
+        struct s3_url url;
+
+        return s3_url_parse(&config, &url, error);
+}
+
 char *config_key_complain(const struct config_key *k, const char *value, int error) {
         _cleanup_(mem_freep) char *wanted = config_key_describe(k);
         struct io_bucket_error problem;
-        struct s3_url url;
 
         assert(value);
 
         /* A URL is not quoted, because it could contain a password. */
-        if (k->type == CONFIG_URL && s3_url_parse(value, /* endpoint= */ NULL, &url, &problem) < 0)
+        if (k->type == CONFIG_URL && check_url(value, &problem) < 0)
                 return mem_asprintf("%s: %s", k->name, problem.text);
 
         return wanted ? mem_asprintf("\"%s\" is %s for %s: it takes %s (default %s)",
@@ -442,10 +452,8 @@ static int set_string(char **s, const char *value) {
 
 static int set_url(char **s, const char *value) {
         struct io_bucket_error error;
-        struct s3_url url;
 
-        return s3_url_parse(value, /* endpoint= */ NULL, &url, &error) < 0 ? -EINVAL
-                                                                           : set_string(s, value);
+        return check_url(value, &error) < 0 ? -EINVAL : set_string(s, value);
 }
 
 static int set_address(char **s, const char *value) {

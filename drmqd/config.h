@@ -101,8 +101,10 @@ struct config {
         } tls;
         struct {
                 char *url, *region, *credentials_file, *profile, *ca_file;
+                uint64_t addressing; /* 0: auto; 1: path; 2: virtual */
                 usec_t timeout_usec;
         } cold;
+        bool is_drill;         /* --drill */
         uint64_t sector_bytes; /* 0: ask the device */
 
         /* The core's part. Its names are set by the shell when it opens the broker. */

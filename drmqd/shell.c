@@ -621,7 +621,7 @@ static int shell_start(struct shell *s) {
                                       getenv("CREDENTIALS_DIRECTORY"),
                                       s->secret.n > 0);
         if (r == EX_OK)
-                r = bucket_open(s->config, &s->bucket);
+                r = bucket_open(s->config, /* is_check= */ false, &s->bucket);
         if (r != EX_OK)
                 return r;
 
@@ -709,7 +709,7 @@ int shell_check(const struct config *c) {
                 r = certificates_open(
                         &certificates, c, getenv("CREDENTIALS_DIRECTORY"), secret.n > 0);
         if (r == EX_OK)
-                r = bucket_open(c, &bucket);
+                r = bucket_open(c, /* is_check= */ true, &bucket);
         for (; r == EX_OK && n < c->n_listen; n++) {
                 names[n] = texts[n] = format_address(c->listen + n);
                 if (!names[n])

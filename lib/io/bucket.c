@@ -55,6 +55,17 @@ static int begin(const struct io_bucket *b, const char *key, struct io_bucket_er
         return 0;
 }
 
+static int begin_write(const struct io_bucket *b, const char *key, struct io_bucket_error *error) {
+        if (b && b->is_read_only)
+                return io_bucket_fail(
+                        error, IO_BUCKET_DENIED, "%s is open only for reading", b->url);
+        return begin(b, key, error);
+}
+
+int io_bucket_check_files(struct io_bucket *b, struct io_bucket_error *error) {
+        return b && b->ops->check_files ? b->ops->check_files(b, error) : 0;
+}
+
 int io_bucket_source_read(const struct io_bucket_source *source,
                           void *p,
                           size_t n,
@@ -87,7 +98,7 @@ int io_bucket_put(struct io_bucket *b,
                   struct io_bucket_error *error) {
         const struct io_bucket_source source = { .file = file, .size_bytes = size_bytes };
 
-        return begin(b, key, error) ?: b->ops->put(b, key, &source, error);
+        return begin_write(b, key, error) ?: b->ops->put(b, key, &source, error);
 }
 
 int io_bucket_put_bytes(struct io_bucket *b,
@@ -97,7 +108,7 @@ int io_bucket_put_bytes(struct io_bucket *b,
                         struct io_bucket_error *error) {
         const struct io_bucket_source source = { .data = p, .size_bytes = n };
 
-        return begin(b, key, error) ?: b->ops->put(b, key, &source, error);
+        return begin_write(b, key, error) ?: b->ops->put(b, key, &source, error);
 }
 
 int io_bucket_create(struct io_bucket *b,
@@ -110,7 +121,7 @@ int io_bucket_create(struct io_bucket *b,
         uint64_t size;
         int r;
 
-        r = begin(b, key, error) ?: b->ops->put(b, key, &source, error);
+        r = begin_write(b, key, error) ?: b->ops->put(b, key, &source, error);
         if (r != -EEXIST)
                 return r;
 
@@ -194,7 +205,7 @@ int io_bucket_get_all(struct io_bucket *b,
 }
 
 int io_bucket_delete(struct io_bucket *b, const char *key, struct io_bucket_error *error) {
-        return begin(b, key, error) ?: b->ops->remove(b, key, error);
+        return begin_write(b, key, error) ?: b->ops->remove(b, key, error);
 }
 
 int io_bucket_list(struct io_bucket *b,

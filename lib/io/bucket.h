@@ -11,7 +11,8 @@
  *  B2  Every failure is IO_BUCKET_FAILED, with the cause in @error. No failure proves that data is
  *      lost: even a missing object may be a wrong URL. The caller retries later.
  *  B3  An object appears whole or not at all, and is durable when its put returns 0. A put or a
- *      delete that failed may still take effect, even much later.
+ *      delete that failed may still take effect, even much later. So may a failed attempt of one that
+ *      was retried and succeeded.
  *  B4  A call has timeouts, and fails within milliseconds once its job is being cancelled. An outage
  *      therefore does not hold up io_cancel().
  *  B5  Keys are relative to the bucket's prefix. They consist of letters, digits and "-._~", in
@@ -86,12 +87,14 @@ struct io_bucket_ops {
                     const char *after,
                     struct io_bucket_page *page,
                     struct io_bucket_error *error);
+        int (*check_files)(struct io_bucket *b, struct io_bucket_error *error); /* may be NULL */
 };
 
 /* Implementations embed it. */
 struct io_bucket {
         const struct io_bucket_ops *ops;
-        const char *url; /* for messages; it has no secrets */
+        const char *url;   /* for messages; it has no secrets */
+        bool is_read_only; /* every put and delete fails */
 };
 
 /* All of these return 0 or IO_BUCKET_FAILED. A NULL bucket fails with IO_BUCKET_NO_BUCKET. */
@@ -145,6 +148,10 @@ int io_bucket_list(struct io_bucket *b,
                    struct io_bucket_page *page,
                    struct io_bucket_error *error);
 void io_bucket_page_done(struct io_bucket_page *page);
+
+/* Fails if the credentials file or the CA file is unusable. It makes no request and reads at most one small
+ * file, so it may run on the event loop. A NULL bucket passes. */
+int io_bucket_check_files(struct io_bucket *b, struct io_bucket_error *error);
 
 bool io_bucket_key_is_valid(const char *key);
 /* Fills in @error and returns IO_BUCKET_FAILED. */

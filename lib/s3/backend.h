@@ -13,7 +13,7 @@ struct s3_backend;
 
 struct s3_backend_ops {
         struct io_bucket_ops bucket;
-        /* An object that is written in parts. Only a service can repeat a failed part. */
+        /* An object that is written in parts. */
         int (*upload_begin)(struct s3_backend *b,
                             const char *key,
                             void **ret,

@@ -8,6 +8,7 @@
 #include <openssl/evp.h>
 #include <pthread.h>
 #include <strings.h>
+#include <unistd.h>
 
 #include "base/alloc.h"
 #include "base/text/format.h"
@@ -20,6 +21,7 @@
 /* A transfer must move this much within each timeout, so that a trickle cannot hold a thread. */
 #define PROGRESS_BYTES (16u << 10)
 #define SHA256_BYTES 32u
+#define MD5_BYTES 16u
 
 #define CURL_FUNCTIONS(X)                                                                          \
         X(global_init)                                                                             \
@@ -68,6 +70,8 @@ struct transfer {
         uint64_t moved_bytes;
         struct io_bucket_error *error;
         bool has_failed; /* a callback has filled in the error */
+        char sha256[2 * SHA256_BYTES + 1];
+        char md5[2 * MD5_BYTES]; /* in Base64; may be empty */
         char curl_error[CURL_ERROR_SIZE];
 };
 
@@ -113,6 +117,13 @@ int s3_http_new(const char *ca_file,
         return 0;
 }
 
+int s3_http_check_ca(const struct s3_http *h, struct io_bucket_error *error) {
+        if (h->ca_file && access(h->ca_file, R_OK) < 0)
+                return io_bucket_fail(
+                        error, IO_BUCKET_TLS, "Cannot read the CA file %s: %m", h->ca_file);
+        return 0;
+}
+
 static void connection_close(const struct connection *c) {
         curl.easy_cleanup(c->easy);
         curl.multi_cleanup(c->multi);
@@ -155,6 +166,11 @@ static void connection_return(struct s3_http *h, const struct connection *c) {
 
 void s3_exchange_done(struct s3_exchange *x) {
         byte_writer_done(&x->body);
+        *x = (struct s3_exchange){ .method = x->method,
+                                   .source = x->source,
+                                   .buffer = x->buffer,
+                                   .n_wanted = x->n_wanted,
+                                   .pos = x->pos };
 }
 
 static size_t on_read(char *p, _unused_ size_t one, size_t n, void *userdata) {
@@ -226,13 +242,16 @@ static size_t on_write(char *p, _unused_ size_t one, size_t n, void *userdata) {
         return 0;
 }
 
-static int hash_source(const struct io_bucket_source *source,
-                       char ret[static 2 * SHA256_BYTES + 1],
-                       struct io_bucket_error *error) {
+/* The signature needs SHA-256. A bucket with Object Lock also needs a checksum header, and Content-MD5 is the
+ * one that all services know. It is omitted if OpenSSL is configured without MD5. */
+static int hash_source(struct transfer *t, struct io_bucket_error *error) {
+        const struct io_bucket_source *source = t->exchange->source;
         const uint64_t size = source ? source->size_bytes : 0;
         _cleanup_(mem_freep) void *chunk =
                 mem_alloc((size_t) MIN(size + 1, (uint64_t) BUFFER_BYTES));
-        EVP_MD_CTX *context = EVP_MD_CTX_new();
+        EVP_MD_CTX *context = EVP_MD_CTX_new(), *md5 = EVP_MD_CTX_new();
+        bool has_md5 =
+                md5 && streq(t->exchange->method, "PUT") && EVP_DigestInit_ex(md5, EVP_md5(), NULL);
         bool is_ok = chunk && context && EVP_DigestInit_ex(context, EVP_sha256(), NULL);
         uint8_t digest[SHA256_BYTES] = {};
         int r = 0;
@@ -243,12 +262,16 @@ static int hash_source(const struct io_bucket_source *source,
                 r = s3_check_cancelled(error)
                             ?: io_bucket_source_read(source, chunk, n, pos, error);
                 is_ok = r < 0 || EVP_DigestUpdate(context, chunk, n);
+                has_md5 = has_md5 && r >= 0 && EVP_DigestUpdate(md5, chunk, n);
         }
+        if (has_md5 && EVP_DigestFinal_ex(md5, digest, NULL))
+                EVP_EncodeBlock((unsigned char *) t->md5, digest, MD5_BYTES);
+        EVP_MD_CTX_free(md5);
         is_ok = is_ok && EVP_DigestFinal_ex(context, digest, NULL);
         EVP_MD_CTX_free(context);
 
         for (size_t i = 0; i < SHA256_BYTES; i++)
-                (void) snprintf(ret + 2 * i, 3, "%02x", digest[i]);
+                (void) snprintf(t->sha256 + 2 * i, 3, "%02x", digest[i]);
         return is_ok ? r : s3_out_of_memory(error);
 }
 
@@ -264,12 +287,13 @@ static bool add_header(struct transfer *t, const char *name, const char *value) 
 #define SET(option, value)                                                                         \
         (curl.easy_setopt(t->connection.easy, CURLOPT_##option, value) == CURLE_OK)
 
-static bool set_signature(struct transfer *t, const struct s3_credentials *c, const char *hash) {
+static bool set_signature(struct transfer *t, const struct s3_credentials *c) {
         char provider[sizeof(c->region) + sizeof("aws:amz::s3")];
 
         /* libcurl 7.88 does not add the hash that S3 requires, but signs with it if it is there. */
         (void) snprintf(provider, sizeof(provider), "aws:amz:%s:s3", c->region);
-        return add_header(t, "x-amz-content-sha256", hash) &&
+        return add_header(t, "x-amz-content-sha256", t->sha256) &&
+               (!t->md5[0] || add_header(t, "Content-MD5", t->md5)) &&
                (!c->session_token[0] || add_header(t, "x-amz-security-token", c->session_token)) &&
                SET(HTTPHEADER, t->headers) &&
                (!c->access_key[0] || (SET(AWS_SIGV4, provider) && SET(USERNAME, c->access_key) &&
@@ -324,6 +348,7 @@ static int transfer_failed(struct transfer *t, CURLcode code) {
         default:
                 cause = IO_BUCKET_UNREACHABLE;
         }
+        t->exchange->is_broken = cause != IO_BUCKET_TLS || code == CURLE_SSL_CONNECT_ERROR;
         return io_bucket_fail(t->error,
                               cause,
                               "%s %.*s failed: %s",
@@ -375,17 +400,16 @@ int s3_http_exchange(struct s3_http *h,
                      struct io_bucket_error *error) {
         struct transfer t = { .exchange = x, .error = error };
         const struct connection *c = &t.connection;
-        char hash[2 * SHA256_BYTES + 1];
         int r;
 
         byte_writer_init(&x->body, BODY_BYTES_MAX);
-        r = hash_source(x->source, hash, error);
+        r = hash_source(&t, error);
         if (r < 0)
                 return r;
 
         t.connection = connection_take(h);
         if (c->multi && c->easy && set_transport(&t, h) && set_request(&t) &&
-            set_signature(&t, credentials, hash) &&
+            set_signature(&t, credentials) &&
             curl.multi_add_handle(c->multi, c->easy) == CURLM_OK) {
                 r = transfer_run(&t, h->timeout_usec);
                 (void) curl.multi_remove_handle(c->multi, c->easy);

@@ -21,11 +21,13 @@ struct s3_exchange {
         uint64_t pos;
 
         long status;
+        bool is_broken;    /* the connection failed, and a new one may work */
         size_t n_received; /* in buffer */
         struct byte_writer body;
         char content_length[24], content_range[80], etag[128];
 };
 
+/* Forgets the response, so that the request can be sent again. */
 void s3_exchange_done(struct s3_exchange *x);
 
 /* Copies @ca_file, which may be NULL. */
@@ -34,6 +36,7 @@ int s3_http_new(const char *ca_file,
                 struct s3_http **ret,
                 struct io_bucket_error *error);
 struct s3_http *s3_http_free(struct s3_http *h);
+int s3_http_check_ca(const struct s3_http *h, struct io_bucket_error *error);
 /* Returns 0 if a complete response has arrived, whatever its status. */
 int s3_http_exchange(struct s3_http *h,
                      const struct s3_credentials *credentials,

@@ -3,25 +3,19 @@
 
 #include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "s3/backend.h"
 
-/* S3 allows 10,000 parts. Their size doubles after every thousand, which is enough for 3 TB. */
 #define PART_BYTES_MIN ((size_t) 16 << 20)
-#define PARTS_PER_SIZE 1000u
-#define PART_DOUBLINGS_MAX 5u
-/* The delay doubles after each attempt, so the retries span 8 seconds. */
-#define PART_ATTEMPTS 6u
-#define RETRY_USEC_MIN (250 * USEC_PER_MSEC)
+#define PARTS_MAX 10000u /* S3's limit */
 
 struct s3_writer {
         struct s3_backend *backend;
         char key[IO_BUCKET_KEY_MAX];
         void *upload; /* NULL until the first part is full */
-        unsigned n_parts;
+        size_t part_bytes;
         struct byte_writer part;
         struct io_bucket_error failure; /* final once it is set */
 };
@@ -46,6 +40,7 @@ void s3_config_from_environment(struct s3_config *c) {
         default_to(&c->endpoint, "AWS_ENDPOINT_URL");
         default_to(&c->region, "AWS_REGION");
         default_to(&c->region, "AWS_DEFAULT_REGION");
+        default_to(&c->addressing, "AWS_S3_ADDRESSING_STYLE");
         default_to(&c->profile, "AWS_PROFILE");
         default_to(&c->access_key, "AWS_ACCESS_KEY_ID");
         default_to(&c->secret_key, "AWS_SECRET_ACCESS_KEY");
@@ -64,10 +59,6 @@ static int open_parsed(const struct s3_config *config,
         struct s3_backend *b;
         size_t n;
         int r;
-
-        if (!url->directory[0] && c.ca_file && access(c.ca_file, R_OK) < 0)
-                return io_bucket_fail(
-                        error, IO_BUCKET_TLS, "Cannot read the CA file %s: %m", c.ca_file);
 
         c.timeout_usec = c.timeout_usec ?: S3_TIMEOUT_USEC;
         r = url->directory[0] ? s3_directory_new(&c, &b, error) : s3_service_new(&c, &b, error);
@@ -89,8 +80,7 @@ static int open_parsed(const struct s3_config *config,
 int s3_open(const struct s3_config *config, struct io_bucket **ret, struct io_bucket_error *error) {
         struct s3_url url;
 
-        return s3_url_parse(config->url, config->endpoint, &url, error)
-                       ?: open_parsed(config, &url, ret, error);
+        return s3_url_parse(config, &url, error) ?: open_parsed(config, &url, ret, error);
 }
 
 int s3_open_object(const struct s3_config *config,
@@ -101,7 +91,7 @@ int s3_open_object(const struct s3_config *config,
         char *path, *name;
         int r;
 
-        r = s3_url_parse(config->url, config->endpoint, &url, error);
+        r = s3_url_parse(config, &url, error);
         if (r < 0)
                 return r;
 
@@ -141,6 +131,7 @@ int s3_writer_new(struct io_bucket *b,
                 return s3_out_of_memory(error);
 
         w->backend = backend_of(b);
+        w->part_bytes = PART_BYTES_MIN;
         memcpy(w->key, key, strlen(key) + 1);
         *ret = w;
         return 0;
@@ -173,26 +164,21 @@ static int send_once(struct s3_writer *w, bool is_last, struct io_bucket_error *
                 if (r < 0)
                         return r;
                 w->part.size = 0;
-                w->n_parts++;
         }
         return is_last ? ops->upload_finish(w->upload, error) : 0;
-}
-
-static bool is_transient(const struct s3_writer *w, enum io_bucket_cause cause) {
-        return !w->backend->url.directory[0] &&
-               (cause == IO_BUCKET_UNREACHABLE || cause == IO_BUCKET_TIMEOUT ||
-                cause == IO_BUCKET_SERVICE);
 }
 
 static void send_part(struct s3_writer *w, bool is_last) {
         struct io_bucket_error error;
 
-        for (unsigned i = 0; send_once(w, is_last, &error) < 0; i++)
-                if (i + 1 == PART_ATTEMPTS || !is_transient(w, error.cause) ||
-                    usleep((useconds_t) RETRY_USEC_MIN << i) < 0) {
-                        w->failure = error;
-                        return;
-                }
+        if (send_once(w, is_last, &error) < 0)
+                w->failure = error;
+}
+
+void s3_writer_expect(struct s3_writer *w, uint64_t size_bytes) {
+        assert(!w->upload && w->part.size == 0);
+
+        w->part_bytes = MAX(PART_BYTES_MIN, (size_t) (size_bytes / (PARTS_MAX - PARTS_MAX / 10)));
 }
 
 static int writer_result(const struct s3_writer *w, struct io_bucket_error *error) {
@@ -204,16 +190,14 @@ static int writer_result(const struct s3_writer *w, struct io_bucket_error *erro
 
 int s3_writer_write(struct s3_writer *w, const void *p, size_t n, struct io_bucket_error *error) {
         while (n > 0 && w->failure.cause == IO_BUCKET_OK) {
-                const size_t part_bytes = PART_BYTES_MIN
-                                          << MIN(w->n_parts / PARTS_PER_SIZE, PART_DOUBLINGS_MAX);
-                const size_t k = MIN(n, part_bytes - w->part.size);
+                const size_t k = MIN(n, w->part_bytes - w->part.size);
 
                 byte_writer_bytes(&w->part, p, k);
                 p = (const uint8_t *) p + k;
                 n -= k;
                 if (w->part.failed)
                         s3_out_of_memory(&w->failure);
-                else if (w->part.size == part_bytes)
+                else if (w->part.size == w->part_bytes)
                         send_part(w, /* is_last= */ false);
         }
         return writer_result(w, error);

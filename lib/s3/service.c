@@ -6,6 +6,8 @@
 #include <ctype.h>
 #include <pthread.h>
 #include <stdio.h>
+#include <sys/random.h>
+#include <unistd.h>
 
 #include "base/alloc.h"
 #include "base/file-stamp.h"
@@ -18,11 +20,16 @@
 #define ENCODED_MAX ((size_t) 3 * S3_VALUE_MAX)
 /* The number of consecutive pages without a usable key after which a listing fails. */
 #define EMPTY_PAGES_MAX 1000u
+#define FIRST_PAUSE_USEC (100 * USEC_PER_MSEC)
+/* A timeout takes long, so it counts as this many attempts. */
+#define ATTEMPTS_PER_TIMEOUT 3u
 
 struct service {
         struct s3_backend backend;
         struct s3_http *http;
         char *credentials_file, *profile, *region;
+        unsigned n_attempts;
+        bool (*is_interrupted)(void);
         pthread_mutex_t mutex; /* guards the rest */
         struct s3_credentials credentials;
         uint32_t stamp; /* of the file that the credentials came from */
@@ -34,6 +41,7 @@ struct upload {
         char key[IO_BUCKET_KEY_MAX];
         char id[ENCODED_MAX]; /* empty once the upload is complete */
         unsigned n_parts;
+        uint64_t size_bytes;
         struct byte_writer parts; /* the XML that completes the upload */
 };
 
@@ -132,18 +140,18 @@ static int malformed(const struct service *s, const char *what, struct io_bucket
                               what);
 }
 
-/* Without a key, the request is for the bucket. Any status but 2xx is a failure. */
-static int request(struct service *s,
-                   const char *key,
-                   const char *query,
-                   struct s3_exchange *x,
-                   struct io_bucket_error *error) {
+static int request_once(struct service *s,
+                        const char *key,
+                        const char *query,
+                        struct s3_exchange *x,
+                        struct io_bucket_error *error) {
         const struct s3_url *u = &s->backend.url;
         _cleanup_(s3_credentials_done) struct s3_credentials credentials = {};
         _cleanup_(mem_freep) char *url =
                 key ? mem_asprintf("%s/%s%s%s", u->bucket, u->prefix, key, query)
                     : mem_asprintf("%s%s", u->bucket, query);
         char code[S3_VALUE_MAX];
+        uint64_t first, length, size;
         int r;
 
         if (!url)
@@ -156,6 +164,13 @@ static int request(struct service *s,
         if (r >= 0 && (x->status / 100 != 2 ||
                        (x->source && s3_xml_find(x->body.data, x->body.size, "Error/Code", code))))
                 r = response_failed(x, &credentials, error);
+        /* libcurl notices this only if there is a Content-Length. */
+        if (r >= 0 && x->buffer && s3_range_parse(x->content_range, &first, &length, &size) &&
+            x->n_received < length) {
+                x->is_broken = true;
+                r = io_bucket_fail(
+                        error, IO_BUCKET_UNREACHABLE, "The response from %s was truncated", url);
+        }
         x->url = NULL;
         return r;
 }
@@ -164,6 +179,52 @@ static bool has_code(const struct s3_exchange *x, const char *wanted) {
         char code[S3_VALUE_MAX];
 
         return s3_xml_find(x->body.data, x->body.size, "Error/Code", code) && streq(code, wanted);
+}
+
+static bool may_pass(const struct s3_exchange *x) {
+        static const char *const codes[] = {
+                "ConditionalRequestConflict", "InternalError", "OperationAborted", "RequestTimeout",
+                "ServiceUnavailable",         "SlowDown",
+        };
+
+        for (size_t i = 0; i < ELEMENTSOF(codes); i++)
+                if (has_code(x, codes[i]))
+                        return true;
+        return x->is_broken || x->status == 408 || x->status == 429 ||
+               (x->status >= 500 && x->status != 501);
+}
+
+/* Waits for a random time from half of @usec up to all of it. Returns false if it was interrupted. */
+static bool back_off(const struct service *s, usec_t usec) {
+        usec_t jitter_usec = 0, end_usec;
+
+        if (getrandom(&jitter_usec, sizeof(jitter_usec), GRND_NONBLOCK) < 0)
+                jitter_usec = now_monotonic_usec();
+        end_usec = now_monotonic_usec() + usec - jitter_usec % (usec / 2);
+        while (!io_job_is_cancelled() && !(s->is_interrupted && s->is_interrupted())) {
+                if (now_monotonic_usec() >= end_usec)
+                        return true;
+                (void) usleep(S3_CANCEL_CHECK_MS * USEC_PER_MSEC);
+        }
+        return false;
+}
+
+/* Without a key, the request is for the bucket. Any status but 2xx is a failure. */
+static int request(struct service *s,
+                   const char *key,
+                   const char *query,
+                   struct s3_exchange *x,
+                   struct io_bucket_error *error) {
+        unsigned n = 0;
+
+        for (usec_t usec = FIRST_PAUSE_USEC; request_once(s, key, query, x, error) < 0; usec *= 2) {
+                n += error->cause == IO_BUCKET_TIMEOUT ? ATTEMPTS_PER_TIMEOUT : 1;
+                if (n >= s->n_attempts || !may_pass(x) || !back_off(s, usec))
+                        return s3_check_cancelled(error) ?: IO_BUCKET_FAILED;
+                s3_exchange_done(x);
+                *error = (struct io_bucket_error){};
+        }
+        return 0;
 }
 
 static bool rejects_condition(const struct s3_exchange *x) {
@@ -218,11 +279,9 @@ static int service_get(struct io_bucket *b,
                 is_valid = x.status == 200 && parse_uint64(x.content_length, &length) >= 0;
                 *ret_size = length;
         }
-        if (!is_valid || first != pos || length != MIN((uint64_t) n, *ret_size - pos))
+        if (!is_valid || first != pos || x.n_received != length ||
+            length != MIN((uint64_t) n, *ret_size - pos))
                 return malformed(s, "it sent another range than requested", error);
-        if (x.n_received != length)
-                return io_bucket_fail(
-                        error, IO_BUCKET_UNREACHABLE, "The response for %s was truncated", key);
         return 0;
 }
 
@@ -338,8 +397,17 @@ upload_part(void *upload, const struct io_bucket_source *source, struct io_bucke
                         "<Part><PartNumber>%u</PartNumber><ETag>%s</ETag></Part>",
                         ++u->n_parts,
                         x.etag);
+        u->size_bytes += source->size_bytes;
         byte_writer_bytes(&u->parts, element, strlen(element));
         return u->parts.failed ? s3_out_of_memory(error) : 0;
+}
+
+static bool upload_has_appeared(struct upload *u) {
+        struct io_bucket_error ignored;
+        uint64_t size;
+
+        return io_bucket_size(&u->service->backend.bucket, u->key, &size, &ignored) >= 0 &&
+               size == u->size_bytes;
 }
 
 static int upload_finish(void *upload, struct io_bucket_error *error) {
@@ -354,9 +422,11 @@ static int upload_finish(void *upload, struct io_bucket_error *error) {
         int r;
 
         r = xml ? upload_request(u, 0, &x, error) : s3_out_of_memory(error);
-        if (r < 0)
+        /* An attempt whose response was lost may have completed the upload. */
+        if (r < 0 && !(has_code(&x, "NoSuchUpload") && upload_has_appeared(u)))
                 return r;
-        if (!s3_xml_find(x.body.data, x.body.size, "CompleteMultipartUploadResult/ETag", etag))
+        if (r >= 0 &&
+            !s3_xml_find(x.body.data, x.body.size, "CompleteMultipartUploadResult/ETag", etag))
                 return malformed(u->service, "the upload was not confirmed", error);
 
         u->id[0] = '\0';
@@ -391,10 +461,17 @@ static bool copy_optional(const char *text, char **ret) {
         return !text || *ret;
 }
 
+static int service_check_files(struct io_bucket *b, struct io_bucket_error *error) {
+        _cleanup_(s3_credentials_done) struct s3_credentials trial = {};
+        struct service *s = service_of(b);
+
+        return s3_http_check_ca(s->http, error) ?: get_credentials(s, &trial, error);
+}
+
 static int
 service_init(struct service *s, const struct s3_config *c, struct io_bucket_error *error) {
-        _cleanup_(s3_credentials_done) struct s3_credentials trial = {};
-
+        s->n_attempts = c->n_attempts ?: S3_ATTEMPTS;
+        s->is_interrupted = c->is_interrupted;
         if (!copy_optional(c->credentials_file, &s->credentials_file) ||
             !copy_optional(c->profile, &s->profile) || !copy_optional(c->region, &s->region))
                 return s3_out_of_memory(error);
@@ -408,8 +485,9 @@ service_init(struct service *s, const struct s3_config *c, struct io_bucket_erro
                                       IO_BUCKET_DENIED,
                                       "The access key or the secret key is missing or malformed");
 
-        return get_credentials(s, &trial, error)
-                       ?: s3_http_new(c->ca_file, c->timeout_usec, &s->http, error);
+        if (s3_http_new(c->ca_file, c->timeout_usec, &s->http, error) < 0)
+                return IO_BUCKET_FAILED;
+        return c->may_lack_files ? 0 : service_check_files(&s->backend.bucket, error);
 }
 
 int s3_service_new(const struct s3_config *config,
@@ -420,6 +498,7 @@ int s3_service_new(const struct s3_config *config,
                 .bucket.get = service_get,
                 .bucket.remove = service_remove,
                 .bucket.list = service_list,
+                .bucket.check_files = service_check_files,
                 .upload_begin = upload_begin,
                 .upload_part = upload_part,
                 .upload_finish = upload_finish,

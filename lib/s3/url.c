@@ -8,7 +8,6 @@
 
 #include "base/text/parse.h"
 #include "base/text/text.h"
-#include "s3/s3.h"
 
 #define HOST_CHARACTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._:[]"
 
@@ -66,7 +65,7 @@ static bool host_names_bucket(const char *host) {
 }
 
 /* Modifies @text. */
-static const char *parse_service(char *text, struct s3_url *ret) {
+static const char *parse_service(char *text, const char *addressing, struct s3_url *ret) {
         char *host = (char *) skip_http(text), *path = host + strcspn(host, "/");
         size_t n_bucket = 0, n;
 
@@ -82,10 +81,11 @@ static const char *parse_service(char *text, struct s3_url *ret) {
         if (n > 0 && !io_bucket_key_is_valid(path))
                 return "the bucket and the prefix may contain only letters, digits and \"-._~/\", "
                        "in up to 255 characters, and no part may be empty or start with a dot";
-        if (!host_names_bucket(host)) {
+        if (streq(addressing, "auto") ? !host_names_bucket(host) : streq(addressing, "path")) {
                 n_bucket = strcspn(path, "/");
                 if (n_bucket == 0)
-                        return "the bucket is missing, as in https://HOST/BUCKET/PREFIX";
+                        return "the bucket is missing, as in https://HOST/BUCKET/PREFIX "
+                               "(if the host names the bucket, set the addressing to virtual)";
         }
 
         if (snprintf(ret->bucket,
@@ -102,7 +102,8 @@ static const char *parse_service(char *text, struct s3_url *ret) {
         return NULL;
 }
 
-static const char *parse(const char *text, const char *endpoint, struct s3_url *ret) {
+static const char *parse(const struct s3_config *c, struct s3_url *ret) {
+        const char *text = c->url, *endpoint = c->endpoint, *addressing = c->addressing ?: "auto";
         const char *path = skip(text, "s3://");
         char full[S3_URL_MAX];
         int n;
@@ -114,8 +115,27 @@ static const char *parse(const char *text, const char *endpoint, struct s3_url *
                        "(the tools also accept s3:// with AWS_ENDPOINT_URL)";
         if (path && !skip_http(endpoint))
                 return "the endpoint must start with https:// or http://";
+        if (!streq(addressing, "auto") && !streq(addressing, "path") &&
+            !streq(addressing, "virtual"))
+                return "its addressing must be auto, path or virtual";
 
-        if (path)
+        if (path && streq(addressing, "virtual")) {
+                const char *host = skip_http(endpoint), *prefix = strchrnul(path, '/');
+                const char *end = strchrnul(host, '/');
+
+                if (prefix == path || end[strspn(end, "/")] != '\0')
+                        return "virtual addressing needs a bucket, and an endpoint without a path";
+                n = snprintf(full,
+                             sizeof(full),
+                             "%.*s%.*s.%.*s%s",
+                             (int) (host - endpoint),
+                             endpoint,
+                             (int) (prefix - path),
+                             path,
+                             (int) (end - host),
+                             host,
+                             prefix);
+        } else if (path)
                 n = snprintf(full,
                              sizeof(full),
                              "%s%s%s",
@@ -132,17 +152,16 @@ static const char *parse(const char *text, const char *endpoint, struct s3_url *
                 return "it must not contain \"?\", \"#\" or a quotation mark";
 
         path = skip(full, "file://");
-        return path ? parse_directory(path, ret->directory) : parse_service(full, ret);
+        return path ? parse_directory(path, ret->directory) : parse_service(full, addressing, ret);
 }
 
-int s3_url_parse(const char *text,
-                 const char *endpoint,
+int s3_url_parse(const struct s3_config *config,
                  struct s3_url *ret,
                  struct io_bucket_error *error) {
         const char *problem;
 
         *ret = (struct s3_url){};
-        problem = parse(text, endpoint, ret);
+        problem = parse(config, ret);
         return problem ? io_bucket_fail(error, IO_BUCKET_LOCAL, "Invalid bucket URL: %s", problem)
                        : 0;
 }

@@ -3,7 +3,7 @@
 
 /* The URL of a bucket, in the forms that s3.h lists. */
 
-#include "io/bucket.h"
+#include "s3/s3.h"
 
 #define S3_URL_MAX 1024u
 
@@ -14,8 +14,6 @@ struct s3_url {
         char prefix[IO_BUCKET_KEY_MAX + 1]; /* empty, or ends in "/" */
 };
 
-/* @endpoint may be NULL. The error never quotes the URL, which could contain a password. */
-int s3_url_parse(const char *text,
-                 const char *endpoint,
-                 struct s3_url *ret,
-                 struct io_bucket_error *error);
+/* Uses the URL, the endpoint and the addressing. The error never quotes the URL, which could contain a
+ * password. */
+int s3_url_parse(const struct s3_config *config, struct s3_url *ret, struct io_bucket_error *error);

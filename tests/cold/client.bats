@@ -31,3 +31,15 @@ meets_contract() { # STORE
                 meets_contract "$store"
         done
 }
+
+@test "the client works with a MinIO bucket that has Object Lock" {
+        [[ ${DRMQ_COLD_STORES:-minio} == *minio* ]] || skip 'It needs MinIO'
+        store_start minio "$BATS_TEST_TMPDIR/minio"
+        store_curl --request PUT --header 'x-amz-bucket-object-lock-enabled: true' "$STORE_URL-locked"
+        store_curl --request PUT "$STORE_URL-locked?object-lock=" --data '<ObjectLockConfiguration>
+                <ObjectLockEnabled>Enabled</ObjectLockEnabled>
+                <Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule>
+                </ObjectLockConfiguration>'
+        DRMQ_TEST_BUCKET=$STORE_URL-locked DRMQ_TEST_BUCKET_CREDENTIALS=$STORE_CREDENTIALS "$DRMQ_BUILD/tests/unit/io/test-bucket" \
+                an_object_is_created_only_once an_object_is_replaced_and_deleted a_writer_publishes_only_a_finished_object
+}

@@ -13,7 +13,11 @@ static void check_url(const char *text) {
         struct io_bucket_error error;
         struct s3_url url;
 
-        if (s3_url_parse(text, "http://127.0.0.1:1", &url, &error) < 0)
+        if (s3_url_parse(&(struct s3_config){ .url = text,
+                                              .endpoint = "http://127.0.0.1:1",
+                                              .addressing = strlen(text) % 2 ? "virtual" : NULL },
+                         &url,
+                         &error) < 0)
                 return;
         assert((url.directory[0] == '/') != (strncmp(url.bucket, "http", 4) == 0));
         assert(!strpbrk(url.bucket, "@?# \r\n") && !strstr(url.prefix, "/."));

@@ -134,6 +134,11 @@ n_backups() { # [DIRECTORY]
         logged "$s3_unit" 'SignatureDoesNotMatch|credentials'
         [ "$(store_keys node1/)" = "$keys" ]
 
+        install -m 640 -g drmq "$STORE_CREDENTIALS" /etc/drmq/s3
+        printf '%s\n' "URL=$STORE_URL/node1" AWS_SHARED_CREDENTIALS_FILE=/etc/drmq/s3 >/etc/drmq/node1.s3-backup
+        systemctl reset-failed "$s3_unit"
+        systemctl start "$s3_unit"
+
         systemctl start drmq-snapshot-s3@node1.timer
         has_property drmq-snapshot-s3@node1.timer Unit "$s3_unit"
         has_exposure_at_most "$s3_unit" 15

@@ -247,6 +247,22 @@ ask_nodes(struct call *c, const Drmq__Proto__ColdRequest *q, usec_t timeout_usec
 
 /* ---- The check ---- */
 
+/* Listing needs a permission of its own, and only a listing shows that the addressing is wrong. */
+static int put_and_list_probe(struct call *c) {
+        /* The first listing keeps a failed check from leaving its probe behind. */
+        if (io_bucket_list(c->bucket, c->key, /* after= */ "", &c->page, &c->error) < 0 ||
+            io_bucket_put_bytes(c->bucket, c->key, "probe\n", 6, &c->error) < 0 ||
+            io_bucket_list(c->bucket, c->key, /* after= */ "", &c->page, &c->error) < 0)
+                return IO_BUCKET_FAILED;
+        if (c->page.n_objects > 0)
+                return 0;
+        return io_bucket_fail(
+                &c->error,
+                IO_BUCKET_SERVICE,
+                "%s does not list an object that was just written. Check cold.addressing",
+                c->bucket->url);
+}
+
 static int job_write_probe(struct io_job *job) {
         struct call *c = CONTAINER_OF(job, struct call, job);
         int r;
@@ -256,7 +272,7 @@ static int job_write_probe(struct io_job *job) {
                 memcpy(c->marker.ids[c->marker.n_ids++], c->cluster_id, sizeof(c->cluster_id));
                 r = cold_marker_save(c->bucket, &c->marker, &c->error);
         }
-        return r < 0 ? r : io_bucket_put_bytes(c->bucket, c->key, "probe\n", 6, &c->error);
+        return r < 0 ? r : put_and_list_probe(c);
 }
 
 static int job_rewrite_probe(struct io_job *job) {
@@ -270,7 +286,7 @@ static int job_rewrite_probe(struct io_job *job) {
                         IO_BUCKET_NO_KEY,
                         "%s lacks an object that another node has just written. All nodes must share the same bucket or directory",
                         c->bucket->url);
-        return r < 0 ? r : io_bucket_put_bytes(c->bucket, c->key, text, sizeof(text), &c->error);
+        return r < 0 ? r : put_and_list_probe(c);
 }
 
 static int job_delete_probe(struct io_job *job) {

@@ -82,11 +82,14 @@ add_topic(struct draft *d, const char *name, uint64_t local, uint64_t cold, uint
 bool cold_node_problem(const struct broker *b, char dest[static COLD_PROBLEM_MAX]) {
         const struct cold_sampler_status sampler = cold_sampler_status(b->cold_sampler);
         struct cold_cache_status cache;
+        struct io_bucket_error error;
 
         dest[0] = '\0';
         cold_cache_status(b->cold_cache, &cache);
         if (!b->io->bucket && broker_metadata_state(b)->cold.is_used)
                 (void) snprintf(dest, COLD_PROBLEM_MAX, COLD_NO_BUCKET_TEXT);
+        else if (io_bucket_check_files(b->io->bucket, &error) < 0)
+                (void) snprintf(dest, COLD_PROBLEM_MAX, "%s", error.text);
         else if (sampler.n_findings > 0)
                 (void) snprintf(
                         dest,

@@ -167,6 +167,15 @@ CONTRACT(an_object_is_created_only_once) {
         assert_object(b, "d/a", "first", 5);
 }
 
+CONTRACT(a_read_only_bucket_does_not_change) {
+        ASSERT_DONE(io_bucket_put_bytes(b, "a", "x", 1, &error));
+        b->is_read_only = true;
+        ASSERT_FAILS(io_bucket_put_bytes(b, "a", "y", 1, &error), IO_BUCKET_DENIED);
+        ASSERT_FAILS(io_bucket_create(b, "b", "y", 1, &error), IO_BUCKET_DENIED);
+        ASSERT_FAILS(io_bucket_delete(b, "a", &error), IO_BUCKET_DENIED);
+        assert_object(b, "a", "x", 1);
+}
+
 CONTRACT(a_list_selects_by_prefix_and_position) {
         static const char *const keys[] = { "marker", "c/10/a", "c/1/b", "c/1/a", "c/2/x/y" };
 

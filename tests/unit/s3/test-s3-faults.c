@@ -109,6 +109,7 @@ static void start(struct server *s, struct s3_config config, const char *const *
         ASSERT_EQ(pthread_create(&s->thread, NULL, serve, s), 0);
         (void) snprintf(url, sizeof(url), "http://127.0.0.1:%u/b/p", s->port);
         config.url = url;
+        config.n_attempts = config.n_attempts ?: 1;
         ASSERT_OK(s3_open(&config, &s->bucket, &error));
 }
 
@@ -167,6 +168,34 @@ TEST(each_bad_response_has_its_cause) {
                         test_fail(__FILE__, __LINE__, "case %zu: %s", i, error.text);
                 stop(&s);
         }
+}
+
+TEST(only_a_temporary_failure_is_retried) {
+        static const char *const temporary[] = {
+                FAILURE("503", "SlowDown", ""),
+                FAILURE("400", "RequestTimeout", ""),
+                FAILURE("409", "ConditionalRequestConflict", ""),
+                DOCUMENT("429", ""),
+                DOCUMENT("502", "<html>Bad gateway</html>"),
+                RESPONSE("206", CLOSE RANGE("2-5/10"), 4, "xy"),
+                "HTTP/1.1 206 X\r\n" CLOSE RANGE("2-5/10") "\r\nxy",
+        };
+        const struct s3_config config = { .n_attempts = 2 };
+        struct server s;
+
+        for (size_t i = 0; i < ELEMENTSOF(temporary); i++) {
+                const char *const *script = SCRIPT(temporary[i], GOOD_RANGE);
+
+                start(&s, config, script);
+                ASSERT_EQ(get(s.bucket), IO_BUCKET_OK);
+                stop(&s);
+        }
+
+        start(&s, config, SCRIPT(temporary[0], temporary[0], DOCUMENT("403", ""), GOOD_RANGE));
+        ASSERT_EQ(get(s.bucket), IO_BUCKET_SERVICE);
+        ASSERT_EQ(get(s.bucket), IO_BUCKET_DENIED);
+        ASSERT_EQ(get(s.bucket), IO_BUCKET_OK);
+        stop(&s);
 }
 
 TEST(a_web_server_does_not_pass_for_a_bucket) {
@@ -263,13 +292,13 @@ TEST(a_list_continues_after_an_empty_page) {
 }
 
 TEST(a_writer_repeats_a_part_and_aborts_after_a_late_error) {
-        const size_t n = 16u << 20;
+        const size_t n = 20000000;
         _cleanup_(mem_freep) void *zeroes = mem_alloc0(n);
         struct s3_writer *w;
         struct server s;
 
         start(&s,
-              (struct s3_config){},
+              (struct s3_config){ .n_attempts = 2 },
               SCRIPT(DOCUMENT("200",
                               "<InitiateMultipartUploadResult><UploadId>7</UploadId>"
                               "</InitiateMultipartUploadResult>"),
@@ -278,11 +307,13 @@ TEST(a_writer_repeats_a_part_and_aborts_after_a_late_error) {
                      FAILURE("200", "ExpiredToken", ""),
                      RESPONSE("204", "", 0, "")));
         ASSERT_OK(s3_writer_new(s.bucket, "k", &w, &error));
+        s3_writer_expect(w, UINT64_C(9000) * n);
         ASSERT_OK(s3_writer_write(w, zeroes, n, &error));
         ASSERT_EQ(s3_writer_finish(w, &error), IO_BUCKET_FAILED);
         s3_writer_free(w);
         stop(&s);
         ASSERT_NOT_NULL(strstr(s.requests[2], "PUT /b/p/k?partNumber=1&uploadId=7 "));
+        ASSERT_NOT_NULL(strstr(s.requests[2], "Content-Length: 20000000"));
         ASSERT_NOT_NULL(strstr(s.requests[4], "DELETE /b/p/k?uploadId=7 "));
 }
 

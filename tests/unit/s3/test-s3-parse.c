@@ -8,7 +8,10 @@
 static struct io_bucket_error error;
 
 TEST(urls_are_split) {
-        static const char *const cases[][3] = {
+        static const char *const cases[][4] = {
+                { "https://b.example.org", "https://b.example.org", "", "virtual" },
+                { "https://b.example.org/p/q", "https://b.example.org", "p/q/", "virtual" },
+                { "https://x.s3.amazonaws.com/b", "https://x.s3.amazonaws.com/b", "", "path" },
                 { "https://s3.example.org/b", "https://s3.example.org/b", "" },
                 { "HTTPS://S3.example.org/b/", "https://s3.example.org/b", "" },
                 { "http://[::1]:9000/b/P/q//", "http://[::1]:9000/b", "P/q/" },
@@ -25,7 +28,11 @@ TEST(urls_are_split) {
         struct s3_url u;
 
         for (size_t i = 0; i < ELEMENTSOF(cases); i++) {
-                ASSERT_OK(s3_url_parse(cases[i][0], "http://127.0.0.1:1/", &u, &error));
+                const struct s3_config config = { .url = cases[i][0],
+                                                  .endpoint = "http://127.0.0.1:1/",
+                                                  .addressing = cases[i][3] };
+
+                ASSERT_OK(s3_url_parse(&config, &u, &error));
                 ASSERT_STREQ(u.directory[0] ? u.directory : u.bucket, cases[i][1]);
                 ASSERT_STREQ(u.prefix, cases[i][2]);
         }
@@ -48,7 +55,8 @@ TEST(invalid_urls_are_explained_but_not_quoted) {
         struct s3_url u;
 
         for (size_t i = 0; i < ELEMENTSOF(cases); i++) {
-                ASSERT_EQ(s3_url_parse(cases[i][0], NULL, &u, &error), IO_BUCKET_FAILED);
+                ASSERT_EQ(s3_url_parse(&(struct s3_config){ .url = cases[i][0] }, &u, &error),
+                          IO_BUCKET_FAILED);
                 ASSERT_NOT_NULL(strstr(error.text, cases[i][1]));
                 ASSERT_NULL(strstr(error.text, "hidden"));
         }
