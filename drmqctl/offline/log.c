@@ -18,7 +18,6 @@
 #include "cli/interrupt.h"
 #include "cli/progress.h"
 #include "cli/writer.h"
-#include "drmqctl/offline/entry-text.h"
 #include "drmqctl/view.h"
 #include "io/io-posix.h"
 #include "log/segments/segment.h"
@@ -28,6 +27,12 @@
 #include "offline/salvage.h"
 #include "offline/store-walk.h"
 #include "offline/verify.h"
+#include "state/operation-text.h"
+
+static char *
+partition_name(char *dest, size_t n_dest, const struct offline_node *node, uint64_t id) {
+        return state_partition_name(dest, n_dest, node ? offline_node_topics(node) : NULL, id);
+}
 
 static bool arg_has_shard, arg_groups, arg_progress;
 static const char *arg_to;
@@ -236,37 +241,53 @@ static void dump_slice(struct dump *d, const struct entry_slice *slice, bool is_
         }
 }
 
-/* What an entry does beside messages, in one line or in a JSON array. */
-static void dump_text(struct dump *d, struct entry_text *t, const char *between) {
-        char line[ENTRY_TEXT_MAX];
+/* What an entry does beside messages, in one line or in a JSON array. Returns the highest feature level. */
+static unsigned
+dump_operations(struct dump *d, enum entry_kind kind, const uint8_t *body, size_t n) {
+        struct operation_text t = { .topics = d->node ? offline_node_topics(d->node) : NULL };
+        struct byte_reader b;
 
-        for (bool is_first = true; entry_text_next(t, line, sizeof(line)); is_first = false) {
-                if (!is_first)
-                        writer_put_string(&d->output, between);
-                put_text(d, line);
+        byte_reader_init(&b, body, n);
+        for (int r = 0; r >= 0 && byte_reader_left(&b) > 0;) {
+                if (b.p != body)
+                        writer_put_string(&d->output, d->view->form == OUTPUT_JSON ? "," : "; ");
+                r = operation_describe(&t, kind, &b);
+                put_text(d, t.line);
         }
+        return t.level;
 }
 
 /* What groups did in the same entry stands in a batch that is nobody's. */
-static void dump_outcomes(struct dump *d, const struct entry_slice *slice, bool is_first) {
+static unsigned dump_outcomes(struct dump *d, const struct entry_slice *slice, bool is_first) {
         const bool json = d->view->form == OUTPUT_JSON;
-        _cleanup_(entry_text_done) struct entry_text t = {};
-        int r;
+        struct batch_iterator it;
+        struct batch_view v;
+        struct record record;
+        unsigned level = 0;
+        int r = -EBADMSG;
 
         writer_put_string(&d->output, json ? "],\"what\":[" : is_first ? "" : "; ");
-        r = entry_text_init_outcomes(&t, d->node, slice);
+        if (batch_view_init(slice->batch, slice->batch_bytes, &v) == 0 && batch_verify(&v) >= 0)
+                r = batch_iterator_init(&it, &v, /* context= */ NULL, BATCH_BYTES_MAX);
+        if (r >= 0) {
+                if (batch_iterator_next(&it, &record) > 0)
+                        level = dump_operations(d, ENTRY_GROUP, record.value, record.value_size);
+                else
+                        r = -EBADMSG;
+                batch_iterator_done(&it);
+        }
         if (r < 0) {
                 d->n_damaged += r == -EBADMSG;
                 put_text(d, r == -EBADMSG ? "DAMAGED" : "?");
-        } else
-                dump_text(d, &t, json ? "," : "; ");
+        }
+        return level;
 }
 
 /* @pack: the file that the entry's one batch is in; NULL if the entry is in the Raft log. */
 static void dump_entry(struct dump *d, const struct entry *e, bool is_committed, const char *pack) {
         const bool json = d->view->form == OUTPUT_JSON;
         const struct entry_slice *outcomes = NULL;
-        struct entry_text t;
+        unsigned level = 0;
         bool is_first = true;
         char time[FORMAT_MAX];
 
@@ -295,12 +316,12 @@ static void dump_entry(struct dump *d, const struct entry *e, bool is_committed,
                 else
                         dump_slice(d, e->slices + i, is_first), is_first = false;
         if (outcomes)
-                dump_outcomes(d, outcomes, is_first);
-        if (e->kind != ENTRY_PRODUCE) {
-                entry_text_init(&t, d->node, e);
-                dump_text(d, &t, json ? "," : "; ");
-        }
+                level = dump_outcomes(d, outcomes, is_first);
+        if (e->kind == ENTRY_ADMIN || e->kind == ENTRY_GROUP)
+                level = dump_operations(d, e->kind, e->body, e->body_bytes);
         writer_put_string(&d->output, json ? "]" : "");
+        if (json && level > 0)
+                put_member(d, ",\"feature_level\":", level);
         if (pack) {
                 writer_put_string(&d->output, json ? ",\"pack\":" : " in ");
                 put_text(d, strrchr(pack, '/') + 1);

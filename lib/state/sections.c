@@ -45,7 +45,7 @@ static const struct section sections[] = {
         { 20, jobs_are_used, jobs_encode, jobs_decode },
         { 22, schedules_are_used, schedules_encode, schedules_decode },
         { 23, group_limits_are_used, group_limits_encode, group_limits_decode },
-        { 25, key_window_is_used, key_window_encode, key_window_apply },
+        { 25, key_window_is_used, key_window_encode, key_window_decode },
         { 26, failures_are_used, failures_encode, failures_decode },
         { 27, transaction_rules_are_used, transaction_rules_encode, transaction_rules_decode },
         { 28,

@@ -24,6 +24,7 @@
 #include "state/cluster/balancing.h"
 #include "state/topics/producers.h"
 #include "state/observer.h"
+#include "state/operation.h"
 #include "state/sections.h"
 #include "state/groups/timer-clock.h"
 
@@ -155,22 +156,18 @@ static int topic_add_partition(struct state *s, struct topic *t, uint64_t id, ui
         return 0;
 }
 
-/* @shards: how many are new, and the shard of each; NULL: all are on SHARD_FIRST. */
-static int topic_extend(struct state *s,
-                        struct topic *t,
-                        uint32_t n_partitions,
-                        uint64_t first_id,
-                        struct byte_reader *shards) {
+static int topic_extend(struct state *s, struct topic *t, struct operation *op) {
+        const bool has_shards = op->code >= ADMIN_TOPIC_CREATE_ON;
         int r;
 
-        if (shards && byte_reader_uleb(shards) + t->n_partitions != n_partitions)
+        if (has_shards && op->n + t->n_partitions != op->number)
                 return -EBADMSG;
 
-        for (uint64_t id = first_id; t->n_partitions < n_partitions; id++) {
-                uint64_t shard = shards ? byte_reader_uleb(shards) : SHARD_FIRST;
+        for (uint64_t id = op->id; t->n_partitions < op->number; id++) {
+                uint64_t shard = has_shards ? byte_reader_uleb(&op->items) : SHARD_FIRST;
 
                 if (shard == 0 || shard > SHARD_NUMBER_MAX)
-                        return -EBADMSG; /* also where the bytes end */
+                        return -EBADMSG;
                 r = topic_add_partition(s, t, id, shard);
                 if (r < 0)
                         return r;
@@ -389,13 +386,11 @@ void state_write_call(struct byte_writer *w, uint64_t call) {
         byte_writer_le64(w, call);
 }
 
-int state_apply_call(struct state *s, struct byte_reader *b) {
-        const uint64_t call = byte_reader_le64(b);
-
-        if (b->failed || call == 0)
+int state_apply_call(struct state *s, struct operation *op) {
+        if (op->call == 0)
                 return -EBADMSG;
-        if (!state_has_done(s, call)) /* I6 */
-                s->calls[s->n_calls++ % CALLS_MAX] = call;
+        if (!state_has_done(s, op->call)) /* I6 */
+                s->calls[s->n_calls++ % CALLS_MAX] = op->call;
         return 0;
 }
 
@@ -422,7 +417,8 @@ int state_get_partition(struct state *s, uint64_t id, struct partition **ret) {
         return 0;
 }
 
-static void partition_drop(struct state *s, uint64_t id) {
+int state_apply_drop(struct state *s, struct operation *op) {
+        const uint64_t id = op->partition_id;
         struct partition_key key = { .partition_id = id, .producer_id = INT64_MIN, .group = "" };
         struct partition *p = state_partition(s, id);
 
@@ -448,6 +444,7 @@ static void partition_drop(struct state *s, uint64_t id) {
                 map_remove(&s->partitions, &p->by_id);
                 mem_free(p);
         }
+        return 0;
 }
 
 /* Entries */
@@ -461,65 +458,47 @@ static bool batch_is_placed(const struct entry_slice *slice) {
                (v.last_offset_delta == v.n_records - 1 || batch_verify(&v) == 0);
 }
 
-static int apply_position(struct state *s, const char *group, struct byte_reader *b) {
-        uint64_t id = byte_reader_uleb(b);
-        uint64_t offset = byte_reader_uleb(b);
-
-        if (b->failed)
-                return byte_reader_result(b);
-        transactions_on_position(s, group, id);
-        return groups_find(&s->groups, id, group) ? 0 : state_set_position(s, group, id, offset);
+int state_apply_position(struct state *s, struct operation *op) {
+        transactions_on_position(s, op->group, op->partition_id);
+        return groups_find(&s->groups, op->partition_id, op->group)
+                       ? 0
+                       : state_set_position(s, op->group, op->partition_id, op->offset);
 }
 
 int state_apply_pending_position(struct state *s, const uint8_t *operations, size_t n) {
-        _cleanup_(mem_freep) char *group = NULL;
+        _cleanup_(operation_done) struct operation op = {};
         struct byte_reader b;
-        uint64_t id, offset;
         int r;
 
         byte_reader_init(&b, operations, n);
-        group = byte_reader_string(&b, TOPIC_NAME_MAX);
-        id = byte_reader_uleb(&b);
-        offset = byte_reader_uleb(&b);
-        if (b.failed)
-                return byte_reader_result(&b);
-        if (!group[0])
+        r = operation_read(&position_operation, &b, &op);
+        if (r < 0)
+                return r;
+        if (!op.group[0])
                 return -EBADMSG;
-        if (groups_find(&s->groups, id, group))
+        if (groups_find(&s->groups, op.partition_id, op.group))
                 return 0;
 
-        r = state_set_position(s, group, id, offset);
+        r = state_set_position(s, op.group, op.partition_id, op.offset);
         while (r >= 0 && byte_reader_left(&b) > 0) {
-                const uint8_t name_size = byte_reader_u8(&b), op = byte_reader_u8(&b);
+                const uint8_t name_size = byte_reader_u8(&b), code = byte_reader_u8(&b);
 
-                if (name_size != 0 || (op != GROUP_OP_EXTRAS && op != GROUP_OP_METADATA))
+                if (name_size != 0 || (code != GROUP_OP_EXTRAS && code != GROUP_OP_METADATA))
                         return -EBADMSG;
-                r = op == GROUP_OP_EXTRAS ? position_extras_apply(s, &b)
-                                          : position_metadata_apply(s, &b);
+                r = operation_restore(s, group_operations.rows + code, &b);
         }
         return r;
 }
 
-/* The body of a group entry, or the value of a batch of outcomes. */
-static int apply_group(struct state *s, const uint8_t *body, size_t n) {
+/* The body of an entry, or the value of a batch of outcomes. */
+static int apply_operations(struct state *s, enum entry_kind kind, const uint8_t *body, size_t n) {
         struct byte_reader b;
-        int r;
+        int r = 0;
 
         byte_reader_init(&b, body, n);
-        while (byte_reader_left(&b) > 0) {
-                if (*b.p == 0) { /* an empty name */
-                        (void) byte_reader_u8(&b);
-                        r = groups_apply_op(s, &b);
-                } else {
-                        _cleanup_(mem_freep) char *group = byte_reader_string(&b, TOPIC_NAME_MAX);
-
-                        r = apply_position(s, group, &b);
-                }
-                if (r < 0)
-                        return r;
-        }
-
-        return 0;
+        while (r >= 0 && byte_reader_left(&b) > 0)
+                r = operation_replay(s, kind, &b);
+        return r;
 }
 
 /* What has become of messages, logged with what it led to. Where that is damaged, and nobody else has it,
@@ -541,7 +520,7 @@ static int apply_outcomes(struct state *s, const struct batch_view *v) {
                 return -EBADMSG;
         }
 
-        r = apply_group(s, record.value, record.value_size);
+        r = apply_operations(s, ENTRY_GROUP, record.value, record.value_size);
         batch_iterator_done(&it);
         return r;
 }
@@ -620,20 +599,15 @@ static int apply_produce(struct state *s, const struct entry *e) {
         return r;
 }
 
-static int apply_log_start(struct state *s, struct byte_reader *b) {
-        uint64_t last_index = byte_reader_uleb(b);
-        uint64_t n = byte_reader_uleb(b);
-
-        if (b->failed || last_index >= s->index)
+int state_apply_log_start(struct state *s, struct operation *op) {
+        if (op->index >= s->index)
                 return -EBADMSG; /* I5 */
 
-        for (uint64_t i = 0; i < n; i++) {
-                uint64_t id = byte_reader_uleb(b);
-                uint64_t first_offset = byte_reader_uleb(b);
+        for (uint64_t i = 0; i < op->n; i++) {
+                uint64_t id = byte_reader_uleb(&op->items);
+                uint64_t first_offset = byte_reader_uleb(&op->items);
                 struct partition *p;
 
-                if (b->failed)
-                        return -EBADMSG;
                 p = state_partition(s, id); /* NULL: it was deleted since */
                 if (!p || policy_is_set(&p->policy.policy))
                         continue;
@@ -641,146 +615,52 @@ static int apply_log_start(struct state *s, struct byte_reader *b) {
                         return -ENOMEM;
         }
 
-        s->log_start_index = MAX(s->log_start_index, last_index);
+        s->log_start_index = MAX(s->log_start_index, op->index);
         return 0;
 }
 
-static int apply_admin_op(struct state *s, struct byte_reader *b, int64_t time_ms) {
-        _cleanup_(mem_freep) char *name = NULL;
-        uint8_t op = byte_reader_u8(b);
-        uint64_t n_partitions, id;
-        struct topic *t;
-        int r;
+int state_apply_topic(struct state *s, struct operation *op) {
+        struct topic *t = state_topic(s, op->name);
 
-        if (op == ADMIN_PARTITION_DROP) {
-                id = byte_reader_uleb(b);
-                if (b->failed)
-                        return -EBADMSG;
-                partition_drop(s, id);
-                return 0;
-        }
-        if (op == ADMIN_LOG_START)
-                return apply_log_start(s, b);
-        if (op == ADMIN_POLICY)
-                return policies_apply_op(s, b);
-        if (op == ADMIN_COLD)
-                return cold_apply(s, b);
-        if (op == ADMIN_ORDERED)
-                return ordered_apply(s, b);
-        if (op == ADMIN_ACCESS)
-                return access_apply(&s->access, b);
-        if (op == ADMIN_GROUP_CONFIG)
-                return group_config_apply(s, b);
-        if (op == ADMIN_SCHEDULE)
-                return schedule_apply(s, b);
-        if (op == ADMIN_MIRROR)
-                return mirror_apply(s, b);
-        if (op == ADMIN_TRANSACTION_SLOT)
-                return transactions_apply_slot(s, b);
-        if (op == ADMIN_CALL)
-                return state_apply_call(s, b);
-
-        if (op >= ADMIN_NODE_SET)
-                s->cluster.n_changes++;
-        switch (op) {
-        case ADMIN_LOSS:
-                (void) byte_reader_uleb(b);
-                (void) byte_reader_uleb(b);
-                return byte_reader_result(b);
-        case ADMIN_NODE_SET:
-                return cluster_apply_node(&s->cluster, b);
-        case ADMIN_NODE_REMOVE:
-                return cluster_apply_node_remove(&s->cluster, b);
-        case ADMIN_SHARD_SET:
-                return cluster_apply_shard(&s->cluster, b);
-        case ADMIN_FEATURE_LEVEL:
-                return cluster_apply_feature_level(&s->cluster, b);
-        case ADMIN_SETTING:
-                return cluster_apply_setting(&s->cluster, b);
-        case ADMIN_NODE_LABELS:
-                return placement_apply_labels(&s->cluster, b);
-        case ADMIN_BALANCING:
-                return balancing_apply(&s->cluster, b);
-        case ADMIN_SHARD_CLASS:
-                return placement_apply_class(&s->cluster, b);
-        default:
-                break;
-        }
-
-        name = byte_reader_string(b, TOPIC_NAME_MAX);
-        if (b->failed)
-                return byte_reader_result(b);
-
-        switch (op) {
-        case ADMIN_TOPIC_CREATE:
-        case ADMIN_TOPIC_EXTEND:
-        case ADMIN_TOPIC_CREATE_ON:
-        case ADMIN_TOPIC_EXTEND_ON:
-                n_partitions = byte_reader_uleb(b);
-                id = byte_reader_uleb(b);
-                if (b->failed || n_partitions == 0 || n_partitions > PARTITIONS_PER_TOPIC_MAX ||
-                    id > OFFSET_MAX)
-                        return -EBADMSG;
-
-                if (op == ADMIN_TOPIC_CREATE || op == ADMIN_TOPIC_CREATE_ON) {
-                        r = topic_new(s, name, time_ms, &t);
-                        if (r < 0)
-                                return r;
-                } else {
-                        t = state_topic(s, name);
-                        if (!t)
-                                return -EBADMSG;
-                }
-                policies_on_topic(s, t, /* is_new= */ t->n_partitions == 0);
-                return topic_extend(
-                        s, t, (uint32_t) n_partitions, id, op >= ADMIN_TOPIC_CREATE_ON ? b : NULL);
-
-        case ADMIN_TOPIC_DELETE:
-                t = state_topic(s, name);
-                if (!t)
-                        return -EBADMSG;
-                s->topic_deleted_ms[name_slot(name)] = time_ms;
-                topic_free(s, t);
-                schedules_on_topic_gone(s);
-                return 0;
-
-        default:
+        if (op->number == 0 || op->number > PARTITIONS_PER_TOPIC_MAX || op->id > OFFSET_MAX)
                 return -EBADMSG;
-        }
+        if (op->code == ADMIN_TOPIC_CREATE || op->code == ADMIN_TOPIC_CREATE_ON) {
+                const int r = topic_new(s, op->name, s->entry_time_ms, &t);
+
+                if (r < 0)
+                        return r;
+        } else if (!t)
+                return -EBADMSG;
+        policies_on_topic(s, t, /* is_new= */ t->n_partitions == 0);
+        return topic_extend(s, t, op);
+}
+
+int state_apply_topic_delete(struct state *s, struct operation *op) {
+        struct topic *t = state_topic(s, op->name);
+
+        if (!t)
+                return -EBADMSG;
+        s->topic_deleted_ms[name_slot(op->name)] = s->entry_time_ms;
+        topic_free(s, t);
+        schedules_on_topic_gone(s);
+        return 0;
 }
 
 bool entry_is_loss(const struct entry *e, uint64_t *ret_first_index, uint64_t *ret_last_index) {
         struct byte_reader b;
-        uint64_t first, last;
+        struct operation op = {};
 
         if (e->kind != ENTRY_ADMIN)
                 return false;
 
         byte_reader_init(&b, e->body, e->body_bytes);
-        if (byte_reader_u8(&b) != ADMIN_LOSS)
-                return false;
-        first = byte_reader_uleb(&b);
-        last = byte_reader_uleb(&b);
-        if (b.failed)
+        if (byte_reader_u8(&b) != ADMIN_LOSS ||
+            operation_read(admin_operations.rows + ADMIN_LOSS, &b, &op) < 0)
                 return false;
 
-        *ret_first_index = first;
-        *ret_last_index = last;
+        *ret_first_index = op.index;
+        *ret_last_index = op.number;
         return true;
-}
-
-static int apply_admin(struct state *s, const struct entry *e) {
-        struct byte_reader b;
-        int r;
-
-        byte_reader_init(&b, e->body, e->body_bytes);
-        while (byte_reader_left(&b) > 0) {
-                r = apply_admin_op(s, &b, e->append_time_ms);
-                if (r < 0)
-                        return r;
-        }
-
-        return 0;
 }
 
 static int membership_set(struct state *s, uint64_t index, const uint8_t *body, size_t n) {
@@ -812,6 +692,7 @@ int state_apply(struct state *s, const struct entry *e) {
 
         s->index = e->index;
         s->term = e->term;
+        s->entry_time_ms = e->append_time_ms;
         state_spare_producers(s, e->append_time_ms);
         timer_clock_advance(s, e->append_time_ms);
         groups_begin(&s->groups);
@@ -822,10 +703,8 @@ int state_apply(struct state *s, const struct entry *e) {
                 r = apply_produce(s, e);
                 break;
         case ENTRY_ADMIN:
-                r = apply_admin(s, e);
-                break;
         case ENTRY_GROUP:
-                r = apply_group(s, e->body, e->body_bytes);
+                r = apply_operations(s, e->kind, e->body, e->body_bytes);
                 break;
         case ENTRY_MEMBERSHIP:
                 r = membership_set(s, e->index, e->body, e->body_bytes);
@@ -1072,7 +951,7 @@ static int decode_calls(struct state *s, struct byte_reader *b) {
         if (n > CALLS_MAX)
                 return -EBADMSG;
         for (uint64_t i = 0; r >= 0 && i < n; i++)
-                r = state_apply_call(s, b);
+                r = operation_restore(s, admin_operations.rows + ADMIN_CALL, b);
         return r < 0 || b->failed || s->n_calls != n ? -EBADMSG : 0;
 }
 

@@ -38,36 +38,8 @@
  * ever, and no longer written.
  *
  * Bodies of entries:
- *     ENTRY_ADMIN   operations one after the other: kind u8 (enum admin_op), then
- *                   create: name, number of partitions, first partition id   (ids are consecutive)
- *                   extend: name, new number of partitions, first new partition id
- *                   delete: name
- *                   drop: partition id   (on the partition's shard)
- *                   log start: last index that goes, number of partitions, for each its id and its
- *                           new first offset   (drmqd/core/shard/cleaner/retention.h)
- *                   loss: first index, last index   (a person accepted that they are lost)
- *                   node set: id, incarnation (8 bytes), address, state u8 (enum node_state)
- *                   node remove: id
- *                   shard set: number, number of replicas, number of founders, founded ms, token
- *                           (8 bytes), number of nodes, their ids, for each founder its id and
- *                           incarnation (8 bytes)
- *                   create on, extend on: as create and extend, then the number of new partitions
- *                           and the shard of each
- *                   feature level: level
- *                   setting: key, value (empty: it is not set any more)
- *                   call: number (8 bytes) of what asked for the operations before it
- *                   policy: see state/topics/policy.h
- *                   ordered: see state/groups/ordered.h
- *                   access: see state/cluster/access.h
- *                   node labels, shard class: see state/cluster/placement.h
- *                   balancing: see state/cluster/balancing.h
- *                   group config: see state/groups/group-config.h
- *                   schedule: see state/topics/schedules.h
- *                   mirror: see state/topics/mirrors.h
- *                   cold: see state/topics/cold.h
- *                   transaction slot: see state/transactions/transactions.h
- *     ENTRY_GROUP   positions one after the other: group, partition id, offset; and operations on
- *                   groups (state/groups/group.h)
+ *     ENTRY_ADMIN   operations one after the other (state/operation-table.c), each after its enum admin_op
+ *     ENTRY_GROUP   likewise: committed offsets, and operations on groups (state/groups/group.h)
  *     ENTRY_MEMBERSHIP   who votes and who learns: raft/membership.h
  */
 
@@ -212,7 +184,8 @@ struct position {
 struct state {
         uint64_t index; /* of the last entry applied */
         uint64_t term;
-        int64_t time_ms; /* its append time */
+        int64_t time_ms;       /* its append time */
+        int64_t entry_time_ms; /* as in the entry, even if an earlier one had a later time; not stored */
 
         /* No replica needs the entries up to here any more, by a logged decision; 0: none was taken.
          * Each drops them when it likes. */
@@ -284,8 +257,6 @@ bool entry_is_loss(const struct entry *e, uint64_t *ret_first_index, uint64_t *r
 bool state_has_done(const struct state *s, uint64_t call);
 /* At the end of an ENTRY_ADMIN: what is before it was asked for by @call. As byte_writer_result(). */
 void state_write_call(struct byte_writer *w, uint64_t call);
-/* For group.c, which reads the same from an ENTRY_GROUP. Return: 0; -EBADMSG. */
-int state_apply_call(struct state *s, struct byte_reader *b);
 
 /* As if none had sent anything yet. Idempotency keys are forgotten too. */
 void state_forget_producers(struct state *s);

@@ -14,7 +14,7 @@
 #include "base/bytes.h"
 #include "batch/batch-format.h"
 #include "batch/builder.h"
-#include "state/state.h"
+#include "state/operation-text.h"
 
 #define ENTRIES 1u
 #define BOTH 2u
@@ -192,6 +192,18 @@ apply_batch(struct replicas *r, struct entry *e, uint64_t partition_id, struct s
         return a;
 }
 
+/* The dump must survive any entry, and read all of one that replay accepts. */
+static void check_text(const struct state *s, const struct entry *e, bool is_applied) {
+        struct operation_text t = { .topics = s };
+        struct byte_reader b;
+        int r = 0;
+
+        byte_reader_init(&b, e->body, e->body_bytes);
+        while (r >= 0 && byte_reader_left(&b) > 0)
+                r = operation_describe(&t, e->kind, &b);
+        assert(r >= 0 || !is_applied);
+}
+
 /* Return: 0; negative: it is not of its form, and the state is not used any more. */
 static int apply_piece(struct replicas *r, enum piece piece, const uint8_t *p, size_t n) {
         static const enum entry_kind kinds[] = {
@@ -229,6 +241,8 @@ static int apply_piece(struct replicas *r, enum piece piece, const uint8_t *p, s
                 a = state_apply(r->all, &e);
                 b = state_apply(r->some, &e);
                 assert(a == b);
+                if (piece == PIECE_GROUP || piece == PIECE_ADMIN)
+                        check_text(r->all, &e, a >= 0);
                 return a;
         }
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "state/cluster/balancing.h"
 
-#include "state/state.h"
+#include "state/operation.h"
 
 static void write_flag(struct byte_writer *w, uint64_t shard, bool is_set) {
         byte_writer_u8(w, ADMIN_BALANCING);
@@ -30,11 +30,8 @@ static int set_flag(struct cluster *c, uint64_t number, bool is_set) {
         return 0;
 }
 
-int balancing_apply(struct cluster *c, struct byte_reader *b) {
-        const uint64_t number = byte_reader_uleb(b);
-        const unsigned flag = byte_reader_u8(b);
-
-        return b->failed || flag > 1 ? -EBADMSG : set_flag(c, number, flag == 1);
+int balancing_apply(struct state *s, struct operation *op) {
+        return op->flag > 1 ? -EBADMSG : set_flag(&s->cluster, op->shard, op->flag == 1);
 }
 
 static size_t count_flags(const struct cluster *c) {

@@ -16,8 +16,6 @@ struct state;
 void balancing_write_pause(struct byte_writer *w, bool is_paused);
 /* Pins the shard to its preferred leader, or removes the pin. The shard must exist, and is not shard 0. */
 void balancing_write_pin(struct byte_writer *w, uint64_t shard, bool is_pinned);
-/* Return: 0; -EBADMSG. */
-int balancing_apply(struct cluster *c, struct byte_reader *b);
 
 /* The checkpoint section; see state/sections.h. */
 bool balancing_is_used(const struct state *s);

@@ -3,7 +3,7 @@
 #include "state/cluster/cluster.h"
 
 #include "base/alloc.h"
-#include "state/state.h"
+#include "state/operation.h"
 
 static int node_compare(const void *key, const struct map_node *n) {
         return CMP(*(const uint64_t *) key, CONTAINER_OF(n, struct cluster_node, by_id)->id);
@@ -143,45 +143,41 @@ static void put_shard(struct byte_writer *w, const struct cluster_shard *s) {
 }
 
 /* Sets a node's row, or makes it. */
-static int get_node(struct cluster *c, struct byte_reader *b, struct cluster_node **ret) {
-        uint64_t id = byte_reader_uleb(b);
-        uint64_t incarnation = byte_reader_le64(b);
-        _cleanup_(mem_freep) char *address = byte_reader_string(b, NODE_ADDRESS_MAX);
-        unsigned state = byte_reader_u8(b);
+static int get_node(struct cluster *c, struct operation *op) {
         struct cluster_node *n;
 
-        if (b->failed)
-                return byte_reader_result(b);
-        if (id == 0 || state == 0 || state >= _NODE_STATE_MAX)
+        if (op->id == 0 || op->kind == 0 || op->kind >= _NODE_STATE_MAX)
                 return -EBADMSG;
 
-        n = cluster_node(c, id);
+        n = cluster_node(c, op->id);
         if (!n) {
                 if (c->nodes.n_nodes >= CLUSTER_NODES_MAX)
                         return -EBADMSG;
                 n = new0(struct cluster_node, 1);
                 if (!n)
                         return -ENOMEM;
-                n->id = id;
-                (void) map_insert(&c->nodes, &id, &n->by_id, NULL); /* not there: looked above */
+                n->id = op->id;
+                (void) map_insert(
+                        &c->nodes, &op->id, &n->by_id, NULL); /* not there: looked above */
         }
 
-        n->incarnation = incarnation;
-        n->state = (enum node_state) state;
+        n->incarnation = op->number;
+        n->state = (enum node_state) op->kind;
         mem_free(n->address);
-        n->address = TAKE_PTR(address);
-        *ret = n;
+        n->address = TAKE_PTR(op->text);
         return 0;
 }
 
-static int get_shard(struct cluster *c, struct byte_reader *b) {
+int cluster_shard_read(struct byte_reader *b, struct cluster_shard *ret) {
         uint64_t number = byte_reader_uleb(b);
         uint64_t n_replicas = byte_reader_uleb(b);
         uint64_t n_founders = byte_reader_uleb(b);
         int64_t founded_ms = (int64_t) byte_reader_le64(b);
         uint64_t token = byte_reader_le64(b);
         uint64_t n_nodes = byte_reader_uleb(b);
-        struct cluster_shard *s, wanted = {};
+        struct cluster_shard wanted = { .number = number,
+                                        .founded_ms = founded_ms,
+                                        .token = token };
 
         if (b->failed || number > SHARD_NUMBER_MAX || n_replicas == 0 ||
             n_replicas > SHARD_REPLICAS_MAX || n_nodes > SHARD_REPLICAS_MAX ||
@@ -206,13 +202,22 @@ static int get_shard(struct cluster *c, struct byte_reader *b) {
                         return -EBADMSG;
         }
 
-        s = cluster_shard(c, number);
+        *ret = wanted;
+        return 0;
+}
+
+static int get_shard(struct cluster *c, struct byte_reader *b) {
+        struct cluster_shard *s, wanted;
+
+        if (cluster_shard_read(b, &wanted) < 0)
+                return -EBADMSG;
+        s = cluster_shard(c, wanted.number);
         if (!s) {
                 s = new0(struct cluster_shard, 1);
                 if (!s)
                         return -ENOMEM;
-                s->number = number;
-                (void) map_insert(&c->shards, &number, &s->by_number, NULL); /* looked above */
+                s->number = wanted.number;
+                (void) map_insert(&c->shards, &s->number, &s->by_number, NULL); /* looked above */
         }
 
         s->is_pinned = s->is_pinned && s->nodes[0] == wanted.nodes[0];
@@ -221,8 +226,8 @@ static int get_shard(struct cluster *c, struct byte_reader *b) {
         memcpy(s->nodes, wanted.nodes, sizeof(s->nodes));
         s->n_founders = wanted.n_founders;
         memcpy(s->founders, wanted.founders, sizeof(s->founders));
-        s->founded_ms = founded_ms;
-        s->token = token;
+        s->founded_ms = wanted.founded_ms;
+        s->token = wanted.token;
         return 0;
 }
 
@@ -232,18 +237,14 @@ static void put_setting(struct byte_writer *w, const char *key, const char *valu
 }
 
 /* Sets it, or where the value is empty forgets it. */
-static int get_setting(struct cluster *c, struct byte_reader *b) {
-        _cleanup_(mem_freep) char *key = byte_reader_string(b, SETTING_KEY_MAX);
-        _cleanup_(mem_freep) char *value = byte_reader_string(b, SETTING_VALUE_MAX);
+static int get_setting(struct cluster *c, struct operation *op) {
         struct cluster_setting *s;
 
-        if (b->failed)
-                return byte_reader_result(b);
-        if (key[0] == '\0')
+        if (op->name[0] == '\0')
                 return -EBADMSG;
 
-        s = cluster_setting(c, key);
-        if (value[0] == '\0') {
+        s = cluster_setting(c, op->name);
+        if (op->text[0] == '\0') {
                 if (s)
                         setting_free(c, s);
                 return 0;
@@ -254,12 +255,12 @@ static int get_setting(struct cluster *c, struct byte_reader *b) {
                 s = new0(struct cluster_setting, 1);
                 if (!s)
                         return -ENOMEM;
-                s->key = TAKE_PTR(key);
+                s->key = TAKE_PTR(op->name);
                 (void) map_insert(&c->settings, s->key, &s->by_key, NULL); /* looked above */
         }
 
         mem_free(s->value);
-        s->value = TAKE_PTR(value);
+        s->value = TAKE_PTR(op->text);
         return 0;
 }
 
@@ -296,43 +297,34 @@ void cluster_write_setting(struct byte_writer *w, const char *key, const char *v
         put_setting(w, key, value);
 }
 
-int cluster_apply_node(struct cluster *c, struct byte_reader *b) {
-        struct cluster_node *n = NULL;
-        int r;
+int cluster_apply_node(struct state *s, struct operation *op) {
+        const int r = get_node(&s->cluster, op);
 
-        r = get_node(c, b, &n);
-        if (r < 0)
-                return r;
-        return n->state == NODE_REMOVED ? -EBADMSG : 0; /* there is an operation for that */
+        return r >= 0 && op->kind == NODE_REMOVED ? -EBADMSG : r; /* that has its own operation */
 }
 
-int cluster_apply_node_remove(struct cluster *c, struct byte_reader *b) {
-        struct cluster_node *n = cluster_node(c, byte_reader_uleb(b));
+int cluster_apply_node_remove(struct state *s, struct operation *op) {
+        struct cluster_node *n = cluster_node(&s->cluster, op->id);
 
-        if (b->failed || !n)
+        if (!n)
                 return -EBADMSG;
 
         n->state = NODE_REMOVED; /* I1 */
         return 0;
 }
 
-int cluster_apply_shard(struct cluster *c, struct byte_reader *b) {
-        return get_shard(c, b);
+int cluster_apply_shard(struct state *s, struct operation *op) {
+        return get_shard(&s->cluster, op->rest);
 }
 
-int cluster_apply_feature_level(struct cluster *c, struct byte_reader *b) {
-        uint64_t level = byte_reader_uleb(b);
-
-        if (b->failed)
-                return -EBADMSG;
-
-        c->feature_level = MAX(c->feature_level, level); /* I2 */
+int cluster_apply_feature_level(struct state *s, struct operation *op) {
+        s->cluster.feature_level = MAX(s->cluster.feature_level, op->number); /* I2 */
         return 0;
 }
 
-int cluster_apply_setting(struct cluster *c, struct byte_reader *b) {
-        c->n_setting_changes++;
-        return get_setting(c, b);
+int cluster_apply_setting(struct state *s, struct operation *op) {
+        s->cluster.n_setting_changes++;
+        return get_setting(&s->cluster, op);
 }
 
 /* ---- Checkpoints ---- */
@@ -360,14 +352,15 @@ int cluster_decode(struct cluster *c, struct byte_reader *b) {
         c->feature_level = byte_reader_uleb(b);
         n = byte_reader_uleb(b);
         for (uint64_t i = 0; i < n && !b->failed; i++) {
-                struct cluster_node *node = NULL;
+                _cleanup_(operation_done) struct operation op = {};
 
-                r = get_node(c, b, &node);
+                r = operation_read(admin_operations.rows + ADMIN_NODE_SET, b, &op)
+                            ?: get_node(c, &op);
                 if (r < 0)
                         return r;
-                if (node->id <= last_id)
+                if (op.id <= last_id)
                         return -EBADMSG;
-                last_id = node->id;
+                last_id = op.id;
         }
 
         n = byte_reader_uleb(b);
@@ -396,7 +389,10 @@ int cluster_decode_settings(struct cluster *c, struct byte_reader *b) {
         int r;
 
         for (uint64_t i = 0; i < n && !b->failed; i++) {
-                r = get_setting(c, b);
+                _cleanup_(operation_done) struct operation op = {};
+
+                r = operation_read(admin_operations.rows + ADMIN_SETTING, b, &op)
+                            ?: get_setting(c, &op);
                 if (r < 0)
                         return r;
                 if (c->settings.n_nodes != i + 1)

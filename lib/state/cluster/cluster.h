@@ -175,12 +175,8 @@ void cluster_write_feature_level(struct byte_writer *w, uint64_t level);
 /* @value empty: it is not set any more. */
 void cluster_write_setting(struct byte_writer *w, const char *key, const char *value);
 
-/* What follows the kind of an operation. Return: 0; -EBADMSG not of its form; -ENOMEM. */
-int cluster_apply_node(struct cluster *c, struct byte_reader *b);
-int cluster_apply_node_remove(struct cluster *c, struct byte_reader *b);
-int cluster_apply_shard(struct cluster *c, struct byte_reader *b);
-int cluster_apply_feature_level(struct cluster *c, struct byte_reader *b);
-int cluster_apply_setting(struct cluster *c, struct byte_reader *b);
+/* Reads what follows ADMIN_SHARD_SET. Return: 0; -EBADMSG. */
+int cluster_shard_read(struct byte_reader *b, struct cluster_shard *ret);
 
 /* As a section of a checkpoint: state/state.h. */
 void cluster_encode(const struct cluster *c, struct byte_writer *w);

@@ -3,7 +3,7 @@
 
 #include "base/alloc.h"
 #include "base/text/parse.h"
-#include "state/state.h"
+#include "state/operation.h"
 
 bool node_labels_equal(const struct node_labels *a, const struct node_labels *b) {
         return a->only_role == b->only_role && streq(a->rack, b->rack);
@@ -50,26 +50,20 @@ void placement_write_class(struct byte_writer *w, uint64_t shard, struct shard_c
         put_class(w, shard, k);
 }
 
-int placement_apply_labels(struct cluster *c, struct byte_reader *b) {
-        struct cluster_node *n = cluster_node(c, byte_reader_uleb(b));
-        _cleanup_(mem_freep) char *rack = byte_reader_string(b, NODE_RACK_MAX);
-        const uint64_t only_role = byte_reader_uleb(b);
+int placement_apply_labels(struct state *s, struct operation *op) {
+        struct cluster_node *n = cluster_node(&s->cluster, op->id);
 
-        if (b->failed)
-                return byte_reader_result(b);
-        return n && node_labels_from(rack, only_role, &n->labels) >= 0 ? 0 : -EBADMSG;
+        return n && node_labels_from(op->name, op->kind, &n->labels) >= 0 ? 0 : -EBADMSG;
 }
 
-int placement_apply_class(struct cluster *c, struct byte_reader *b) {
-        struct cluster_shard *s = cluster_shard(c, byte_reader_uleb(b));
-        const uint64_t n_replicas = byte_reader_uleb(b);
-        const uint64_t is_rack_aware = byte_reader_uleb(b);
+int placement_apply_class(struct state *s, struct operation *op) {
+        struct cluster_shard *shard = cluster_shard(&s->cluster, op->shard);
 
-        if (b->failed || !s || s->number == 0 || n_replicas > SHARD_REPLICAS_MAX ||
-            is_rack_aware > (n_replicas > 0))
+        if (!shard || shard->number == 0 || op->number > SHARD_REPLICAS_MAX ||
+            op->flag > (op->number > 0))
                 return -EBADMSG;
 
-        s->class = (struct shard_class){ (unsigned) n_replicas, is_rack_aware != 0 };
+        shard->class = (struct shard_class){ (unsigned) op->number, op->flag != 0 };
         return 0;
 }
 
@@ -118,23 +112,23 @@ void placement_encode(const struct state *s, struct byte_writer *w) {
 }
 
 /* Rejects rows that are repeated or hold the default, because @count then finds fewer. */
-static int decode_rows(struct cluster *c,
+static int decode_rows(struct state *s,
                        struct byte_reader *b,
-                       int (*apply)(struct cluster *c, struct byte_reader *b),
+                       enum admin_op code,
                        size_t (*count)(const struct cluster *c)) {
         const uint64_t n = byte_reader_uleb(b);
 
         for (uint64_t i = 0; i < n; i++) {
-                const int r = apply(c, b);
+                const int r = operation_restore(s, admin_operations.rows + code, b);
 
                 if (r < 0)
                         return r;
         }
-        return count(c) == n ? 0 : -EBADMSG;
+        return count(&s->cluster) == n ? 0 : -EBADMSG;
 }
 
 int placement_decode(struct state *s, struct byte_reader *b) {
-        const int r = decode_rows(&s->cluster, b, placement_apply_labels, count_labels);
+        const int r = decode_rows(s, b, ADMIN_NODE_LABELS, count_labels);
 
-        return r < 0 ? r : decode_rows(&s->cluster, b, placement_apply_class, count_classes);
+        return r < 0 ? r : decode_rows(s, b, ADMIN_SHARD_CLASS, count_classes);
 }

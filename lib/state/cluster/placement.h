@@ -52,9 +52,6 @@ static inline bool shard_class_equal(struct shard_class a, struct shard_class b)
 /* The node or shard must exist when the operation is applied. */
 void placement_write_labels(struct byte_writer *w, uint64_t node_id, const struct node_labels *l);
 void placement_write_class(struct byte_writer *w, uint64_t shard, struct shard_class k);
-/* Return: 0; -EBADMSG; -ENOMEM. */
-int placement_apply_labels(struct cluster *c, struct byte_reader *b);
-int placement_apply_class(struct cluster *c, struct byte_reader *b);
 
 /* The checkpoint section; see state/sections.h. */
 bool placement_is_used(const struct state *s);

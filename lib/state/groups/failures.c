@@ -7,7 +7,7 @@
 
 #include "base/alloc.h"
 #include "state/groups/failure-text.h"
-#include "state/state.h"
+#include "state/operation.h"
 
 struct message_key {
         uint64_t group_id, offset;
@@ -132,7 +132,7 @@ static bool failure_decode(struct byte_reader *b, struct failure *ret) {
                ret->n_text <= FAILURE_BYTES_MAX;
 }
 
-static bool report_decode(struct byte_reader *b, struct failure_report *ret) {
+bool failure_report_read(struct byte_reader *b, struct failure_report *ret) {
         const uint64_t first = byte_reader_uleb(b), n_more = byte_reader_uleb(b);
 
         ret->first = first;
@@ -151,31 +151,29 @@ void failures_write(struct byte_writer *w, const struct failure_report *reports,
         }
 }
 
-int failures_apply(struct state *s, struct byte_reader *b) {
+/* Also applies the next operation, which the reports belong to. */
+int failures_apply(struct state *s, struct operation *op) {
         struct failures *fs = &s->groups.failures;
-        const uint64_t n = byte_reader_uleb(b);
-        const struct byte_reader reports = *b;
+        const struct byte_reader reports = *op->rest;
         struct failure_report report;
         struct byte_reader next;
-        uint8_t op;
+        uint8_t code;
         int r;
 
-        for (uint64_t i = 0; i < n; i++)
-                if (!report_decode(b, &report))
+        for (uint64_t i = 0; i < op->n; i++)
+                if (!failure_report_read(op->rest, &report))
                         return -EBADMSG;
-        if (byte_reader_uleb(b) != 0)
-                return -EBADMSG;
-        next = *b;
-        op = byte_reader_u8(&next);
-        if (op != GROUP_OP_SETTLE && op != GROUP_OP_LEAVE)
+        next = *op->rest;
+        code = byte_reader_u8(&next) == 0 ? byte_reader_u8(&next) : 0;
+        if (code != GROUP_OP_SETTLE && code != GROUP_OP_LEAVE)
                 return -EBADMSG;
 
         if (fs->are_notes) /* I3 */
                 failures_clear(fs);
         fs->are_notes = false;
         fs->reports = reports;
-        fs->n_reports = n;
-        r = groups_apply_op(s, b);
+        fs->n_reports = op->n;
+        r = operation_replay(s, ENTRY_GROUP, op->rest);
         fs->n_reports = 0;
         return r;
 }
@@ -196,7 +194,7 @@ int failures_on_failed(struct group *g, uint64_t first, uint64_t last, uint32_t 
                 struct byte_reader next = fs->reports;
                 struct failure_report report;
 
-                (void) report_decode(&next, &report); /* failures_apply() has checked it */
+                (void) failure_report_read(&next, &report); /* failures_apply() has checked it */
                 for (uint64_t at = offsets_next_gap(&g->done, MAX(first, report.first));
                      at <= MIN(last, report.last);
                      at = offsets_next_gap(&g->done, at + 1))

@@ -75,8 +75,8 @@ void failures_note(struct group *g, uint64_t offset, uint32_t delivery, const st
 
 /* ---- For group.c ---- */
 
-/* Applies GROUP_OP_FAILURES, whose kind has been read, and the next operation. Return: 0; -EBADMSG; -ENOMEM. */
-int failures_apply(struct state *s, struct byte_reader *b);
+/* Reads one report of GROUP_OP_FAILURES, and returns whether it is valid. */
+bool failure_report_read(struct byte_reader *b, struct failure_report *ret);
 /* The unfinished messages of @first..@last have failed. Return: 0; -ENOMEM. */
 int failures_on_failed(struct group *g, uint64_t first, uint64_t last, uint32_t delivery);
 /* The messages @first..@last are finished. */

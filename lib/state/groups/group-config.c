@@ -3,7 +3,7 @@
 
 #include "base/alloc.h"
 #include "base/text/parse.h"
-#include "state/state.h"
+#include "state/operation.h"
 
 #define BY_DURATION "by_duration:"
 /* With at most this many digits in each part, a duration in milliseconds cannot overflow. */
@@ -153,17 +153,15 @@ void group_config_write(struct byte_writer *w,
         write_strings(w, group, key, value);
 }
 
-int group_config_apply(struct state *s, struct byte_reader *b) {
+int group_config_apply(struct state *s, struct operation *op) {
         _cleanup_(config_freep) struct group_config *c = new0(struct group_config, 1);
         struct map_node *old;
 
         if (!c)
                 return -ENOMEM;
-        c->group = byte_reader_string(b, TOPIC_NAME_MAX);
-        c->key = byte_reader_string(b, GROUP_CONFIG_TEXT_MAX);
-        c->value = byte_reader_string(b, GROUP_CONFIG_TEXT_MAX);
-        if (b->failed)
-                return byte_reader_result(b);
+        c->group = TAKE_PTR(op->group);
+        c->key = TAKE_PTR(op->name);
+        c->value = TAKE_PTR(op->text);
 
         s->n_group_config_changes++;
         old = map_find(&s->group_configs, c);
@@ -194,6 +192,6 @@ int group_configs_decode(struct state *s, struct byte_reader *b) {
         int r = 0;
 
         for (uint64_t i = 0; r >= 0 && i < n; i++)
-                r = group_config_apply(s, b);
+                r = operation_restore(s, admin_operations.rows + ADMIN_GROUP_CONFIG, b);
         return r < 0 ? r : s->group_configs.n_nodes == n ? 0 : -EBADMSG;
 }

@@ -66,8 +66,6 @@ void group_config_write(struct byte_writer *w,
                         const char *group,
                         const char *key,
                         const char *value);
-/* Return: 0; -EBADMSG; -ENOMEM. */
-int group_config_apply(struct state *s, struct byte_reader *b);
 
 /* The checkpoint section (state/sections.h): a count, and the three strings of each config. */
 bool group_configs_are_used(const struct state *s);

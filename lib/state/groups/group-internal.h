@@ -73,8 +73,6 @@ int group_add_ready(struct group *g, uint64_t first, uint64_t last);
 int group_remove_ready(struct group *g, uint64_t first, uint64_t last);
 /* Marks @first..@last, which are ready, as done. */
 int group_finish_ready(struct group *g, uint64_t first, uint64_t last);
-/* Returns an enum group_result, or else -EBADMSG or -ENOMEM. */
-int group_apply_expire_ready(struct groups *gs, struct byte_reader *b);
 
 /* The member must have no leases. */
 void member_free(struct member *m);

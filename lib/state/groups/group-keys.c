@@ -6,7 +6,7 @@
 #include "base/bug.h"
 #include "state/groups/group-internal.h"
 #include "state/id-table.h"
-#include "state/state.h"
+#include "state/operation.h"
 
 /* The leader keeps at least this many messages of a level leasable, so that members do not wait for it. */
 #define LEASABLE_MIN UINT64_C(2048)
@@ -266,19 +266,16 @@ static const uint8_t *read_hashes(struct byte_reader *b, uint64_t n) {
         return n <= byte_reader_left(b) / 8 ? byte_reader_take(b, (size_t) n * 8) : NULL;
 }
 
-int group_apply_admit(struct groups *gs, struct byte_reader *b) {
-        struct group *g = groups_find_id(gs, byte_reader_uleb(b));
-        const uint64_t n_resets = byte_reader_uleb(b), first = byte_reader_uleb(b);
-        const uint64_t n = byte_reader_uleb(b);
-        const uint8_t *hashes = read_hashes(b, n);
+int group_apply_admit(struct state *s, struct operation *op) {
+        struct group *g = groups_find_id(&s->groups, op->group_id);
 
-        if (b->failed || !hashes || first > OFFSET_MAX)
+        if (op->offset > OFFSET_MAX)
                 return -EBADMSG;
-        if (!g || !g->keys || n_resets != g->n_resets)
+        if (!g || !g->keys || op->n_resets != g->n_resets)
                 return g ? GROUP_STALE : GROUP_UNKNOWN;
 
-        group_touch(gs, g);
-        return admit(g, first, n, hashes) < 0 ? -ENOMEM : GROUP_DONE;
+        group_touch(&s->groups, g);
+        return admit(g, op->offset, op->n, op->items.p) < 0 ? -ENOMEM : GROUP_DONE;
 }
 
 /* ---- Changes to the group ---- */

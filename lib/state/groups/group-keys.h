@@ -71,8 +71,6 @@ int group_keys_on_leased(struct group *g, uint64_t first, uint64_t last);
 void group_keys_on_due(struct group *g, uint64_t first, uint64_t last);
 void group_keys_on_returned(struct group *g, const struct waiting *w);
 void group_keys_on_finished(struct group *g, uint64_t first, uint64_t last);
-/* Returns an enum group_result, -EBADMSG or -ENOMEM. */
-int group_apply_admit(struct groups *gs, struct byte_reader *b);
 
 bool group_keys_are_used(const struct state *s);
 void group_keys_encode(const struct state *s, struct byte_writer *w);

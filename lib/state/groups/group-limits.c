@@ -5,7 +5,7 @@
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "state/groups/group-internal.h"
-#include "state/state.h"
+#include "state/operation.h"
 #include "state/groups/timer-clock.h"
 
 #define N_RULES (sizeof(struct group_rules) / sizeof(uint32_t))
@@ -344,17 +344,16 @@ void group_write_limits(struct byte_writer *w, const char *group, const struct g
         write_rules(w, group, rules);
 }
 
-int group_limits_apply(struct state *s, struct byte_reader *b) {
-        _cleanup_(mem_freep) char *name = byte_reader_string(b, TOPIC_NAME_MAX);
+int group_limits_apply(struct state *s, struct operation *op) {
         struct groups *gs = &s->groups;
         struct group_rules rules;
         struct group_pool *p;
 
-        if (!group_rules_read(b, &rules))
-                return b->failed ? byte_reader_result(b) : -EBADMSG;
-        p = group_pool_find(gs, name);
+        if (!group_rules_read(op->rest, &rules))
+                return -EBADMSG;
+        p = group_pool_find(gs, op->group);
         if (!p) {
-                p = pool_new(gs, &name);
+                p = pool_new(gs, &op->group);
                 if (!p)
                         return -ENOMEM;
                 groups_attach_all(gs);

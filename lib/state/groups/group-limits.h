@@ -124,7 +124,6 @@ int group_pools_serve(struct groups *gs,
                       int (*serve)(struct groups *gs, struct group *g, uint64_t n_max));
 
 /* These return 0, -EBADMSG or -ENOMEM. */
-int group_limits_apply(struct state *s, struct byte_reader *b);
 int group_limits_decode(struct state *s, struct byte_reader *b);
 bool group_limits_are_used(const struct state *s);
 void group_limits_encode(const struct state *s, struct byte_writer *w);

@@ -4,7 +4,7 @@
 #include "state/groups/group-internal.h"
 
 #include "state/groups/group-keys.h"
-#include "state/state.h"
+#include "state/operation.h"
 
 bool group_moves_ahead(const struct group *g) {
         return g->keys || g->partition->priorities;
@@ -79,26 +79,24 @@ void group_write_expire_ready(struct byte_writer *w,
         byte_writer_u8(w, is_skipped);
 }
 
-int group_apply_expire_ready(struct groups *gs, struct byte_reader *b) {
-        struct group *g = groups_find_id(gs, byte_reader_uleb(b));
-        const uint64_t n_resets = byte_reader_uleb(b), from = byte_reader_uleb(b);
-        const uint64_t n_more = byte_reader_uleb(b);
-        const uint8_t is_skipped = byte_reader_u8(b);
+int group_apply_expire_ready(struct state *s, struct operation *op) {
+        struct group *g = groups_find_id(&s->groups, op->group_id);
         uint64_t first, last;
 
-        if (b->failed || from > OFFSET_MAX || n_more > OFFSET_MAX || is_skipped > 1)
+        if (op->offset > OFFSET_MAX || op->n_more > OFFSET_MAX || op->flag > 1)
                 return -EBADMSG;
-        if (!g || n_resets != g->n_resets)
+        if (!g || op->n_resets != g->n_resets)
                 return g ? GROUP_STALE : GROUP_UNKNOWN;
 
-        for (uint64_t at = from; group_next_ready(g, at, &first, &last) && first <= from + n_more;
+        for (uint64_t at = op->offset;
+             group_next_ready(g, at, &first, &last) && first <= op->offset + op->n_more;
              at = last + 1) {
-                last = MIN(last, from + n_more);
-                g->n_expired += is_skipped ? 0 : last - first + 1;
+                last = MIN(last, op->offset + op->n_more);
+                g->n_expired += op->flag ? 0 : last - first + 1;
                 if (group_finish_ready(g, first, last) < 0)
                         return -ENOMEM;
         }
-        group_touch(gs, g);
+        group_touch(&s->groups, g);
         return GROUP_DONE;
 }
 

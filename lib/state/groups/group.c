@@ -8,7 +8,7 @@
 #include "state/groups/group-keys.h"
 #include "state/groups/jobs-moved.h"
 #include "state/groups/position-metadata.h"
-#include "state/state.h"
+#include "state/operation.h"
 #include "state/groups/timer-clock.h"
 
 struct name_key {
@@ -903,13 +903,6 @@ static int group_leave(struct group *g, struct member *m, enum group_leave how, 
 
 /* ---- Operations ---- */
 
-static int groups_tell(struct groups *gs, enum group_result result) {
-        if (!grow(gs->results, gs->n_allocated, gs->n_results + 1))
-                return -ENOMEM;
-        gs->results[gs->n_results++] = (uint8_t) result;
-        return 0;
-}
-
 static uint32_t setting(uint64_t asked, uint32_t now, uint32_t max) {
         return asked == 0 ? now : (uint32_t) MIN(asked, (uint64_t) max);
 }
@@ -971,41 +964,33 @@ configured(struct group *g, unsigned flag, bool is_share, uint64_t asked, uint64
         return asked;
 }
 
-static int apply_join(struct state *s, struct byte_reader *b, bool is_share) {
-        _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
-        uint64_t partition_id = byte_reader_uleb(b), offset = byte_reader_uleb(b);
-        uint64_t id = byte_reader_le64(b), position, window, lease_ms, tries, min_ms, max_ms;
-        _cleanup_(mem_freep) char *name = byte_reader_string(b, MEMBER_NAME_MAX);
+int group_apply_join(struct state *s, struct operation *op) {
+        const bool is_share = op->code == GROUP_OP_SHARE;
+        uint64_t position, lease_ms = op->duration_ms, tries = op->tries;
         struct groups *gs = &s->groups;
         enum group_result result = GROUP_ALREADY;
         struct member *m;
         struct group *g;
         int r;
 
-        window = byte_reader_uleb(b);
-        lease_ms = byte_reader_uleb(b);
-        tries = byte_reader_uleb(b);
-        min_ms = byte_reader_uleb(b);
-        max_ms = byte_reader_uleb(b);
-        if (b->failed)
-                return byte_reader_result(b);
-        if (state_position(s, group, partition_id, &position))
-                return groups_tell(gs, GROUP_OTHER_MODE);
+        if (state_position(s, op->group, op->partition_id, &position))
+                return GROUP_OTHER_MODE;
 
-        r = group_get(s, group, partition_id, offset, is_share ? GROUP_NO_BREAKER : 0, &g);
+        r = group_get(
+                s, op->group, op->partition_id, op->offset, is_share ? GROUP_NO_BREAKER : 0, &g);
         if (r < 0)
                 return r;
-        m = group_find_member(g, id);
+        m = group_find_member(g, op->member);
         if (!m) {
-                r = member_new(g, id, &m);
+                r = member_new(g, op->member, &m);
                 if (r < 0)
                         return r;
                 result = GROUP_DONE;
         }
 
         mem_free(m->name);
-        m->name = TAKE_PTR(name);
-        m->window = (uint32_t) MIN(window, (uint64_t) GROUP_WINDOW_MAX);
+        m->name = TAKE_PTR(op->name);
+        m->window = (uint32_t) MIN(op->window, (uint64_t) GROUP_WINDOW_MAX);
         m->has_departed = false;
         g->flags &= ~(unsigned) GROUP_MIRRORED;
         list_remove(&m->vacant);
@@ -1014,12 +999,12 @@ static int apply_join(struct state *s, struct byte_reader *b, bool is_share) {
         tries = configured(g, GROUP_CONFIGURED_TRIES, is_share, tries, GROUP_TRIES_DEFAULT);
         g->settings.lease_ms = setting(lease_ms, g->settings.lease_ms, GROUP_LEASE_MS_MAX);
         g->settings.tries = setting(tries, g->settings.tries, UINT32_MAX);
-        g->settings.backoff_min_ms = setting(min_ms, g->settings.backoff_min_ms, UINT32_MAX);
-        g->settings.backoff_max_ms = setting(max_ms, g->settings.backoff_max_ms, UINT32_MAX);
+        g->settings.backoff_min_ms = setting(op->min_ms, g->settings.backoff_min_ms, UINT32_MAX);
+        g->settings.backoff_max_ms = setting(op->max_ms, g->settings.backoff_max_ms, UINT32_MAX);
         group_limits_impose(g);
         member_check_turn(m);
         group_touch(gs, g);
-        return groups_tell(gs, result);
+        return result;
 }
 
 void group_write_leave(struct byte_writer *w,
@@ -1032,23 +1017,21 @@ void group_write_leave(struct byte_writer *w,
         byte_writer_u8(w, (uint8_t) how);
 }
 
-static int apply_leave(struct state *s, struct byte_reader *b) {
-        struct group *g = groups_find_id(&s->groups, byte_reader_uleb(b));
-        uint64_t id = byte_reader_le64(b);
-        uint8_t how = byte_reader_u8(b);
-        struct member *m = g ? group_find_member(g, id) : NULL;
+int group_apply_leave(struct state *s, struct operation *op) {
+        struct group *g = groups_find_id(&s->groups, op->group_id);
+        struct member *m = g ? group_find_member(g, op->member) : NULL;
         int r;
 
-        if (b->failed || how > LEAVE_UNSEEN)
+        if (op->kind > LEAVE_UNSEEN)
                 return -EBADMSG;
         if (!m)
-                return groups_tell(&s->groups, GROUP_UNKNOWN);
+                return GROUP_UNKNOWN;
 
-        r = group_leave(g, m, how, timer_clock_ms(s));
+        r = group_leave(g, m, op->kind, timer_clock_ms(s));
         if (r < 0)
                 return r;
         group_touch(&s->groups, g);
-        return groups_tell(&s->groups, GROUP_DONE);
+        return GROUP_DONE;
 }
 
 void group_write_settle(struct byte_writer *w, const struct group_settle *q) {
@@ -1062,22 +1045,23 @@ void group_write_settle(struct byte_writer *w, const struct group_settle *q) {
         byte_writer_uleb(w, q->delay_ms);
 }
 
-static int apply_settle(struct state *s, struct byte_reader *b) {
-        struct group_settle q = { .outcome = byte_reader_u8(b) };
+int group_apply_settle(struct state *s, struct operation *op) {
+        const struct group_settle q = {
+                .outcome = op->kind,
+                .group_id = op->group_id,
+                .n_resets = (uint32_t) op->n_resets,
+                .first = op->offset,
+                .last = op->offset + op->n_more,
+                .delivery = (uint32_t) op->delivery,
+                .delay_ms = MIN(op->duration_ms, OFFSET_MAX), /* which is never */
+        };
         enum group_result result = GROUP_UNKNOWN;
         struct group *g;
         int r;
 
-        q.group_id = byte_reader_uleb(b);
-        q.n_resets = (uint32_t) byte_reader_uleb(b);
-        q.first = byte_reader_uleb(b);
-        q.last = byte_reader_uleb(b);
-        q.delivery = (uint32_t) byte_reader_uleb(b);
-        q.delay_ms = MIN(byte_reader_uleb(b), OFFSET_MAX); /* which is never */
-        if (b->failed || q.first > OFFSET_MAX || q.last > OFFSET_MAX || q.outcome == 0 ||
+        if (q.first > OFFSET_MAX || op->n_more > OFFSET_MAX || q.outcome == 0 ||
             q.outcome >= _OUTCOME_MAX)
                 return -EBADMSG;
-        q.last += q.first;
 
         g = groups_find_id(&s->groups, q.group_id);
         if (g) {
@@ -1086,7 +1070,7 @@ static int apply_settle(struct state *s, struct byte_reader *b) {
                         return r;
                 group_touch(&s->groups, g);
         }
-        return groups_tell(&s->groups, result);
+        return result;
 }
 
 void group_write_hold(struct byte_writer *w, const struct group_settle *q, uint64_t member) {
@@ -1135,32 +1119,26 @@ static int lease_hold(struct lease *l, uint64_t offset, int64_t until_ms) {
         return 0;
 }
 
-static int apply_hold(struct state *s, struct byte_reader *b) {
-        struct group *g = groups_find_id(&s->groups, byte_reader_uleb(b));
-        const uint32_t n_resets = (uint32_t) byte_reader_uleb(b);
-        const uint64_t offset = byte_reader_uleb(b);
-        const uint32_t delivery = (uint32_t) byte_reader_uleb(b);
-        const uint64_t lease_ms = byte_reader_uleb(b), member = byte_reader_le64(b);
+int group_apply_hold(struct state *s, struct operation *op) {
+        struct group *g = groups_find_id(&s->groups, op->group_id);
+        const uint32_t n_resets = (uint32_t) op->n_resets;
+        const uint32_t delivery = (uint32_t) op->delivery;
         struct lease *l;
         int r;
 
-        if (b->failed || lease_ms == 0 || lease_ms > (uint64_t) GROUP_LEASE_MS_MAX)
+        if (op->duration_ms == 0 || op->duration_ms > (uint64_t) GROUP_LEASE_MS_MAX)
                 return -EBADMSG;
         if (!g)
-                return groups_tell(&s->groups, GROUP_UNKNOWN);
-        l = group_holds(g, n_resets, offset, offset, delivery) ? group_lease(g, offset) : NULL;
-        if (!l || (l->until_ms == 0 && l->member->id != member))
-                return groups_tell(&s->groups, GROUP_STALE);
+                return GROUP_UNKNOWN;
+        l = group_holds(g, n_resets, op->offset, op->offset, delivery) ? group_lease(g, op->offset)
+                                                                       : NULL;
+        if (!l || (l->until_ms == 0 && l->member->id != op->member))
+                return GROUP_STALE;
 
-        r = lease_hold(
-                l, offset, MIN(timer_clock_ms(s), (int64_t) OFFSET_MAX) + (int64_t) lease_ms);
-        return r < 0 ? r : groups_tell(&s->groups, GROUP_DONE);
-}
-
-static int apply_key(struct state *s, struct byte_reader *b) {
-        const int r = keys_apply(s, b);
-
-        return r < 0 ? r : groups_tell(&s->groups, GROUP_DONE);
+        r = lease_hold(l,
+                       op->offset,
+                       MIN(timer_clock_ms(s), (int64_t) OFFSET_MAX) + (int64_t) op->duration_ms);
+        return r < 0 ? r : GROUP_DONE;
 }
 
 void group_write_pass(struct byte_writer *w,
@@ -1205,31 +1183,32 @@ static int group_pass(struct group *g, uint64_t last, int64_t due_ms, int64_t ti
         return group_finish(g, first, last);
 }
 
-static int apply_pass(struct state *s, struct byte_reader *b, bool is_skip) {
-        struct group *g = groups_find_id(&s->groups, byte_reader_uleb(b));
-        uint64_t n_resets = byte_reader_uleb(b), first = byte_reader_uleb(b);
-        uint64_t n_more = byte_reader_uleb(b), due_ms = byte_reader_uleb(b);
+int group_apply_pass(struct state *s, struct operation *op) {
+        struct group *g = groups_find_id(&s->groups, op->group_id);
+        const uint64_t first = op->offset, n_more = op->n_more;
         struct offsets *pending = g ? delays_pending(&s->groups.delays, g->partition->id) : NULL;
         int r;
 
-        if (b->failed || first > OFFSET_MAX || n_more > OFFSET_MAX || due_ms > OFFSET_MAX)
+        if (first > OFFSET_MAX || n_more > OFFSET_MAX || op->time_ms > OFFSET_MAX)
                 return -EBADMSG;
         if (!g)
-                return groups_tell(&s->groups, GROUP_UNKNOWN);
-        if (n_resets != g->n_resets || first > g->next_offset ||
+                return GROUP_UNKNOWN;
+        if (op->n_resets != g->n_resets || first > g->next_offset ||
             first + n_more >= partition_stable_offset(g->partition))
-                return groups_tell(&s->groups, GROUP_STALE);
+                return GROUP_STALE;
         if (first + n_more < g->next_offset)
-                return groups_tell(&s->groups, GROUP_ALREADY);
+                return GROUP_ALREADY;
         if (pending && offsets_next(pending, g->next_offset) <= first + n_more)
-                return groups_tell(&s->groups, GROUP_STALE); /* I2 of delays.h */
+                return GROUP_STALE; /* I2 of delays.h */
 
-        r = group_pass(
-                g, first + n_more, is_skip ? GROUP_DUE_SKIP : (int64_t) due_ms, timer_clock_ms(s));
+        r = group_pass(g,
+                       first + n_more,
+                       op->code == GROUP_OP_SKIP ? GROUP_DUE_SKIP : (int64_t) op->time_ms,
+                       timer_clock_ms(s));
         if (r < 0)
                 return r;
         group_touch(&s->groups, g);
-        return groups_tell(&s->groups, GROUP_DONE);
+        return GROUP_DONE;
 }
 
 void waiting_make_ready(struct group *g, struct waiting *w) {
@@ -1259,7 +1238,7 @@ void group_write_index_delays(struct byte_writer *w) {
         write_op(w, GROUP_OP_INDEX_DELAYS);
 }
 
-static int apply_tick(struct state *s) {
+int group_apply_tick(struct state *s, _unused_ struct operation *op) {
         int64_t due_ms = INT64_MAX;
 
         MAP_FOREACH(&s->groups.by_id, n) {
@@ -1272,7 +1251,7 @@ static int apply_tick(struct state *s) {
                 due_ms = MIN(due_ms, group_due_ms(g));
         }
         s->groups.due_ms = due_ms;
-        return groups_tell(&s->groups, GROUP_DONE);
+        return GROUP_DONE;
 }
 
 void group_write_change(struct byte_writer *w,
@@ -1298,31 +1277,28 @@ void group_reset(struct group *g, uint64_t offset) {
                 member_check_turn(CONTAINER_OF(n, struct member, by_id));
 }
 
-static int apply_change(struct state *s, struct byte_reader *b) {
-        uint8_t change = byte_reader_u8(b);
-        _cleanup_(mem_freep) char *name = byte_reader_string(b, TOPIC_NAME_MAX);
-        uint64_t partition_id = byte_reader_uleb(b), offset = byte_reader_uleb(b);
+int group_apply_change(struct state *s, struct operation *op) {
         uint64_t position;
         struct group *g;
 
-        if (b->failed)
-                return byte_reader_result(b);
-        if (change == GROUP_CHANGE_START && !state_position(s, name, partition_id, &position)) {
-                const int r = group_get(s, name, partition_id, offset, GROUP_NO_BREAKER, &g);
+        if (op->kind == GROUP_CHANGE_START &&
+            !state_position(s, op->group, op->partition_id, &position)) {
+                const int r =
+                        group_get(s, op->group, op->partition_id, op->offset, GROUP_NO_BREAKER, &g);
 
                 if (r < 0)
                         return r;
         }
-        g = groups_find(&s->groups, partition_id, name);
+        g = groups_find(&s->groups, op->partition_id, op->group);
         if (!g) {
-                bool is_done = change == GROUP_CHANGE_DELETE &&
-                               state_forget_position(s, name, partition_id);
+                bool is_done = op->kind == GROUP_CHANGE_DELETE &&
+                               state_forget_position(s, op->group, op->partition_id);
 
-                return groups_tell(&s->groups, is_done ? GROUP_DONE : GROUP_UNKNOWN);
+                return is_done ? GROUP_DONE : GROUP_UNKNOWN;
         }
 
         group_touch(&s->groups, g);
-        switch (change) {
+        switch (op->kind) {
         case GROUP_CHANGE_PAUSE:
                 g->pause = GROUP_PAUSED;
                 break;
@@ -1337,92 +1313,20 @@ static int apply_change(struct state *s, struct byte_reader *b) {
                 break;
         case GROUP_CHANGE_RESET:
         case GROUP_CHANGE_START:
-                group_reset(g, offset);
+                group_reset(g, op->offset);
                 break;
         default:
                 return -EBADMSG;
         }
-        return groups_tell(&s->groups, GROUP_DONE);
+        return GROUP_DONE;
 }
 
-static int apply_call(struct state *s, struct byte_reader *b) {
-        const int r = state_apply_call(s, b);
-
-        return r < 0 ? r : groups_tell(&s->groups, GROUP_DONE);
-}
-
-/* @r is the result of an operation, or an error. */
-static int groups_tell_or_fail(struct groups *gs, int r) {
-        return r < 0 ? r : groups_tell(gs, r);
-}
-
-int groups_apply_op(struct state *s, struct byte_reader *b) {
-        const uint8_t op = byte_reader_u8(b);
-
-        switch (op) {
-        case GROUP_OP_JOIN:
-                return apply_join(s, b, /* is_share= */ false);
-        case GROUP_OP_SHARE:
-                return apply_join(s, b, /* is_share= */ true);
-        case GROUP_OP_LEAVE:
-                return apply_leave(s, b);
-        case GROUP_OP_SETTLE:
-                return apply_settle(s, b);
-        case GROUP_OP_TICK:
-                return apply_tick(s);
-        case GROUP_OP_CHANGE:
-                return apply_change(s, b);
-        case GROUP_OP_PASS:
-                return apply_pass(s, b, /* is_skip= */ false);
-        case GROUP_OP_SKIP:
-                return apply_pass(s, b, /* is_skip= */ true);
-        case GROUP_OP_TRANSACTION:
-                return transactions_apply_op(s, b);
-        case GROUP_OP_KEY:
-                return apply_key(s, b);
-        case GROUP_OP_KEY_WINDOW:
-                return key_window_apply(s, b) < 0 ? -EBADMSG : groups_tell(&s->groups, GROUP_DONE);
-        case GROUP_OP_FAILURES:
-                return failures_apply(s, b);
-        case GROUP_OP_HOLD:
-                return apply_hold(s, b);
-        case GROUP_OP_INDEX_DELAYS:
+int group_apply_index(struct state *s, struct operation *op) {
+        if (op->code == GROUP_OP_INDEX_DELAYS)
                 s->groups.delays.is_enabled = true;
-                return groups_tell(&s->groups, GROUP_DONE);
-        case GROUP_OP_INDEX_PRIORITIES:
+        else
                 s->groups.has_priorities = true;
-                return groups_tell(&s->groups, GROUP_DONE);
-        case GROUP_OP_ADMIT:
-                return groups_tell_or_fail(&s->groups, group_apply_admit(&s->groups, b));
-        case GROUP_OP_EXPIRE_READY:
-                return groups_tell_or_fail(&s->groups, group_apply_expire_ready(&s->groups, b));
-        case GROUP_OP_CANCEL:
-        case GROUP_OP_RUN:
-        case GROUP_OP_DISCARD:
-        case GROUP_OP_RETRIED:
-        case GROUP_OP_MOVED:
-                return groups_tell_or_fail(&s->groups, jobs_apply_op(s, op, b));
-        case GROUP_OP_METADATA:
-                return position_metadata_apply(s, b);
-        case GROUP_OP_EXTRAS:
-                return position_extras_apply(s, b);
-        case GROUP_OP_CLOCK:
-                return timer_clock_apply(s, b) < 0 ? -EBADMSG : groups_tell(&s->groups, GROUP_DONE);
-        case GROUP_OP_LIMITS:
-                return group_limits_apply(s, b) ?: groups_tell(&s->groups, GROUP_DONE);
-        case GROUP_OP_QUEUE:
-                return groups_tell_or_fail(&s->groups, queue_apply_rules(s, b));
-        case GROUP_OP_MIRROR:
-                return mirror_apply_group_op(s, b);
-        case GROUP_OP_SCHEDULE:
-                return schedule_apply_status(s, b);
-        case GROUP_OP_UNSCHEDULE:
-                return schedule_apply_forget(s, b);
-        case GROUP_OP_CALL:
-                return apply_call(s, b);
-        default:
-                return -EBADMSG;
-        }
+        return GROUP_DONE;
 }
 
 /* ---- What the rest of the state brings ---- */

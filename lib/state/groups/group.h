@@ -432,8 +432,6 @@ void group_write_call(struct byte_writer *w, uint64_t call);
 
 /* An entry begins. */
 void groups_begin(struct groups *gs);
-/* One operation, from its kind on. Return: 0; -EBADMSG; -ENOMEM. */
-int groups_apply_op(struct state *s, struct byte_reader *b);
 /* A partition has more messages. */
 void groups_on_messages(struct groups *gs, struct partition *p);
 /* All below the partition's first offset is gone. Return: 0; -ENOMEM. */

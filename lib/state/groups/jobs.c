@@ -6,7 +6,7 @@
 #include "state/groups/dead-letter.h"
 #include "state/groups/group-internal.h"
 #include "state/groups/jobs-moved.h"
-#include "state/state.h"
+#include "state/operation.h"
 
 /* ---- Marks ---- */
 
@@ -417,12 +417,10 @@ static void write_group_name(struct byte_writer *w, const char *name) {
 }
 
 /* The copy is in the same entry, so the leader has checked I3 before. */
-static int
-apply_moved(struct state *s, uint64_t partition_id, uint64_t offset, struct byte_reader *b) {
-        char name[TOPIC_NAME_MAX + 1];
+static int apply_moved(struct state *s, uint64_t partition_id, uint64_t offset, const char *name) {
         struct group *g;
 
-        if (!read_group_name(b, name))
+        if (!name[0])
                 return -EBADMSG;
         if (!is_visible(state_partition(s, partition_id), offset))
                 return GROUP_UNKNOWN;
@@ -437,22 +435,18 @@ apply_moved(struct state *s, uint64_t partition_id, uint64_t offset, struct byte
         return GROUP_DONE;
 }
 
-int jobs_apply_op(struct state *s, unsigned op, struct byte_reader *b) {
-        const uint64_t id = byte_reader_uleb(b), offset = byte_reader_uleb(b);
-
-        if (b->failed)
-                return -EBADMSG;
-        switch (op) {
+int jobs_apply(struct state *s, struct operation *op) {
+        switch (op->code) {
         case GROUP_OP_CANCEL:
-                return apply_cancel(s, id, offset);
+                return apply_cancel(s, op->id, op->offset);
         case GROUP_OP_RUN:
-                return apply_run(groups_find_id(&s->groups, id), offset);
+                return apply_run(groups_find_id(&s->groups, op->id), op->offset);
         case GROUP_OP_DISCARD:
-                return apply_discard(s, id, offset);
+                return apply_discard(s, op->id, op->offset);
         case GROUP_OP_MOVED:
-                return apply_moved(s, id, offset, b);
+                return apply_moved(s, op->id, op->offset, op->group);
         default:
-                return apply_retried(groups_find_id(&s->groups, id), offset);
+                return apply_retried(groups_find_id(&s->groups, op->id), op->offset);
         }
 }
 

@@ -96,8 +96,6 @@ bool job_search_next(struct job_search *search, struct job_cursor *ret);
 
 /* ---- For the rest of lib/state. Those with a result return 0, -EBADMSG or -ENOMEM. ---- */
 
-/* Applies the operation @op, and returns its enum group_result. */
-int jobs_apply_op(struct state *s, unsigned op, struct byte_reader *b);
 /* Restores I1 for the offsets from @first up to, but not including, @end. None of them is leased. */
 int jobs_sweep(struct group *g, uint64_t first, uint64_t end);
 /* Removes the marks of a partition that are lower than @below. */

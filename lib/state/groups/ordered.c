@@ -5,7 +5,7 @@
 
 #include "base/alloc.h"
 #include "base/text/parse.h"
-#include "state/state.h"
+#include "state/operation.h"
 
 static int group_compare(const void *key, const struct map_node *n) {
         return strcmp(key, CONTAINER_OF(n, struct ordered_group, by_name)->name);
@@ -165,10 +165,13 @@ static struct ordered_member *member_free(struct ordered_member *m) {
 }
 DEFINE_CLEANUP(struct ordered_member *, member_free)
 
-/* Reads the session timeout and the topics into a new member that is in no group. */
-static int member_read(struct byte_reader *b, const char *name, struct ordered_member **ret) {
+/* Reads @n topics into a new member that is in no group. */
+static int member_read(struct byte_reader *b,
+                       const char *name,
+                       uint64_t session_ms,
+                       uint64_t n,
+                       struct ordered_member **ret) {
         _cleanup_(member_freep) struct ordered_member *m = NULL;
-        const uint64_t session_ms = byte_reader_uleb(b), n = byte_reader_uleb(b);
 
         if (b->failed)
                 return byte_reader_result(b) == -ENOMEM ? -ENOMEM : -EBADMSG;
@@ -298,25 +301,24 @@ void ordered_write_member(struct byte_writer *w, const struct ordered_member *m)
         byte_writer_blob(w, m->details.data, m->details.size);
 }
 
-static int
-apply_join(struct ordered_groups *gs, const char *group, const char *name, struct byte_reader *b) {
+static int apply_join(struct ordered_groups *gs, struct operation *op) {
         _cleanup_(member_freep) struct ordered_member *fresh = NULL;
         struct ordered_group *g;
         struct ordered_member *m;
         int r;
 
-        r = member_read(b, name, &fresh);
+        r = member_read(&op->items, op->name, op->duration_ms, op->n, &fresh);
         if (r < 0)
                 return r;
-        if (ordered_is_classic(ordered_group(gs, group)) ||
-            ordered_exceeded_limit(gs, group, name, fresh->n_topics))
+        if (ordered_is_classic(ordered_group(gs, op->group)) ||
+            ordered_exceeded_limit(gs, op->group, op->name, fresh->n_topics))
                 return 0;
-        g = ordered_group(gs, group) ?: group_new(gs, group);
+        g = ordered_group(gs, op->group) ?: group_new(gs, op->group);
         if (!g)
                 return -ENOMEM;
 
         gs->n_subscriptions += fresh->n_topics;
-        m = ordered_member(g, name);
+        m = ordered_member(g, op->name);
         if (m) {
                 const struct ordered_member old = *m;
 
@@ -332,7 +334,7 @@ apply_join(struct ordered_groups *gs, const char *group, const char *name, struc
                 fresh->n_topics = old.n_topics;
         } else {
                 m = TAKE_PTR(fresh);
-                (void) map_insert(&g->members, name, &m->by_name, NULL);
+                (void) map_insert(&g->members, op->name, &m->by_name, NULL);
         }
         m->joined = ++g->generation;
         group_outdate(gs, g);
@@ -395,33 +397,15 @@ target_one(struct state *s, struct ordered_group *g, struct ordered_member *m, u
         return 0;
 }
 
-static int apply_target(struct state *s,
-                        struct ordered_group *g,
-                        const char *name,
-                        uint64_t n,
-                        struct byte_reader *b) {
-        struct ordered_member *m = ordered_member(g, name);
-        const bool fits = g && (m || !name[0]);
+static int apply_target(struct state *s, struct ordered_group *g, struct operation *op) {
+        struct ordered_member *m = ordered_member(g, op->name);
+        const bool fits = g && (m || !op->name[0]);
         int r = 0;
 
         if (fits)
                 g->generation++;
-        for (uint64_t i = 0; r >= 0 && i < n; i++) {
-                const uint64_t id = byte_reader_uleb(b);
-
-                if (b->failed)
-                        return -EBADMSG;
-                if (fits)
-                        r = target_one(s, g, m, id);
-        }
-        return r;
-}
-
-static int apply_details(struct ordered_member *m, uint64_t size, struct byte_reader *b) {
-        struct ordered_details unused = {};
-        const int r = details_take(b, size, m ? &m->details : &unused);
-
-        mem_free(unused.data);
+        for (uint64_t i = 0; fits && r >= 0 && i < op->n; i++)
+                r = target_one(s, g, m, byte_reader_uleb(&op->items));
         return r;
 }
 
@@ -446,15 +430,12 @@ static int replace_member(struct state *s, struct ordered_group *g, struct byte_
 }
 
 static int
-apply_replace(struct state *s, const char *name, uint64_t generation, struct byte_reader *outer) {
+apply_replace(struct state *s, const char *name, uint64_t generation, struct byte_reader b) {
         struct ordered_group *g = ordered_group(&s->ordered, name);
-        size_t size = 0;
-        const uint8_t *body = byte_reader_blob(outer, &size);
-        struct byte_reader b;
         uint64_t n;
         int r;
 
-        if (!body || generation == 0 || generation > OFFSET_MAX)
+        if (generation == 0 || generation > OFFSET_MAX)
                 return -EBADMSG;
         if (g ? !ordered_is_classic(g) : s->ordered.by_name.n_nodes >= ORDERED_GROUPS_MAX)
                 return 0;
@@ -465,7 +446,6 @@ apply_replace(struct state *s, const char *name, uint64_t generation, struct byt
                 return -ENOMEM;
         g->generation = generation;
 
-        byte_reader_init(&b, body, size);
         r = details_take(&b, byte_reader_uleb(&b), &g->details);
         n = byte_reader_uleb(&b);
         if (r >= 0 && (b.failed || n > ORDERED_MEMBERS_MAX || !ordered_is_classic(g)))
@@ -477,38 +457,32 @@ apply_replace(struct state *s, const char *name, uint64_t generation, struct byt
         return r;
 }
 
-int ordered_apply(struct state *s, struct byte_reader *b) {
-        const uint8_t op = byte_reader_u8(b);
-        _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
-        _cleanup_(mem_freep) char *name = byte_reader_string(b, TOPIC_NAME_MAX);
-        const uint64_t number = op == ORDERED_OP_JOIN ? 0 : byte_reader_uleb(b);
+int ordered_apply(struct state *s, struct operation *op) {
         struct ordered_group *g;
         struct ordered_member *m;
 
-        if (b->failed)
-                return byte_reader_result(b);
-        g = ordered_group(&s->ordered, group);
+        g = ordered_group(&s->ordered, op->group);
         if (ordered_is_classic(g))
                 g = NULL;
-        m = ordered_member(g, name);
+        m = ordered_member(g, op->name);
 
-        switch (op) {
+        switch (op->code) {
         case ORDERED_OP_JOIN:
-                return apply_join(&s->ordered, group, name, b);
+                return apply_join(&s->ordered, op);
         case ORDERED_OP_LEAVE:
-                if (m && m->joined <= number)
+                if (m && m->joined <= op->number)
                         apply_leave(&s->ordered, g, m);
                 return 0;
         case ORDERED_OP_RELEASE:
                 if (m)
-                        apply_release(&s->ordered, g, m, number);
+                        apply_release(&s->ordered, g, m, op->number);
                 return 0;
         case ORDERED_OP_TARGET:
-                return apply_target(s, g, name, number, b);
+                return apply_target(s, g, op);
         case ORDERED_OP_DETAILS:
-                return apply_details(m, number, b);
+                return m ? details_take(&op->items, op->n, &m->details) : 0;
         case ORDERED_OP_REPLACE:
-                return apply_replace(s, group, number, b);
+                return apply_replace(s, op->group, op->number, op->items);
         default:
                 return -EBADMSG;
         }
@@ -555,9 +529,10 @@ static int decode_member(struct ordered_groups *gs,
         _cleanup_(mem_freep) char *name = byte_reader_string(b, TOPIC_NAME_MAX);
         _cleanup_(member_freep) struct ordered_member *m = NULL;
         const uint64_t joined = byte_reader_uleb(b);
+        const uint64_t session_ms = byte_reader_uleb(b);
         int r;
 
-        r = member_read(b, name, &m);
+        r = member_read(b, name, session_ms, byte_reader_uleb(b), &m);
         if (r >= 0)
                 r = details_take(b, byte_reader_uleb(b), &m->details);
         if (r < 0)

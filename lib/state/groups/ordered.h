@@ -164,7 +164,6 @@ void ordered_write_op(struct byte_writer *w,
 void ordered_write_member(struct byte_writer *w, const struct ordered_member *m);
 
 /* For state.c. Return: 0; -EBADMSG; -ENOMEM. */
-int ordered_apply(struct state *s, struct byte_reader *b);
 bool ordered_is_used(const struct state *s);
 void ordered_encode(const struct state *s, struct byte_writer *w);
 int ordered_decode(struct state *s, struct byte_reader *b);

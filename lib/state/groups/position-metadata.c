@@ -3,7 +3,7 @@
 
 #include "base/alloc.h"
 #include "base/text/parse.h"
-#include "state/state.h"
+#include "state/operation.h"
 
 static struct position *find(const struct state *s, const char *group, uint64_t partition_id) {
         struct map_node *n = state_position_from(s, partition_id, group);
@@ -54,20 +54,15 @@ void position_metadata_clear(struct state *s, struct position *p) {
         set_extras(s, p, (struct position_extras){});
 }
 
-int position_metadata_apply(struct state *s, struct byte_reader *b) {
-        _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
-        const uint64_t id = byte_reader_uleb(b);
-        _cleanup_(mem_freep) char *text = byte_reader_string(b, POSITION_METADATA_MAX);
+int position_metadata_apply(struct state *s, struct operation *op) {
         struct position *p;
 
-        if (b->failed)
-                return byte_reader_result(b);
-        p = find(s, group, id);
-        if (!p || !text[0])
+        p = find(s, op->group, op->partition_id);
+        if (!p || !op->text[0])
                 return 0;
         clear_text(s, p);
-        s->position_metadata_bytes += strlen(text);
-        p->metadata = TAKE_PTR(text);
+        s->position_metadata_bytes += strlen(op->text);
+        p->metadata = TAKE_PTR(op->text);
         return 0;
 }
 
@@ -93,7 +88,7 @@ int position_metadata_decode(struct state *s, struct byte_reader *b) {
         int r = 0;
 
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
-                r = position_metadata_apply(s, b);
+                r = operation_restore(s, group_operations.rows + GROUP_OP_METADATA, b);
         return r;
 }
 
@@ -123,19 +118,14 @@ void position_extras_write(struct byte_writer *w,
         write_extras(w, group, partition_id, extras);
 }
 
-int position_extras_apply(struct state *s, struct byte_reader *b) {
-        _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
-        const uint64_t id = byte_reader_uleb(b), epoch = byte_reader_uleb(b);
-        const uint64_t negative = byte_reader_uleb(b);
+int position_extras_apply(struct state *s, struct operation *op) {
         struct position *p;
 
-        if (b->failed)
-                return byte_reader_result(b);
-        if (epoch > UINT32_MAX)
+        if (op->epoch > UINT32_MAX)
                 return -EBADMSG;
-        p = find(s, group, id);
+        p = find(s, op->group, op->partition_id);
         if (p)
-                set_extras(s, p, (struct position_extras){ (uint32_t) epoch, negative });
+                set_extras(s, p, (struct position_extras){ (uint32_t) op->epoch, op->number });
         return 0;
 }
 
@@ -157,6 +147,6 @@ int position_extras_decode(struct state *s, struct byte_reader *b) {
         int r = 0;
 
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
-                r = position_extras_apply(s, b);
+                r = operation_restore(s, group_operations.rows + GROUP_OP_EXTRAS, b);
         return r;
 }

@@ -43,11 +43,9 @@ void position_extras_write(struct byte_writer *w,
 
 /* For the rest of the state machine. Return: 0; -EBADMSG; -ENOMEM. */
 void position_metadata_clear(struct state *s, struct position *p);
-int position_metadata_apply(struct state *s, struct byte_reader *b);
 bool position_metadata_is_used(const struct state *s);
 void position_metadata_encode(const struct state *s, struct byte_writer *w);
 int position_metadata_decode(struct state *s, struct byte_reader *b);
-int position_extras_apply(struct state *s, struct byte_reader *b);
 bool position_extras_are_used(const struct state *s);
 void position_extras_encode(const struct state *s, struct byte_writer *w);
 int position_extras_decode(struct state *s, struct byte_reader *b);

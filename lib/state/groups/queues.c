@@ -3,7 +3,7 @@
 
 #include "base/text/parse.h"
 #include "state/groups/group-internal.h"
-#include "state/state.h"
+#include "state/operation.h"
 
 const struct topic *queue_dead_target(const struct state *metadata, const struct topic *t) {
         char name[TOPIC_NAME_MAX + 1];
@@ -58,18 +58,17 @@ bool queue_rules_read(struct byte_reader *b, struct queue_rules *ret) {
                tries > 0 && tries <= UINT32_MAX && is_fifo <= 1;
 }
 
-int queue_apply_rules(struct state *s, struct byte_reader *b) {
-        const uint64_t partition_id = byte_reader_uleb(b);
+int queue_apply_rules(struct state *s, struct operation *op) {
         struct queue_rules rules;
         uint64_t position;
         struct group *g;
         int r;
 
-        if (!queue_rules_read(b, &rules))
+        if (!queue_rules_read(op->rest, &rules))
                 return -EBADMSG;
-        if (state_position(s, QUEUE_GROUP, partition_id, &position))
+        if (state_position(s, QUEUE_GROUP, op->partition_id, &position))
                 return GROUP_OTHER_MODE;
-        r = group_get(s, QUEUE_GROUP, partition_id, /* offset= */ 0, /* flags= */ 0, &g);
+        r = group_get(s, QUEUE_GROUP, op->partition_id, /* offset= */ 0, /* flags= */ 0, &g);
         if (r < 0)
                 return r;
         g->queue = rules;

@@ -44,8 +44,6 @@ bool queue_rules_read(struct byte_reader *b, struct queue_rules *ret);
 
 /* ---- For the rest of lib/state ---- */
 
-/* Returns an enum group_result, or else -EBADMSG or -ENOMEM. */
-int queue_apply_rules(struct state *s, struct byte_reader *b);
 bool queues_are_used(const struct state *s);
 void queues_encode(const struct state *s, struct byte_writer *w);
 int queues_decode(struct state *s, struct byte_reader *b);

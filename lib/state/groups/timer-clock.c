@@ -2,7 +2,7 @@
 #include "state/groups/timer-clock.h"
 
 #include "state/groups/group-internal.h"
-#include "state/state.h"
+#include "state/operation.h"
 
 /* I1 */
 static int64_t lead_at(const struct state *s, int64_t append_ms) {
@@ -66,12 +66,14 @@ int timer_clock_decode(struct state *s, struct byte_reader *b) {
         return 0;
 }
 
-int timer_clock_apply(struct state *s, struct byte_reader *b) {
+int timer_clock_apply(struct state *s, struct operation *op) {
         const int64_t before_ms = timer_clock_ms(s);
-        const int r = timer_clock_decode(s, b);
 
-        if (r < 0 || timer_clock_ms(s) >= before_ms)
-                return r;
+        if (op->duration_ms > OFFSET_MAX)
+                return -EBADMSG;
+        s->groups.lead_ms = (int64_t) op->duration_ms;
+        if (timer_clock_ms(s) >= before_ms)
+                return 0;
 
         MAP_FOREACH(&s->groups.by_id, n)
                 group_set_back(CONTAINER_OF(n, struct group, by_id), before_ms - timer_clock_ms(s));

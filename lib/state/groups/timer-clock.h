@@ -27,7 +27,6 @@ void timer_clock_write(struct byte_writer *w, uint64_t lead_ms);
 
 /* For the rest of lib/state. Those with a result return 0 or -EBADMSG. */
 void timer_clock_advance(struct state *s, int64_t append_ms);
-int timer_clock_apply(struct state *s, struct byte_reader *b);
 bool timer_clock_is_used(const struct state *s);
 void timer_clock_encode(const struct state *s, struct byte_writer *w);
 int timer_clock_decode(struct state *s, struct byte_reader *b);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "state/topics/horizons.h"
 
-#include "state/state.h"
+#include "state/operation.h"
 
 bool partition_is_compacted(const struct partition *p) {
         return p->policy.policy.values[POLICY_CLEANUP] == CLEANUP_COMPACT;
@@ -99,51 +99,48 @@ static void apply_compacted(struct state *s, uint64_t index) {
 }
 
 /* The partition may have been dropped or changed since the leader decided. */
-static void apply_partition_op(struct state *s, uint8_t op, struct byte_reader *b) {
-        struct partition *p = state_partition(s, byte_reader_uleb(b));
-        const uint64_t number = byte_reader_uleb(b);
-        const uint64_t n_bytes = op == POLICY_OP_REMOVED ? byte_reader_uleb(b) : 0;
+static void apply_partition_op(struct state *s, const struct operation *op) {
+        struct partition *p = state_partition(s, op->partition_id);
         struct horizons *h = p ? &p->policy.horizons : NULL;
 
-        if (b->failed || !h || h->offset == 0)
+        if (!h || h->offset == 0)
                 return;
 
-        if (op == POLICY_OP_REMOVED) {
-                h->removed_messages = MIN(number, p->next_offset);
-                h->removed_bytes = MIN(n_bytes, p->n_bytes);
+        if (op->code == POLICY_OP_REMOVED) {
+                h->removed_messages = MIN(op->number, p->next_offset);
+                h->removed_bytes = MIN(op->n_bytes, p->n_bytes);
                 partition_recount(s, p);
-        } else if (h->mark_ms > 0 && number == h->mark_offset) {
-                h->tombstone_offset = number;
-                transactions_forget_aborted(s, p, number); /* I4 */
+        } else if (h->mark_ms > 0 && op->offset == h->mark_offset) {
+                h->tombstone_offset = op->offset;
+                transactions_forget_aborted(s, p, op->offset); /* I4 */
                 set_mark(h, h->offset, s->index);
         }
 }
 
-static void apply_aged(struct state *s, struct byte_reader *b) {
-        struct partition *p = state_partition(s, byte_reader_uleb(b));
-        const uint64_t offset = byte_reader_uleb(b), n_bytes = byte_reader_uleb(b);
+static void apply_aged(struct state *s, const struct operation *op) {
+        struct partition *p = state_partition(s, op->partition_id);
         struct horizons *h = p ? &p->policy.horizons : NULL;
 
-        if (b->failed || !h || partition_min_lag_ms(p) == 0)
+        if (!h || partition_min_lag_ms(p) == 0)
                 return;
 
-        h->aged.offset = MAX(h->aged.offset, MIN(offset, p->next_offset));
-        h->aged.n_bytes = MAX(h->aged.n_bytes, MIN(n_bytes, p->n_bytes));
+        h->aged.offset = MAX(h->aged.offset, MIN(op->offset, p->next_offset));
+        h->aged.n_bytes = MAX(h->aged.n_bytes, MIN(op->n_bytes, p->n_bytes));
         h->young = (struct size_mark){ p->next_offset, p->n_bytes };
         h->young_ms = p->last_append_ms;
 }
 
-int horizons_apply_op(struct state *s, uint8_t op, struct byte_reader *b) {
+int horizons_apply(struct state *s, struct operation *op) {
         s->policies.n_horizon_changes++;
-        if (op == POLICY_OP_COMPACT)
+        if (op->code == POLICY_OP_COMPACT)
                 apply_compact(s);
-        else if (op == POLICY_OP_COMPACTED)
-                apply_compacted(s, byte_reader_uleb(b));
-        else if (op == POLICY_OP_AGED)
-                apply_aged(s, b);
+        else if (op->code == POLICY_OP_COMPACTED)
+                apply_compacted(s, op->index);
+        else if (op->code == POLICY_OP_AGED)
+                apply_aged(s, op);
         else
-                apply_partition_op(s, op, b);
-        return byte_reader_result(b);
+                apply_partition_op(s, op);
+        return 0;
 }
 
 void horizons_on_policy(struct state *s, struct partition *p, uint64_t old_lag_ms) {

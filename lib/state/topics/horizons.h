@@ -68,8 +68,6 @@ void horizons_write_removed(struct byte_writer *w,
 
 /* ---- For the rest of lib/state ---- */
 
-/* Return: 0; -EBADMSG. */
-int horizons_apply_op(struct state *s, uint8_t op, struct byte_reader *b);
 /* The partition's settings have changed. */
 void horizons_on_policy(struct state *s, struct partition *p, uint64_t old_lag_ms);
 

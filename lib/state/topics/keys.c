@@ -3,7 +3,7 @@
 
 #include "base/alloc.h"
 #include "base/bug.h"
-#include "state/state.h"
+#include "state/operation.h"
 
 static int key_compare(const void *hash, const struct map_node *n) {
         return memcmp(hash, &CONTAINER_OF(n, struct key, by_hash)->hash, sizeof(struct key_hash));
@@ -71,14 +71,12 @@ void key_window_write(struct byte_writer *w, const struct key_window *window) {
         window_encode(window, w);
 }
 
-int key_window_apply(struct state *s, struct byte_reader *b) {
-        const uint64_t n_max = byte_reader_uleb(b), age_ms = byte_reader_uleb(b);
-        const uint64_t as_of_ms = byte_reader_uleb(b);
-
-        if (b->failed || n_max == 0 || n_max > KEY_WINDOW_KEYS_MAX || age_ms == 0 ||
-            age_ms > KEY_WINDOW_AGE_MS_MAX || as_of_ms == 0 || as_of_ms > INT64_MAX)
+int key_window_apply(struct state *s, struct operation *op) {
+        if (op->number == 0 || op->number > KEY_WINDOW_KEYS_MAX || op->duration_ms == 0 ||
+            op->duration_ms > KEY_WINDOW_AGE_MS_MAX || op->time_ms == 0 || op->time_ms > INT64_MAX)
                 return -EBADMSG;
-        s->keys.window = (struct key_window){ n_max, (int64_t) age_ms, (int64_t) as_of_ms };
+        s->keys.window =
+                (struct key_window){ op->number, (int64_t) op->duration_ms, (int64_t) op->time_ms };
         return 0;
 }
 
@@ -107,47 +105,42 @@ void key_write(struct byte_writer *w, const struct key *k) {
         key_encode(k, w);
 }
 
-/* Reads a key and adds it as the newest. It replaces an expired key with the same hash. */
-static int key_add(struct keys *ks, struct byte_reader *b, int64_t time_ms) {
-        const uint8_t *hash = byte_reader_take(b, sizeof(struct key_hash));
-        const uint64_t fingerprint = byte_reader_le64(b);
-        const uint64_t n_partitions = byte_reader_uleb(b);
-        const uint64_t n_results = byte_reader_uleb(b);
+/* Adds a key as the newest. It replaces an expired key with the same hash. */
+static int key_add(struct keys *ks, struct operation *op, int64_t time_ms) {
         struct map_node *old;
         struct key *k;
 
-        if (b->failed || n_partitions == 0 || n_partitions > PARTITIONS_PER_TOPIC_MAX ||
-            n_results > n_partitions)
+        if (op->number == 0 || op->number > PARTITIONS_PER_TOPIC_MAX || op->n > op->number)
                 return -EBADMSG;
-        k = mem_alloc0(sizeof(*k) + n_results * sizeof(k->results[0]));
+        k = mem_alloc0(sizeof(*k) + op->n * sizeof(k->results[0]));
         if (!k)
                 return -ENOMEM;
 
-        memcpy(&k->hash, hash, sizeof(k->hash));
-        k->fingerprint = fingerprint;
+        memcpy(&k->hash, op->hash, sizeof(k->hash));
+        k->fingerprint = op->id;
         k->time_ms = time_ms;
-        k->n_partitions = (uint32_t) n_partitions;
-        k->n_results = (uint32_t) n_results;
-        for (uint64_t i = 0; i < n_results; i++) {
-                k->results[i].partition_id = byte_reader_uleb(b);
-                k->results[i].offset = byte_reader_uleb(b);
-        }
-        if (b->failed) {
-                mem_free(k);
-                return -EBADMSG;
+        k->n_partitions = (uint32_t) op->number;
+        k->n_results = (uint32_t) op->n;
+        for (uint64_t i = 0; i < op->n; i++) {
+                k->results[i].partition_id = byte_reader_uleb(&op->items);
+                k->results[i].offset = byte_reader_uleb(&op->items);
         }
 
-        old = map_find(&ks->by_hash, hash);
+        old = map_find(&ks->by_hash, op->hash);
         if (old)
                 key_remove(ks, CONTAINER_OF(old, struct key, by_hash));
-        (void) map_insert(&ks->by_hash, hash, &k->by_hash, NULL); /* the hash is free now */
+        (void) map_insert(&ks->by_hash, op->hash, &k->by_hash, NULL); /* the hash is free now */
         list_append(&ks->by_age, &k->by_age);
-        ks->n_results += n_results;
+        ks->n_results += op->n;
         return 0;
 }
 
-int keys_apply(struct state *s, struct byte_reader *b) {
-        return key_add(&s->keys, b, s->time_ms);
+int keys_apply(struct state *s, struct operation *op) {
+        return key_add(&s->keys, op, s->time_ms);
+}
+
+int key_window_decode(struct state *s, struct byte_reader *b) {
+        return operation_restore(s, group_operations.rows + GROUP_OP_KEY_WINDOW, b);
 }
 
 bool keys_are_used(const struct state *s) {
@@ -168,7 +161,10 @@ int keys_decode(struct state *s, struct byte_reader *b) {
         if (n > KEY_WINDOW_KEYS_MAX)
                 return -EBADMSG;
         for (uint64_t i = 0; i < n; i++) {
-                const int r = key_add(&s->keys, b, (int64_t) byte_reader_le64(b));
+                _cleanup_(operation_done) struct operation op = {};
+                const int64_t time_ms = (int64_t) byte_reader_le64(b);
+                const int r = operation_read(group_operations.rows + GROUP_OP_KEY, b, &op)
+                                      ?: key_add(&s->keys, &op, time_ms);
 
                 if (r < 0)
                         return r;

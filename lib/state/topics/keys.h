@@ -77,11 +77,9 @@ const struct key *keys_find(const struct keys *ks, const struct key_hash *hash, 
 
 /* Writes GROUP_OP_KEY. Only the hash, the fingerprint, the partition count and the results are used. */
 void key_write(struct byte_writer *w, const struct key *k);
-/* Applies GROUP_OP_KEY, whose kind has been read. Return: 0; -EBADMSG; -ENOMEM. */
-int keys_apply(struct state *s, struct byte_reader *b);
-/* Write and apply GROUP_OP_KEY_WINDOW. The latter also decodes the section. Return: 0; -EBADMSG. */
+/* Write GROUP_OP_KEY_WINDOW, and decode its section. Return: 0; -EBADMSG. */
 void key_window_write(struct byte_writer *w, const struct key_window *window);
-int key_window_apply(struct state *s, struct byte_reader *b);
+int key_window_decode(struct state *s, struct byte_reader *b);
 /* The age of the oldest key at @time_ms, or 0 if there is none. */
 int64_t keys_oldest_ms(const struct keys *ks, int64_t time_ms);
 /* Restores I1 at the end of an entry. */

@@ -5,7 +5,7 @@
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "state/groups/dead-letter.h"
-#include "state/state.h"
+#include "state/operation.h"
 #include "state/topics/topic-configs.h"
 
 #define MARK_DISTANCE_BYTES (UINT64_C(64) << 10)
@@ -90,16 +90,13 @@ void policies_on_topic(struct state *s, struct topic *t, bool is_new) {
                 keep_dead_letters(s, t, /* only= */ NULL);
 }
 
-static int apply_topic(struct state *s, struct byte_reader *b) {
-        _cleanup_(mem_freep) char *name = byte_reader_string(b, TOPIC_NAME_MAX);
+int policy_apply_topic(struct state *s, struct operation *op) {
         struct policy policy;
         struct topic *t;
         bool was_set;
 
-        if (b->failed)
-                return byte_reader_result(b);
-        t = state_topic(s, name);
-        if (policy_decode(b, &policy) < 0 || !t)
+        t = state_topic(s, op->name);
+        if (policy_decode(op->rest, &policy) < 0 || !t)
                 return -EBADMSG;
 
         was_set = policy_is_set(&t->policy.policy);
@@ -253,14 +250,14 @@ static int note_expiry(struct state *s, int64_t expires_at_ms) {
         return 0;
 }
 
-static int apply_expire(struct policies *ps, struct byte_reader *b) {
-        const uint64_t horizon_ms = byte_reader_uleb(b);
+int policy_apply_expire(struct state *s, struct operation *op) {
+        struct policies *ps = &s->policies;
         size_t n = 0;
 
-        if (b->failed || horizon_ms > INT64_MAX)
+        if (op->time_ms > INT64_MAX)
                 return -EBADMSG;
 
-        ps->expiry_horizon_ms = MAX(ps->expiry_horizon_ms, (int64_t) horizon_ms); /* I2 */
+        ps->expiry_horizon_ms = MAX(ps->expiry_horizon_ms, (int64_t) op->time_ms); /* I2 */
         ps->n_deletions++;
         for (size_t i = 0; i < ps->n_expiry_times; i++)
                 if (ps->expiry_times[i] > ps->expiry_horizon_ms)
@@ -477,15 +474,18 @@ bool partition_next_acked(const struct state *s,
         return true;
 }
 
-static int apply_acked(struct state *s, struct partition *p, struct byte_reader *b) {
-        const uint64_t n = byte_reader_uleb(b);
+int policy_apply_acked(struct state *s, struct operation *op) {
+        struct partition *p = state_partition(s, op->partition_id); /* NULL: empty or dropped */
         int r = 0;
 
-        for (uint64_t i = 0; r >= 0 && i < n; i++) {
-                const uint64_t first = byte_reader_uleb(b), length = byte_reader_uleb(b);
+        if (op->partition_id == PARTITION_OUTCOMES)
+                return -EBADMSG;
+        for (uint64_t i = 0; r >= 0 && i < op->n; i++) {
+                const uint64_t first = byte_reader_uleb(&op->items);
+                const uint64_t length = byte_reader_uleb(&op->items);
                 struct offset_range done;
 
-                if (b->failed || first > 2 * OFFSET_MAX || length == 0 || length > OFFSET_MAX)
+                if (first > 2 * OFFSET_MAX || length == 0 || length > OFFSET_MAX)
                         return -EBADMSG;
                 /* I4: a group may have joined or been reset since the leader decided. */
                 if (p && p->policy.policy.values[POLICY_CLEANUP] == CLEANUP_ACKED &&
@@ -497,19 +497,19 @@ static int apply_acked(struct state *s, struct partition *p, struct byte_reader 
         }
         if (p)
                 partition_recount(s, p);
-        return r < 0 ? r : byte_reader_result(b);
+        return r;
 }
 
-static int apply_partition(struct state *s, uint64_t id, struct byte_reader *b) {
+int policy_apply_partition(struct state *s, struct operation *op) {
         struct policy policy;
         struct partition *p;
         uint64_t old_lag_ms;
         bool was_tiered;
         int r;
 
-        r = policy_decode(b, &policy);
+        r = op->partition_id == PARTITION_OUTCOMES ? -EBADMSG : policy_decode(op->rest, &policy);
         if (r >= 0)
-                r = state_get_partition(s, id, &p);
+                r = state_get_partition(s, op->partition_id, &p);
         if (r < 0)
                 return r;
 
@@ -527,37 +527,24 @@ static int apply_partition(struct state *s, uint64_t id, struct byte_reader *b) 
         return 0;
 }
 
-static int apply_partition_op(struct state *s, uint8_t op, struct byte_reader *b) {
-        const uint64_t id = byte_reader_uleb(b);
-        struct partition *p = state_partition(s, id); /* NULL if it is empty or was dropped */
-        uint64_t offset, n_bytes;
+int policy_apply_trim(struct state *s, struct operation *op) {
+        struct partition *p = state_partition(s, op->partition_id); /* NULL: empty or dropped */
 
-        if (b->failed || id == PARTITION_OUTCOMES)
+        if (op->partition_id == PARTITION_OUTCOMES)
                 return -EBADMSG;
-        if (op == POLICY_OP_PARTITION)
-                return apply_partition(s, id, b);
-        if (op == POLICY_OP_ACKED)
-                return apply_acked(s, p, b);
-
-        offset = byte_reader_uleb(b);
-        n_bytes = op == POLICY_OP_TRIM ? byte_reader_uleb(b) : 0;
-        if (b->failed || !p)
-                return byte_reader_result(b);
-        if (op == POLICY_OP_PURGE) {
-                p->policy.purge_offset = MAX(p->policy.purge_offset, MIN(offset, p->next_offset));
+        if (!p)
+                return 0;
+        if (op->code == POLICY_OP_PURGE) {
+                p->policy.purge_offset =
+                        MAX(p->policy.purge_offset, MIN(op->offset, p->next_offset));
                 s->policies.n_deletions++;
                 s->policies.n_erasures++;
                 cold_on_purge(s, p);
         }
-        return partition_trim(s, p, offset, n_bytes);
+        return partition_trim(s, p, op->offset, op->n_bytes);
 }
 
-int policies_apply_op(struct state *s, struct byte_reader *b) {
-        const uint8_t op = byte_reader_u8(b);
-
-        if (op < POLICY_OP_ENABLE || op > POLICY_OP_AGED)
-                return -EBADMSG;
-
+int policies_enable(struct state *s, _unused_ struct operation *op) {
         if (!s->policies.is_enabled)
                 MAP_FOREACH(&s->partitions, n) {
                         struct partition *p = CONTAINER_OF(n, struct partition, by_id);
@@ -565,18 +552,5 @@ int policies_apply_op(struct state *s, struct byte_reader *b) {
                         p->policy.first_bytes = estimate_first_bytes(p);
                 }
         s->policies.is_enabled = true;
-
-        switch (op) {
-        case POLICY_OP_ENABLE:
-                return 0;
-        case POLICY_OP_TOPIC:
-                return apply_topic(s, b);
-        case POLICY_OP_CONFIGS:
-                return topic_configs_apply_op(s, b);
-        case POLICY_OP_EXPIRE:
-                return apply_expire(&s->policies, b);
-        default:
-                return op >= POLICY_OP_COMPACT ? horizons_apply_op(s, op, b)
-                                               : apply_partition_op(s, op, b);
-        }
+        return 0;
 }

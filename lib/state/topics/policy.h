@@ -220,7 +220,6 @@ void policy_write_expire(struct byte_writer *w, int64_t horizon_ms);
 void policies_init(struct policies *ps);
 void policies_done(struct policies *ps);
 /* These return 0, -EBADMSG or -ENOMEM. */
-int policies_apply_op(struct state *s, struct byte_reader *b);
 int policies_on_batch(struct state *s, struct partition *p, const struct entry_slice *slice);
 /* Raises the first offset. @n_bytes: as in POLICY_OP_TRIM. */
 int partition_trim(struct state *s, struct partition *p, uint64_t offset, uint64_t n_bytes);

@@ -7,7 +7,7 @@
 #include "base/text/parse.h"
 #include "state/topics/schedule-codec.h"
 #include "state/topics/schedule-message.h"
-#include "state/state.h"
+#include "state/operation.h"
 
 static int name_compare(const void *name, const struct map_node *n) {
         return strcmp(name, CONTAINER_OF(n, struct schedule, by_name)->name);
@@ -200,37 +200,34 @@ void schedule_write_change(struct byte_writer *w,
 }
 
 /* Return: 1; 0 there is no such schedule; -EBADMSG. */
-static int apply_change(struct state *s, uint8_t op, struct byte_reader *b) {
-        struct schedule *x = (struct schedule *) schedule_find_id(s, byte_reader_le64(b));
-        const int64_t started_ms = read_time(b), first_ms = read_time(b);
+static int apply_change(struct state *s, const struct operation *op) {
+        struct schedule *x = (struct schedule *) schedule_find_id(s, op->id);
 
-        if (b->failed || op < SCHEDULE_OP_PAUSE || op > SCHEDULE_OP_REMOVE)
+        if (MAX(op->time_ms, op->min_ms) > (uint64_t) SCHEDULE_NEVER_MS)
                 return -EBADMSG;
         if (!x)
                 return 0;
-        if (op == SCHEDULE_OP_REMOVE) {
+        if (op->code == SCHEDULE_OP_REMOVE) {
                 schedule_remove(&s->schedules, x);
                 return 1;
         }
-        if (op == SCHEDULE_OP_RESUME && x->is_paused) {
+        if (op->code == SCHEDULE_OP_RESUME && x->is_paused) {
                 x->epoch++;
-                x->started_ms = started_ms;
-                x->first_ms = first_ms;
+                x->started_ms = (int64_t) op->time_ms;
+                x->first_ms = (int64_t) op->min_ms;
         }
-        x->is_paused = op == SCHEDULE_OP_PAUSE;
+        x->is_paused = op->code == SCHEDULE_OP_PAUSE;
         x->changed_index = s->index;
         list_remove(&x->by_change);
         list_append(&s->schedules.by_change, &x->by_change); /* I2 */
         return 1;
 }
 
-int schedule_apply(struct state *s, struct byte_reader *b) {
-        const uint8_t op = byte_reader_u8(b);
-        struct byte_reader at_call = *b;
-        const uint64_t call = byte_reader_le64(b);
-        const int r = op == SCHEDULE_OP_ADD ? add_schedule(s, b, s->index) : apply_change(s, op, b);
+int schedule_apply(struct state *s, struct operation *op) {
+        const int r = op->code == SCHEDULE_OP_ADD ? add_schedule(s, op->rest, s->index)
+                                                  : apply_change(s, op);
 
-        return r > 0 && call != 0 ? state_apply_call(s, &at_call) : MIN(r, 0);
+        return r > 0 && op->call != 0 ? state_apply_call(s, op) : MIN(r, 0);
 }
 
 /* ---- Progress ---- */
@@ -293,32 +290,31 @@ int schedule_read_status(struct byte_reader *b, struct schedule_status *ret) {
         return b->failed || previous_ms > SCHEDULE_NEVER_MS ? -EBADMSG : 0;
 }
 
-int schedule_apply_status(struct state *s, struct byte_reader *b) {
-        const uint64_t id = byte_reader_le64(b);
-        struct schedule_status t, *stored = (struct schedule_status *) schedule_status_find(s, id);
+int schedule_apply_status(struct state *s, struct operation *op) {
+        struct schedule_status t,
+                *stored = (struct schedule_status *) schedule_status_find(s, op->id);
 
-        if (schedule_read_status(b, &t) < 0)
+        if (schedule_read_status(op->rest, &t) < 0)
                 return -EBADMSG;
         if (!stored) {
                 struct schedule_progress *p = new0(struct schedule_progress, 1);
 
                 if (!p)
                         return -ENOMEM;
-                p->id = id;
-                (void) map_insert(&s->schedules.progress, &id, &p->by_id, NULL);
+                p->id = op->id;
+                (void) map_insert(&s->schedules.progress, &op->id, &p->by_id, NULL);
                 stored = &p->status;
         }
         *stored = t;
         return 0;
 }
 
-int schedule_apply_forget(struct state *s, struct byte_reader *b) {
-        const uint64_t id = byte_reader_le64(b);
-        struct map_node *n = map_find(&s->schedules.progress, &id);
+int schedule_apply_forget(struct state *s, struct operation *op) {
+        struct map_node *n = map_find(&s->schedules.progress, &op->id);
 
-        if (n && !b->failed)
+        if (n)
                 progress_remove(&s->schedules, n);
-        return byte_reader_result(b);
+        return 0;
 }
 
 /* ---- The checkpoint section ---- */
@@ -356,6 +352,6 @@ int schedules_decode(struct state *s, struct byte_reader *b) {
         }
         n = byte_reader_uleb(b);
         for (uint64_t i = 0; r >= 0 && i < n; i++)
-                r = schedule_apply_status(s, b);
+                r = operation_restore(s, group_operations.rows + GROUP_OP_SCHEDULE, b);
         return r < 0 ? r : s->schedules.progress.n_nodes == n ? 0 : -EBADMSG;
 }

@@ -122,10 +122,6 @@ void schedule_write_status(struct byte_writer *w,
                            uint64_t id,
                            const struct schedule_status *status);
 
-/* Each applies an operation whose kind has been read. Return: 0; -EBADMSG; -ENOMEM. */
-int schedule_apply(struct state *s, struct byte_reader *b);
-int schedule_apply_status(struct state *s, struct byte_reader *b);
-int schedule_apply_forget(struct state *s, struct byte_reader *b);
 /* Restores I1 after a topic was deleted. */
 void schedules_on_topic_gone(struct state *s);
 

@@ -5,7 +5,7 @@
 
 #include "base/alloc.h"
 #include "base/text/parse.h"
-#include "state/state.h"
+#include "state/operation.h"
 
 const char *policy_config_name(enum policy_setting tag) {
         static const char *const names[_POLICY_SETTING_MAX] = {
@@ -129,26 +129,26 @@ void topic_draft_write(struct byte_writer *w,
         byte_writer_string(w, d->configs);
 }
 
-static int read_text(struct state *s, struct byte_reader *b, struct topic *t) {
-        _cleanup_(mem_freep) char *text = byte_reader_string(b, CONFIG_ALL_MAX);
+int topic_configs_apply(struct state *s, struct operation *op) {
+        struct topic *t = state_topic(s, op->name);
 
-        if (b->failed)
-                return byte_reader_result(b);
-        if (!t || !text_is_valid(text))
+        if (!t || !text_is_valid(op->text))
                 return -EBADMSG;
-        if (queue_state_of(text) != QUEUE_UNMARKED) {
+        if (queue_state_of(op->text) != QUEUE_UNMARKED) {
                 s->policies.has_queues = true;
                 s->n_group_config_changes++;
         }
         mem_free(t->policy.configs);
-        t->policy.configs = text[0] ? TAKE_PTR(text) : NULL;
+        t->policy.configs = op->text[0] ? TAKE_PTR(op->text) : NULL;
         return 0;
 }
 
-int topic_configs_apply_op(struct state *s, struct byte_reader *b) {
-        _cleanup_(mem_freep) char *name = byte_reader_string(b, TOPIC_NAME_MAX);
+static int read_text(struct state *s, struct byte_reader *b, struct topic *t) {
+        struct operation op = { .name = t->name, .text = byte_reader_string(b, CONFIG_ALL_MAX) };
+        const int r = byte_reader_result(b) ?: topic_configs_apply(s, &op);
 
-        return b->failed ? byte_reader_result(b) : read_text(s, b, state_topic(s, name));
+        mem_free(op.text);
+        return r;
 }
 
 /* ---- The checkpoint section ---- */

@@ -47,9 +47,6 @@ void config_text_forget(char text[static CONFIG_ALL_MAX + 1], enum policy_settin
 
 /* ---- For the rest of lib/state ---- */
 
-/* Return: 0; -EBADMSG; -ENOMEM. */
-int topic_configs_apply_op(struct state *s, struct byte_reader *b);
-
 /* The checkpoint section, which drmq-log(5) describes. It also has the settings that need
  * FEATURE_LEVEL_TOPIC_CONFIGS. */
 bool topic_configs_are_used(const struct state *s);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A participant's part of transactions: what each producer has open, what was aborted, and the offsets
  * that a commit will store. The invariants are those of transactions.h. */
+#include "state/operation.h"
 #include "state/transactions/transactions-internal.h"
 
 #include "base/alloc.h"
@@ -342,21 +343,16 @@ static void write_offset(struct byte_writer *w,
 
 /* Skips the offset if @w is NULL. */
 static int
-read_offset(struct state *s, struct transaction_writer *w, uint64_t index, struct byte_reader *b) {
-        _cleanup_(mem_freep) char *group = byte_reader_string(b, TOPIC_NAME_MAX);
-        struct range_key key = { .partition_id = byte_reader_uleb(b), .group = group };
+add_offset(struct state *s, struct transaction_writer *w, uint64_t index, struct operation *op) {
+        struct range_key key = { .partition_id = op->partition_id, .group = op->group };
         struct pending_offset *x;
         struct map_node *earlier;
-        size_t n_bytes = 0;
-        const uint8_t *operations = byte_reader_blob(b, &n_bytes);
 
-        if (b->failed)
-                return byte_reader_result(b);
-        if (n_bytes == 0)
+        if (op->n == 0)
                 return -EBADMSG;
         if (!w)
                 return 0;
-        x = mem_alloc0(sizeof(*x) + n_bytes);
+        x = mem_alloc0(sizeof(*x) + op->n);
         if (!x)
                 return -ENOMEM;
         key.producer_id = w->producer.id;
@@ -367,13 +363,24 @@ read_offset(struct state *s, struct transaction_writer *w, uint64_t index, struc
         x->writer = w;
         x->partition_id = key.partition_id;
         x->index = index;
-        x->group = TAKE_PTR(group);
-        x->n_bytes = n_bytes;
-        memcpy(x->operations, operations, n_bytes);
+        x->group = TAKE_PTR(op->group);
+        x->n_bytes = op->n;
+        memcpy(x->operations, op->items.p, op->n);
         (void) map_insert(&s->transactions.pending_offsets, &key, &x->by_key, NULL);
         list_append(&w->offsets, &x->of_writer);
-        s->transactions.pending_bytes += n_bytes;
+        s->transactions.pending_bytes += op->n;
         return 0;
+}
+
+static int decode_offset(struct state *s, struct transaction_writer *w, struct byte_reader *b) {
+        _cleanup_(operation_done) struct operation op = { .index = byte_reader_uleb(b) };
+        size_t n_bytes = 0;
+
+        op.group = byte_reader_string(b, TOPIC_NAME_MAX);
+        op.partition_id = byte_reader_uleb(b);
+        op.items.p = byte_reader_blob(b, &n_bytes);
+        op.n = n_bytes;
+        return byte_reader_result(b) ?: add_offset(s, w, op.index, &op);
 }
 
 /* ---- Writers ---- */
@@ -481,31 +488,25 @@ void transaction_write_open(struct byte_writer *w,
         byte_writer_uleb(w, timeout_ms);
 }
 
-int transaction_apply_open(struct state *s, struct byte_reader *b) {
-        const struct producer_epoch producer = producer_epoch_read(b);
-        const uint64_t number = byte_reader_uleb(b);
-        _cleanup_(mem_freep) char *id = byte_reader_string(b, TRANSACTION_ID_MAX);
-        const uint64_t timeout_ms = byte_reader_uleb(b);
-        struct transaction_writer *w = transaction_find_writer(s, producer.id);
+int transaction_apply_open(struct state *s, struct operation *op) {
+        struct transaction_writer *w = transaction_find_writer(s, op->producer.id);
         int r;
 
-        if (b->failed)
-                return byte_reader_result(b);
-        if (!id[0] || timeout_ms > INT32_MAX)
+        if (!op->name[0] || op->duration_ms > INT32_MAX)
                 return -EBADMSG;
-        if (w && number <= w->number && (w->id || !BUG(LATE_OPEN)))
+        if (w && op->number <= w->number && (w->id || !BUG(LATE_OPEN)))
                 return 0; /* I3 */
         if (!w)
-                w = writer_new(s, producer);
+                w = writer_new(s, op->producer);
         if (!w)
                 return -ENOMEM;
 
         /* By I2, an earlier transaction is still open only if its END was lost. */
         r = writer_end(s, w, /* is_commit= */ false);
-        w->producer = producer;
-        w->slot = transaction_slot(id);
-        w->timeout_ms = (uint32_t) timeout_ms;
-        writer_set(s, w, number, TAKE_PTR(id));
+        w->producer = op->producer;
+        w->slot = transaction_slot(op->name);
+        w->timeout_ms = (uint32_t) op->duration_ms;
+        writer_set(s, w, op->number, TAKE_PTR(op->name));
         return r;
 }
 
@@ -520,10 +521,10 @@ void transaction_write_offset(struct byte_writer *w,
         w->failed = w->failed || operations->failed;
 }
 
-int transaction_apply_offset(struct state *s, struct byte_reader *b) {
-        struct transaction_writer *w = transaction_find_writer(s, (int64_t) byte_reader_le64(b));
+int transaction_apply_offset(struct state *s, struct operation *op) {
+        struct transaction_writer *w = transaction_find_writer(s, (int64_t) op->id);
 
-        return read_offset(s, w && w->id ? w : NULL, s->index, b);
+        return add_offset(s, w && w->id ? w : NULL, s->index, op);
 }
 
 void transaction_write_end(struct byte_writer *w,
@@ -536,26 +537,23 @@ void transaction_write_end(struct byte_writer *w,
         byte_writer_u8(w, is_commit);
 }
 
-int transaction_apply_end(struct state *s, struct byte_reader *b) {
-        const struct producer_epoch producer = producer_epoch_read(b);
-        const uint64_t number = byte_reader_uleb(b);
-        const uint8_t is_commit = byte_reader_u8(b);
-        struct transaction_writer *w = transaction_find_writer(s, producer.id);
+int transaction_apply_end(struct state *s, struct operation *op) {
+        struct transaction_writer *w = transaction_find_writer(s, op->producer.id);
         struct transactions *ts = &s->transactions;
         int r;
 
-        if (b->failed || is_commit > 1)
+        if (op->flag > 1)
                 return -EBADMSG;
-        if (w && (number < w->number || (number == w->number && !w->id)))
+        if (w && (op->number < w->number || (op->number == w->number && !w->id)))
                 return 0;
         if (!w)
-                w = writer_new(s, producer); /* I3 */
+                w = writer_new(s, op->producer); /* I3 */
         if (!w)
                 return -ENOMEM;
 
-        r = writer_end(s, w, is_commit && number == w->number);
-        w->producer = producer;
-        writer_set(s, w, number, /* id= */ NULL);
+        r = writer_end(s, w, op->flag && op->number == w->number);
+        w->producer = op->producer;
+        writer_set(s, w, op->number, /* id= */ NULL);
         if (ts->writers.n_nodes - ts->n_open_writers > TRANSACTION_WRITERS_MAX)
                 writer_free(s, list_first(&ts->idle_writers, struct transaction_writer, link));
         return r;
@@ -678,7 +676,7 @@ static int decode_writer(struct state *s, struct byte_reader *b) {
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
                 r = decode_range(s, w, b);
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
-                r = read_offset(s, w, byte_reader_uleb(b), b);
+                r = decode_offset(s, w, b);
         return r;
 }
 

@@ -8,11 +8,8 @@
 void transaction_write_op(struct byte_writer *w, enum transaction_op op);
 void producer_epoch_write(struct byte_writer *w, struct producer_epoch p);
 struct producer_epoch producer_epoch_read(struct byte_reader *b);
+/* Return: 0; -EBADMSG. */
+int transaction_status_read(struct byte_reader *b, struct transaction_status *ret);
 
 void transaction_writers_init(struct transactions *ts);
 void transaction_writers_done(struct state *s);
-/* Return: 0; -EBADMSG; -ENOMEM. */
-int transaction_apply_open(struct state *s, struct byte_reader *b);
-int transaction_apply_offset(struct state *s, struct byte_reader *b);
-int transaction_apply_end(struct state *s, struct byte_reader *b);
-int transaction_apply_dependency(struct state *s, struct byte_reader *b);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Slots and transactional ids. The coordinator has validated each operation, with no other one in flight
  * for the same id, so applying it only stores what it says. */
+#include "state/operation.h"
 #include "state/transactions/transactions-internal.h"
 
 #include "base/alloc.h"
@@ -101,8 +102,9 @@ static void write_members(struct byte_writer *w, const struct transaction_member
 }
 
 /* Skips the members if @t is NULL or has no transaction. */
-static int read_members(struct transactions *ts, struct transaction *t, struct byte_reader *b) {
-        for (uint64_t n = byte_reader_uleb(b); n > 0; n--) {
+static int
+read_members(struct transactions *ts, struct transaction *t, uint64_t n, struct byte_reader *b) {
+        for (; n > 0; n--) {
                 struct transaction_member m = { .shard = byte_reader_uleb(b) };
                 size_t i;
 
@@ -160,13 +162,11 @@ void transaction_write_slot(struct byte_writer *w, unsigned slot, uint64_t shard
         byte_writer_uleb(w, shard);
 }
 
-int transactions_apply_slot(struct state *s, struct byte_reader *b) {
-        const uint64_t slot = byte_reader_uleb(b), shard = byte_reader_uleb(b);
-
-        if (b->failed || slot >= TRANSACTION_SLOTS || shard == 0 || shard > SHARD_NUMBER_MAX)
+int transaction_apply_slot(struct state *s, struct operation *op) {
+        if (op->number >= TRANSACTION_SLOTS || op->shard == 0 || op->shard > SHARD_NUMBER_MAX)
                 return -EBADMSG;
-        if (s->transactions.homes[slot] == 0)
-                s->transactions.homes[slot] = shard;
+        if (s->transactions.homes[op->number] == 0)
+                s->transactions.homes[op->number] = op->shard;
         return 0;
 }
 
@@ -203,7 +203,7 @@ void transaction_write_forget(struct byte_writer *w, const char *id) {
         byte_writer_string(w, id);
 }
 
-static int read_status(struct byte_reader *b, struct transaction_status *ret) {
+int transaction_status_read(struct byte_reader *b, struct transaction_status *ret) {
         uint64_t timeout_ms;
 
         ret->current = producer_epoch_read(b);
@@ -225,24 +225,23 @@ static int read_status(struct byte_reader *b, struct transaction_status *ret) {
 
 /* *@ret is NULL if the operation has no effect. That happens if two producers create the same id at once:
  * only the first one does. */
-static int apply_status(struct state *s, struct byte_reader *b, struct transaction **ret) {
-        _cleanup_(mem_freep) char *id = byte_reader_string(b, TRANSACTION_ID_MAX);
+static int apply_status(struct state *s, struct operation *op, struct transaction **ret) {
         struct transactions *ts = &s->transactions;
         struct transaction_status status;
         struct transaction *t;
-        const int r = read_status(b, &status);
+        const int r = transaction_status_read(op->rest, &status);
 
         *ret = NULL;
         if (r < 0)
                 return r;
-        t = transaction_find(s, id);
+        t = transaction_find(s, op->name);
         if (t && status.number == 0 && status.current.epoch == 0 && status.previous.id < 0)
                 return 0;
         if (!t) {
                 t = new0(struct transaction, 1);
                 if (!t)
                         return -ENOMEM;
-                t->id = TAKE_PTR(id);
+                t->id = TAKE_PTR(op->name);
                 list_init(&t->by_use);
                 list_init(&t->active);
                 (void) map_insert(&ts->ids, t->id, &t->by_id, NULL); /* looked up above */
@@ -268,41 +267,22 @@ static int apply_status(struct state *s, struct byte_reader *b, struct transacti
         return 0;
 }
 
-static int apply_to_id(struct state *s, struct byte_reader *b, enum transaction_op op) {
-        _cleanup_(mem_freep) char *id = byte_reader_string(b, TRANSACTION_ID_MAX);
+int transaction_apply_status(struct state *s, struct operation *op) {
         struct transaction *t;
 
-        if (b->failed)
-                return byte_reader_result(b);
-        t = transaction_find(s, id);
-        if (op == TRANSACTION_OP_ADD)
-                return read_members(&s->transactions, t, b);
+        return apply_status(s, op, &t);
+}
+
+int transaction_apply_add(struct state *s, struct operation *op) {
+        return read_members(&s->transactions, transaction_find(s, op->name), op->n, &op->items);
+}
+
+int transaction_apply_forget(struct state *s, struct operation *op) {
+        struct transaction *t = transaction_find(s, op->name);
+
         if (t)
                 transaction_free(&s->transactions, t);
         return 0;
-}
-
-int transactions_apply_op(struct state *s, struct byte_reader *b) {
-        const enum transaction_op op = byte_reader_u8(b);
-        struct transaction *t;
-
-        switch (op) {
-        case TRANSACTION_OP_STATUS:
-                return apply_status(s, b, &t);
-        case TRANSACTION_OP_ADD:
-        case TRANSACTION_OP_FORGET:
-                return apply_to_id(s, b, op);
-        case TRANSACTION_OP_OPEN:
-                return transaction_apply_open(s, b);
-        case TRANSACTION_OP_OFFSET:
-                return transaction_apply_offset(s, b);
-        case TRANSACTION_OP_END:
-                return transaction_apply_end(s, b);
-        case TRANSACTION_OP_DEPEND:
-                return transaction_apply_dependency(s, b);
-        default:
-                return -EBADMSG;
-        }
 }
 
 /* ---- Checkpoints ---- */
@@ -346,8 +326,10 @@ void transaction_ids_encode(const struct state *s, struct byte_writer *w) {
 
 static int decode_id(struct state *s, struct byte_reader *b) {
         const size_t n_before = s->transactions.ids.n_nodes;
-        struct transaction *t;
-        int r = apply_status(s, b, &t);
+        _cleanup_(operation_done) struct operation op = {};
+        struct transaction *t = NULL;
+        int r = operation_read(transaction_operations.rows + TRANSACTION_OP_STATUS, b, &op)
+                        ?: apply_status(s, &op, &t);
 
         if (r < 0)
                 return r;
@@ -355,7 +337,7 @@ static int decode_id(struct state *s, struct byte_reader *b) {
                 return -EBADMSG;
         t->begun_ms = (int64_t) byte_reader_le64(b);
         t->used_ms = (int64_t) byte_reader_le64(b);
-        r = read_members(&s->transactions, t, b);
+        r = read_members(&s->transactions, t, byte_reader_uleb(b), b);
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--) {
                 struct transaction_commit c = { .shard = byte_reader_uleb(b) };
 
@@ -370,7 +352,7 @@ int transaction_ids_decode(struct state *s, struct byte_reader *b) {
         int r = 0;
 
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
-                r = transactions_apply_slot(s, b);
+                r = operation_restore(s, admin_operations.rows + ADMIN_TRANSACTION_SLOT, b);
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
                 r = decode_id(s, b);
         return r;

@@ -292,8 +292,6 @@ void transaction_write_dependency(struct byte_writer *w, struct transaction_depe
 void transactions_init(struct transactions *ts);
 /* The partitions must still exist. */
 void transactions_done(struct state *s);
-int transactions_apply_slot(struct state *s, struct byte_reader *b);
-int transactions_apply_op(struct state *s, struct byte_reader *b);
 /* A batch of any kind has been appended to @p. */
 int transactions_on_batch(struct state *s, struct partition *p, const struct batch_view *v);
 /* The first offset of @p is about to rise to @first. */

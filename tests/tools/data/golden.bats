@@ -64,6 +64,19 @@ reads() { # VERSION STATE
         grep -q 'me at numbers/0 700' entries.txt
 }
 
+@test "log dump reads every fixture, and no operation is newer than its cluster's feature level" {
+        local archive
+        for archive in "$golden"/*/stopped.tar.gz; do
+                rm -rf data
+                tar -xzf "$archive"
+                drmqctl log dump data --json >entries
+                jq -se '[.[].what[]?] as $lines | (map(.feature_level) | max) as $needed |
+                        ([$lines[] | capture("^feature level (?<n>.*)").n | tonumber] | max) as $level |
+                        $needed >= 1 and $needed <= ($level // $needed) and
+                        all($lines[]; test("^(unknown|unreadable) operation") | not)' entries
+        done
+}
+
 verifies() { # VERSION STATE
         rm -rf data
         tar -xzf "$golden/$1/$2.tar.gz"

@@ -7,11 +7,11 @@
 #include <syslog.h>
 
 #include "base/alloc.h"
-#include "state/state.h"
+#include "state/operation.h"
 #include "tests/lib/test.h"
 
 struct fixture {
-        struct cluster cluster;
+        struct state state; /* only its cluster is used */
         struct config config;
         struct config_notes notes;
 };
@@ -23,8 +23,7 @@ static void set(struct fixture *f, const char *key, const char *value) {
         byte_writer_init(&w, 0);
         cluster_write_setting(&w, key, value);
         byte_reader_init(&b, w.data, w.size);
-        ASSERT_EQ(byte_reader_u8(&b), ADMIN_SETTING);
-        ASSERT_OK(cluster_apply_setting(&f->cluster, &b));
+        ASSERT_OK(operation_replay(&f->state, ENTRY_ADMIN, &b));
         byte_writer_done(&w);
 }
 
@@ -35,19 +34,19 @@ static void read_own(struct config *c, const char *text, struct config_notes *no
 
 static void begin(struct fixture *f, const char *own) {
         *f = (struct fixture){};
-        cluster_init(&f->cluster);
+        cluster_init(&f->state.cluster);
         read_own(&f->config, own, &f->notes);
 }
 
 static void end(struct fixture *f) {
-        cluster_done(&f->cluster);
+        cluster_done(&f->state.cluster);
         config_done(&f->config);
         config_notes_done(&f->notes);
 }
 
 static int follow(struct fixture *f) {
         config_notes_done(&f->notes);
-        return config_follow(&f->config, &f->cluster, &f->notes);
+        return config_follow(&f->config, &f->state.cluster, &f->notes);
 }
 
 static void
@@ -126,7 +125,7 @@ TEST(a_reload_lays_files_over_it) {
         ASSERT_STREQ(f.config.pending[0], "another"); /* of what needs a restart nothing was said */
 
         read_own(&fresh, "[limits]\nidle=20s\n", &notes);
-        ASSERT_OK(config_add_cluster(&fresh, &f.cluster, &notes));
+        ASSERT_OK(config_add_cluster(&fresh, &f.state.cluster, &notes));
         ASSERT_EQ(config_reload(&f.config, &fresh, &notes), 2);
         expect(&f.config, "log.max_age", "7d", "cluster");
         expect(&f.config, "limits.idle", "20s", "file");

@@ -1,0 +1,242 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Every operation of the log: its code, feature level, effect, fields and text. See state/operation.h. */
+#include "base/text/parse.h"
+#include "state/groups/jobs-moved.h"
+#include "state/operation-text.h"
+#include "state/topics/topic-configs.h"
+
+static int apply_access(struct state *s, struct operation *op) {
+        return access_apply(&s->access, op->rest);
+}
+
+static int apply_cold(struct state *s, struct operation *op) {
+        return cold_apply(s, op->rest);
+}
+
+static int apply_mirror(struct state *s, struct operation *op) {
+        return mirror_apply(s, op->rest);
+}
+
+static int apply_mirrored(struct state *s, struct operation *op) {
+        return mirror_apply_group_op(s, op->rest);
+}
+
+/* clang-format off */
+#define FIELD(member, ...) { #member, offsetof(struct operation, member), .type = __VA_ARGS__ }
+#define U8(member) FIELD(member, OPERAND_U8)
+#define ULEB(member) FIELD(member, OPERAND_ULEB)
+#define LE64(member) FIELD(member, OPERAND_LE64)
+#define STRING(member, max) FIELD(member, OPERAND_STRING, .max_length = (max))
+#define NAME(member) STRING(member, TOPIC_NAME_MAX)
+#define BLOB FIELD(n, OPERAND_BLOB)
+#define LIST(...) FIELD(n, OPERAND_LIST, .item = { __VA_ARGS__ })
+#define PAIRS LIST(OPERAND_ULEB, OPERAND_ULEB)
+#define PRODUCER FIELD(producer, OPERAND_PRODUCER)
+#define RANGE ULEB(group_id), ULEB(n_resets), ULEB(offset), ULEB(n_more)
+#define JOIN NAME(group), ULEB(partition_id), ULEB(offset), LE64(member), STRING(name, MEMBER_NAME_MAX), \
+        ULEB(window), ULEB(duration_ms), ULEB(tries), ULEB(min_ms), ULEB(max_ms)
+#define JOINS "{name} ({member}) joins {group} at {partition}, from offset {offset}, window {window}"
+
+static const struct operation_type policy_rows[] = {
+        [POLICY_OP_ENABLE] = { FEATURE_LEVEL_POLICIES, .text = "enable policies" },
+        [POLICY_OP_TOPIC] = { FEATURE_LEVEL_POLICIES, policy_apply_topic, { NAME(name) },
+                .text = "settings of {name}: ", .describe = text_of_policy },
+        [POLICY_OP_PARTITION] = { FEATURE_LEVEL_POLICIES, policy_apply_partition, { ULEB(partition_id) },
+                .text = "settings of {partition}: ", .describe = text_of_policy },
+        [POLICY_OP_TRIM] = { FEATURE_LEVEL_POLICIES, policy_apply_trim,
+                { ULEB(partition_id), ULEB(offset), ULEB(n_bytes) },
+                .text = "trim {partition} below offset {offset}" },
+        [POLICY_OP_PURGE] = { FEATURE_LEVEL_POLICIES, policy_apply_trim, { ULEB(partition_id), ULEB(offset) },
+                .text = "purge {partition} below offset {offset}" },
+        [POLICY_OP_ACKED] = { FEATURE_LEVEL_POLICIES, policy_apply_acked, { ULEB(partition_id), PAIRS },
+                .text = "delete {n} acknowledged range(s) of {partition}" },
+        [POLICY_OP_EXPIRE] = { FEATURE_LEVEL_POLICIES, policy_apply_expire, { ULEB(time_ms) },
+                .text = "delete what expired up to ", .describe = text_of_time },
+        [POLICY_OP_COMPACT] = { FEATURE_LEVEL_POLICIES, horizons_apply, .text = "compact keys up to here" },
+        [POLICY_OP_COMPACTED] = { FEATURE_LEVEL_POLICIES, horizons_apply, { ULEB(index) },
+                .text = "all members have compacted up to index {index}" },
+        [POLICY_OP_TOMBSTONES] = { FEATURE_LEVEL_POLICIES, horizons_apply, { ULEB(partition_id), ULEB(offset) },
+                .text = "drop tombstones of {partition} below offset {offset}" },
+        [POLICY_OP_REMOVED] = { FEATURE_LEVEL_POLICIES, horizons_apply,
+                { ULEB(partition_id), ULEB(number), ULEB(n_bytes) },
+                .text = "{number} message(s) of {partition} have been removed" },
+        [POLICY_OP_CONFIGS] = { FEATURE_LEVEL_TOPIC_CONFIGS, topic_configs_apply,
+                { NAME(name), STRING(text, CONFIG_ALL_MAX) }, .describe = text_of_configs },
+        [POLICY_OP_AGED] = { FEATURE_LEVEL_TOPIC_CONFIGS, horizons_apply,
+                { ULEB(partition_id), ULEB(offset), ULEB(n_bytes) },
+                .text = "{partition} may be compacted below offset {offset}" },
+};
+static const struct operation_table policy_operations = { policy_rows, ELEMENTSOF(policy_rows) };
+
+static const struct operation_type ordered_rows[] = {
+        [ORDERED_OP_JOIN] = { FEATURE_LEVEL_ORDERED, ordered_apply,
+                { NAME(group), NAME(name), ULEB(duration_ms), LIST(OPERAND_BLOB) },
+                .text = "ordered group {group}: {name} joins, session timeout in ms {duration_ms}" },
+        [ORDERED_OP_LEAVE] = { FEATURE_LEVEL_ORDERED, ordered_apply, { NAME(group), NAME(name), ULEB(number) },
+                .text = "ordered group {group}: {name} leaves, generation {number}" },
+        [ORDERED_OP_RELEASE] = { FEATURE_LEVEL_ORDERED, ordered_apply, { NAME(group), NAME(name), ULEB(number) },
+                .text = "ordered group {group}: {name} releases revoked partitions, generation {number}" },
+        [ORDERED_OP_TARGET] = { FEATURE_LEVEL_ORDERED, ordered_apply, { NAME(group), NAME(name), LIST(OPERAND_ULEB) },
+                .text = "ordered group {group}: {name|nobody} is the new target, number of partitions {n}" },
+        [ORDERED_OP_DETAILS] = { FEATURE_LEVEL_ORDERED, ordered_apply, { NAME(group), NAME(name), BLOB },
+                .text = "ordered group {group}: {name} has details, bytes {n}" },
+        [ORDERED_OP_REPLACE] = { FEATURE_LEVEL_ORDERED, ordered_apply, { NAME(group), NAME(name), ULEB(number), BLOB },
+                .text = "ordered group {group}: the group is replaced, generation {number}" },
+};
+static const struct operation_table ordered_operations = { ordered_rows, ELEMENTSOF(ordered_rows) };
+
+static const struct operation_type schedule_rows[] = {
+        [SCHEDULE_OP_ADD] = { FEATURE_LEVEL_SCHEDULES, schedule_apply, { LE64(call) }, .describe = text_of_schedule },
+        [SCHEDULE_OP_PAUSE] = { FEATURE_LEVEL_SCHEDULES, schedule_apply,
+                { LE64(call), LE64(id), ULEB(time_ms), ULEB(min_ms) }, .text = "pause schedule {id}" },
+        [SCHEDULE_OP_RESUME] = { FEATURE_LEVEL_SCHEDULES, schedule_apply,
+                { LE64(call), LE64(id), ULEB(time_ms), ULEB(min_ms) }, .text = "resume schedule {id}" },
+        [SCHEDULE_OP_REMOVE] = { FEATURE_LEVEL_SCHEDULES, schedule_apply,
+                { LE64(call), LE64(id), ULEB(time_ms), ULEB(min_ms) }, .text = "remove schedule {id}" },
+};
+static const struct operation_table schedule_operations = { schedule_rows, ELEMENTSOF(schedule_rows) };
+
+static const struct operation_type admin_rows[] = {
+        [ADMIN_TOPIC_CREATE] = { FEATURE_LEVEL_MIN, state_apply_topic, { NAME(name), ULEB(number), ULEB(id) },
+                .text = "create {name}: {number} partition(s), ids from {id}" },
+        [ADMIN_TOPIC_EXTEND] = { FEATURE_LEVEL_MIN, state_apply_topic, { NAME(name), ULEB(number), ULEB(id) },
+                .text = "extend {name}: {number} partition(s), ids from {id}" },
+        [ADMIN_TOPIC_DELETE] = { FEATURE_LEVEL_MIN, state_apply_topic_delete, { NAME(name) }, .text = "delete {name}" },
+        [ADMIN_PARTITION_DROP] = { FEATURE_LEVEL_MIN, state_apply_drop, { ULEB(partition_id) },
+                .text = "drop {partition}" },
+        [ADMIN_LOG_START] = { FEATURE_LEVEL_MIN, state_apply_log_start, { ULEB(index), PAIRS },
+                .text = "drop entries up to {index}, first offsets of {n} partition(s)" },
+        [ADMIN_LOSS] = { FEATURE_LEVEL_MIN, NULL, { ULEB(index), ULEB(number) },
+                .text = "accepted loss of entries {index} to {number}" },
+        [ADMIN_NODE_SET] = { FEATURE_LEVEL_MIN, cluster_apply_node,
+                { ULEB(id), LE64(number), STRING(text, NODE_ADDRESS_MAX), U8(kind) },
+                .text = "node {id} at {text} is ", .describe = text_of_node, .changes_cluster = true },
+        [ADMIN_NODE_REMOVE] = { FEATURE_LEVEL_MIN, cluster_apply_node_remove, { ULEB(id) },
+                .text = "node {id} is removed", .changes_cluster = true },
+        [ADMIN_SHARD_SET] = { FEATURE_LEVEL_MIN, cluster_apply_shard,
+                .describe = text_of_shard, .changes_cluster = true },
+        [ADMIN_TOPIC_CREATE_ON] = { FEATURE_LEVEL_MIN, state_apply_topic,
+                { NAME(name), ULEB(number), ULEB(id), LIST(OPERAND_ULEB) }, .changes_cluster = true,
+                .text = "create {name}: {number} partition(s), ids from {id}", .describe = text_of_shards },
+        [ADMIN_TOPIC_EXTEND_ON] = { FEATURE_LEVEL_MIN, state_apply_topic,
+                { NAME(name), ULEB(number), ULEB(id), LIST(OPERAND_ULEB) }, .changes_cluster = true,
+                .text = "extend {name}: {number} partition(s), ids from {id}", .describe = text_of_shards },
+        [ADMIN_FEATURE_LEVEL] = { FEATURE_LEVEL_MIN, cluster_apply_feature_level, { ULEB(number) },
+                .text = "feature level {number}", .changes_cluster = true },
+        [ADMIN_SETTING] = { FEATURE_LEVEL_SETTINGS, cluster_apply_setting,
+                { STRING(name, SETTING_KEY_MAX), STRING(text, SETTING_VALUE_MAX) },
+                .describe = text_of_setting, .changes_cluster = true },
+        [ADMIN_CALL] = { FEATURE_LEVEL_CALLS, state_apply_call, { LE64(call) }, .text = "idempotency key {call}" },
+        [ADMIN_POLICY] = { FEATURE_LEVEL_POLICIES, policies_enable, .family = &policy_operations },
+        [ADMIN_ORDERED] = { FEATURE_LEVEL_ORDERED, .family = &ordered_operations },
+        [ADMIN_NODE_LABELS] = { FEATURE_LEVEL_PLACEMENT, placement_apply_labels,
+                { ULEB(id), STRING(name, NODE_RACK_MAX), ULEB(kind) },
+                .text = "node {id} has rack {name|-} and roles ", .describe = text_of_roles, .changes_cluster = true },
+        [ADMIN_SHARD_CLASS] = { FEATURE_LEVEL_PLACEMENT, placement_apply_class,
+                { ULEB(shard), ULEB(number), ULEB(flag) }, .changes_cluster = true,
+                .text = "shard {shard} is for {flag||rack-aware }topics with {number} replica(s)" },
+        [ADMIN_ACCESS] = { FEATURE_LEVEL_ACCESS, apply_access, .describe = text_of_access },
+        [ADMIN_BALANCING] = { FEATURE_LEVEL_BALANCER, balancing_apply, { ULEB(shard), U8(flag) },
+                .describe = text_of_balancing, .changes_cluster = true },
+        [ADMIN_GROUP_CONFIG] = { FEATURE_LEVEL_SHARE_GROUPS, group_config_apply,
+                { NAME(group), STRING(name, GROUP_CONFIG_TEXT_MAX), STRING(text, GROUP_CONFIG_TEXT_MAX) },
+                .text = "group {group}: ", .describe = text_of_setting },
+        [ADMIN_TRANSACTION_SLOT] = { FEATURE_LEVEL_TRANSACTIONS, transaction_apply_slot, { ULEB(number), ULEB(shard) },
+                .text = "transactional ids of slot {number} are on shard {shard}" },
+        [ADMIN_SCHEDULE] = { FEATURE_LEVEL_SCHEDULES, .family = &schedule_operations },
+        [ADMIN_MIRROR] = { FEATURE_LEVEL_MIRRORS, apply_mirror, .describe = text_of_mirror },
+        [ADMIN_COLD] = { FEATURE_LEVEL_COLD, apply_cold, .describe = text_of_cold },
+};
+const struct operation_table admin_operations = { admin_rows, ELEMENTSOF(admin_rows) };
+
+static const struct operation_type transaction_rows[] = {
+        [TRANSACTION_OP_STATUS] = { FEATURE_LEVEL_TRANSACTIONS, transaction_apply_status,
+                { STRING(name, TRANSACTION_ID_MAX) }, .describe = text_of_transaction },
+        [TRANSACTION_OP_ADD] = { FEATURE_LEVEL_TRANSACTIONS, transaction_apply_add,
+                { STRING(name, TRANSACTION_ID_MAX), PAIRS }, .text = "transaction of {name}: add {n} partition(s)" },
+        [TRANSACTION_OP_FORGET] = { FEATURE_LEVEL_TRANSACTIONS, transaction_apply_forget,
+                { STRING(name, TRANSACTION_ID_MAX) }, .text = "forget transactional id {name}" },
+        [TRANSACTION_OP_OPEN] = { FEATURE_LEVEL_TRANSACTIONS, transaction_apply_open,
+                { PRODUCER, ULEB(number), STRING(name, TRANSACTION_ID_MAX), ULEB(duration_ms) },
+                .text = "open transaction {number} of {name}: {producer}" },
+        [TRANSACTION_OP_OFFSET] = { FEATURE_LEVEL_TRANSACTIONS, transaction_apply_offset,
+                { LE64(id), NAME(group), ULEB(partition_id), BLOB },
+                .text = "{group} at {partition} ", .describe = text_of_pending_offset },
+        [TRANSACTION_OP_END] = { FEATURE_LEVEL_TRANSACTIONS, transaction_apply_end,
+                { PRODUCER, ULEB(number), U8(flag) }, .text = "{flag|abort|commit} transaction {number}: {producer}" },
+        [TRANSACTION_OP_DEPEND] = { FEATURE_LEVEL_TRANSACTIONS, transaction_apply_dependency,
+                { ULEB(shard), ULEB(index) }, .text = "transactions depend on ", .describe = text_of_dependency },
+};
+const struct operation_table transaction_operations = { transaction_rows, ELEMENTSOF(transaction_rows) };
+
+const struct operation_type position_operation = { FEATURE_LEVEL_MIN, state_apply_position,
+        { NAME(group), ULEB(partition_id), ULEB(offset) }, .text = "{group} at {partition} {offset}" };
+
+static const struct operation_type group_rows[] = {
+        [GROUP_OP_JOIN] = { FEATURE_LEVEL_GROUPS, group_apply_join, { JOIN }, .text = JOINS, .has_result = true },
+        [GROUP_OP_LEAVE] = { FEATURE_LEVEL_GROUPS, group_apply_leave, { ULEB(group_id), LE64(member), U8(kind) },
+                .text = "group {group_id}: {member} {kind|is lost|leaves|leaves and keeps its leases|"
+                        "leaves and returns messages that were not used}", .has_result = true },
+        [GROUP_OP_SETTLE] = { FEATURE_LEVEL_GROUPS, group_apply_settle,
+                { U8(kind), RANGE, ULEB(delivery), ULEB(duration_ms) },
+                .text = "group {group_id}: {range} ", .describe = text_of_outcome, .has_result = true },
+        [GROUP_OP_TICK] = { FEATURE_LEVEL_GROUPS, group_apply_tick,
+                .text = "redeliver due messages", .has_result = true },
+        [GROUP_OP_CHANGE] = { FEATURE_LEVEL_GROUPS, group_apply_change,
+                { U8(kind), NAME(group), ULEB(partition_id), ULEB(offset) },
+                .text = "{kind|pause|resume|delete|reset|create or reset} {group} at {partition}",
+                .describe = text_of_change, .has_result = true },
+        [GROUP_OP_PASS] = { FEATURE_LEVEL_GROUPS, group_apply_pass, { RANGE, ULEB(time_ms) },
+                .text = "group {group_id}: {range} skipped: ", .describe = text_of_pass, .has_result = true },
+        [GROUP_OP_CALL] = { FEATURE_LEVEL_CALLS, state_apply_call, { LE64(call) },
+                .text = "idempotency key {call}", .has_result = true },
+        [GROUP_OP_KEY] = { FEATURE_LEVEL_KEYS, keys_apply, { FIELD(hash, OPERAND_HASH), LE64(id), ULEB(number), PAIRS },
+                .text = "idempotency key {hash}", .has_result = true },
+        [GROUP_OP_HOLD] = { FEATURE_LEVEL_HOLDS, group_apply_hold,
+                { ULEB(group_id), ULEB(n_resets), ULEB(offset), ULEB(delivery), ULEB(duration_ms), LE64(member) },
+                .text = "group {group_id}: {offset} held for {duration_ms} ms, delivery {delivery}", .has_result = true },
+        [GROUP_OP_INDEX_DELAYS] = { FEATURE_LEVEL_DELAYS, group_apply_index,
+                .text = "enable the delay index", .has_result = true },
+        [GROUP_OP_METADATA] = { FEATURE_LEVEL_ORDERED, position_metadata_apply,
+                { NAME(group), ULEB(partition_id), STRING(text, POSITION_METADATA_MAX) }, .describe = text_of_metadata },
+        [GROUP_OP_EXTRAS] = { FEATURE_LEVEL_KAFKA_GROUPS, position_extras_apply,
+                { NAME(group), ULEB(partition_id), ULEB(epoch), ULEB(number) }, .describe = text_of_extras },
+        [GROUP_OP_SHARE] = { FEATURE_LEVEL_SHARE_GROUPS, group_apply_join, { JOIN }, .text = JOINS, .has_result = true },
+        [GROUP_OP_TRANSACTION] = { FEATURE_LEVEL_TRANSACTIONS, .family = &transaction_operations },
+        [GROUP_OP_SKIP] = { FEATURE_LEVEL_TRANSACTIONS, group_apply_pass, { RANGE, ULEB(time_ms) },
+                .text = "group {group_id}: {range} skipped: aborted or a marker", .has_result = true },
+        [GROUP_OP_CLOCK] = { FEATURE_LEVEL_TIMER_CLOCK, timer_clock_apply, { ULEB(duration_ms) },
+                .text = "the log is {duration_ms} ms ahead of the clock", .has_result = true },
+        [GROUP_OP_INDEX_PRIORITIES] = { FEATURE_LEVEL_PRIORITIES, group_apply_index,
+                .text = "enable priorities", .has_result = true },
+        [GROUP_OP_ADMIT] = { FEATURE_LEVEL_PRIORITIES, group_apply_admit,
+                { ULEB(group_id), ULEB(n_resets), ULEB(offset), LIST(OPERAND_LE64) },
+                .text = "group {group_id}: ", .describe = text_of_admit, .has_result = true },
+        [GROUP_OP_EXPIRE_READY] = { FEATURE_LEVEL_PRIORITIES, group_apply_expire_ready, { RANGE, U8(flag) },
+                .text = "group {group_id}: {range} {flag|skipped: expired|skipped}", .has_result = true },
+        [GROUP_OP_CANCEL] = { FEATURE_LEVEL_JOBS, jobs_apply, { ULEB(id), ULEB(offset) },
+                .text = "partition {id}: {offset} is cancelled", .has_result = true },
+        [GROUP_OP_RUN] = { FEATURE_LEVEL_JOBS, jobs_apply, { ULEB(id), ULEB(offset) },
+                .text = "group {id}: {offset} is due now", .has_result = true },
+        [GROUP_OP_DISCARD] = { FEATURE_LEVEL_JOBS, jobs_apply, { ULEB(id), ULEB(offset) },
+                .text = "partition {id}: {offset} is no longer a dead letter", .has_result = true },
+        [GROUP_OP_RETRIED] = { FEATURE_LEVEL_JOBS, jobs_apply, { ULEB(id), ULEB(offset) },
+                .text = "group {id}: {offset} is a retried dead letter", .has_result = true },
+        [GROUP_OP_SCHEDULE] = { FEATURE_LEVEL_SCHEDULES, schedule_apply_status, { LE64(id) },
+                .text = "schedule {id}: ", .describe = text_of_schedule_status },
+        [GROUP_OP_UNSCHEDULE] = { FEATURE_LEVEL_SCHEDULES, schedule_apply_forget, { LE64(id) },
+                .text = "forget schedule {id}" },
+        [GROUP_OP_LIMITS] = { FEATURE_LEVEL_GROUP_LIMITS, group_limits_apply, { NAME(group) },
+                .text = "settings of group {group}: ", .describe = text_of_limits, .has_result = true },
+        [GROUP_OP_KEY_WINDOW] = { FEATURE_LEVEL_IDS, key_window_apply, { ULEB(number), ULEB(duration_ms), ULEB(time_ms) },
+                .text = "remember {number} ids for {duration_ms} ms", .has_result = true },
+        [GROUP_OP_FAILURES] = { FEATURE_LEVEL_FAILURES, failures_apply, { ULEB(n) },
+                .text = "error texts for the next operation: {n}", .describe = text_of_failures },
+        [GROUP_OP_MOVED] = { FEATURE_LEVEL_JOBS, jobs_apply, { ULEB(id), ULEB(offset), NAME(group) },
+                .text = "partition {id}: {offset} has moved for group {group}", .has_result = true },
+        [GROUP_OP_QUEUE] = { FEATURE_LEVEL_QUEUES, queue_apply_rules, { ULEB(partition_id) }, .has_result = true,
+                .text = "rules of the SQS queue on partition {partition_id}: ", .describe = text_of_queue },
+        [GROUP_OP_MIRROR] = { FEATURE_LEVEL_MIRRORS, apply_mirrored, .describe = text_of_mirrored },
+};
+const struct operation_table group_operations = { group_rows, ELEMENTSOF(group_rows) };
+/* clang-format on */
