@@ -12,6 +12,7 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/options.h"
+#include "drmq-gateway/api/openapi.h"
 #include "loop/journal.h"
 
 #include "drmq-gateway/backend/backend.h"
@@ -32,6 +33,7 @@ enum {
         ARG_MAX_MEMORY,
         ARG_MAX_CONNECTIONS,
         ARG_LIST_ROUTES,
+        ARG_OPENAPI,
 };
 
 static const struct option_spec options[] = {
@@ -68,6 +70,7 @@ static const struct option_spec options[] = {
           "the most connections at a time (default 4096)",
           NULL },
         { ARG_LIST_ROUTES, "list-routes", NULL, "print the routes of the API and exit", NULL },
+        { ARG_OPENAPI, "openapi", NULL, "print the OpenAPI document and exit", NULL },
         OPTIONS_COMMON,
 };
 
@@ -103,6 +106,16 @@ static bool origin_is_valid(const char *origin) {
         const char *host = strstr(origin, "://");
 
         return host && host > origin && host[3] && !strpbrk(host + 3, "/*, ");
+}
+
+static int print_openapi(void) {
+        json_auto_t *document = openapi_document();
+
+        if (!document)
+                return -EIO;
+        if (json_dumpf(document, stdout, JSON_INDENT(2)) < 0 || puts("") < 0 || fflush(stdout) != 0)
+                return log_error_errno(-EIO, "Cannot write the OpenAPI document");
+        return -ECANCELED; /* as after --help */
 }
 
 static int
@@ -145,6 +158,8 @@ parse_option(const struct options *o, int id, const char *value, struct gateway_
                 return options_size(o, value, 1024, 1u << 30, &c->max_body);
         case ARG_MAX_MEMORY:
                 return options_size(o, value, 1u << 20, UINT64_C(1) << 40, &c->max_memory);
+        case ARG_OPENAPI:
+                return print_openapi();
         case ARG_MAX_CONNECTIONS:
                 return options_uint(o, value, 1, 1000000, &c->max_connections);
         default:

@@ -15,7 +15,7 @@
 struct lease_group {
         struct map_node by_name;
         struct mirrored *topic; /* one that it reads; NULL: it is left out of this round */
-        struct stored copied[_STORED_KEY_MAX];
+        struct stored copied[DRMQ_GROUP_KEYS];
         bool is_copied, has_warning;
         char name[];
 };
@@ -70,16 +70,16 @@ void group_settings_skip(struct engine *m, const char *name) {
 
 /* Returns whether Kafka's group configs give some of the settings. Those are left out. */
 static bool unpack(const Drmq__Proto__GroupAlterResponse *response,
-                   struct stored ret[static _STORED_KEY_MAX]) {
+                   struct stored ret[static DRMQ_GROUP_KEYS]) {
         bool has_configs = false;
 
-        memset(ret, 0, _STORED_KEY_MAX * sizeof(*ret));
+        memset(ret, 0, DRMQ_GROUP_KEYS * sizeof(*ret));
         for (size_t i = 0; i < response->n_setting; i++) {
                 const Drmq__Proto__GroupStoredSetting *v = response->setting[i];
 
-                if (v->source == STORED_BY_KAFKA)
+                if (v->source == DRMQ_GROUP_BY_KAFKA)
                         has_configs = true;
-                else if (v->key < _STORED_KEY_MAX)
+                else if (v->key < DRMQ_GROUP_KEYS)
                         ret[v->key] = (struct stored){ v->value, v->second, v->source };
         }
         return has_configs;
@@ -102,13 +102,13 @@ static int call_target(const struct lease_group *g,
 static int write_changes(const struct lease_group *g,
                          const struct stored *wanted,
                          const struct stored *present,
-                         enum stored_source source) {
-        Drmq__Proto__GroupStoredSetting rows[_STORED_KEY_MAX], *pointers[_STORED_KEY_MAX];
+                         enum drmq_group_source source) {
+        Drmq__Proto__GroupStoredSetting rows[DRMQ_GROUP_KEYS], *pointers[DRMQ_GROUP_KEYS];
         Drmq__Proto__GroupAlterRequest q = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
 
         q.setting = pointers;
-        q.is_worker = source == STORED_BY_WORKER;
-        for (enum stored_key key = 0; key < _STORED_KEY_MAX; key++) {
+        q.is_worker = source == DRMQ_GROUP_BY_WORKER;
+        for (enum drmq_group_key key = 0; key < DRMQ_GROUP_KEYS; key++) {
                 const struct stored v =
                         wanted[key].source == source ? wanted[key] : (struct stored){};
 
@@ -128,7 +128,7 @@ static int update_target(const struct lease_group *g, const struct stored *wante
         _cleanup_(message_freep) Drmq__Proto__GroupAlterResponse *response = NULL;
         Drmq__Proto__GroupAlterRequest q = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
         struct engine *m = g->topic->mirror;
-        struct stored present[_STORED_KEY_MAX];
+        struct stored present[DRMQ_GROUP_KEYS];
         int r;
 
         r = call_target(g, &q, &response);
@@ -142,8 +142,8 @@ static int update_target(const struct lease_group *g, const struct stored *wante
                 m->n_differences++;
                 return 0;
         }
-        r = write_changes(g, wanted, present, STORED_BY_ADMIN)
-                    ?: write_changes(g, wanted, present, STORED_BY_WORKER);
+        r = write_changes(g, wanted, present, DRMQ_GROUP_BY_ADMIN)
+                    ?: write_changes(g, wanted, present, DRMQ_GROUP_BY_WORKER);
         if (r >= 0)
                 log_info("Group %s now has the source's settings", g->name);
         return r;
@@ -151,7 +151,7 @@ static int update_target(const struct lease_group *g, const struct stored *wante
 
 static int take_settings(struct lease_group *g, const Drmq__Proto__GroupAlterResponse *response) {
         struct source *target = g->topic->mirror->target;
-        struct stored wanted[_STORED_KEY_MAX];
+        struct stored wanted[DRMQ_GROUP_KEYS];
         int r;
 
         if (unpack(response, wanted) && !g->has_warning) {

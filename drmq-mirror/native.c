@@ -402,7 +402,7 @@ static int take_topic(struct source *s, const Drmq__Proto__Topic *m) {
 
         memset(t->settings, 0, sizeof(t->settings));
         for (size_t i = 0; i < m->n_setting; i++)
-                if (m->setting[i]->tag < DRMQ_SETTINGS_MAX)
+                if (m->setting[i]->tag < TOPIC_SETTINGS)
                         t->settings[m->setting[i]->tag] = m->setting[i]->value;
         mem_free(t->configs);
         t->configs =

@@ -4,16 +4,20 @@
 #include "base/alloc.h"
 #include "base/crc32c.h"
 
-/* Later settings concern the storage of one cluster, so each side has its own. */
-#define COPIED_SETTINGS (DRMQ_SETTING_TIMESTAMP_AFTER_MS + 1u)
+static bool is_copied(uint32_t tag) {
+        return !(topic_setting_def(tag)->flags & SETTING_NOT_MIRRORED);
+}
 
 static const char *configs_of(const struct source_topic *t) {
         return t && t->configs ? t->configs : "";
 }
 
 uint32_t settings_crc(const struct source_topic *t) {
-        const uint32_t crc = crc32c(0, t->settings, COPIED_SETTINGS * sizeof(t->settings[0]));
+        uint32_t crc = 0;
 
+        for (uint32_t tag = 0; tag < TOPIC_SETTINGS; tag++)
+                if (is_copied(tag))
+                        crc = crc32c(crc, t->settings + tag, sizeof(t->settings[0]));
         return crc32c(crc, configs_of(t), strlen(configs_of(t))) ?: 1;
 }
 
@@ -37,7 +41,7 @@ int settings_change_init(struct settings_change *c,
                          const struct source_topic *source,
                          const struct source_topic *target) {
         const char *wanted = configs_of(source), *present = configs_of(target);
-        size_t n_max = COPIED_SETTINGS + 2;
+        size_t n_max = TOPIC_SETTINGS + 2;
         bool has_settings;
         char *rest;
 
@@ -49,8 +53,9 @@ int settings_change_init(struct settings_change *c,
         if (!c->text || !c->all || !c->pointers)
                 return -ENOMEM;
 
-        for (uint32_t tag = 0; tag < COPIED_SETTINGS; tag++)
-                if (source->settings[tag] != (target ? target->settings[tag] : 0)) {
+        for (uint32_t tag = 0; tag < TOPIC_SETTINGS; tag++)
+                if (is_copied(tag) &&
+                    source->settings[tag] != (target ? target->settings[tag] : 0)) {
                         Drmq__Proto__TopicSetting *s = add(c);
 
                         s->tag = tag;

@@ -18,6 +18,7 @@
 
 #include "base/list.h"
 #include "base/map.h"
+#include "base/settings.h"
 #include "batch/batch.h"
 #include "drmq.h"
 #include "loop/io-loop.h"
@@ -59,7 +60,7 @@ struct source_topic {
         void *userdata;
 
         /* The effective settings, including the cluster's defaults, by enum drmq_setting. 0: not set. */
-        uint64_t settings[DRMQ_SETTINGS_MAX];
+        uint64_t settings[TOPIC_SETTINGS];
         /* These three are NULL or from mem_alloc(), and are freed with the topic. */
         char *configs; /* lines "name=value\n" that DRMQ can store (state/topics/topic-configs.h) */
         char *ignored; /* the configs that DRMQ cannot honor, as text for a warning */

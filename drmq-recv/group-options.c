@@ -45,7 +45,7 @@ static void warn_of_conflicts(drmq_client *c,
                      wanted[key].second != stored[key].second))
                         log_warning("--%s has no effect: drmqctl groups alter has set it to %s for "
                                     "group %s",
-                                    group_setting_name(key),
+                                    group_setting_defs[key].name,
                                     group_setting_format(text, stored + key),
                                     config->group);
         if (wanted[DRMQ_GROUP_CONCURRENCY].value > 0)
@@ -70,14 +70,15 @@ static int set_limits(drmq_client *c, const char *group, const struct drmq_group
         size_t n = 0;
         int r;
 
-        for (enum drmq_group_key key = DRMQ_GROUP_PER_KEY; key < DRMQ_GROUP_KEYS; key++)
-                has_any = has_any || wanted[key].value > 0;
+        SETTING_FOREACH(d, group_setting_defs)
+                has_any = has_any || ((d->flags & SETTING_LIMIT) && wanted[d->key].value > 0);
         if (!has_any)
                 return 0;
 
         r = drmq_group_settings(c, group, stored, ELEMENTSOF(stored));
-        for (enum drmq_group_key key = DRMQ_GROUP_PER_KEY; r >= 0 && key < DRMQ_GROUP_KEYS; key++)
-                if (wanted[key].value > 0 && would_change(wanted + key, stored + key))
+        for (enum drmq_group_key key = 0; r >= 0 && key < DRMQ_GROUP_KEYS; key++)
+                if ((group_setting_defs[key].flags & SETTING_LIMIT) && wanted[key].value > 0 &&
+                    would_change(wanted + key, stored + key))
                         limits[n++] = wanted[key];
         if (n > 0)
                 r = drmq_group_alter(c, group, DRMQ_GROUP_BY_WORKER, limits, n);

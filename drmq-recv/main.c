@@ -583,7 +583,7 @@ static int check_limit_options(const struct options *o) {
                 if (arg_settings[key].value > 0 && (!is_shared() || arg_ordered))
                         return options_error(o,
                                              "--%s needs -g, without --single, --ordered or --peek",
-                                             group_setting_name(key));
+                                             group_setting_defs[key].name);
         return 0;
 }
 

@@ -829,6 +829,8 @@ struct drmq_topic_usage {
         uint64_t n_messages, n_bytes;                  /* sums over the partitions */
         bool is_complete;                              /* false: a shard did not respond */
 };
+/* Returns a setting from a result of drmq_topics_usage(), even if its key is not below DRMQ_SETTINGS_MAX. */
+uint64_t drmq_topic_usage_setting(const struct drmq_topic_usage *u, enum drmq_setting key);
 /* Gets the settings of a topic, by enum drmq_setting. It does not need the topic's shards. */
 int drmq_topic_settings(drmq_client *c, const char *name, uint64_t ret[DRMQ_SETTINGS_MAX]);
 /* Describes the topic @name, or all topics (without the pinned fields) if it is NULL. */

@@ -4,41 +4,23 @@
 
 #include "base/text/parse.h"
 #include "cli/group-settings.h"
+#include "drmq-gateway/api/topic-usage.h"
 #include "drmq-gateway/server/areas.h"
 
-#define DAY_MS (24u * 60 * 60 * 1000)
-#define BACKOFF_MAX_FIELD "backoff_max_ms"
-#define BACKOFF_MAX_DEFAULT_MS (UINT64_C(5) * 60 * 1000)
-
-static const struct {
-        const char *name;
-        uint32_t min, max; /* of a number */
-} fields[DRMQ_GROUP_KEYS] = {
-        [DRMQ_GROUP_LEASE] = { "lease_ms", 1000, DAY_MS / 2 },
-        [DRMQ_GROUP_TRIES] = { "max_attempts", 1, UINT32_MAX },
-        [DRMQ_GROUP_BACKOFF] = { "backoff_min_ms", 1, DAY_MS },
-        [DRMQ_GROUP_BREAKER] = { "breaker", 0, 0 },
-        [DRMQ_GROUP_PER_KEY] = { "per_key", 1, 65536 },
-        [DRMQ_GROUP_RATE] = { "rate", 0, 0 },
-        [DRMQ_GROUP_CONCURRENCY] = { "concurrency", 1, UINT32_MAX - 1 },
-};
-
-static json_t *setting_json(const struct drmq_group_setting *s) {
+static json_t *setting_json(const struct setting_def *d, const struct drmq_group_setting *s) {
         char text[GROUP_SETTING_TEXT_MAX];
 
         if (s->value == 0)
                 return json_null();
-        if (s->key == DRMQ_GROUP_BREAKER)
+        if (d->type == SETTING_SWITCH)
                 return json_boolean(s->value != DRMQ_GROUP_OFF);
-        if (s->key == DRMQ_GROUP_RATE ||
-            (s->key >= DRMQ_GROUP_PER_KEY && s->value == DRMQ_GROUP_OFF))
+        if (d->type == SETTING_RATE || ((d->flags & SETTING_LIMIT) && s->value == DRMQ_GROUP_OFF))
                 return json_string(group_setting_format(text, s));
         return json_integer(s->value);
 }
 
 static int get_settings(struct http_request *q, drmq_client *c) {
         struct drmq_group_setting settings[DRMQ_GROUP_KEYS];
-        const struct drmq_group_setting *backoff = settings + DRMQ_GROUP_BACKOFF;
         uint32_t concurrency, n_shards = 0;
         const struct drmq_group_info *infos;
         json_t *body, *sources;
@@ -58,23 +40,25 @@ static int get_settings(struct http_request *q, drmq_client *c) {
                 n_shards = r < 0 ? 0 : group_n_shards(infos, n);
         }
 
-        body = json_pack("{ss so so}",
+        body = json_pack("{ss so}",
                          "group",
                          q->group,
-                         BACKOFF_MAX_FIELD,
-                         backoff->value > 0 ? json_integer(backoff->second) : json_null(),
                          "effective_concurrency",
                          concurrency > 0 ? json_integer(MAX(concurrency, n_shards)) : json_null());
         sources = json_object();
-        for (enum drmq_group_key key = 0; key < DRMQ_GROUP_KEYS; key++) {
-                r = json_object_set_new(body, fields[key].name, setting_json(settings + key));
-                if (r >= 0 && settings[key].value > 0)
-                        r = json_object_set_new(
-                                sources,
-                                fields[key].name,
-                                json_string(group_source_name(settings[key].source)));
-                if (r < 0)
-                        break;
+        r = 0;
+        SETTING_FOREACH(d, group_setting_defs) {
+                const struct drmq_group_setting *s = settings + d->key;
+
+                r |= json_object_set_new(body, d->json, setting_json(d, s));
+                if (d->second_json)
+                        r |= json_object_set_new(body,
+                                                 d->second_json,
+                                                 s->value > 0 ? json_integer(s->second)
+                                                              : json_null());
+                if (s->value > 0)
+                        r |= json_object_set_new(
+                                sources, d->json, json_string(group_source_name(s->source)));
         }
         if (json_object_set_new(body, "set_by", sources) < 0 || r < 0) {
                 json_decref(body);
@@ -85,7 +69,9 @@ static int get_settings(struct http_request *q, drmq_client *c) {
 
 /* Parses a field that is present and not null. */
 static int parse_field(struct http_request *q, const json_t *json, struct drmq_group_setting *s) {
-        const char *name = fields[s->key].name, *text = json_string_value(json);
+        const struct setting_def *d = group_setting_defs + s->key;
+        char expected[SETTING_TEXT_MAX];
+        const char *name = d->json, *text = json_string_value(json);
         uint64_t value = 0, max_ms;
         bool is_on = false;
         int r;
@@ -93,53 +79,50 @@ static int parse_field(struct http_request *q, const json_t *json, struct drmq_g
         if (text && strlen(text) != json_string_length(json))
                 text = NULL;
         s->value = DRMQ_GROUP_OFF;
-        if (s->key >= DRMQ_GROUP_PER_KEY && text && streq(text, "none"))
+        if ((d->flags & SETTING_LIMIT) && text && streq(text, "none"))
                 return 0;
-        if (s->key == DRMQ_GROUP_RATE)
-                return text && group_rate_parse(text, s)
+        if (d->type == SETTING_RATE)
+                return text && group_rate_parse(d, text, s)
                                ? 0
                                : http_fail(q,
                                            400,
-                                           "\"rate\" must be \"none\" or a string " GROUP_RATE_FORMS
-                                           ".");
-        if (s->key == DRMQ_GROUP_BREAKER) {
+                                           "\"%s\" must be a string: %s.",
+                                           name,
+                                           setting_expected(expected, d));
+        if (d->type == SETTING_SWITCH) {
                 r = http_json_bool(q, name, &is_on);
                 s->value = is_on ? 1 : DRMQ_GROUP_OFF;
                 return r;
         }
 
-        r = http_json_uint(q, name, fields[s->key].min, fields[s->key].max, &value);
+        r = http_json_uint(q, name, d->min, d->max, &value);
         s->value = (uint32_t) value;
-        if (r < 0 || s->key != DRMQ_GROUP_BACKOFF)
+        if (r < 0 || d->type != SETTING_RANGE)
                 return r;
-        max_ms = MAX(value, BACKOFF_MAX_DEFAULT_MS);
-        r = http_json_uint(q, BACKOFF_MAX_FIELD, value, (uint64_t) DAY_MS, &max_ms);
+        max_ms = MAX(value, (uint64_t) d->second_default);
+        r = http_json_uint(q, d->second_json, value, d->second_max, &max_ms);
         s->second = (uint32_t) max_ms;
         return r;
 }
 
 static int patch_settings(struct http_request *q, drmq_client *c) {
         struct drmq_group_setting changes[DRMQ_GROUP_KEYS];
-        const json_t *min, *max;
         size_t n = 0;
         int r;
 
         if (http_query_allow(q, "") < 0 ||
-            http_json(q,
-                      "lease_ms max_attempts backoff_min_ms backoff_max_ms breaker per_key rate "
-                      "concurrency") < 0)
+            http_json_settings(q, group_setting_defs, DRMQ_GROUP_KEYS, "") < 0)
                 return -EINVAL;
-        min = json_object_get(q->json, fields[DRMQ_GROUP_BACKOFF].name);
-        max = json_object_get(q->json, BACKOFF_MAX_FIELD);
-        if (max && (!min || (json_is_null(min) && !json_is_null(max))))
-                return http_fail(q, 400, "\"backoff_max_ms\" needs \"backoff_min_ms\".");
+        SETTING_FOREACH(d, group_setting_defs) {
+                const json_t *json = json_object_get(q->json, d->json);
+                const json_t *end =
+                        d->second_json ? json_object_get(q->json, d->second_json) : NULL;
 
-        for (enum drmq_group_key key = 0; key < DRMQ_GROUP_KEYS; key++) {
-                const json_t *json = json_object_get(q->json, fields[key].name);
-
+                if (end && (!json || (json_is_null(json) && !json_is_null(end))))
+                        return http_fail(q, 400, "\"%s\" needs \"%s\".", d->second_json, d->json);
                 if (!json)
                         continue;
-                changes[n] = (struct drmq_group_setting){ .key = key };
+                changes[n] = (struct drmq_group_setting){ .key = d->key };
                 if (!json_is_null(json) && parse_field(q, json, changes + n) < 0)
                         return -EINVAL;
                 n++;

@@ -1,15 +1,65 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* GET /openapi.json: the files of openapi/, which the Makefile embeds, merged into one document. */
+/* GET /openapi.json: the files of openapi/, which the Makefile embeds, and the tables of settings. */
 
+#include "drmq-gateway/api/openapi.h"
+
+#include "base/logging.h"
+#include "base/settings.h"
 #include "drmq-gateway/server/areas.h"
 
 static const unsigned char sources[] = {
 #include <gateway-openapi.inc>
 };
 
-static int get_document(struct http_request *q) {
-        json_t *document = json_object();
+/* clang-format off */
+static json_t *value_schema(const struct setting_def *d, uint64_t min) {
+        const bool is_limit = d->flags & SETTING_LIMIT;
+
+        if (d->type == SETTING_CHOICE) {
+                json_t *words = json_array();
+
+                for (size_t i = 0; i <= d->max + 1; i++) /* the last one is null */
+                        (void) json_array_append_new(words, json_pack("s?", d->choices[i]));
+                return json_pack("{so}", "enum", words);
+        }
+        if (d->type == SETTING_SWITCH || d->type == SETTING_RATE)
+                return json_pack("{s[ss]}", "type", d->type == SETTING_RATE ? "string" : "boolean", "null");
+        return json_pack("{s[ss*s] sI so* ss*}",
+                         "type", "integer", is_limit ? "string" : NULL, "null",
+                         "minimum", (json_int_t) min,
+                         "maximum", d->max < INT64_MAX ? json_integer((json_int_t) d->max) : NULL,
+                         "pattern", is_limit ? "^none$" : NULL);
+}
+
+/* Adds the fields of a setting to the schema @name. The description of TopicSettings explains x-setting. */
+static int add_setting(json_t *document, const char *name, const struct setting_def *d, uint64_t min) {
+        json_t *schema = json_object_get(json_object_get(json_object_get(document, "components"), "schemas"), name);
+        json_t *properties = json_object_get(schema, "properties"), *required = json_object_get(schema, "required");
+        json_t *field = value_schema(d, min);
+        int r;
+
+        r = json_object_update_new(field, json_pack(
+                "{ss* ss s{si ss ss* ss* ss* ss* sb sb sb}}", "title", d->title, "description", d->help, "x-setting",
+                "key", (int) d->key, "option", d->name, "kafka", d->kafka, "sqs", d->sqs, "second", d->second_json,
+                "unit", d->type == SETTING_SIZE ? "bytes" : d->type == SETTING_DURATION || d->type == SETTING_RANGE ? "ms" : NULL,
+                "forever", !!(d->flags & SETTING_FOREVER),
+                "compacted", !!(d->flags & SETTING_COMPACTION),
+                "mirrored", !(d->flags & SETTING_NOT_MIRRORED)));
+        r |= json_object_set_new(properties, d->json, field);
+        if (d->second_json)
+                r |= json_object_set_new(properties, d->second_json,
+                                         d->type == SETTING_RANGE ? value_schema(d, min) : json_pack("{ss}", "type", "boolean"));
+        if (required)
+                r |= json_array_append_new(required, json_string(d->json)) |
+                     (d->second_json ? json_array_append_new(required, json_string(d->second_json)) : 0);
+        return r;
+}
+/* clang-format on */
+
+json_t *openapi_document(void) {
+        json_auto_t *document = json_object();
+        int r = 0;
         json_error_t error;
 
         /* Each file ends with a newline, so the last byte is not part of an object. */
@@ -18,17 +68,28 @@ static int get_document(struct http_request *q) {
                                           sizeof(sources) - at,
                                           JSON_DISABLE_EOF_CHECK | JSON_REJECT_DUPLICATES,
                                           &error);
-                int r = json_object_update_recursive(document, part);
 
+                r |= json_object_update_recursive(document, part);
                 json_decref(part);
                 if (r < 0) {
-                        json_decref(document);
-                        return http_fail(q, 500, "Cannot build the document: %s", error.text);
+                        log_error("Cannot build the OpenAPI document: %s", error.text);
+                        return NULL;
                 }
         }
-        (void) json_object_set_new(
+        SETTING_FOREACH(d, topic_setting_defs)
+                r |= add_setting(document, "TopicSettings", d, 1);
+        SETTING_FOREACH(d, group_setting_defs)
+                r |= add_setting(document, "GroupSettings", d, d->min) |
+                     add_setting(document, "GroupSettingsChange", d, d->min);
+        r |= json_object_set_new(
                 json_object_get(document, "info"), "version", json_string(DRMQ_VERSION));
-        return http_reply_json(q, 200, document);
+        if (r < 0)
+                (void) log_oom();
+        return r < 0 ? NULL : TAKE_PTR(document);
+}
+
+static int get_document(struct http_request *q) {
+        return http_reply_json(q, 200, openapi_document());
 }
 
 static const struct route routes[] = {

@@ -5,6 +5,7 @@
  * occupies no thread.
  */
 
+#include "base/settings.h"
 #include "base/text/parse.h"
 
 #include "drmq-gateway/server/areas.h"
@@ -13,8 +14,8 @@
 #include "drmq-gateway/api/message.h"
 #include "drmq-gateway/server/server.h"
 
-#define LEASE_MS_MIN 1000u
-#define LEASE_MS_MAX (UINT64_C(12) * 60 * 60 * 1000)
+#define LEASE_MS_MIN (group_setting_defs[DRMQ_GROUP_LEASE].min)
+#define LEASE_MS_MAX (group_setting_defs[DRMQ_GROUP_LEASE].max)
 #define DELAY_MS_MAX (UINT64_C(30) * 24 * 60 * 60 * 1000)
 #define WAIT_MS_MAX 60000u
 #define TOPIC_RETRY_USEC (500 * USEC_PER_MSEC)

@@ -4,34 +4,14 @@
 
 #include "drmq-gateway/api/topic-usage.h"
 
+#include <stdio.h>
+
 #include "drmq-gateway/server/areas.h"
 
-static const char *const cleanups[] = {
-        [DRMQ_CLEANUP_DELETE] = "delete",
-        [DRMQ_CLEANUP_COMPACT] = "compact",
-        [DRMQ_CLEANUP_ACKED] = "acked",
-};
-
-static const char *const setting_names[] = {
-        [DRMQ_SETTING_RETENTION_MS] = "retention_ms",
-        [DRMQ_SETTING_RETENTION_BYTES] = "retention_bytes",
-        [DRMQ_SETTING_CLEANUP] = "cleanup",
-        [DRMQ_SETTING_TOMBSTONE_MS] = "tombstone_retention_ms",
-        [DRMQ_SETTING_MIN_COMPACTION_LAG_MS] = "min_compaction_lag_ms",
-        [DRMQ_SETTING_MAX_COMPACTION_LAG_MS] = "max_compaction_lag_ms",
-        [DRMQ_SETTING_MAX_MESSAGE_BYTES] = "max_message_bytes",
-        [DRMQ_SETTING_TIMESTAMPS] = "timestamps",
-        [DRMQ_SETTING_TIMESTAMP_BEFORE_MS] = "timestamp_before_ms",
-        [DRMQ_SETTING_TIMESTAMP_AFTER_MS] = "timestamp_after_ms",
-        [DRMQ_SETTING_LOCAL_RETENTION_MS] = "local_retention_ms",
-};
-
-static json_t *setting_json(enum drmq_setting key, uint64_t value) {
-        if (key == DRMQ_SETTING_CLEANUP)
-                return json_string(value < ELEMENTSOF(cleanups) ? cleanups[value] : "unknown");
-        if (key == DRMQ_SETTING_TIMESTAMPS)
-                return json_string(value == DRMQ_TIMESTAMPS_APPEND ? "append" : "create");
-        if (key == DRMQ_SETTING_RETENTION_MS && value == DRMQ_RETENTION_FOREVER)
+static json_t *setting_json(const struct setting_def *d, uint64_t value) {
+        if (d->choices)
+                return json_string(setting_choice(d, value));
+        if (d->second_json && value == DRMQ_RETENTION_FOREVER)
                 return json_null();
         return value == 0 ? json_null() : json_integer((json_int_t) value);
 }
@@ -53,7 +33,7 @@ static json_t *summary_json(const struct drmq_topic_usage *u) {
                          "live_messages", sum_json(u, u->n_messages),
                          "live_bytes", sum_json(u, u->n_bytes),
                          "appended", sum_json(u, n_appended),
-                         "cleanup", setting_json(DRMQ_SETTING_CLEANUP, u->settings[DRMQ_SETTING_CLEANUP]));
+                         "cleanup", setting_json(topic_setting_def(DRMQ_SETTING_CLEANUP), u->settings[DRMQ_SETTING_CLEANUP]));
         /* clang-format on */
 }
 
@@ -107,13 +87,15 @@ static int get_usage(struct http_request *q, drmq_client *c) {
                 return r;
         json = summary_json(u);
         partitions = json_array();
-        for (enum drmq_setting key = 0; key < ELEMENTSOF(setting_names); key++)
-                r |= json_object_set_new(
-                        json, setting_names[key], setting_json(key, u->settings[key]));
-        r |= json_object_set_new(
-                json,
-                "retention_forever",
-                json_boolean(u->settings[DRMQ_SETTING_RETENTION_MS] == DRMQ_RETENTION_FOREVER));
+        SETTING_FOREACH(d, topic_setting_defs) {
+                const uint64_t value = drmq_topic_usage_setting(u, d->key);
+
+                r |= json_object_set_new(json, d->json, setting_json(d, value));
+                if (d->second_json)
+                        r |= json_object_set_new(json,
+                                                 d->second_json,
+                                                 json_boolean(value == DRMQ_RETENTION_FOREVER));
+        }
         for (size_t i = 0; i < u->topic->n_partitions; i++)
                 r |= json_array_append_new(partitions, partition_json(u, i));
         r |= json_object_set_new(json, "partitions", partitions);
@@ -122,72 +104,78 @@ static int get_usage(struct http_request *q, drmq_client *c) {
         return http_reply_json(q, 200, json);
 }
 
+int http_json_settings(struct http_request *q,
+                       const struct setting_def *defs,
+                       size_t n,
+                       const char *others) {
+        char fields[2048];
+
+        (void) snprintf(fields, sizeof(fields), "%s", others);
+        for (const struct setting_def *d = defs; d < defs + n; d++)
+                (void) snprintf(fields + strlen(fields),
+                                sizeof(fields) - strlen(fields),
+                                " %s%s%s",
+                                d->json,
+                                d->second_json ? " " : "",
+                                d->second_json ?: "");
+        return http_json(q, fields + !others[0]);
+}
+
 /* Null removes a setting, and gives the value 0. */
-static int
-parse_setting(struct http_request *q, enum drmq_setting key, const json_t *json, uint64_t *ret) {
-        const char *word = json_string_value(json) ?: "";
+static int parse_setting(struct http_request *q,
+                         const struct setting_def *d,
+                         const json_t *json,
+                         uint64_t *ret) {
+        char text[SETTING_TEXT_MAX];
 
         *ret = 0;
-        if (json_is_null(json))
+        if (!json || json_is_null(json))
                 return 0;
-        if (key == DRMQ_SETTING_TIMESTAMPS) {
-                *ret = streq(word, "append") ? DRMQ_TIMESTAMPS_APPEND : DRMQ_TIMESTAMPS_CREATE;
-                return streq(word, "append") || streq(word, "create")
-                               ? 0
-                               : http_fail(q,
-                                           400,
-                                           "\"timestamps\" must be \"create\" or \"append\".");
-        }
-        if (key != DRMQ_SETTING_CLEANUP)
-                return http_json_uint(q,
-                                      setting_names[key],
-                                      1,
-                                      INT64_MAX - (key != DRMQ_SETTING_LOCAL_RETENTION_MS),
-                                      ret);
-        for (; *ret < ELEMENTSOF(cleanups); ++*ret)
-                if (streq(word, cleanups[*ret]))
+        if (!d->choices)
+                return http_json_uint(q, d->json, 1, d->max - !!d->second_json, ret);
+        for (; *ret <= d->max; ++*ret)
+                if (streq(json_string_value(json) ?: "", d->choices[*ret]))
                         return 0;
-        return http_fail(q, 400, "\"cleanup\" must be \"delete\", \"compact\" or \"acked\".");
+        return http_fail(q, 400, "\"%s\" must be %s.", d->json, setting_expected(text, d));
 }
 
 int topic_settings_from_json(struct http_request *q,
-                             struct drmq_topic_setting settings[static DRMQ_SETTINGS_MAX]) {
-        bool is_forever = false;
-        int r, n = 0;
+                             struct drmq_topic_setting settings[static TOPIC_SETTINGS]) {
+        int n = 0;
 
-        r = http_json_bool(q, "retention_forever", &is_forever);
-        for (enum drmq_setting key = 0; r >= 0 && key < ELEMENTSOF(setting_names); key++) {
-                const json_t *json = json_object_get(q->json, setting_names[key]);
+        SETTING_FOREACH(d, topic_setting_defs) {
+                const json_t *json = json_object_get(q->json, d->json);
+                bool is_forever = false;
+                uint64_t value;
 
-                if (key == DRMQ_SETTING_RETENTION_MS && is_forever) {
-                        if (json && !json_is_null(json))
-                                return http_fail(
-                                        q,
-                                        400,
-                                        "\"retention_ms\" contradicts \"retention_forever\".");
-                        settings[n++] = (struct drmq_topic_setting){ key, DRMQ_RETENTION_FOREVER };
-                } else if (json) {
-                        settings[n].key = key;
-                        r = parse_setting(q, key, json, &settings[n++].value);
-                }
+                if (parse_setting(q, d, json, &value) < 0 ||
+                    (d->second_json && http_json_bool(q, d->second_json, &is_forever) < 0))
+                        return -EINVAL;
+                if (is_forever && value > 0)
+                        return http_fail(
+                                q, 400, "\"%s\" contradicts \"%s\".", d->json, d->second_json);
+                if (json || is_forever)
+                        settings[n++] = (struct drmq_topic_setting){
+                                d->key, is_forever ? DRMQ_RETENTION_FOREVER : value
+                        };
         }
-        return r < 0 ? r : n;
+        return n;
 }
 
 static int change_settings(struct http_request *q, drmq_client *c) {
-        struct drmq_topic_setting settings[DRMQ_SETTINGS_MAX];
+        struct drmq_topic_setting settings[TOPIC_SETTINGS];
         int r;
 
         r = http_query_allow(q, "");
         if (r >= 0)
-                r = http_json(q, SETTING_FIELDS);
+                r = http_json_settings(q, topic_setting_defs, TOPIC_SETTINGS, "");
         if (r >= 0)
                 r = topic_settings_from_json(q, settings);
         if (r < 0)
                 return r;
         if (r == 0)
                 return http_fail(
-                        q, 400, "The body changes no setting. The fields are: " SETTING_FIELDS ".");
+                        q, 400, "The body changes no setting. /openapi.json lists the fields.");
         r = drmq_topic_alter(c, q->topic, /* n_partitions= */ 0, settings, (size_t) r);
         return r < 0 ? r : http_reply_empty(q, 204);
 }

@@ -147,12 +147,15 @@ static int get_partition(struct http_request *q, drmq_client *c) {
 }
 
 static int create_topic(struct http_request *q, drmq_client *c) {
-        struct drmq_topic_setting settings[DRMQ_SETTINGS_MAX];
+        struct drmq_topic_setting settings[TOPIC_SETTINGS];
         uint64_t n_partitions = 0, n_replicas = 0;
         bool is_rack_aware = false;
         int r, n_settings;
 
-        if (http_json(q, "num_partitions replication_factor rack_awareness " SETTING_FIELDS) < 0 ||
+        if (http_json_settings(q,
+                               topic_setting_defs,
+                               TOPIC_SETTINGS,
+                               "num_partitions replication_factor rack_awareness") < 0 ||
             http_json_uint(q, "num_partitions", 1, PARTITIONS_MAX, &n_partitions) < 0 ||
             http_json_uint(q, "replication_factor", 1, INT32_MAX, &n_replicas) < 0 ||
             http_json_bool(q, "rack_awareness", &is_rack_aware) < 0)

@@ -6,8 +6,9 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/settings.h"
 
-#define RETENTION "MessageRetentionPeriod"
+#define RETENTION (topic_setting_def(DRMQ_SETTING_RETENTION_MS)->sqs)
 #define REDRIVE "RedrivePolicy"
 #define MODIFIED QUEUE_PREFIX "modified"
 #define MAX_RECEIVES_DEFAULT 10u
@@ -59,7 +60,7 @@ static const struct {
 };
 
 static const char *const others[] = {
-        RETENTION, REDRIVE, "FifoQueue", "QueueArn", "CreatedTimestamp", "LastModifiedTimestamp",
+        REDRIVE, "FifoQueue", "QueueArn", "CreatedTimestamp", "LastModifiedTimestamp",
 };
 /* clang-format on */
 
@@ -85,7 +86,7 @@ bool sqs_is_fifo(const struct queue_info *info) {
 }
 
 bool sqs_attribute_is_known(const char *name) {
-        bool is_known = false;
+        bool is_known = streq(name, RETENTION);
 
         for (size_t i = 0; i < N_STORED; i++)
                 is_known |= streq(name, name_of(i));

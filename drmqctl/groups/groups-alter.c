@@ -92,13 +92,13 @@ int group_setting_rows(const struct view *v,
                 return log_oom();
 
         for (const struct drmq_group_setting *s = settings; s < settings + DRMQ_GROUP_KEYS; s++) {
-                const bool is_divided =
-                        s->key >= DRMQ_GROUP_RATE && s->value != DRMQ_GROUP_OFF && n_shards > 1;
+                const bool is_divided = (group_setting_defs[s->key].flags & SETTING_DIVIDED) &&
+                                        s->value != DRMQ_GROUP_OFF && n_shards > 1;
                 char text[GROUP_SETTING_TEXT_MAX];
 
                 if (s->value == 0)
                         continue;
-                output_text(*ret, group_setting_name(s->key));
+                output_text(*ret, group_setting_defs[s->key].name);
                 output_text(*ret, group_setting_format(text, s));
                 output_text(*ret, group_source_name(s->source));
                 (void) snprintf(text,

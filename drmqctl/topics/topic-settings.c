@@ -1,47 +1,33 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqctl/topics/topic-settings.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/text/format.h"
 #include "base/text/parse.h"
 #include "state/topics/policy.h"
 
-static const char *const cleanup_names[] = { "delete", "compact", "acked", NULL };
-static const char *const timestamps_names[] = { "create", "append", NULL };
-
-/* The settings that are shown only if they are set, in the order of their columns. */
-static const struct {
-        enum drmq_setting key;
-        const char *option;
-} limits[] = {
-        { DRMQ_SETTING_MIN_COMPACTION_LAG_MS, "min-compaction-lag" },
-        { DRMQ_SETTING_MAX_COMPACTION_LAG_MS, "max-compaction-lag" },
-        { DRMQ_SETTING_MAX_MESSAGE_BYTES, "max-message-bytes" },
-        { DRMQ_SETTING_TIMESTAMP_BEFORE_MS, "timestamp-before" },
-        { DRMQ_SETTING_TIMESTAMP_AFTER_MS, "timestamp-after" },
-        { DRMQ_SETTING_LOCAL_RETENTION_MS, "local-retention" },
-};
-
 static int
-parse_age(const struct options *o, enum drmq_setting key, const char *value, uint64_t *ret) {
-        const bool is_retention =
-                key == DRMQ_SETTING_RETENTION_MS || key == DRMQ_SETTING_LOCAL_RETENTION_MS;
+parse_age(const struct options *o, const struct setting_def *d, const char *value, uint64_t *ret) {
+        char min[FORMAT_MAX];
         usec_t usec;
 
-        if (word_is(value, "forever") && is_retention) {
+        if (word_is(value, "forever") && (d->flags & SETTING_FOREVER)) {
                 *ret = DRMQ_RETENTION_FOREVER;
                 return 0;
         }
         /* A bare number could be meant as days or milliseconds, and the wrong guess deletes messages. */
-        if (parse_duration(value, &usec) < 0 || duration_lacks_unit(value) || usec < USEC_PER_SEC)
+        if (parse_duration(value, &usec) < 0 || duration_lacks_unit(value) ||
+            usec < d->min * USEC_PER_MSEC)
                 return options_error(
                         o,
-                        "Option --%s: '%s' is not a duration of at least 1s with a unit "
+                        "Option --%s: '%s' is not a duration of at least %s with a unit "
                         "(such as 12h or 7d)%s or default",
                         o->current->name,
                         value,
-                        is_retention ? ", forever" : "");
+                        format_duration(min, d->min * USEC_PER_MSEC),
+                        d->flags & SETTING_FOREVER ? ", forever" : "");
         *ret = usec / USEC_PER_MSEC;
         return 0;
 }
@@ -50,6 +36,7 @@ int topic_settings_parse(struct topic_settings *s,
                          const struct options *o,
                          enum drmq_setting key,
                          const char *value) {
+        const struct setting_def *d = topic_setting_def(key);
         unsigned choice = 0;
         uint64_t v = 0;
         size_t i = 0;
@@ -57,18 +44,15 @@ int topic_settings_parse(struct topic_settings *s,
 
         if (word_is(value, "default"))
                 r = 0;
-        else if (key == DRMQ_SETTING_RETENTION_BYTES)
-                r = options_size(o, value, 1024, INT64_MAX, &v);
-        else if (key == DRMQ_SETTING_MAX_MESSAGE_BYTES)
-                r = options_size(o, value, 100, INT32_MAX, &v);
-        else if (key == DRMQ_SETTING_CLEANUP || key == DRMQ_SETTING_TIMESTAMPS) {
-                r = options_choice(o,
-                                   value,
-                                   key == DRMQ_SETTING_CLEANUP ? cleanup_names : timestamps_names,
-                                   &choice);
+        else if (d->type == SETTING_SIZE)
+                r = options_size(o, value, d->min, d->max, &v);
+        else if (d->type == SETTING_COUNT)
+                r = options_uint(o, value, d->min, d->max, &v);
+        else if (d->type == SETTING_CHOICE) {
+                r = options_choice(o, value, d->choices, &choice);
                 v = choice;
         } else
-                r = parse_age(o, key, value, &v);
+                r = parse_age(o, d, value, &v);
         if (r < 0)
                 return r;
 
@@ -80,7 +64,8 @@ int topic_settings_parse(struct topic_settings *s,
 }
 
 const char *topic_settings_conflict(const struct topic_settings *s, bool is_new) {
-        uint64_t values[DRMQ_SETTINGS_MAX] = { 0 };
+        static char text[SETTING_TEXT_MAX];
+        uint64_t values[TOPIC_SETTINGS] = { 0 };
         bool knows_cleanup = is_new;
 
         for (size_t i = 0; i < s->n; i++) {
@@ -96,73 +81,83 @@ const char *topic_settings_conflict(const struct topic_settings *s, bool is_new)
                 return "--timestamp-before and --timestamp-after cannot be used with --timestamps append";
         if (!knows_cleanup || values[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_COMPACT)
                 return NULL;
-        if (values[DRMQ_SETTING_MIN_COMPACTION_LAG_MS] > 0 ||
-            values[DRMQ_SETTING_MAX_COMPACTION_LAG_MS] > 0)
-                return "a compaction lag needs --cleanup compact";
-        return values[DRMQ_SETTING_TOMBSTONE_MS] > 0
-                       ? "--tombstone-retention needs --cleanup compact"
-                       : NULL;
+        SETTING_FOREACH(d, topic_setting_defs)
+                if ((d->flags & SETTING_COMPACTION) && values[d->key] > 0) {
+                        (void) snprintf(
+                                text, sizeof(text), "--%s needs --cleanup compact", d->name);
+                        return text;
+                }
+        return NULL;
 }
 
-static void append(char *text, size_t size, const char *name, const char *value) {
-        const size_t n = strlen(text);
+size_t
+topic_settings_columns(const struct output_column *columns, size_t n, struct output_column *ret) {
+        struct output_column *next = ret;
 
-        (void) snprintf(text + n, size - n, "%s%s=%s", n > 0 ? ", " : "", name, value);
-}
-
-static const char *format_ms(char dest[static FORMAT_MAX], uint64_t ms) {
-        return ms >= USEC_INFINITY / USEC_PER_MSEC ? "forever"
-                                                   : format_duration(dest, ms * USEC_PER_MSEC);
-}
-
-static void output_if_set(struct output *o, uint64_t value) {
-        if (value > 0)
-                output_number(o, value);
-        else
-                output_none(o);
-}
-
-void topic_settings_output(struct output *o, const uint64_t settings[static DRMQ_SETTINGS_MAX]) {
-        const uint64_t cleanup = settings[DRMQ_SETTING_CLEANUP],
-                       retention_ms = settings[DRMQ_SETTING_RETENTION_MS],
-                       n_bytes = settings[DRMQ_SETTING_RETENTION_BYTES];
-        const uint64_t tombstone_ms =
-                cleanup != DRMQ_CLEANUP_COMPACT
-                        ? 0
-                        : settings[DRMQ_SETTING_TOMBSTONE_MS] ?: TOMBSTONE_RETENTION_MS_DEFAULT;
-        const char *name = cleanup <= DRMQ_CLEANUP_ACKED ? cleanup_names[cleanup] : "unknown";
-        const char *timestamps = timestamps_names[settings[DRMQ_SETTING_TIMESTAMPS] != 0];
-        char text[DRMQ_SETTINGS_MAX * (FORMAT_MAX + 24)] = "", value[FORMAT_MAX];
-
-        if (cleanup != DRMQ_CLEANUP_DELETE)
-                append(text, sizeof(text), "cleanup", name);
-        if (retention_ms > 0)
-                append(text, sizeof(text), "retention", format_ms(value, retention_ms));
-        if (n_bytes > 0)
-                append(text, sizeof(text), "retention-bytes", format_bytes(value, n_bytes));
-        if (tombstone_ms > 0)
-                append(text, sizeof(text), "tombstone-retention", format_ms(value, tombstone_ms));
-        if (settings[DRMQ_SETTING_TIMESTAMPS] != 0)
-                append(text, sizeof(text), "timestamps", timestamps);
-        for (size_t i = 0; i < ELEMENTSOF(limits); i++) {
-                const uint64_t n = settings[limits[i].key];
-
-                if (n > 0)
-                        append(text,
-                               sizeof(text),
-                               limits[i].option,
-                               limits[i].key == DRMQ_SETTING_MAX_MESSAGE_BYTES
-                                       ? format_bytes(value, n)
-                                       : format_ms(value, n));
+        for (size_t i = 0; i < n; i++) {
+                *next++ = columns[i];
+                if (!streq(columns[i].name ?: "", "policy"))
+                        continue;
+                SETTING_FOREACH(d, topic_setting_defs) {
+                        if (d->second_json)
+                                *next++ = (struct output_column){ NULL,
+                                                                  d->second_json,
+                                                                  OUTPUT_YES_NO };
+                        *next++ = (struct output_column){
+                                NULL, d->json, d->choices ? OUTPUT_TEXT : OUTPUT_NUMBER
+                        };
+                }
         }
+        return (size_t) (next - ret);
+}
 
-        output_text(o, text[0] ? text : "default");
-        output_text(o, name);
-        output_number(o, retention_ms == DRMQ_RETENTION_FOREVER);
-        output_if_set(o, retention_ms == DRMQ_RETENTION_FOREVER ? 0 : retention_ms);
-        output_if_set(o, n_bytes);
-        output_if_set(o, tombstone_ms);
-        output_text(o, timestamps);
-        for (size_t i = 0; i < ELEMENTSOF(limits); i++)
-                output_if_set(o, settings[limits[i].key]);
+static uint64_t shown_value(const struct drmq_topic_usage *u, const struct setting_def *d) {
+        const uint64_t v = drmq_topic_usage_setting(u, d->key);
+
+        if (d->key != DRMQ_SETTING_TOMBSTONE_MS)
+                return v;
+        return u->settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_COMPACT
+                       ? v ?: TOMBSTONE_RETENTION_MS_DEFAULT
+                       : 0;
+}
+
+static const char *
+format_value(char dest[static FORMAT_MAX], const struct setting_def *d, uint64_t v) {
+        if (d->type == SETTING_CHOICE)
+                return setting_choice(d, v);
+        if (d->type == SETTING_SIZE)
+                return format_bytes(dest, v);
+        if (d->type == SETTING_DURATION)
+                return v >= USEC_INFINITY / USEC_PER_MSEC
+                               ? "forever"
+                               : format_duration(dest, v * USEC_PER_MSEC);
+        (void) snprintf(dest, FORMAT_MAX, "%" PRIu64, v);
+        return dest;
+}
+
+void topic_settings_output(struct output *o, const struct drmq_topic_usage *u) {
+        char text[TOPIC_SETTINGS * SETTING_TEXT_MAX] = "", value[FORMAT_MAX];
+
+        SETTING_FOREACH(d, topic_setting_defs)
+                if (shown_value(u, d) > 0)
+                        (void) snprintf(text + strlen(text),
+                                        SETTING_TEXT_MAX,
+                                        ", %s=%s",
+                                        d->name,
+                                        format_value(value, d, shown_value(u, d)));
+        output_text(o, text[0] ? text + strlen(", ") : "default");
+
+        SETTING_FOREACH(d, topic_setting_defs) {
+                const uint64_t v = shown_value(u, d);
+                const bool is_flagged = d->second_json && v == DRMQ_RETENTION_FOREVER;
+
+                if (d->second_json)
+                        output_number(o, is_flagged);
+                if (d->choices)
+                        output_text(o, setting_choice(d, v));
+                else if (v > 0 && !is_flagged)
+                        output_number(o, v);
+                else
+                        output_none(o);
+        }
 }

@@ -3,12 +3,13 @@
 
 /* The options of drmqctl that change topic settings, and how settings are shown. */
 
+#include "base/settings.h"
 #include "cli/options.h"
 #include "cli/output.h"
 #include "drmq.h"
 
 struct topic_settings {
-        struct drmq_topic_setting items[DRMQ_SETTINGS_MAX];
+        struct drmq_topic_setting items[TOPIC_SETTINGS];
         size_t n;
 };
 
@@ -20,21 +21,9 @@ int topic_settings_parse(struct topic_settings *s,
 /* Returns why no topic can have these settings, or NULL. With @is_new, the missing ones are not set. */
 const char *topic_settings_conflict(const struct topic_settings *s, bool is_new);
 
-/* The columns that topic_settings_output() fills. */
-/* clang-format off */
-#define TOPIC_SETTINGS_COLUMNS(title)                                                              \
-        { title, "policy", OUTPUT_TEXT },                                                          \
-        { NULL, "cleanup", OUTPUT_TEXT },                                                          \
-        { NULL, "retention_forever", OUTPUT_YES_NO },                                              \
-        { NULL, "retention_ms", OUTPUT_NUMBER },                                                   \
-        { NULL, "retention_bytes", OUTPUT_NUMBER },                                                \
-        { NULL, "tombstone_retention_ms", OUTPUT_NUMBER },                                         \
-        { NULL, "timestamps", OUTPUT_TEXT },                                                       \
-        { NULL, "min_compaction_lag_ms", OUTPUT_NUMBER },                                          \
-        { NULL, "max_compaction_lag_ms", OUTPUT_NUMBER },                                          \
-        { NULL, "max_message_bytes", OUTPUT_NUMBER },                                              \
-        { NULL, "timestamp_before_ms", OUTPUT_NUMBER },                                            \
-        { NULL, "timestamp_after_ms", OUTPUT_NUMBER },                                             \
-        { NULL, "local_retention_ms", OUTPUT_NUMBER }
-/* clang-format on */
-void topic_settings_output(struct output *o, const uint64_t settings[static DRMQ_SETTINGS_MAX]);
+/* Copies @n columns to @ret, and inserts those of the settings after "policy". Returns the new number. */
+#define TOPIC_SETTINGS_COLUMNS_MAX (TOPIC_SETTINGS + TOPIC_SETTINGS)
+size_t
+topic_settings_columns(const struct output_column *columns, size_t n, struct output_column *ret);
+/* Fills "policy" and those columns. */
+void topic_settings_output(struct output *o, const struct drmq_topic_usage *u);

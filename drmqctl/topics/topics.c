@@ -55,8 +55,9 @@ static int topics_list(char **args, size_t n_args, void *userdata) {
                 { "CREATED", "created", OUTPUT_TIME },
                 { "MESSAGES", "live_messages", OUTPUT_NUMBER },
                 { "SIZE", "live_bytes", OUTPUT_BYTES },
-                TOPIC_SETTINGS_COLUMNS("POLICY"),
+                { "POLICY", "policy", OUTPUT_TEXT },
         };
+        struct output_column all[ELEMENTSOF(columns) + TOPIC_SETTINGS_COLUMNS_MAX];
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
         const struct drmq_topic_usage *topics;
@@ -69,7 +70,8 @@ static int topics_list(char **args, size_t n_args, void *userdata) {
         r = drmq_topics_usage(v->client, /* name= */ NULL, &topics, &n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot list topics");
-        r = output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o);
+        r = output_new(
+                all, topic_settings_columns(columns, ELEMENTSOF(columns), all), OUTPUT_ROWS, &o);
         if (r < 0)
                 return log_oom();
 
@@ -79,7 +81,7 @@ static int topics_list(char **args, size_t n_args, void *userdata) {
                 output_time(o, topics[i].topic->created_ms);
                 output_number_if_known(o, topics[i].is_complete, topics[i].n_messages);
                 output_number_if_known(o, topics[i].is_complete, topics[i].n_bytes);
-                topic_settings_output(o, topics[i].settings);
+                topic_settings_output(o, topics + i);
         }
         return show_usage(v, o, topics, n);
 }
@@ -170,13 +172,14 @@ static int topics_describe(char **args, size_t n_args, void *userdata) {
                 { "Bytes", "bytes", OUTPUT_BYTES, "Appended" },
                 { NULL, "live_messages", OUTPUT_NUMBER },
                 { "Size", "live_bytes", OUTPUT_BYTES },
-                TOPIC_SETTINGS_COLUMNS("Policy"),
+                { "Policy", "policy", OUTPUT_TEXT },
                 { "Pinned", "pinned", OUTPUT_TEXT, "Pinned by" },
                 { "Transaction", "transaction", OUTPUT_TEXT, "Open transaction" },
                 { "Mirror of", "mirror_source", OUTPUT_TEXT },
                 { "Mirror state", "mirror_state", OUTPUT_TEXT },
                 { "Partitions", "partitions", OUTPUT_LIST },
         };
+        struct output_column all[ELEMENTSOF(columns) + TOPIC_SETTINGS_COLUMNS_MAX];
         _cleanup_(replica_sets_freep) struct replica_sets *sets = NULL;
         _cleanup_(output_freep) struct output *o = NULL, *partitions = NULL;
         const struct view *v = userdata;
@@ -200,7 +203,8 @@ static int topics_describe(char **args, size_t n_args, void *userdata) {
         r = drmq_topics_usage(v->client, args[0], &u, &n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot describe %s", args[0]);
-        r = output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o);
+        r = output_new(
+                all, topic_settings_columns(columns, ELEMENTSOF(columns), all), OUTPUT_RECORD, &o);
         if (r < 0)
                 return log_oom();
 
@@ -212,7 +216,7 @@ static int topics_describe(char **args, size_t n_args, void *userdata) {
         output_number_if_known(o, u->is_complete, n_bytes);
         output_number_if_known(o, u->is_complete, u->n_messages);
         output_number_if_known(o, u->is_complete, u->n_bytes);
-        topic_settings_output(o, u->settings);
+        topic_settings_output(o, u);
         output_pin(o, u);
         partitions = partition_rows(u, sets);
         copy = *u;

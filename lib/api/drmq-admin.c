@@ -372,10 +372,10 @@ static int take_topic(drmq_client *c, const Drmq__Proto__Topic *t, struct drmq_t
         return 0;
 }
 
-static void take_settings(const Drmq__Proto__Topic *t, uint64_t ret[static DRMQ_SETTINGS_MAX]) {
-        memset(ret, 0, DRMQ_SETTINGS_MAX * sizeof(ret[0]));
+static void take_settings(const Drmq__Proto__Topic *t, uint64_t ret[static TOPIC_SETTINGS]) {
+        memset(ret, 0, TOPIC_SETTINGS * sizeof(ret[0]));
         for (size_t i = 0; i < t->n_setting; i++)
-                if (t->setting[i]->tag < DRMQ_SETTINGS_MAX)
+                if (t->setting[i]->tag < TOPIC_SETTINGS)
                         ret[t->setting[i]->tag] = t->setting[i]->value;
 }
 

@@ -281,6 +281,28 @@ static int pin_absent_readers(drmq_client *c, struct place *places, size_t n) {
         return 0;
 }
 
+/* The public struct cannot grow, so all settings are kept in front of its partitions. */
+struct usage_details {
+        uint64_t settings[TOPIC_SETTINGS];
+        struct drmq_partition_usage partitions[];
+};
+
+_public_ uint64_t drmq_topic_usage_setting(const struct drmq_topic_usage *u,
+                                           enum drmq_setting key) {
+        const struct usage_details *details;
+
+        if (!u || key >= TOPIC_SETTINGS)
+                return 0;
+        details = (const void *) ((const char *) u->partitions -
+                                  offsetof(struct usage_details, partitions));
+        return details->settings[key];
+}
+
+static void export_settings(const uint64_t *settings, uint64_t ret[static DRMQ_SETTINGS_MAX]) {
+        for (uint32_t key = 0; key < DRMQ_SETTINGS_MAX; key++)
+                ret[key] = key < TOPIC_SETTINGS ? settings[key] : 0;
+}
+
 /* Fills @ret, and appends the topic's partitions to @places. */
 static int usage_init(drmq_client *c,
                       const struct topics *ts,
@@ -288,16 +310,19 @@ static int usage_init(drmq_client *c,
                       struct place *places,
                       struct drmq_topic_usage *ret) {
         const struct drmq_topic_info *t = ts->topics + i;
-        struct drmq_partition_usage *partitions =
-                client_keep(c, (t->n_partitions + 1) * sizeof(*partitions));
+        struct drmq_partition_usage *partitions;
+        struct usage_details *details =
+                client_keep(c, sizeof(*details) + t->n_partitions * sizeof(*partitions));
 
-        if (!partitions)
+        if (!details)
                 return client_no_memory(c);
+        memcpy(details->settings, ts->settings[i], sizeof(details->settings));
+        partitions = details->partitions;
 
         *ret = (struct drmq_topic_usage){ .topic = t,
                                           .partitions = partitions,
                                           .is_complete = true };
-        memcpy(ret->settings, ts->settings[i], sizeof(ret->settings));
+        export_settings(ts->settings[i], ret->settings);
         for (size_t k = 0; k < t->n_partitions; k++) {
                 partitions[k] = (struct drmq_partition_usage){ 0 };
                 places[k] = (struct place){
@@ -320,7 +345,7 @@ drmq_topic_settings(drmq_client *c, const char *name, uint64_t ret[DRMQ_SETTINGS
         r = client_ask_topics(c, name, &ts);
         if (r < 0)
                 return r;
-        memcpy(ret, ts.settings[0], sizeof(ts.settings[0]));
+        export_settings(ts.settings[0], ret);
         return 0;
 }
 

@@ -5,12 +5,13 @@
  * are recorded with client_say(). */
 
 #include "api/api.h"
+#include "base/settings.h"
 
 struct topics {
         drmq_client *client;
         struct drmq_topic_info *topics;
-        uint64_t (*settings)[DRMQ_SETTINGS_MAX]; /* of each topic */
-        const char **configs;                    /* of each topic, from client_ask_queues() */
+        uint64_t (*settings)[TOPIC_SETTINGS]; /* of each topic */
+        const char **configs;                 /* of each topic, from client_ask_queues() */
         size_t n;
         uint32_t feature_level;
         bool is_current;

@@ -10,20 +10,6 @@
 #include "base/logging.h"
 #include "base/text/parse.h"
 
-/* The limits of drmq_group_alter(). */
-#define LEASE_MAX_USEC (12 * USEC_PER_HOUR)
-#define RATE_MAX 10000000u
-#define PER_KEY_MAX 65536u
-#define BACKOFF_MAX_DEFAULT_USEC (5 * USEC_PER_MINUTE)
-
-const char *group_setting_name(enum drmq_group_key key) {
-        static const char *const names[DRMQ_GROUP_KEYS] = {
-                "lease", "tries", "backoff", "breaker", "per-key", "rate", "concurrency",
-        };
-
-        return names[key];
-}
-
 const char *group_source_name(enum drmq_group_source source) {
         static const char *const names[] = { NULL, "administrator", "worker", "kafka" };
 
@@ -32,7 +18,9 @@ const char *group_source_name(enum drmq_group_source source) {
 
 /* ---- Parsing ---- */
 
-bool group_rate_parse(const char *text, struct drmq_group_setting *ret) {
+bool group_rate_parse(const struct setting_def *d,
+                      const char *text,
+                      struct drmq_group_setting *ret) {
         const size_t n_digits = strspn(text, "0123456789");
         const char *unit = text + n_digits + strspn(text + n_digits, " \t");
         char number[16], period[32] = "1s";
@@ -51,30 +39,27 @@ bool group_rate_parse(const char *text, struct drmq_group_setting *ret) {
                              unit) >= (int) sizeof(period))
                         return false;
         }
-        if (parse_uint64_range(number, 1, RATE_MAX, &n) < 0 || parse_duration(period, &usec) < 0 ||
-            duration_lacks_unit(period) || usec == 0 || usec % USEC_PER_MSEC != 0 ||
-            usec > USEC_PER_DAY)
+        if (parse_uint64_range(number, d->min, d->max, &n) < 0 ||
+            parse_duration(period, &usec) < 0 || duration_lacks_unit(period) || usec == 0 ||
+            usec % USEC_PER_MSEC != 0 || usec > d->second_max * USEC_PER_MSEC)
                 return false;
-        *ret = (struct drmq_group_setting){ .key = DRMQ_GROUP_RATE,
+        *ret = (struct drmq_group_setting){ .key = d->key,
                                             .value = (uint32_t) n,
                                             .second = (uint32_t) (usec / USEC_PER_MSEC) };
         return true;
 }
 
-static int parse_lease(const struct options *o, const char *value, uint32_t *ret_ms) {
-        usec_t usec;
-        int r;
+static int reject(const struct options *o, const struct setting_def *d, const char *value) {
+        char text[SETTING_TEXT_MAX];
 
-        r = options_duration(o, value, &usec);
-        if (r < 0)
-                return r;
-        if (usec < USEC_PER_SEC || usec > LEASE_MAX_USEC)
-                return options_error(o, "Option --lease: '%s' is not between 1s and 12h", value);
-        *ret_ms = (uint32_t) (usec / USEC_PER_MSEC);
-        return 0;
+        return options_error(
+                o, "Option --%s: '%s' is not %s", d->name, value, setting_expected(text, d));
 }
 
-static int parse_backoff(const struct options *o, const char *value, struct drmq_group_setting *s) {
+static int parse_range(const struct options *o,
+                       const struct setting_def *d,
+                       const char *value,
+                       struct drmq_group_setting *s) {
         const char *colon = strchr(value, ':');
         const char *second = colon ? colon + 1 + strspn(colon + 1, " ") : NULL;
         _cleanup_(mem_freep) char *first = NULL;
@@ -88,19 +73,20 @@ static int parse_backoff(const struct options *o, const char *value, struct drmq
                 return log_oom();
         if (parse_duration(first, &min) < 0 || (colon && parse_duration(second, &max) < 0) ||
             min == 0)
-                return options_error(
-                        o, "Option --backoff: '%s' is not MIN[:MAX], such as 1s or 1s:5min", value);
-        if (min < USEC_PER_MSEC || MAX(min, max) > USEC_PER_DAY)
-                return options_error(
-                        o, "Option --backoff: '%s' is not between 1ms and a day", value);
+                return options_error(o,
+                                     "Option --%s: '%s' is not MIN[:MAX], such as 1s or 1s:5min",
+                                     d->name,
+                                     value);
+        if (min < d->min * USEC_PER_MSEC || MAX(min, max) > d->max * USEC_PER_MSEC)
+                return reject(o, d, value);
         options_check_unit(o, first, /* min_usec= */ 100 * USEC_PER_SEC);
         if (colon)
                 options_check_unit(o, second, OPTIONS_UNITLESS_USEC);
         else
-                max = MAX(min, BACKOFF_MAX_DEFAULT_USEC);
+                max = MAX(min, d->second_default * USEC_PER_MSEC);
         if (max < min)
                 return options_error(
-                        o, "Option --backoff: '%s' has a MAX that is less than MIN", value);
+                        o, "Option --%s: '%s' has a MAX that is less than MIN", d->name, value);
         s->value = (uint32_t) (min / USEC_PER_MSEC);
         s->second = (uint32_t) (max / USEC_PER_MSEC);
         return 0;
@@ -110,44 +96,39 @@ int group_setting_parse(const struct options *o,
                         enum drmq_group_key key,
                         const char *value,
                         struct drmq_group_setting *ret) {
-        const uint32_t max = key == DRMQ_GROUP_PER_KEY ? PER_KEY_MAX : UINT32_MAX - 1;
+        const struct setting_def *d = group_setting_defs + key;
         uint64_t n = 0;
         bool is_on;
-        int r;
 
         *ret = (struct drmq_group_setting){ .key = key, .value = DRMQ_GROUP_OFF };
-        if (key >= DRMQ_GROUP_PER_KEY && strcasecmp(value, "none") == 0)
+        if ((d->flags & SETTING_LIMIT) && strcasecmp(value, "none") == 0)
                 return 0;
-        switch (key) {
-        case DRMQ_GROUP_LEASE:
-                return parse_lease(o, value, &ret->value);
-        case DRMQ_GROUP_BACKOFF:
-                return parse_backoff(o, value, ret);
-        case DRMQ_GROUP_BREAKER:
+        switch (d->type) {
+        case SETTING_RANGE:
+                return parse_range(o, d, value, ret);
+        case SETTING_RATE:
+                return group_rate_parse(d, value, ret) ? 0 : reject(o, d, value);
+        case SETTING_DURATION:
+                if (options_duration(o, value, &n) < 0)
+                        return -EINVAL;
+                if (n < d->min * USEC_PER_MSEC || n > d->max * USEC_PER_MSEC)
+                        return reject(o, d, value);
+                n /= USEC_PER_MSEC;
+                break;
+        case SETTING_SWITCH:
                 if (parse_bool(value, &is_on) < 0)
-                        return options_error(o, "Option --breaker: '%s' is not on or off", value);
-                ret->value = is_on ? 1 : DRMQ_GROUP_OFF;
-                return 0;
-        case DRMQ_GROUP_RATE:
-                if (group_rate_parse(value, ret))
-                        return 0;
-                return options_error(
-                        o, "Option --rate: '%s' is not none or a rate, " GROUP_RATE_FORMS, value);
-        case DRMQ_GROUP_TRIES:
-                r = options_uint(o, value, 1, UINT32_MAX, &n);
+                        return reject(o, d, value);
+                n = is_on ? 1 : DRMQ_GROUP_OFF;
                 break;
         default:
-                r = parse_uint64_range(value, 1, max, &n);
-                if (r < 0)
-                        return options_error(o,
-                                             "Option --%s: '%s' is not none or a number from 1 to "
-                                             "%" PRIu32,
-                                             group_setting_name(key),
-                                             value,
-                                             max);
+                if (!(d->flags & SETTING_LIMIT)) {
+                        if (options_uint(o, value, d->min, d->max, &n) < 0)
+                                return -EINVAL;
+                } else if (parse_uint64_range(value, d->min, d->max, &n) < 0)
+                        return reject(o, d, value);
         }
         ret->value = (uint32_t) n;
-        return r;
+        return 0;
 }
 
 /* ---- Showing ---- */
@@ -170,19 +151,20 @@ static const char *format_ms(char dest[static FORMAT_MAX], uint32_t ms) {
 
 const char *group_setting_format(char dest[static GROUP_SETTING_TEXT_MAX],
                                  const struct drmq_group_setting *s) {
+        const struct setting_def *d = group_setting_defs + s->key;
         char first[FORMAT_MAX], second[FORMAT_MAX];
 
         (void) format_ms(first, s->value);
         (void) format_ms(second, s->second);
-        if (s->key == DRMQ_GROUP_BREAKER)
+        if (d->type == SETTING_SWITCH)
                 return s->value == DRMQ_GROUP_OFF ? "off" : "on";
-        if (s->key >= DRMQ_GROUP_PER_KEY && s->value == DRMQ_GROUP_OFF)
+        if ((d->flags & SETTING_LIMIT) && s->value == DRMQ_GROUP_OFF)
                 return "none";
-        if (s->key == DRMQ_GROUP_LEASE)
+        if (d->type == SETTING_DURATION)
                 (void) snprintf(dest, GROUP_SETTING_TEXT_MAX, "%.16s", first);
-        else if (s->key == DRMQ_GROUP_BACKOFF)
+        else if (d->type == SETTING_RANGE)
                 (void) snprintf(dest, GROUP_SETTING_TEXT_MAX, "%.16s:%.16s", first, second);
-        else if (s->key == DRMQ_GROUP_RATE)
+        else if (d->type == SETTING_RATE)
                 (void) snprintf(dest,
                                 GROUP_SETTING_TEXT_MAX,
                                 "%" PRIu32 "/%.16s",
@@ -243,7 +225,7 @@ int group_explain_throttle(drmq_client *c,
         (void) snprintf(ret,
                         GROUP_SETTING_TEXT_MAX,
                         "the group's %s limit of %.40s",
-                        group_setting_name(key),
+                        group_setting_defs[key].name,
                         group_setting_format(value, settings + key));
         return 0;
 }

@@ -3,17 +3,16 @@
 
 /* The settings of a lease group as people type and read them. */
 
+#include "base/settings.h"
 #include "cli/options.h"
 #include "drmq.h"
 
 #define GROUP_SETTING_TEXT_MAX 96u
-#define GROUP_RATE_FORMS                                                                           \
-        "such as 10/s, 30/min, 5/h or 100/15min, with 1 to 10000000 messages in up to a day"
 
-/* Returns the name of the setting's option. */
-const char *group_setting_name(enum drmq_group_key key);
 /* Parses "N", "N/UNIT" or "N/DURATION". Returns false if @text is not a valid rate. */
-bool group_rate_parse(const char *text, struct drmq_group_setting *ret);
+bool group_rate_parse(const struct setting_def *d,
+                      const char *text,
+                      struct drmq_group_setting *ret);
 /* Parses the value of the current option. A limit may be "none". Return: 0; -EINVAL, logged; -ENOMEM, logged. */
 int group_setting_parse(const struct options *o,
                         enum drmq_group_key key,

@@ -14,10 +14,12 @@ static void check_rate(const char *text) {
         struct drmq_group_setting rate, again;
         char shown[GROUP_SETTING_TEXT_MAX];
 
-        if (!group_rate_parse(text, &rate))
+        if (!group_rate_parse(group_setting_defs + DRMQ_GROUP_RATE, text, &rate))
                 return;
-        assert(!stored_check(STORED_RATE, rate.value, rate.second));
-        assert(group_rate_parse(group_setting_format(shown, &rate), &again));
+        assert(group_setting_is_valid(
+                group_setting_defs + DRMQ_GROUP_RATE, rate.value, rate.second));
+        assert(group_rate_parse(
+                group_setting_defs + DRMQ_GROUP_RATE, group_setting_format(shown, &rate), &again));
         assert(again.value == rate.value && again.second == rate.second);
 }
 

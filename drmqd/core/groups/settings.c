@@ -106,23 +106,23 @@ static uint32_t share_divide(const struct share *x, uint64_t number, struct grou
 }
 
 static uint32_t limit_of(struct stored v) {
-        return v.value == STORED_OFF ? 0 : v.value;
+        return v.value == DRMQ_GROUP_OFF ? 0 : v.value;
 }
 
 /* Returns the rules of the whole group. */
 static struct group_rules rules_stored(const struct state *metadata, const char *group) {
-        const struct stored backoff = stored_get(metadata, group, STORED_BACKOFF);
-        const struct stored breaker = stored_get(metadata, group, STORED_BREAKER);
-        const struct stored rate = stored_get(metadata, group, STORED_RATE);
+        const struct stored backoff = stored_get(metadata, group, DRMQ_GROUP_BACKOFF);
+        const struct stored breaker = stored_get(metadata, group, DRMQ_GROUP_BREAKER);
+        const struct stored rate = stored_get(metadata, group, DRMQ_GROUP_RATE);
 
         return (struct group_rules){
-                .lease_ms = stored_get(metadata, group, STORED_LEASE).value,
-                .tries = stored_get(metadata, group, STORED_TRIES).value,
+                .lease_ms = stored_get(metadata, group, DRMQ_GROUP_LEASE).value,
+                .tries = stored_get(metadata, group, DRMQ_GROUP_TRIES).value,
                 .backoff_min_ms = backoff.value,
                 .backoff_max_ms = backoff.second,
-                .breaker = breaker.value == STORED_OFF ? BREAKER_OFF : breaker.value,
-                .per_key = limit_of(stored_get(metadata, group, STORED_PER_KEY)),
-                .concurrency = limit_of(stored_get(metadata, group, STORED_CONCURRENCY)),
+                .breaker = breaker.value == DRMQ_GROUP_OFF ? BREAKER_OFF : breaker.value,
+                .per_key = limit_of(stored_get(metadata, group, DRMQ_GROUP_PER_KEY)),
+                .concurrency = limit_of(stored_get(metadata, group, DRMQ_GROUP_CONCURRENCY)),
                 .rate = limit_of(rate),
                 .period_ms = rate.second,
         };

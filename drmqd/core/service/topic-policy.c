@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "base/settings.h"
 #include "drmqd/core/cold/control.h"
 #include "drmqd/core/conn/audit.h"
 #include "drmqd/core/node/route.h"
@@ -17,7 +18,7 @@ bool has_topic_configs(const struct broker *b) {
 }
 
 static bool needs_compaction(uint32_t tag) {
-        return tag == POLICY_TOMBSTONE_MS || tag == POLICY_MIN_LAG_MS || tag == POLICY_MAX_LAG_MS;
+        return tag < TOPIC_SETTINGS && (topic_setting_def(tag)->flags & SETTING_COMPACTION);
 }
 
 static const char *apply_setting(struct topic_draft *d, const Drmq__Proto__TopicSetting *s) {
@@ -27,9 +28,7 @@ static const char *apply_setting(struct topic_draft *d, const Drmq__Proto__Topic
                                : NULL;
         if (s->tag >= _POLICY_SETTING_MAX)
                 return "this version does not know one of the settings";
-        if (s->value > (s->tag == POLICY_TIMESTAMPS      ? TIMESTAMPS_APPEND
-                        : s->tag == POLICY_MESSAGE_BYTES ? INT32_MAX
-                                                         : (uint64_t) INT64_MAX))
+        if (s->value > topic_setting_def(s->tag)->max)
                 return "a setting is out of range";
         d->policy.values[s->tag] = s->value;
         config_text_forget(d->configs, s->tag);
@@ -50,8 +49,6 @@ const char *policy_change(const struct broker *b,
                 if (problem)
                         return problem;
         }
-        if (values[POLICY_CLEANUP] > CLEANUP_ACKED)
-                return "cleanup must be delete, compact or acked";
         if (values[POLICY_LOCAL_RETENTION_MS] > 0 && values[POLICY_CLEANUP] != CLEANUP_DELETE)
                 return values[POLICY_CLEANUP] == CLEANUP_COMPACT
                                ? "a compacted topic cannot have a local retention, because compaction does not reach messages in the bucket"
@@ -78,6 +75,10 @@ const char *policy_change(const struct broker *b,
         if (!has_topic_configs(b) && (d->configs[0] || policy_is_extended(&d->policy) ||
                                       (is_compacted && values[POLICY_RETENTION_BYTES] > 0)))
                 return "the cluster is not at feature level 8 (see drmqctl nodes)";
+        SETTING_FOREACH(def, topic_setting_defs)
+                if (values[def->key] > 0 && has_topic_configs(b) &&
+                    def->feature_level > broker_metadata_state(b)->cluster.feature_level)
+                        return "a setting needs a higher feature level than the cluster has (see drmqctl nodes)";
         return NULL;
 }
 

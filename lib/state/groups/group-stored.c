@@ -8,39 +8,6 @@
 #include "state/state.h"
 
 #define TOPIC_PREFIX "drmq.topic."
-#define DAY_MS (24u * 60 * 60 * 1000)
-
-/* clang-format off */
-static const struct {
-        const char *name;
-        uint32_t min, max, second_max;
-        bool may_be_off;
-        const char *rule;
-} types[_STORED_KEY_MAX] = {
-        [STORED_LEASE] = { "lease", 1000, GROUP_LEASE_MS_MAX, 0, false, "must be between 1s and 12h" },
-        [STORED_TRIES] = { "tries", 1, UINT32_MAX, 0, false, "must be a positive number" },
-        [STORED_BACKOFF] = { "backoff", 1, DAY_MS, DAY_MS, false, "must be between 1ms and a day, with a maximum that is not below the minimum" },
-        [STORED_BREAKER] = { "breaker", 1, 1, 0, true, "must be on or off" },
-        [STORED_PER_KEY] = { "per-key", 1, GROUP_WINDOW_MAX, 0, true, "must be between 1 and 65536" },
-        [STORED_RATE] = { "rate", 1, GROUP_RATE_MAX, GROUP_PERIOD_MS_MAX, true, "must be 1 to 10000000 messages in a period of 1ms to a day" },
-        [STORED_CONCURRENCY] = { "concurrency", 1, UINT32_MAX - 1, 0, true, "must be a positive number" },
-};
-/* clang-format on */
-
-const char *stored_name(enum stored_key key) {
-        return types[key].name;
-}
-
-const char *stored_check(enum stored_key key, uint32_t value, uint32_t second) {
-        const uint32_t second_min = key == STORED_BACKOFF ? value : key == STORED_RATE;
-
-        if (value == STORED_OFF && types[key].may_be_off && second == 0)
-                return NULL;
-        return value >= types[key].min && value <= types[key].max && second >= second_min &&
-                               second <= types[key].second_max
-                       ? NULL
-                       : types[key].rule;
-}
 
 static const struct group_config *config_of(const struct map_node *n) {
         return n ? CONTAINER_OF(n, struct group_config, by_key) : NULL;
@@ -60,19 +27,19 @@ bool stored_has_any(const struct state *s, const char *group) {
 }
 
 static void setting_key(char ret[static GROUP_CONFIG_TEXT_MAX],
-                        enum stored_key key,
-                        enum stored_source source) {
+                        enum drmq_group_key key,
+                        enum drmq_group_source source) {
         (void) snprintf(ret,
                         GROUP_CONFIG_TEXT_MAX,
                         "drmq.%s%s",
-                        source == STORED_BY_WORKER ? "worker." : "",
-                        types[key].name);
+                        source == DRMQ_GROUP_BY_WORKER ? "worker." : "",
+                        group_setting_defs[key].name);
 }
 
 struct stored stored_by(const struct state *s,
                         const char *group,
-                        enum stored_key key,
-                        enum stored_source source) {
+                        enum drmq_group_key key,
+                        enum drmq_group_source source) {
         char text[GROUP_CONFIG_TEXT_MAX + 1], *colon;
         const struct group_config *c;
         uint64_t value, second;
@@ -88,18 +55,21 @@ struct stored stored_by(const struct state *s,
         *colon = '\0';
         if (parse_uint64_range(text, 0, UINT32_MAX, &value) < 0 ||
             parse_uint64_range(colon + 1, 0, UINT32_MAX, &second) < 0 ||
-            stored_check(key, (uint32_t) value, (uint32_t) second))
+            !group_setting_is_valid(group_setting_defs + key, (uint32_t) value, (uint32_t) second))
                 return (struct stored){};
         return (struct stored){ (uint32_t) value, (uint32_t) second, source };
 }
 
-struct stored stored_get(const struct state *s, const char *group, enum stored_key key) {
-        const struct stored v = stored_by(s, group, key, STORED_BY_ADMIN);
+struct stored stored_get(const struct state *s, const char *group, enum drmq_group_key key) {
+        const struct stored v = stored_by(s, group, key, DRMQ_GROUP_BY_ADMIN);
 
-        return v.value > 0 ? v : stored_by(s, group, key, STORED_BY_WORKER);
+        return v.value > 0 ? v : stored_by(s, group, key, DRMQ_GROUP_BY_WORKER);
 }
 
-void stored_write(struct byte_writer *w, const char *group, enum stored_key key, struct stored v) {
+void stored_write(struct byte_writer *w,
+                  const char *group,
+                  enum drmq_group_key key,
+                  struct stored v) {
         char name[GROUP_CONFIG_TEXT_MAX], value[GROUP_CONFIG_TEXT_MAX] = "";
 
         setting_key(name, key, v.source);

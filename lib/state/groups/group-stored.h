@@ -12,47 +12,28 @@
  * The topics are listed only while the group has a rate or a concurrency, which shards divide by them.
  */
 
+#include "base/settings.h"
 #include "state/groups/group-config.h"
-
-#define STORED_OFF UINT32_MAX
-
-/* The numbers are those of the protocol. */
-enum stored_key {
-        STORED_LEASE,
-        STORED_TRIES,
-        STORED_BACKOFF,
-        STORED_BREAKER,
-        STORED_PER_KEY, /* workers may set this and the following ones */
-        STORED_RATE,
-        STORED_CONCURRENCY,
-        _STORED_KEY_MAX,
-};
-
-enum stored_source {
-        STORED_NOT_SET,
-        STORED_BY_ADMIN,
-        STORED_BY_WORKER,
-        STORED_BY_KAFKA,
-};
 
 struct stored {
         uint32_t value, second;
-        enum stored_source source;
+        enum drmq_group_source source;
 };
 
-const char *stored_name(enum stored_key key);
-/* Returns NULL if the value is valid, and otherwise the rule that it breaks. */
-const char *stored_check(enum stored_key key, uint32_t value, uint32_t second);
-
 /* Returns what an administrator or a worker has set, as @source says. */
-struct stored
-stored_by(const struct state *s, const char *group, enum stored_key key, enum stored_source source);
+struct stored stored_by(const struct state *s,
+                        const char *group,
+                        enum drmq_group_key key,
+                        enum drmq_group_source source);
 /* Returns the administrator's setting, or else the worker's. */
-struct stored stored_get(const struct state *s, const char *group, enum stored_key key);
+struct stored stored_get(const struct state *s, const char *group, enum drmq_group_key key);
 /* Returns whether the group has any config, of this kind or of Kafka's. */
 bool stored_has_any(const struct state *s, const char *group);
 /* A value of 0 removes the setting. */
-void stored_write(struct byte_writer *w, const char *group, enum stored_key key, struct stored v);
+void stored_write(struct byte_writer *w,
+                  const char *group,
+                  enum drmq_group_key key,
+                  struct stored v);
 
 /* Returns the partition id of a topic entry, or 0 for any other config. */
 uint64_t stored_topic_id(const struct group_config *c);

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/settings.h"
 #include "base/text/parse.h"
 
 #define LONG_MAX_TEXT "9223372036854775807"
@@ -210,7 +211,7 @@ config_get(const char *configs, const char *name, char ret[static CONFIG_TEXT_MA
 uint64_t config_setting(const char *configs, enum policy_setting tag) {
         char buffer[CONFIG_TEXT_MAX + 1];
         const char *text = config_get(configs, policy_config_name(tag), buffer);
-        const bool is_age = tag == POLICY_RETENTION_MS || tag == POLICY_TOMBSTONE_MS;
+        const bool is_age = topic_setting_def(tag)->flags & SETTING_KAFKA_FOREVER;
         int64_t number;
 
         if (!text || parse_int64(text, &number) < 0)
@@ -242,8 +243,9 @@ void config_derive_policy(const char *configs, struct policy *ret) {
         v[POLICY_CLEANUP] = config_has_word(words, "compact") ? CLEANUP_COMPACT
                             : config_has_word(words, "acked") ? CLEANUP_ACKED
                                                               : CLEANUP_DELETE;
-        if (v[POLICY_CLEANUP] != CLEANUP_COMPACT)
-                v[POLICY_TOMBSTONE_MS] = v[POLICY_MIN_LAG_MS] = v[POLICY_MAX_LAG_MS] = 0;
+        SETTING_FOREACH(d, topic_setting_defs)
+                if ((d->flags & SETTING_COMPACTION) && v[POLICY_CLEANUP] != CLEANUP_COMPACT)
+                        v[d->key] = 0;
         if (!config_has_word(words, "delete") && !config_has_word(words, "acked")) {
                 v[POLICY_RETENTION_MS] = words[0] ? 0 : RETENTION_FOREVER;
                 v[POLICY_RETENTION_BYTES] = 0;

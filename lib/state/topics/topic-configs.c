@@ -4,29 +4,14 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/settings.h"
 #include "base/text/parse.h"
 #include "state/operation.h"
 
+static_assert(_POLICY_SETTING_MAX == TOPIC_SETTINGS, "each setting needs a row in base/settings.c");
+
 const char *policy_config_name(enum policy_setting tag) {
-        static const char *const names[_POLICY_SETTING_MAX] = {
-                [POLICY_RETENTION_MS] = "retention.ms",
-                [POLICY_RETENTION_BYTES] = "retention.bytes",
-                [POLICY_CLEANUP] = "cleanup.policy",
-                [POLICY_TOMBSTONE_MS] = "delete.retention.ms",
-                [POLICY_MIN_LAG_MS] = "min.compaction.lag.ms",
-                [POLICY_MAX_LAG_MS] = "max.compaction.lag.ms",
-                [POLICY_MESSAGE_BYTES] = "max.message.bytes",
-                [POLICY_TIMESTAMPS] = "message.timestamp.type",
-                [POLICY_BEFORE_MS] = "message.timestamp.before.max.ms",
-                [POLICY_AFTER_MS] = "message.timestamp.after.max.ms",
-                [POLICY_LOCAL_RETENTION_MS] = "local.retention.ms",
-        };
-
-        return names[tag];
-}
-
-bool policy_setting_is_cleanup(enum policy_setting tag) {
-        return tag <= POLICY_MAX_LAG_MS;
+        return topic_setting_def(tag)->kafka;
 }
 
 /* ---- The text ---- */
@@ -97,7 +82,8 @@ int config_text_change(char text[static CONFIG_ALL_MAX + 1], const char *change)
 
 void config_text_forget(char text[static CONFIG_ALL_MAX + 1], enum policy_setting tag) {
         for (enum policy_setting i = 0; i < _POLICY_SETTING_MAX; i++)
-                if (i == tag || (policy_setting_is_cleanup(i) && policy_setting_is_cleanup(tag)))
+                if (i == tag || (topic_setting_def(i)->flags & topic_setting_def(tag)->flags &
+                                 SETTING_DELETION))
                         (void) config_text_change(text, policy_config_name(i));
         if (tag == POLICY_LOCAL_RETENTION_MS)
                 (void) config_text_change(text, "remote.storage.enable");

@@ -36,8 +36,6 @@ void topic_draft_write(struct byte_writer *w,
 
 /* Kafka's name for a setting. */
 const char *policy_config_name(enum policy_setting tag);
-/* Whether the setting concerns deletion. Each of those configs can suspend the others. */
-bool policy_setting_is_cleanup(enum policy_setting tag);
 
 /* Applies "name=value", or removes the config if @change is only a name.
  * Return: 0; -EINVAL; -E2BIG. */

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/settings.h"
 #include "base/text/parse.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/topic-policy.h"
@@ -48,8 +49,7 @@ setting_text(const struct policy *p, enum policy_setting tag, char buffer[static
                                : "compact";
         if (tag == POLICY_LOCAL_RETENTION_MS && v[tag] == RETENTION_FOREVER)
                 return NULL; /* the default: as long as retention.ms */
-        if (v[tag] == RETENTION_FOREVER &&
-            (tag == POLICY_RETENTION_MS || tag == POLICY_TOMBSTONE_MS))
+        if (v[tag] == RETENTION_FOREVER && (topic_setting_def(tag)->flags & SETTING_KAFKA_FOREVER))
                 return "-1";
         (void) snprintf(buffer, NUMBER_BYTES, "%" PRIu64, v[tag]);
         return buffer;

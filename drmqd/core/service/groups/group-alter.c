@@ -74,23 +74,24 @@ void join_log_settings(
 
 /* ---- Reading ---- */
 
-static struct stored setting_shown(const struct state *s, const char *group, enum stored_key key) {
+static struct stored
+setting_shown(const struct state *s, const char *group, enum drmq_group_key key) {
         const enum group_config_key config =
-                key == STORED_LEASE ? CONFIG_SHARE_LEASE : CONFIG_SHARE_TRIES;
+                group_config_find_key(group_setting_defs[key].kafka ?: "");
         const struct stored v = stored_get(s, group, key);
 
-        if (v.value > 0 || key > STORED_TRIES || !group_config_text(s, group, config))
+        if (v.value > 0 || config == _GROUP_CONFIG_KEY_MAX || !group_config_text(s, group, config))
                 return v;
         return (struct stored){ .value = (uint32_t) group_config_number(s, group, config),
-                                .source = STORED_BY_KAFKA };
+                                .source = DRMQ_GROUP_BY_KAFKA };
 }
 
 static void answer_settings(struct request *r, const char *group) {
         Drmq__Proto__GroupAlterResponse answer = DRMQ__PROTO__GROUP_ALTER_RESPONSE__INIT;
-        Drmq__Proto__GroupStoredSetting rows[_STORED_KEY_MAX], *pointers[_STORED_KEY_MAX];
+        Drmq__Proto__GroupStoredSetting rows[DRMQ_GROUP_KEYS], *pointers[DRMQ_GROUP_KEYS];
 
         answer.setting = pointers;
-        for (enum stored_key key = 0; key < _STORED_KEY_MAX; key++) {
+        for (enum drmq_group_key key = 0; key < DRMQ_GROUP_KEYS; key++) {
                 const struct stored v = setting_shown(broker_metadata_state(r->broker), group, key);
 
                 drmq__proto__group_stored_setting__init(rows + key);
@@ -123,27 +124,37 @@ static struct shard *lead(struct request *r, uint64_t number) {
 }
 
 static bool changes_are_valid(struct request *r, const Drmq__Proto__GroupAlterRequest *q) {
-        if (q->n_setting > _STORED_KEY_MAX ||
+        if (q->n_setting > DRMQ_GROUP_KEYS ||
             q->n_add_topic + q->n_remove_topic > (r->peer ? SETTINGS_TOPICS_MAX : 0)) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request is malformed");
                 return false;
         }
         for (size_t i = 0; i < q->n_setting; i++) {
                 const Drmq__Proto__GroupStoredSetting *v = q->setting[i];
-                const char *rule = "is not known to this node";
+                const struct setting_def *d =
+                        v->key < DRMQ_GROUP_KEYS ? group_setting_defs + v->key : NULL;
+                char text[SETTING_TEXT_MAX];
 
-                if (v->key < _STORED_KEY_MAX)
-                        rule = q->is_worker && v->key < STORED_PER_KEY ? "is not for workers to set"
-                               : v->value > 0 ? stored_check(v->key, v->value, v->second)
-                                              : NULL;
-                if (rule) {
+                if (!d ||
+                    (has_level(r->broker) &&
+                     d->feature_level > broker_metadata_state(r->broker)->cluster.feature_level))
                         request_fail(r,
                                      DRMQ_ERROR_INVALID_ARGUMENT,
-                                     "The setting %s %s",
-                                     v->key < _STORED_KEY_MAX ? stored_name(v->key) : "key",
-                                     rule);
-                        return false;
-                }
+                                     "A setting is not known to every node");
+                else if (q->is_worker && !(d->flags & SETTING_LIMIT))
+                        request_fail(r,
+                                     DRMQ_ERROR_INVALID_ARGUMENT,
+                                     "The setting %s is not for workers to set",
+                                     d->name);
+                else if (v->value > 0 && !group_setting_is_valid(d, v->value, v->second))
+                        request_fail(r,
+                                     DRMQ_ERROR_INVALID_ARGUMENT,
+                                     "The setting %s must be %s",
+                                     d->name,
+                                     setting_expected(text, d));
+                else
+                        continue;
+                return false;
         }
         return true;
 }
@@ -152,7 +163,8 @@ static bool changes_are_valid(struct request *r, const Drmq__Proto__GroupAlterRe
 static size_t write_changes(struct byte_writer *w,
                             const struct state *s,
                             const Drmq__Proto__GroupAlterRequest *q) {
-        const enum stored_source source = q->is_worker ? STORED_BY_WORKER : STORED_BY_ADMIN;
+        const enum drmq_group_source source =
+                q->is_worker ? DRMQ_GROUP_BY_WORKER : DRMQ_GROUP_BY_ADMIN;
         size_t n_new = q->n_add_topic;
 
         for (size_t i = 0; i < q->n_setting; i++) {
@@ -164,9 +176,12 @@ static size_t write_changes(struct byte_writer *w,
                         continue;
                 n_new += old.value == 0 && v->value > 0;
                 stored_write(w, q->group, v->key, (struct stored){ v->value, v->second, source });
-                if (!q->is_worker && v->value == 0 && v->key >= STORED_PER_KEY)
-                        stored_write(
-                                w, q->group, v->key, (struct stored){ .source = STORED_BY_WORKER });
+                if (!q->is_worker && v->value == 0 &&
+                    (group_setting_defs[v->key].flags & SETTING_LIMIT))
+                        stored_write(w,
+                                     q->group,
+                                     v->key,
+                                     (struct stored){ .source = DRMQ_GROUP_BY_WORKER });
         }
         settings_write_topics(w, q);
         return n_new;

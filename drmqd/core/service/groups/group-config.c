@@ -62,23 +62,21 @@ static bool change_is_valid(struct request *r,
 /* Rejects a config that would have no effect. */
 static bool
 is_overridden(struct request *r, const struct state *s, const Drmq__Proto__GroupConfigRequest *q) {
-        for (size_t i = 0; i < q->n_config; i++) {
-                const enum group_config_key config = group_config_find_key(q->config[i]->key);
-                const enum stored_key key =
-                        config == CONFIG_SHARE_LEASE ? STORED_LEASE : STORED_TRIES;
-
-                if ((config != CONFIG_SHARE_LEASE && config != CONFIG_SHARE_TRIES) ||
-                    !q->config[i]->value[0] || stored_get(s, q->group, key).value == 0)
-                        continue;
-                request_fail(r,
-                             DRMQ_ERROR_INVALID_ARGUMENT,
-                             "%s is overridden by a setting of the group. Remove that with: "
-                             "drmqctl groups alter %s --%s default",
-                             q->config[i]->key,
-                             q->group,
-                             stored_name(key));
-                return true;
-        }
+        for (size_t i = 0; i < q->n_config; i++)
+                SETTING_FOREACH(d, group_setting_defs) {
+                        if (!d->kafka || !streq(d->kafka, q->config[i]->key) ||
+                            !q->config[i]->value[0] || stored_get(s, q->group, d->key).value == 0)
+                                continue;
+                        request_fail(
+                                r,
+                                DRMQ_ERROR_INVALID_ARGUMENT,
+                                "%s is overridden by a setting of the group. Remove that with: "
+                                "drmqctl groups alter %s --%s default",
+                                q->config[i]->key,
+                                q->group,
+                                d->name);
+                        return true;
+                }
         return false;
 }
 

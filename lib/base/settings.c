@@ -1,0 +1,115 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/settings.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/text/format.h"
+
+#define DAY_MS 86400000u
+
+/* clang-format off */
+const struct setting_def topic_setting_defs[] = {
+        { DRMQ_SETTING_CLEANUP, SETTING_CHOICE, 0, DRMQ_CLEANUP_ACKED, 6, SETTING_DELETION,
+          "cleanup", "cleanup", "cleanup.policy", .choices = (const char *const[]){ "delete", "compact", "acked", NULL },
+          .title = "Cleanup", .help = "delete messages by age and size (default), by key, or once acknowledged" },
+        { DRMQ_SETTING_RETENTION_MS, SETTING_DURATION, 1000, INT64_MAX, 6, SETTING_DELETION | SETTING_FOREVER | SETTING_KAFKA_FOREVER,
+          "retention", "retention_ms", "retention.ms", "MessageRetentionPeriod", .second_json = "retention_forever",
+          .title = "Maximum age", .help = "keep messages for this time, or forever" },
+        { DRMQ_SETTING_RETENTION_BYTES, SETTING_SIZE, 1024, INT64_MAX, 6, SETTING_DELETION,
+          "retention-bytes", "retention_bytes", "retention.bytes",
+          .title = "Size per partition", .help = "trim each partition to this size" },
+        { DRMQ_SETTING_TOMBSTONE_MS, SETTING_DURATION, 1000, INT64_MAX, 6, SETTING_DELETION | SETTING_COMPACTION | SETTING_KAFKA_FOREVER,
+          "tombstone-retention", "tombstone_retention_ms", "delete.retention.ms",
+          .title = "Age of tombstones", .help = "keep tombstones for this time (default 1d)" },
+        { DRMQ_SETTING_TIMESTAMPS, SETTING_CHOICE, 0, DRMQ_TIMESTAMPS_APPEND, 8, 0,
+          "timestamps", "timestamps", "message.timestamp.type", .choices = (const char *const[]){ "create", "append", NULL },
+          .title = "Timestamps", .help = "use the producer's time (default) or the broker's" },
+        { DRMQ_SETTING_MIN_COMPACTION_LAG_MS, SETTING_DURATION, 1000, INT64_MAX, 8, SETTING_DELETION | SETTING_COMPACTION,
+          "min-compaction-lag", "min_compaction_lag_ms", "min.compaction.lag.ms",
+          .title = "Minimum compaction lag", .help = "compact no message that is younger" },
+        { DRMQ_SETTING_MAX_COMPACTION_LAG_MS, SETTING_DURATION, 1000, INT64_MAX, 8, SETTING_DELETION | SETTING_COMPACTION,
+          "max-compaction-lag", "max_compaction_lag_ms", "max.compaction.lag.ms",
+          .title = "Maximum compaction lag", .help = "start to compact after at most this time" },
+        { DRMQ_SETTING_MAX_MESSAGE_BYTES, SETTING_SIZE, 100, INT32_MAX, 8, 0,
+          "max-message-bytes", "max_message_bytes", "max.message.bytes",
+          .title = "Maximum message size", .help = "reject larger messages" },
+        { DRMQ_SETTING_TIMESTAMP_BEFORE_MS, SETTING_DURATION, 1000, INT64_MAX, 8, 0,
+          "timestamp-before", "timestamp_before_ms", "message.timestamp.before.max.ms",
+          .title = "Oldest timestamp", .help = "reject timestamps further in the past" },
+        { DRMQ_SETTING_TIMESTAMP_AFTER_MS, SETTING_DURATION, 1000, INT64_MAX, 8, 0,
+          "timestamp-after", "timestamp_after_ms", "message.timestamp.after.max.ms",
+          .title = "Newest timestamp", .help = "reject timestamps further in the future" },
+        { DRMQ_SETTING_LOCAL_RETENTION_MS, SETTING_DURATION, 1000, INT64_MAX, 8, SETTING_FOREVER | SETTING_NOT_MIRRORED,
+          "local-retention", "local_retention_ms", "local.retention.ms",
+          .title = "Local retention", .help = "keep older messages only in the bucket" },
+};
+
+/* The bounds must stay within those that replay accepts (state/groups/group-limits.c). */
+const struct setting_def group_setting_defs[] = {
+        { DRMQ_GROUP_LEASE, SETTING_DURATION, 1000, DAY_MS / 2, 8, SETTING_JOIN,
+          "lease", "lease_ms", "share.record.lock.duration.ms",
+          .help = "redeliver an unresponsive member's messages after this time (default 30s)" },
+        { DRMQ_GROUP_TRIES, SETTING_COUNT, 1, UINT32_MAX, 8, SETTING_JOIN,
+          "tries", "max_attempts", "share.delivery.count.limit",
+          .help = "dead-letter a message after this many failed attempts (default 5)" },
+        { DRMQ_GROUP_BACKOFF, SETTING_RANGE, 1, DAY_MS, 8, SETTING_JOIN,
+          "backoff", "backoff_min_ms", .second_json = "backoff_max_ms", .second_max = DAY_MS, .second_default = 300000,
+          .help = "retry delay, which doubles up to the maximum (default 1s:5min)" },
+        { DRMQ_GROUP_BREAKER, SETTING_SWITCH, 1, 1, 8, 0,
+          "breaker", "breaker", .choices = (const char *const[]){ "on", "off", NULL },
+          .help = "pause the group if most messages become dead letters" },
+        { DRMQ_GROUP_PER_KEY, SETTING_COUNT, 1, 65536, 8, SETTING_LIMIT,
+          "per-key", "per_key",
+          .help = "limit for the messages of one key in progress, or none; 1 keeps each key in order" },
+        { DRMQ_GROUP_RATE, SETTING_RATE, 1, 10000000, 8, SETTING_LIMIT | SETTING_DIVIDED,
+          "rate", "rate", .second_max = DAY_MS,
+          .help = "limit for the deliveries to the whole group, such as 10/s or 100/15min, or none" },
+        { DRMQ_GROUP_CONCURRENCY, SETTING_COUNT, 1, UINT32_MAX - 1, 8, SETTING_LIMIT | SETTING_DIVIDED,
+          "concurrency", "concurrency",
+          .help = "limit for the messages in progress in the whole group, or none" },
+};
+/* clang-format on */
+
+const struct setting_def *topic_setting_def(uint32_t key) {
+        SETTING_FOREACH(d, topic_setting_defs)
+                if (d->key == key)
+                        return d;
+        return NULL;
+}
+
+const char *setting_choice(const struct setting_def *d, uint64_t value) {
+        return value <= d->max ? d->choices[value] : "unknown";
+}
+
+bool group_setting_is_valid(const struct setting_def *d, uint32_t value, uint32_t second) {
+        const uint32_t second_min = d->type == SETTING_RANGE ? value : d->type == SETTING_RATE;
+
+        if (value == DRMQ_GROUP_OFF && (d->type == SETTING_SWITCH || (d->flags & SETTING_LIMIT)))
+                return second == 0;
+        return value >= d->min && value <= d->max && second >= second_min &&
+               second <= d->second_max;
+}
+
+const char *setting_expected(char dest[static SETTING_TEXT_MAX], const struct setting_def *d) {
+        const char *none = d->flags & SETTING_LIMIT ? "none or " : "";
+        char min[FORMAT_MAX], max[FORMAT_MAX];
+
+        /* clang-format off */
+        if (d->choices)
+                for (size_t i = 0, n = 0; d->choices[i]; i++, n = strlen(dest))
+                        (void) snprintf(dest + n, SETTING_TEXT_MAX - n, "%s%s",
+                                        i == 0 ? "" : d->choices[i + 1] ? ", " : " or ", d->choices[i]);
+        else if (d->type == SETTING_RATE)
+                (void) snprintf(dest, SETTING_TEXT_MAX,
+                                "%sa rate, such as 10/s, 30/min, 5/h or 100/15min, with 1 to %" PRIu64 " messages in up to %s",
+                                none, d->max, format_duration(max, d->second_max * USEC_PER_MSEC));
+        else if (d->type == SETTING_DURATION || d->type == SETTING_RANGE)
+                (void) snprintf(dest, SETTING_TEXT_MAX, "%sbetween %s and %s%s", none,
+                                format_duration(min, d->min * USEC_PER_MSEC), format_duration(max, d->max * USEC_PER_MSEC),
+                                d->type == SETTING_RANGE ? ", with a maximum that is not below the minimum" : "");
+        else
+                (void) snprintf(dest, SETTING_TEXT_MAX, "%sa number from %" PRIu64 " to %" PRIu64, none, d->min, d->max);
+        /* clang-format on */
+        return dest;
+}
