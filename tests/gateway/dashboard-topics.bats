@@ -10,6 +10,13 @@ load dashboard
         scenario topics
 }
 
+@test "each topic setting is shown, and can be changed" {
+        mkdir "$BATS_TEST_TMPDIR/bucket"
+        cluster_start 1 --set "cold.url=file://$BATS_TEST_TMPDIR/bucket"
+        start_gateway
+        scenario settings
+}
+
 @test "messages: large ones, a compacted topic, searching, going to a time, copying and exporting" {
         start_three
         scenario messages

@@ -10,13 +10,14 @@ work=build/web/check
 need node
 need "$work/node_modules/.bin/eslint"
 rm -rf "$work/src" "$work/tests"
-cp -r "$web"/{src,tests,eslint.config.js,tsconfig.json} "$work"
+cp -r "$web"/{src,tests,*.js,tsconfig.json} "$work"
 
 tool() {
         (cd "$work" && "node_modules/.bin/$1" "${@:2}" 2>&1) || echo "$1 failed"
 }
 
-tool eslint --max-warnings 0 src tests eslint.config.js | rule "eslint finds nothing in the dashboard and its tests"
+tool eslint --max-warnings 0 src tests eslint.config.js openapi-types.js | rule "eslint finds nothing in the dashboard and its tests"
+"${DRMQ_BUILD:-build}/bin/drmq-gateway" --openapi | node "$web/openapi-types.js" >"$work/src/openapi.d.ts"
 tool tsc | rule "the dashboard has no type errors"
 tool esbuild src/main.tsx --bundle --log-level=warning --outdir=out | rule "the dashboard builds from its lock file"
 { grep -n '"resolved"' "$web/package-lock.json" || true; } | rule "the lock file names no registry"

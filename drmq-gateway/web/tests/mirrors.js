@@ -26,7 +26,7 @@ await scenario("", async (page) => {
   await fitsPhone(page, "cold");
   assert.equal(await shell("drmq-recv orders -e | xargs"), "1 2 3 4 5 6 7 8 9 10 11");
   await page.goto(`${process.env.url}/#/topics/orders/settings`);
-  await shows(region(page, "Retention"), /Cold storage\s+After 1 d/);
+  await shows(region(page, "Settings"), /Local retention\s+1 d/);
 
   await page.getByRole("link", { name: "Overview" }).click();
   await shows(attention, /nothing is stuck/);

@@ -53,7 +53,7 @@ await scenario("topics", async (page) => {
   await shows(dialog, /not a positive number/);
   await dialog.getByLabel("Maximum age").fill("7d");
   await button(dialog, "Save").click();
-  await shows(region(page, "Retention"), /Maximum age\s+7 d/);
+  await shows(region(page, "Settings"), /Maximum age\s+7 d/);
   assert.match(await shell("drmqctl topics describe notes --json"), /"retention_ms": ?604800000/);
   await fitsPhone(page, "settings");
 

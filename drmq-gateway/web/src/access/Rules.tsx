@@ -14,7 +14,7 @@ const RIGHTS: Right[] = ["read", "write", "manage"];
 export function Rules() {
   const { data, error, reload } = usePoll(listRules, 5000);
   const allow = (field: (name: string) => string) =>
-    changeRule("allow", { user: field("user").trim(), resource: field("resource"), pattern: field("pattern").trim(), rights: RIGHTS.filter(field) });
+    changeRule("allow", { user: field("user").trim(), resource: field("resource") as Rule["resource"], pattern: field("pattern").trim(), rights: RIGHTS.filter(field) });
   const columns: Column<Rule>[] = [
     { title: "User", cell: (r) => r.user, sort: (r) => r.user },
     { title: "On", cell: (r) => r.resource, sort: (r) => r.resource },

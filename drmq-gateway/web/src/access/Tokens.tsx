@@ -15,7 +15,7 @@ export function Tokens() {
   const { data, error, reload } = usePoll(listTokens, 5000);
   const [secret, setSecret] = useState("");
   const create = async (field: (name: string) => string) =>
-    setSecret((await createToken(field("user").trim(), { label: field("label"), lifetime_ms: readQuantity(field("lifetime"), TIME_UNITS) })).token);
+    setSecret((await createToken(field("user").trim(), { label: field("label"), lifetime_ms: readQuantity(field("lifetime"), TIME_UNITS) ?? undefined })).token);
   const columns: Column<Token>[] = [
     { title: "Id", cell: (t) => <code>{t.id}</code> },
     { title: "User", cell: (t) => t.user, sort: (t) => t.user },

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { addUser, changeUser, listUsers, removeUser, type Quotas, type User } from "../admin-api";
+import { addUser, changeUser, listUsers, removeUser, type Quotas, type Role, type User } from "../admin-api";
 import { Badge } from "../components/Badge";
 import { DialogButton } from "../components/DialogButton";
 import { Empty } from "../components/Empty";
@@ -20,12 +20,12 @@ const QUOTAS: [keyof Quotas, string, Units][] = [
 
 function save(user: User, field: (name: string) => string) {
   const quotas = Object.fromEntries(QUOTAS.map(([key, , units]) => [key, readQuantity(field(key).replace(/\/s\s*$/, ""), units)]));
-  return changeUser(user.user, { ...quotas, ...(field("role") !== user.role && { role: field("role") }), ...(field("password") && { password: field("password") }) });
+  return changeUser(user.user, { ...quotas, ...(field("role") !== user.role && { role: field("role") as Role }), ...(field("password") && { password: field("password") }) });
 }
 
 export function Users() {
   const users = usePoll(listUsers, 5000);
-  const add = (field: (name: string) => string) => addUser(field("name").trim(), { password: field("password") || undefined, role: field("role") });
+  const add = (field: (name: string) => string) => addUser(field("name").trim(), { password: field("password") || undefined, role: field("role") as Role });
 
   const entry = (u: User) => (
     <Entry

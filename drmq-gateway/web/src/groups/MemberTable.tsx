@@ -6,8 +6,8 @@ import { Table } from "../components/Table";
 import { duration, plural } from "../format";
 
 function holdings(member: Member): string {
-  if (member.kind === "queue") return plural(member.leased, "message");
-  return member.assignment.map(({ topic, partition }) => `${topic}/${partition}`).join(", ") || "no partition";
+  if (member.kind === "queue") return plural(member.leased ?? 0, "message");
+  return member.assignment?.map(({ topic, partition }) => `${topic}/${partition}`).join(", ") || "no partition";
 }
 
 function state(member: Member) {

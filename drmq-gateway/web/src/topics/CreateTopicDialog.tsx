@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-import { createTopic } from "../api";
+import { createTopic, type Settings } from "../api";
 import { Field } from "../components/Field";
 import { FormDialog } from "../components/FormDialog";
 import { link } from "../hooks";
 import { readQuantity, SIZE_UNITS, TIME_UNITS } from "./quantity";
-import { CLEANUPS } from "./SettingsDialog";
+import { CLEANUPS } from "./settings";
 
 export function CreateTopicDialog({ onClose }: { onClose: () => void }) {
   async function create(field: (name: string) => string) {
@@ -13,7 +13,7 @@ export function CreateTopicDialog({ onClose }: { onClose: () => void }) {
       num_partitions: Number(field("partitions")),
       ...(field("replicas") ? { replication_factor: Number(field("replicas")) } : {}),
       rack_awareness: field("racks") === "distinct",
-      cleanup: field("cleanup") || undefined,
+      cleanup: (field("cleanup") || undefined) as Settings["cleanup"],
       retention_forever: isForever || undefined,
       retention_ms: isForever ? undefined : (readQuantity(field("time"), TIME_UNITS) ?? undefined),
       retention_bytes: readQuantity(field("size"), SIZE_UNITS) ?? undefined,

@@ -1,57 +1,48 @@
 // SPDX-License-Identifier: Apache-2.0
 import { useState } from "react";
-import { changeSettings, type Settings, type Usage } from "../api";
+import { changeSettings, type Usage } from "../api";
 import { Field } from "../components/Field";
 import { FormDialog } from "../components/FormDialog";
-import { readQuantity, SIZE_UNITS, TIME_UNITS, writeQuantity } from "./quantity";
+import { readQuantity, SIZE_UNITS, TIME_UNITS, writeQuantity, type Units } from "./quantity";
+import { CLEANUPS, valueOf, type Setting } from "./settings";
 
-export const CLEANUPS: Record<string, string> = {
-  delete: "Delete by age and size",
-  compact: "Keep the newest message of each key",
-  acked: "Delete when all groups have finished",
-};
+const unitsOf = (s: Setting): Units => (s.unit === "ms" ? TIME_UNITS : s.unit === "bytes" ? SIZE_UNITS : [["", 1]]);
 
-export function SettingsDialog({ usage, onSaved, onClose }: { usage: Usage; onSaved: () => void; onClose: () => void }) {
+function change(s: Setting, text: string) {
+  if (s.second && text.trim().toLowerCase() === "forever") return [s.second, true];
+  return [s.field, s.enum ? text : readQuantity(text, unitsOf(s))];
+}
+
+export function SettingsDialog({ settings, usage, onSaved, onClose }: { settings: Setting[]; usage: Usage; onSaved: () => void; onClose: () => void }) {
   const [initial] = useState(usage);
 
+  function initialText(s: Setting) {
+    const value = valueOf(s, initial);
+    return typeof value === "string" ? value : writeQuantity(value, unitsOf(s));
+  }
+
   async function save(field: (name: string) => string) {
-    const isForever = field("time").trim().toLowerCase() === "forever";
-    const settings: Settings = {
-      cleanup: field("cleanup"),
-      retention_ms: isForever ? null : readQuantity(field("time"), TIME_UNITS),
-      retention_forever: isForever,
-      retention_bytes: readQuantity(field("size"), SIZE_UNITS),
-      tombstone_retention_ms: readQuantity(field("tombstones"), TIME_UNITS),
-    };
     // Sending only the changes keeps what somebody else has changed meanwhile.
-    const changes = Object.entries(settings).filter(([key, value]) => initial[key as keyof Settings] !== value);
-    if (initial.retention_forever && !isForever) changes.push(["retention_ms", settings.retention_ms]);
+    const changes = settings.filter((s) => field(s.field) !== initialText(s)).map((s) => change(s, field(s.field)));
     if (changes.length > 0) await changeSettings(usage.name, Object.fromEntries(changes));
     onSaved();
   }
 
   return (
-    <FormDialog title={`Retention of ${usage.name}`} action="Save" confirmName={usage.name} onSubmit={save} onClose={onClose}>
-      <p>Messages outside the new limits are deleted permanently.</p>
-      <Field label="Cleanup">
-        <select name="cleanup" defaultValue={initial.cleanup}>
-          {Object.entries(CLEANUPS).map(([value, text]) => (
-            <option key={value} value={value}>
-              {text}
-            </option>
-          ))}
-        </select>
-      </Field>
-      <div className="fields">
-        <Field label="Maximum age" hint="12h, 7d or forever">
-          <input name="time" placeholder="Not set" defaultValue={initial.retention_forever ? "forever" : writeQuantity(initial.retention_ms, TIME_UNITS)} />
-        </Field>
-        <Field label="Size per partition" hint="500M or 10G">
-          <input name="size" placeholder="Not set" defaultValue={writeQuantity(initial.retention_bytes, SIZE_UNITS)} />
-        </Field>
-        <Field label="Age of tombstones" hint="If compacted">
-          <input name="tombstones" placeholder="1d" defaultValue={writeQuantity(initial.tombstone_retention_ms, TIME_UNITS)} />
-        </Field>
+    <FormDialog title={`Settings of ${usage.name}`} action="Save" confirmName={usage.name} onSubmit={save} onClose={onClose}>
+      <p>Write times as 12h or 7d, and sizes as 500M or 10G. Messages outside the new limits are deleted permanently.</p>
+      <div className="fields settings">
+        {settings.map((s) => (
+          <Field key={s.field} label={s.title} hint={s.description}>
+            {s.enum ? (
+              <select name={s.field} defaultValue={initialText(s)}>
+                {s.enum.map((word) => word && <option key={word} value={word} label={CLEANUPS[word] ?? word} />)}
+              </select>
+            ) : (
+              <input name={s.field} placeholder="Not set" defaultValue={initialText(s)} />
+            )}
+          </Field>
+        ))}
       </div>
     </FormDialog>
   );

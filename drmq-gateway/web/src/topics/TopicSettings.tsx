@@ -1,14 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-import { useState } from "react";
+import { Fragment, useState } from "react";
 import { deleteTopic, purgeTopic, type Topic, type Usage } from "../api";
 import { ActionButton } from "../components/ActionButton";
 import { Card } from "../components/Card";
 import { FormDialog } from "../components/FormDialog";
 import { Icon } from "../components/Icon";
 import { bytes, count, dateTime, duration, plural } from "../format";
-import { link } from "../hooks";
+import { link, usePoll } from "../hooks";
 import { useDenial } from "../permissions";
-import { CLEANUPS, SettingsDialog } from "./SettingsDialog";
+import { CLEANUPS, listSettings, valueOf, type Setting } from "./settings";
+import { SettingsDialog } from "./SettingsDialog";
 
 interface Props {
   topic: Topic;
@@ -16,9 +17,15 @@ interface Props {
   onChange: (result: string) => void;
 }
 
+function describe(s: Setting, usage: Usage) {
+  const value = valueOf(s, usage) ?? "Not set";
+  return typeof value === "string" ? (CLEANUPS[value] ?? value) : s.unit === "ms" ? duration(value) : s.unit === "bytes" ? bytes(value) : count(value);
+}
+
 export function TopicSettings({ topic, usage, onChange }: Props) {
   const [dialog, setDialog] = useState<"settings" | "purge" | "delete">();
-  const { name, retention_ms: age, retention_bytes: size } = usage;
+  const { data: settings, error } = usePoll(listSettings, Infinity);
+  const { name } = usage;
   const pinned = usage.partitions.findIndex((p) => p.pinned_state !== null);
   const pin = usage.partitions[pinned];
   const need = ["manage", "topic", name] as const;
@@ -37,7 +44,8 @@ export function TopicSettings({ topic, usage, onChange }: Props) {
   return (
     <div className="columns">
       <Card
-        title="Retention"
+        title="Settings"
+        hint={error}
         actions={
           <ActionButton needs={[need]} onClick={() => setDialog("settings")}>
             Edit
@@ -46,24 +54,12 @@ export function TopicSettings({ topic, usage, onChange }: Props) {
       >
         <div className="card-body">
           <dl className="facts">
-            <dt>Cleanup</dt>
-            <dd>{CLEANUPS[usage.cleanup] ?? usage.cleanup}</dd>
-            <dt>Maximum age</dt>
-            <dd>{usage.retention_forever ? "Forever" : age === null ? "Not set" : duration(age)}</dd>
-            <dt>Size per partition</dt>
-            <dd>{size === null ? "Not set" : bytes(size)}</dd>
-            {usage.local_retention_ms !== null && (
-              <>
-                <dt>Cold storage</dt>
-                <dd>{usage.local_retention_ms > Number.MAX_SAFE_INTEGER ? "Messages also stay on disk" : `After ${duration(usage.local_retention_ms)}`}</dd>
-              </>
-            )}
-            {usage.cleanup === "compact" && (
-              <>
-                <dt>Age of tombstones</dt>
-                <dd>{usage.tombstone_retention_ms === null ? "Not set" : duration(usage.tombstone_retention_ms)}</dd>
-              </>
-            )}
+            {settings?.map((s) => (
+              <Fragment key={s.field}>
+                <dt>{s.title}</dt>
+                <dd>{describe(s, usage)}</dd>
+              </Fragment>
+            ))}
             {pin && (
               <>
                 <dt>Kept because</dt>
@@ -102,7 +98,7 @@ export function TopicSettings({ topic, usage, onChange }: Props) {
           </div>
         </div>
       </Card>
-      {dialog === "settings" && <SettingsDialog usage={usage} onSaved={() => onChange("The settings are saved.")} onClose={close} />}
+      {dialog === "settings" && settings && <SettingsDialog settings={settings} usage={usage} onSaved={() => onChange("The settings are saved.")} onClose={close} />}
       {dialog === "purge" && (
         <FormDialog title={`Purge ${name}?`} action="Purge" confirmName={name} onSubmit={purge} onClose={close}>
           <p>All messages of the topic ({count(usage.live_messages)} now) are deleted permanently, including those that no consumer has read.</p>

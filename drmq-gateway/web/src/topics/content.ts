@@ -24,7 +24,7 @@ function headerText(value: HeaderValue): string {
 }
 
 export function headersOf({ headers = {} }: Message): [name: string, value: string][] {
-  if (Array.isArray(headers)) return headers.map(({ key, value }) => [headerText(key), headerText(value)]);
+  if (Array.isArray(headers)) return headers.map(({ key = null, value = null }) => [headerText(key), headerText(value)]);
   return Object.entries(headers).flatMap(([name, values]) => [values].flat().map((value): [string, string] => [name, headerText(value)]));
 }
 
