@@ -15,6 +15,7 @@
 #include "cli/group-settings.h"
 #include "cli/interrupt.h"
 #include "cli/options.h"
+#include "cli/setting-option.h"
 #include "cli/where.h"
 #include "drmq-recv/directory.h"
 #include "drmq-recv/group-options.h"
@@ -46,17 +47,12 @@ enum {
         ARG_STOP_TIMEOUT,
         ARG_CONFIG,
         ARG_TAKE,
-        ARG_LEASE,
-        ARG_TRIES,
-        ARG_BACKOFF,
-        ARG_PER_KEY,
-        ARG_RATE,
-        ARG_CONCURRENCY,
         ARG_PROGRESS,
         ARG_TIMEOUT,
         ARG_DIR,
         ARG_UNCOMMITTED,
         ARG_ORDERED,
+        ARG_SETTING, /* plus an enum drmq_group_key */
 };
 
 #define PARTITIONS_MAX 1024u
@@ -119,36 +115,6 @@ static const struct option_spec options[] = {
           "with -g: show GROUP's unacknowledged messages without consuming them",
           NULL },
         { ARG_TAKE, "take", "N", "with -g: prefetch up to N messages per partition", NULL },
-        { ARG_LEASE,
-          "lease",
-          "TIME",
-          "with -g: redeliver an unresponsive member's messages after TIME (default 30s)",
-          NULL },
-        { ARG_TRIES,
-          "tries",
-          "N",
-          "with -g: dead-letter a message after N failed attempts (default 5)",
-          NULL },
-        { ARG_BACKOFF,
-          "backoff",
-          "MIN[:MAX]",
-          "with -g: retry delay, which doubles from MIN up to MAX (default 1s:5min)",
-          NULL },
-        { ARG_PER_KEY,
-          "per-key",
-          "N",
-          "with -g: let the group process up to N messages of one key at a time; 1 keeps each key in order",
-          NULL },
-        { ARG_RATE,
-          "rate",
-          "RATE",
-          "with -g: limit the whole group to RATE messages, such as 10/s",
-          NULL },
-        { ARG_CONCURRENCY,
-          "concurrency",
-          "N",
-          "with -g: let the whole group process up to N messages at a time",
-          NULL },
         { ARG_SINGLE,
           "single",
           NULL,
@@ -214,15 +180,37 @@ static const struct option_spec options[] = {
         OPTIONS_COMMON,
 };
 
-static const struct program program = {
+static struct option_spec all_options[ELEMENTSOF(options) + DRMQ_GROUP_KEYS];
+
+static struct program program = {
         .name = "drmq-recv",
         .usage = "[OPTION]... TOPIC...\n--config FILE [OPTION]...",
         .summary = "Print the messages of each TOPIC from the beginning, then wait for more. With\n"
                    "-g, the members of a consumer group share the messages, each message is\n"
                    "acknowledged once it has been processed, and TOPIC may be a pattern.",
-        .options = options,
-        .n_options = ELEMENTSOF(options),
+        .options = all_options,
 };
+
+/* The options for group settings follow --take. */
+static void list_options(void) {
+        static char help[DRMQ_GROUP_KEYS][SETTING_TEXT_MAX];
+
+        for (size_t i = 0; i < ELEMENTSOF(options); i++) {
+                all_options[program.n_options++] = options[i];
+                SETTING_FOREACH(d, group_setting_defs) {
+                        if (options[i].id != ARG_TAKE ||
+                            !(d->flags & (SETTING_JOIN | SETTING_LIMIT)))
+                                continue;
+                        (void) snprintf(help[d->key], sizeof(help[0]), "with -g: %s", d->help);
+                        all_options[program.n_options++] =
+                                (struct option_spec){ ARG_SETTING + (int) d->key,
+                                                      d->name,
+                                                      setting_argument(d),
+                                                      help[d->key],
+                                                      d->flags & SETTING_LIMIT ? "none" : NULL };
+                }
+        }
+}
 
 static const char *arg_brokers;
 static char **arg_topics;
@@ -464,18 +452,6 @@ static int parse_option(struct options *o, int id, const char *value) {
                 return 0;
         case ARG_TAKE:
                 return parse_number(o, value, WINDOW_MAX, &arg_share.window);
-        case ARG_LEASE:
-                return parse_setting(o, DRMQ_GROUP_LEASE, value);
-        case ARG_TRIES:
-                return parse_setting(o, DRMQ_GROUP_TRIES, value);
-        case ARG_BACKOFF:
-                return parse_setting(o, DRMQ_GROUP_BACKOFF, value);
-        case ARG_PER_KEY:
-                return parse_setting(o, DRMQ_GROUP_PER_KEY, value);
-        case ARG_RATE:
-                return parse_setting(o, DRMQ_GROUP_RATE, value);
-        case ARG_CONCURRENCY:
-                return parse_setting(o, DRMQ_GROUP_CONCURRENCY, value);
         case ARG_PROGRESS:
                 arg_config.progress = PROGRESS_ALWAYS;
                 return 0;
@@ -485,8 +461,8 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_TIMEOUT:
                 return options_duration(o, value, &arg_timeout_usec);
         default:
-                assert(false);
-                return -EINVAL;
+                assert(id >= ARG_SETTING);
+                return parse_setting(o, id - ARG_SETTING, value);
         }
 }
 
@@ -504,10 +480,8 @@ static int exclude_all(const struct options *o, int a, const int *others, size_t
 
 /* Who only looks takes nothing, and changes nothing. */
 static int check_peek_options(const struct options *o) {
-        static const int others[] = {
-                ARG_EXEC,  'P',         ARG_TO,   ARG_NO_COMMIT, ARG_TAKE,           ARG_LEASE,
-                ARG_TRIES, ARG_BACKOFF, ARG_FROM, ARG_SINGLE,    ARG_COMMIT_INTERVAL
-        };
+        static const int others[] = { ARG_EXEC, 'P',      ARG_TO,     ARG_NO_COMMIT,
+                                      ARG_TAKE, ARG_FROM, ARG_SINGLE, ARG_COMMIT_INTERVAL };
 
         if (!arg_group)
                 return options_error(o, "--peek needs -g to name the group");
@@ -520,7 +494,8 @@ static int check_ordered_options(const struct options *o) {
 
         if (!arg_group)
                 return options_error(o, "--ordered needs -g to name the group");
-        if (!arg_share.worker.command && (options_has(o, ARG_TRIES) || options_has(o, ARG_BACKOFF)))
+        if (!arg_share.worker.command && (arg_settings[DRMQ_GROUP_TRIES].value > 0 ||
+                                          arg_settings[DRMQ_GROUP_BACKOFF].value > 0))
                 return options_error(o, "With --ordered, --tries and --backoff need --exec");
         if (arg_from == DRMQ_FROM_OFFSET)
                 return options_error(o, "With --ordered, --from cannot be an offset");
@@ -536,8 +511,9 @@ static int check_group_options(const struct options *o) {
                 int id;
                 const char *name;
         } of_groups[] = {
-                { ARG_EXEC, "exec" },   { ARG_NO_COMMIT, "no-commit" }, { ARG_TAKE, "take" },
-                { ARG_LEASE, "lease" }, { ARG_TRIES, "tries" },         { ARG_BACKOFF, "backoff" },
+                { ARG_EXEC, "exec" },
+                { ARG_NO_COMMIT, "no-commit" },
+                { ARG_TAKE, "take" },
         };
         static const struct {
                 int id;
@@ -578,12 +554,16 @@ static int check_group_options(const struct options *o) {
         return exclude_all(o, ARG_EXEC, of_printing, ELEMENTSOF(of_printing));
 }
 
-static int check_limit_options(const struct options *o) {
-        for (enum drmq_group_key key = DRMQ_GROUP_PER_KEY; key < DRMQ_GROUP_KEYS; key++)
-                if (arg_settings[key].value > 0 && (!is_shared() || arg_ordered))
+static int check_setting_options(const struct options *o) {
+        SETTING_FOREACH(d, group_setting_defs) {
+                const bool is_limit = d->flags & SETTING_LIMIT;
+
+                if (arg_settings[d->key].value > 0 && (!is_shared() || (is_limit && arg_ordered)))
                         return options_error(o,
-                                             "--%s needs -g, without --single, --ordered or --peek",
-                                             group_setting_defs[key].name);
+                                             "--%s needs -g, without --single%s or --peek",
+                                             d->name,
+                                             is_limit ? ", --ordered" : "");
+        }
         return 0;
 }
 
@@ -609,7 +589,7 @@ static int check_options(const struct options *o) {
                 return options_error(o, "--rack needs --read-from any");
         if (!arg_group && options_has(o, ARG_COMMIT_INTERVAL))
                 return options_error(o, "--commit-interval needs --single and -g");
-        r = check_limit_options(o);
+        r = check_setting_options(o);
         if (r >= 0 && arg_ordered)
                 r = check_ordered_options(o);
         return r < 0 ? r : check_group_options(o);
@@ -670,17 +650,13 @@ static int apply_setting(struct options *o, enum worker_key key) {
                 [WORKER_PARALLELISM] = 'P',
                 [WORKER_BROKERS] = 'b',
                 [WORKER_FROM] = ARG_FROM,
-                [WORKER_TRIES] = ARG_TRIES,
-                [WORKER_BACKOFF] = ARG_BACKOFF,
-                [WORKER_LEASE] = ARG_LEASE,
-                [WORKER_PER_KEY] = ARG_PER_KEY,
-                [WORKER_RATE] = ARG_RATE,
-                [WORKER_CONCURRENCY] = ARG_CONCURRENCY,
                 [WORKER_TO] = ARG_TO,
                 [WORKER_KEEP_HEADERS] = ARG_KEEP_HEADERS,
                 [WORKER_STOP_TIMEOUT] = ARG_STOP_TIMEOUT,
                 [WORKER_TIME_LIMIT] = ARG_TIME_LIMIT,
         };
+        const int id =
+                key >= WORKER_SETTING ? ARG_SETTING + (int) (key - WORKER_SETTING) : ids[key];
         const char *value = arg_file.settings[key].value;
         bool is_on = true;
 
@@ -693,10 +669,10 @@ static int apply_setting(struct options *o, enum worker_key key) {
                 return options_error(o, "'%s' is not yes or no", value);
         if (key == WORKER_KEEP_HEADERS && is_on && !arg_share.worker.to)
                 return options_error(o, "Headers can be kept only if the key 'to' is set");
-        if (!is_on || options_has(o, ids[key]))
+        if (!is_on || options_has(o, id))
                 return 0;
-        options_select(o, ids[key]);
-        return parse_option(o, ids[key], value);
+        options_select(o, id);
+        return parse_option(o, id, value);
 }
 
 static int apply_file(struct options *o) {
@@ -727,6 +703,7 @@ static int parse_argv(int argc, char **argv) {
         const char *value;
         int id, r;
 
+        list_options();
         options_init(&o, &program, argc, argv);
         while ((id = options_next(&o, &value)) > 0) {
                 r = parse_option(&o, id, value);

@@ -19,24 +19,28 @@
 #define FILE_BYTES_MAX ((size_t) 64 << 10)
 #define TOPIC_SEPARATORS " \t,"
 
-static const char *const key_names[WORKER_N_KEYS] = {
+static const char *const key_names[WORKER_SETTING] = {
         [WORKER_TOPIC] = "topic",
         [WORKER_GROUP] = "group",
         [WORKER_COMMAND] = "command",
         [WORKER_PARALLELISM] = "parallelism",
         [WORKER_BROKERS] = "brokers",
         [WORKER_FROM] = "from",
-        [WORKER_TRIES] = "tries",
-        [WORKER_BACKOFF] = "backoff",
-        [WORKER_LEASE] = "lease",
-        [WORKER_PER_KEY] = "per_key",
-        [WORKER_RATE] = "rate",
-        [WORKER_CONCURRENCY] = "concurrency",
         [WORKER_TO] = "to",
         [WORKER_KEEP_HEADERS] = "keep_headers",
         [WORKER_STOP_TIMEOUT] = "stop_timeout",
         [WORKER_TIME_LIMIT] = "time_limit",
 };
+
+/* Returns NULL for a group setting that workers cannot request. */
+static const char *key_name(size_t i) {
+        const struct setting_def *d;
+
+        if (i < WORKER_SETTING)
+                return key_names[i];
+        d = &group_setting_defs[i - WORKER_SETTING];
+        return d->flags & (SETTING_JOIN | SETTING_LIMIT) ? d->name : NULL;
+}
 
 static _printf_(3, 4) int reject(struct worker_file *f, unsigned line, const char *format, ...) {
         va_list ap;
@@ -53,7 +57,8 @@ static int reject_key(struct worker_file *f, const struct ini_line *line) {
         size_t n = 0;
 
         for (size_t i = 0; i < WORKER_N_KEYS; i++) {
-                n += (size_t) snprintf(known + n, sizeof(known) - n, " %s", key_names[i]);
+                if (key_name(i))
+                        n += (size_t) snprintf(known + n, sizeof(known) - n, " %s", key_name(i));
                 assert(n < sizeof(known));
         }
         return reject(f, line->number, "Unknown key '%.64s'. The keys are:%s", line->key, known);
@@ -62,7 +67,9 @@ static int reject_key(struct worker_file *f, const struct ini_line *line) {
 /* Ignores case, and accepts the dashes of the corresponding option. */
 static bool key_is(const char *key, const char *name) {
         for (; *key && *name; key++, name++)
-                if (*name != (*key == '-' ? '_' : *key >= 'A' && *key <= 'Z' ? *key | 0x20 : *key))
+                if ((*name == '-' ? '_' : *name) != (*key == '-'                  ? '_'
+                                                     : *key >= 'A' && *key <= 'Z' ? *key | 0x20
+                                                                                  : *key))
                         return false;
         return !*key && !*name;
 }
@@ -101,7 +108,7 @@ static int on_line(void *userdata, const struct ini_line *line) {
         if (line->kind == INI_SECTION)
                 return 0;
 
-        while (i < WORKER_N_KEYS && !key_is(line->key, key_names[i]))
+        while (i < WORKER_N_KEYS && !(key_name(i) && key_is(line->key, key_name(i))))
                 i++;
         if (i == WORKER_N_KEYS)
                 return reject_key(f, line);
@@ -109,7 +116,7 @@ static int on_line(void *userdata, const struct ini_line *line) {
         if (s->value)
                 return reject(f, line->number, "%s is already set in line %u", s->key, s->line);
 
-        *s = (struct worker_setting){ key_names[i], mem_strdup(line->value), line->number };
+        *s = (struct worker_setting){ key_name(i), mem_strdup(line->value), line->number };
         if (!s->value)
                 return -ENOMEM;
         cut_decoration((enum worker_key) i, s->value);
@@ -140,7 +147,7 @@ int worker_file_parse(struct worker_file *f, const char *text, size_t n) {
                 return r;
         for (size_t i = WORKER_TOPIC; i <= WORKER_COMMAND; i++)
                 if (!f->settings[i].value)
-                        return reject(f, 0, "The required key %s is missing", key_names[i]);
+                        return reject(f, 0, "The required key %s is missing", key_name(i));
         return split_topics(f);
 }
 

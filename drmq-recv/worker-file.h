@@ -7,7 +7,7 @@
  * value is expanded.
  */
 
-#include "base/macro.h"
+#include "base/settings.h"
 
 enum worker_key {
         WORKER_TOPIC,
@@ -16,17 +16,12 @@ enum worker_key {
         WORKER_PARALLELISM,
         WORKER_BROKERS,
         WORKER_FROM,
-        WORKER_TRIES,
-        WORKER_BACKOFF,
-        WORKER_LEASE,
-        WORKER_PER_KEY,
-        WORKER_RATE,
-        WORKER_CONCURRENCY,
         WORKER_TO,
         WORKER_KEEP_HEADERS,
         WORKER_STOP_TIMEOUT,
         WORKER_TIME_LIMIT,
-        WORKER_N_KEYS,
+        WORKER_SETTING, /* plus an enum drmq_group_key */
+        WORKER_N_KEYS = WORKER_SETTING + DRMQ_GROUP_KEYS,
 };
 
 struct worker_setting {

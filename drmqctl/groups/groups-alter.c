@@ -9,6 +9,7 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/group-settings.h"
+#include "cli/setting-option.h"
 #include "drmqctl/view.h"
 
 #define ERROR_TEXT_MAX 512u
@@ -150,45 +151,14 @@ void group_note_kept_settings(const struct view *v, const char *group) {
                          group);
 }
 
-static const struct verb_option group_alter_options[] = {
-        { "rate",
-          "N[/s|/min|/h]",
-          "maximum message rate",
-          .parse = parse_setting,
-          .key = DRMQ_GROUP_RATE },
-        { "concurrency",
-          "N",
-          "lease up to N messages at a time, or none",
-          .parse = parse_setting,
-          .key = DRMQ_GROUP_CONCURRENCY },
-        { "per-key",
-          "N",
-          "lease up to N messages of one key, or none",
-          .parse = parse_setting,
-          .key = DRMQ_GROUP_PER_KEY },
-        { "lease",
-          "TIME",
-          "the time of a lease (default 30s)",
-          .parse = parse_setting,
-          .key = DRMQ_GROUP_LEASE },
-        { "tries",
-          "N",
-          "dead-letter after N failures (default 5)",
-          .parse = parse_setting,
-          .key = DRMQ_GROUP_TRIES },
-        { "backoff",
-          "MIN[:MAX]",
-          "retry delay (default 1s:5min)",
-          .parse = parse_setting,
-          .key = DRMQ_GROUP_BACKOFF },
-        { "breaker",
-          "on|off",
-          "pause if most messages become dead letters",
-          .parse = parse_setting,
-          .key = DRMQ_GROUP_BREAKER,
-          .completes = "on|off|default" },
-        {},
-};
+static bool setting_option_at(size_t i, struct verb_option *ret) {
+        static char words[DRMQ_GROUP_KEYS][SETTING_TEXT_MAX];
+
+        if (i >= ELEMENTSOF(words))
+                return false;
+        *ret = setting_option(group_setting_defs + i, words[i], parse_setting);
+        return true;
+}
 
 const struct verb groups_alter_verbs[] = {
         { "groups alter",
@@ -199,6 +169,6 @@ const struct verb groups_alter_verbs[] = {
           .details =
                   "The settings hold for all topics and workers of the group, and override the "
                   "workers' options. The group need not exist. The value \"default\" removes a setting.",
-          .options = group_alter_options },
+          .option_at = setting_option_at },
         {},
 };

@@ -15,6 +15,7 @@
 #include "cli/mirror-of.h"
 #include "cli/interrupt.h"
 #include "cli/progress.h"
+#include "cli/setting-option.h"
 #include "cli/topic-list.h"
 #include "cli/where.h"
 #include "drmqctl/topics/replica-sets.h"
@@ -624,69 +625,13 @@ static int parse_setting(const struct options *o, int key, const char *value) {
         return topic_settings_parse(&arg_settings, o, key, value);
 }
 
-static const struct verb_option setting_options[] = {
-        { "retention",
-          "TIME",
-          "keep messages for TIME, or forever",
-          "forever|default",
-          .key = DRMQ_SETTING_RETENTION_MS },
-        { "retention-bytes",
-          "SIZE",
-          "trim each partition to SIZE",
-          "default",
-          .key = DRMQ_SETTING_RETENTION_BYTES },
-        { "local-retention",
-          "TIME",
-          "move older messages to the bucket",
-          "forever|default",
-          .key = DRMQ_SETTING_LOCAL_RETENTION_MS },
-        { "cleanup",
-          "POLICY",
-          "delete (default), compact or acked",
-          "delete|compact|acked|default",
-          .key = DRMQ_SETTING_CLEANUP },
-        { "tombstone-retention",
-          "TIME",
-          "keep tombstones for TIME (default 1d)",
-          "default",
-          .key = DRMQ_SETTING_TOMBSTONE_MS },
-        { "min-compaction-lag",
-          "TIME",
-          "compact no message younger than TIME",
-          "default",
-          .key = DRMQ_SETTING_MIN_COMPACTION_LAG_MS },
-        { "max-compaction-lag",
-          "TIME",
-          "start to compact after at most TIME",
-          "default",
-          .key = DRMQ_SETTING_MAX_COMPACTION_LAG_MS },
-        { "max-message-bytes",
-          "SIZE",
-          "reject messages larger than SIZE",
-          "default",
-          .key = DRMQ_SETTING_MAX_MESSAGE_BYTES },
-        { "timestamps",
-          "TYPE",
-          "create (default) or append time",
-          "create|append|default",
-          .key = DRMQ_SETTING_TIMESTAMPS },
-        { "timestamp-before",
-          "TIME",
-          "reject timestamps older than TIME",
-          "default",
-          .key = DRMQ_SETTING_TIMESTAMP_BEFORE_MS },
-        { "timestamp-after",
-          "TIME",
-          "reject timestamps over TIME ahead",
-          "default",
-          .key = DRMQ_SETTING_TIMESTAMP_AFTER_MS },
-        {},
-};
-
 static bool setting_option_at(size_t i, struct verb_option *ret) {
-        *ret = setting_options[i];
-        ret->parse = parse_setting;
-        return ret->name != NULL;
+        static char words[TOPIC_SETTINGS][SETTING_TEXT_MAX];
+
+        if (i >= ELEMENTSOF(words))
+                return false;
+        *ret = setting_option(topic_setting_defs + i, words[i], parse_setting);
+        return true;
 }
 
 static const struct verb_option create_options[] = {

@@ -12,7 +12,7 @@
 const struct setting_def topic_setting_defs[] = {
         { DRMQ_SETTING_CLEANUP, SETTING_CHOICE, 0, DRMQ_CLEANUP_ACKED, 6, SETTING_DELETION,
           "cleanup", "cleanup", "cleanup.policy", .choices = (const char *const[]){ "delete", "compact", "acked", NULL },
-          .title = "Cleanup", .help = "delete messages by age and size (default), by key, or once acknowledged" },
+          .title = "Cleanup", .help = "delete (default), compact or acked" },
         { DRMQ_SETTING_RETENTION_MS, SETTING_DURATION, 1000, INT64_MAX, 6, SETTING_DELETION | SETTING_FOREVER | SETTING_KAFKA_FOREVER,
           "retention", "retention_ms", "retention.ms", "MessageRetentionPeriod", .second_json = "retention_forever",
           .title = "Maximum age", .help = "keep messages for this time, or forever" },
@@ -24,7 +24,7 @@ const struct setting_def topic_setting_defs[] = {
           .title = "Age of tombstones", .help = "keep tombstones for this time (default 1d)" },
         { DRMQ_SETTING_TIMESTAMPS, SETTING_CHOICE, 0, DRMQ_TIMESTAMPS_APPEND, 8, 0,
           "timestamps", "timestamps", "message.timestamp.type", .choices = (const char *const[]){ "create", "append", NULL },
-          .title = "Timestamps", .help = "use the producer's time (default) or the broker's" },
+          .title = "Timestamps", .help = "create (default) or append time" },
         { DRMQ_SETTING_MIN_COMPACTION_LAG_MS, SETTING_DURATION, 1000, INT64_MAX, 8, SETTING_DELETION | SETTING_COMPACTION,
           "min-compaction-lag", "min_compaction_lag_ms", "min.compaction.lag.ms",
           .title = "Minimum compaction lag", .help = "compact no message that is younger" },

@@ -49,7 +49,7 @@ TEST(comments_and_quotes_are_ignored) {
         ASSERT_STREQ(f.settings[WORKER_GROUP].value, "g");
         ASSERT_STREQ(f.settings[WORKER_COMMAND].value, "\"a b\" # kept");
         ASSERT_STREQ(f.settings[WORKER_PARALLELISM].value, "4");
-        ASSERT_STREQ(f.settings[WORKER_PER_KEY].value, "1");
+        ASSERT_STREQ(f.settings[WORKER_SETTING + DRMQ_GROUP_PER_KEY].value, "1");
         ASSERT_STREQ(f.settings[WORKER_BROKERS].value, "unix:/a # b");
 }
 
