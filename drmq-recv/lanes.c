@@ -3,12 +3,14 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/map.h"
 #include "cli/connect.h"
 #include "drmq-recv/last.h"
+#include "drmq-recv/transient.h"
 
 #define PENDING_RETRY_USEC (100 * USEC_PER_MSEC)
 
@@ -315,27 +317,39 @@ static int commit_error(const struct lanes *ls, int r) {
         return connect_error(ls->client, r, "Cannot commit the offsets of group %s", ls->group);
 }
 
-int lanes_commit(struct lanes *ls) {
-        const int r = commit(ls);
+/* Makes one attempt, in which each call has @usec. Returns 0, 1 if it should be repeated, or a negative errno. */
+static int commit_within(struct lanes *ls, usec_t usec) {
+        int r;
 
-        return r < 0 ? commit_error(ls, r) : 0;
+        if (ls->pipeline)
+                ls->pipeline->call_usec = usec;
+        (void) drmq_client_set_timeout(ls->client, usec);
+        r = commit(ls);
+        (void) drmq_client_set_timeout(ls->client, ls->timeout_usec);
+        if (r >= 0)
+                return 0;
+        if (ls->pipeline ? pipeline_tolerate(ls->pipeline, r) == 0
+                         : usec < ls->timeout_usec && is_transient(r))
+                return 1;
+        return commit_error(ls, r);
+}
+
+int lanes_commit(struct lanes *ls) {
+        int r;
+
+        while ((r = commit_within(ls, ls->timeout_usec)) > 0) {
+                if (interrupt_count() > 1)
+                        return commit_error(ls, -ETIMEDOUT);
+                (void) usleep(PIPELINE_RETRY_USEC);
+        }
+        return r;
 }
 
 int lanes_try_commit(struct lanes *ls, usec_t deadline_usec) {
         const usec_t left_usec = usec_sub(deadline_usec, now_monotonic_usec());
-        int r;
+        const int r = left_usec > 0 ? commit_within(ls, MIN(left_usec, ls->timeout_usec)) : 0;
 
-        if (left_usec == 0)
-                return 0;
-        if (left_usec >= ls->timeout_usec && !ls->pipeline)
-                return lanes_commit(ls);
-        (void) drmq_client_set_timeout(ls->client, MIN(left_usec, ls->timeout_usec));
-        r = commit(ls);
-        (void) drmq_client_set_timeout(ls->client, ls->timeout_usec);
-        if (r < 0 && ls->pipeline)
-                return pipeline_tolerate(ls->pipeline, r) < 0 ? commit_error(ls, r) : 0;
-        return r >= 0 || r == -ETIMEDOUT || r == -ENOTCONN || r == -EAGAIN ? 0
-                                                                           : commit_error(ls, r);
+        return MIN(r, 0);
 }
 
 int lanes_drop_revoked(struct lanes *ls) {

@@ -66,7 +66,7 @@ int lanes_assign(struct lanes *ls,
                  size_t n);
 /* Commits and removes the revoked lanes that are not busy. */
 int lanes_drop_revoked(struct lanes *ls);
-/* Commits every lane that has advanced. Losing a partition is no error. */
+/* Commits every lane that has advanced, and retries until the timeout. Losing a partition is no error. */
 int lanes_commit(struct lanes *ls);
 /* The same, but if the cluster does not respond by @deadline_usec, it leaves the commit for later. */
 int lanes_try_commit(struct lanes *ls, usec_t deadline_usec);

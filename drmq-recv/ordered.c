@@ -26,6 +26,7 @@
 #include "cli/interrupt.h"
 #include "drmq-recv/heartbeat.h"
 #include "drmq-recv/lanes.h"
+#include "drmq-recv/transient.h"
 
 #define POLL_MESSAGES_MAX 1024u
 #define BACKLOG_BYTES ((size_t) 64 << 10)
@@ -252,10 +253,6 @@ static int on_reject(void *userdata,
         return 0;
 }
 
-static bool is_transient(int r) {
-        return r == -ETIMEDOUT || r == -ENOTCONN || r == -EAGAIN || r == -ENOSPC || r == -ECANCELED;
-}
-
 /* Makes one attempt to write the dead letter of a lane (I5). After the @is_last one, a failure is an error. */
 static void write_letter(struct ordered *o, struct lane *l, bool is_last) {
         const struct drmq_lease lease = lease_of(o, l, l->rejection->details.offset);
@@ -286,7 +283,7 @@ static void write_letter(struct ordered *o, struct lane *l, bool is_last) {
                         lease.offset,
                         l->partition.topic,
                         l->partition.partition);
-        if (is_transient(r) && !is_last) {
+        if ((is_transient(r) || r == -ECANCELED) && !is_last) {
                 if (!l->rejection->has_warned)
                         log_warning(
                                 "%s was rejected, and its partition waits for the dead letter: %s",
@@ -313,7 +310,7 @@ static void write_letter(struct ordered *o, struct lane *l, bool is_last) {
                              r,
                              "%s was rejected, but stays uncommitted because its dead letter cannot be written",
                              name));
-        if (is_transient(r))
+        if (is_transient(r) || r == -ECANCELED)
                 return;
 
         l->rejection = mem_free(l->rejection);

@@ -6,13 +6,13 @@
 #include "base/logging.h"
 #include "batch/builder.h"
 #include "cli/connect.h"
+#include "drmq-recv/transient.h"
 
 /* How long a killed worker can hold back the readers of its output, unless its session is shorter. */
 #define TRANSACTION_USEC (10 * USEC_PER_SEC)
 /* Output waits at most this long for more to join its transaction. */
 #define LINGER_USEC (100 * USEC_PER_MSEC)
 #define BUFFER_BYTES ((size_t) 4 << 20)
-#define RETRY_USEC (500 * USEC_PER_MSEC)
 /* The two lengths of a header, as varints. */
 #define HEADER_OVERHEAD_BYTES 8u
 
@@ -82,7 +82,11 @@ static void set_timeout(struct pipeline *p, usec_t usec) {
 static int begin(struct pipeline *p) {
         int r;
 
+        /* One that was created just before the session ended would time out too early. */
+        if (p->producer_call_usec < p->call_usec / 2)
+                p->producer = drmq_producer_free(p->producer);
         if (!p->producer) {
+                p->producer_call_usec = p->call_usec;
                 r = drmq_producer_new(p->client, &p->producer);
                 if (r >= 0)
                         r = drmq_producer_set_transactional(
@@ -103,6 +107,7 @@ int pipeline_init(struct pipeline *p,
 
         *p = (struct pipeline){ .client = c, .config = config };
         p->timeout_usec = usual_timeout(p);
+        p->call_usec = p->timeout_usec_max = config->topics.timeout_usec;
         r = begin(p);
         if (r >= 0)
                 r = drmq_producer_abort(p->producer);
@@ -202,7 +207,7 @@ bool pipeline_is_due(const struct pipeline *p, bool is_busy) {
         const usec_t now = now_monotonic_usec();
 
         if (p->failing_usec > 0)
-                return now >= p->failed_usec + RETRY_USEC;
+                return now >= p->failed_usec + PIPELINE_RETRY_USEC;
         return p->n > 0 && (!is_busy || pipeline_is_full(p) || now >= p->first_usec + LINGER_USEC);
 }
 
@@ -229,7 +234,11 @@ static int attempt(struct pipeline *p,
         r = p->is_in_doubt ? finish(p, p->n_in_doubt) : 0; /* I3 */
         if (r < 0 || n == 0)
                 return r;
-        r = begin(p);
+        /* A longer transaction may exceed transactions.max_timeout. */
+        while ((r = begin(p)) == -EINVAL && p->timeout_usec > usual_timeout(p)) {
+                p->timeout_usec_max = MAX(p->timeout_usec / 2, usual_timeout(p));
+                set_timeout(p, p->timeout_usec_max);
+        }
         if (r < 0)
                 return r;
         /* The offsets come first, so that a member that has lost a partition writes nothing. The commit
@@ -259,15 +268,15 @@ int pipeline_commit(struct pipeline *p,
                     uint64_t generation,
                     struct drmq_ordered_partition *partitions,
                     size_t n) {
-        const usec_t limit_usec = p->config->topics.timeout_usec;
         int r;
 
         assert(n > 0 || p->n == 0);
 
+        p->tried_usec = now_monotonic_usec();
         /* A slow cluster gets more time, for this one transaction. */
         while ((r = attempt(p, member, generation, partitions, n)) == -ETIME &&
-               p->timeout_usec < limit_usec)
-                set_timeout(p, MIN(2 * p->timeout_usec, limit_usec));
+               p->timeout_usec < p->timeout_usec_max)
+                set_timeout(p, MIN(2 * p->timeout_usec, p->timeout_usec_max));
         if (r == -EMSGSIZE && has_lower_limit(p))
                 r = -ESTALE;
         if (r >= 0 || r == -ESTALE) {
@@ -280,10 +289,10 @@ int pipeline_commit(struct pipeline *p,
 int pipeline_tolerate(struct pipeline *p, int r) {
         const usec_t now = now_monotonic_usec();
 
-        if (r != -ETIMEDOUT && r != -ENOTCONN && r != -EAGAIN && r != -ENOSPC)
+        if (!is_transient(r))
                 return r;
         if (p->failing_usec == 0) {
-                p->failing_usec = now;
+                p->failing_usec = p->tried_usec;
                 log_warning("Cannot commit the output to %s; trying again: %s",
                             p->config->worker.to,
                             drmq_client_error(p->client));

@@ -13,6 +13,8 @@
 #include "base/time.h"
 #include "drmq-recv/share.h"
 
+#define PIPELINE_RETRY_USEC (500 * USEC_PER_MSEC)
+
 struct output;
 
 struct pipeline {
@@ -20,6 +22,10 @@ struct pipeline {
         const struct share_config *config;
         drmq_producer *producer;
         usec_t timeout_usec;        /* of the producer's transactions */
+        usec_t timeout_usec_max;    /* --timeout, or less if the cluster has rejected that */
+        usec_t call_usec;           /* the client's current timeout; the caller sets it */
+        usec_t producer_call_usec;  /* the one that the producer was created with, and keeps */
+        usec_t tried_usec;          /* when the last commit began */
         uint32_t n_partitions;      /* of the target */
         uint64_t message_bytes_max; /* likewise */
         bool needs_keys;            /* the target is compacted */

@@ -12,6 +12,7 @@
 #include "cli/connect.h"
 #include "cli/interrupt.h"
 #include "drmq-recv/last.h"
+#include "drmq-recv/transient.h"
 
 /* How often it looks for topics that are still to come; less often where that takes its time, up to a
  * point: one that took long may have been held up by an outage that is over. */
@@ -265,7 +266,7 @@ static void look_briefly(const struct subscription *s, usec_t usec) {
 
 /* Whether nobody could be asked just now: what came later than the others may come later still. */
 static bool put_off(struct subscription *s, int r) {
-        bool is_put_off = s->has_looked && (r == -EAGAIN || r == -ETIMEDOUT || r == -ENOTCONN);
+        bool is_put_off = s->has_looked && is_transient(r);
 
         s->was_put_off = s->was_put_off || is_put_off;
         return is_put_off;

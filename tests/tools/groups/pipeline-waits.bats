@@ -1,0 +1,67 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# drmq-recv --ordered --to keeps trying until its --timeout while its output cannot be stored.
+
+load ../../lib/drmq
+
+setup() {
+        cd "$BATS_TEST_TMPDIR" || return
+        workers=()
+        start_drmqd_as "$BATS_TEST_NUMBER" --set log.segment_size=1M
+        DRMQ_BROKERS=unix:$(drmqd_dir "$BATS_TEST_NUMBER")/socket
+        export DRMQ_BROKERS
+        drmqctl topics create in out filler --partitions 2 --retention forever
+        drmq-send in --partition 0 a
+        drmqctl config set log.max_bytes 4M
+        patience=60 wait_until is_full
+}
+
+teardown() {
+        kill -KILL "${workers[@]}" 2>/dev/null || true
+        stop_drmqd "$BATS_TEST_NUMBER" KILL
+}
+
+is_full() { head -c 2M /dev/zero | drmq-send filler --timeout 200ms 2>&1 | grep log.max_bytes; }
+
+start_worker() {
+        drmq-recv in -g g --ordered --lease 1s --timeout 5min -e --to out --exec cat 2>>log 3>&- &
+        workers+=($!)
+}
+
+# The log stays full for several leases, or until the first worker gives up.
+make_room_and_check() {
+        timeout 4 tail -s 0.1 --pid="${workers[0]}" -f /dev/null || true
+        drmqctl config unset log.max_bytes
+        cat log
+        timeout 60 tail -s 0.1 --pid="${workers[0]}" -f /dev/null
+        wait "${workers[0]}"
+        [ "$(drmq-recv out -n 1 --idle 30s)" = a ]
+        [ "$(all_of out)" = a ]
+}
+
+@test "a partition is revoked while the commit fails" {
+        start_worker
+        patience=60 wait_until grep 'trying again' log
+        start_worker
+        make_room_and_check
+}
+
+@test "the worker is stopped while the commit fails" {
+        start_worker
+        patience=60 wait_until grep 'trying again' log
+        kill "${workers[0]}"
+        make_room_and_check
+}
+
+@test "the cluster allows no longer transaction" {
+        drmqctl config set transactions.max_timeout 1s
+        start_worker
+        make_room_and_check
+}
+
+@test "the worker gives up after its --timeout" {
+        run_timeout drmq-recv in -g g --ordered --lease 1s --timeout 2s -e --to out --exec cat
+        [[ $status == [145] ]]
+        says 'Cannot commit the output'
+}
