@@ -116,9 +116,9 @@ leads_nothing() { # NODE
         [ -n "$leaders" ] && ! grep -qx "$1" <<<"$leaders"
 }
 
-@test "a node is replaced by an empty one at another address" {
+@test "a node is replaced by an empty one at another address, and the old one stops if it returns" {
         cluster_kill 3
-        cluster_wipe 3
+        mv "$(cluster_data 3)" "$BATS_TEST_TMPDIR/old"
         cluster_ports 1 >"$cluster/3/port"
         run_timeout drmqctl node replace 3 "$(cluster_address 3)" --yes
         expect 0
@@ -127,6 +127,13 @@ leads_nothing() { # NODE
         cluster_until 60 has_voters 1 '1 2 3'
         settle
         [ "$(drmqctl nodes --json | jq -r 'select(.node == 3).address')" = "$(cluster_address 3)" ]
+
+        # Only the leader can tell it. That one has the same id, and an address that the old node does not know.
+        cluster_until 30 drmqctl transfer-leader 0 --to 3
+        XDG_RUNTIME_DIR=$BATS_TEST_TMPDIR run_timeout drmqd --node "$(cluster_name old)" --data-dir "$BATS_TEST_TMPDIR/old" \
+                --port "$(cluster_ports 1)"
+        expect 77
+        says 'this data directory was replaced'
 }
 
 @test "shards are added, and a topic is spread over them" {

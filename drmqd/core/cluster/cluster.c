@@ -286,7 +286,7 @@ static void link_nodes(struct broker *b) {
 
         if (c->nodes.n_nodes == 0)
                 return; /* it has not come yet: those that are named lead to it */
-        nodes = new0(struct peer_node, 2 * c->nodes.n_nodes);
+        nodes = new0(struct peer_node, 2 * c->nodes.n_nodes + 1);
         if (!nodes) {
                 b->n_cluster_changes = UINT64_MAX; /* at the next event */
                 return;
@@ -308,6 +308,8 @@ static void link_nodes(struct broker *b) {
                     node->id != datadir_identity(b->datadir)->node_id)
                         nodes[n++] = (struct peer_node){ .address = address_of(b, node) };
         }
+        if (b->is_doubted && b->lost_leader)
+                nodes[n++] = (struct peer_node){ .address = b->lost_leader };
         if (peers_set(b->peers, nodes, n) == -ENOMEM) /* else the addresses were judged */
                 b->n_cluster_changes = UINT64_MAX;
 }
@@ -411,7 +413,12 @@ static void on_lost_answer(struct peer_call *c, int error, const struct frame *a
 
         if (m->error->code == DRMQ_ERROR_REMOVED)
                 on_refused(b, -EKEYREVOKED, m->error->text);
-        else if (m->error->code == DRMQ_ERROR_BUSY) {
+        else if (m->error->code == DRMQ_ERROR_NOT_LEADER && m->error->leader[0]) {
+                /* The leader may have joined or moved while this node was away, or be its replacement. */
+                mem_free(b->lost_leader);
+                b->lost_leader = mem_strdup(m->error->leader);
+                link_nodes(b);
+        } else if (m->error->code == DRMQ_ERROR_BUSY) {
                 /* It decides, and may have to hear of the shards first: what it hears is soon old. */
                 b->lost_next--;
                 (void) io_timer_set(
@@ -463,10 +470,13 @@ static void on_lost(struct io_timer *t, void *userdata) {
         m.address = b->advertise;
         q.self = &m;
         q.belongs = true;
-        for (size_t i = 0; i < n && !peer_call_is_pending(&b->lost_call); i++) {
-                struct peer_status st;
+        for (size_t i = 0; i < 2 * n && !peer_call_is_pending(&b->lost_call); i++) {
+                /* Every second turn is the leader's, so that a wrong address cannot block the others. */
+                const size_t turn = b->lost_next++;
+                struct peer_status st = { .address = b->lost_leader };
 
-                peers_status(b->peers, b->lost_next++ % n, &st);
+                if (turn % 2 == 0)
+                        peers_status(b->peers, turn / 2 % n, &st);
                 b->lost_call = (struct peer_call){ .on_done = on_lost_answer, .userdata = b };
                 if (st.has_bulk)
                         (void) peers_call(b->peers,
@@ -594,6 +604,7 @@ void cluster_free(struct broker *b) {
         peers_call_cancel(&b->address_call);
         peers_call_cancel(&b->lost_call);
         io_timer_cancel(b->io, &b->lost_timer);
+        b->lost_leader = mem_free(b->lost_leader);
         b->drive = drive_free(b->drive);
         b->mesh = mesh_free(b->mesh);
         b->birth = birth_free(b->birth);

@@ -184,10 +184,11 @@ struct broker {
         struct io_timer address_timer; /* it is told again */
         struct io_timer lost_timer;    /* cluster.c: nobody is known to lead */
         struct peer_call lost_call;    /* whether we belong to the cluster still */
-        size_t lost_next;              /* who is asked next */
-        bool is_doubted;               /* nobody leads, or others say that we were replaced */
-        bool goes_by_names;            /* … and it is dialed where the command line says */
-        struct peer_node *named;       /* that: who was named, and where */
+        char *lost_leader;  /* the address of the leader, according to a follower; may be NULL */
+        size_t lost_next;   /* who is asked next */
+        bool is_doubted;    /* nobody leads, or others say that we were replaced */
+        bool goes_by_names; /* … and it is dialed where the command line says */
+        struct peer_node *named; /* that: who was named, and where */
         size_t n_named;
         struct birth *birth;               /* cluster.c; NULL: it was alone when it was born */
         struct state *no_state;            /* of a node that belongs to no cluster yet */

@@ -203,7 +203,9 @@ enum drmq_error peer_judge(const struct peer_hello *mine,
         mine_text = cluster_text(my_cluster, mine->cluster_id);
         theirs_text = cluster_text(their_cluster, theirs->cluster_id);
 
-        if (theirs->node_id == mine->node_id) {
+        /* A replaced node may ask its replacement whether it is still a member. */
+        if (theirs->node_id == mine->node_id &&
+            (theirs->lane != PEER_ASK || is_limited || theirs->incarnation == mine->incarnation)) {
                 say(dest,
                     "Node %" PRIu64 " at %s has the same ID as the node at %s: %s",
                     theirs->node_id,
