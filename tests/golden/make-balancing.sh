@@ -4,26 +4,11 @@
 # tests/golden/make-balancing.sh NAME BIN: like make.sh, for a paused balancer and a pinned leader.
 #
 #     stopped.tar.gz     the directory "data"
-set -euo pipefail
+. "$(dirname "$0")/prelude.bash"
 
-name=${1:?usage: make-balancing.sh NAME BIN}
-bin=$(realpath "${2:?usage: make-balancing.sh NAME BIN}")
-out=$(realpath "$(dirname "$0")")/$name
-mkdir "$out"
-work=$(mktemp -d)
-export PATH=$bin:$PATH XDG_RUNTIME_DIR=$work DRMQ_BROKERS=unix:$work/socket
-
-drmqd --node golden --data-dir "$work/data" --port 0 --listen "unix:$work/socket" --set log.segment_size=1M \
-        >"$work/log" 2>&1 &
-pid=$!
-trap 'kill "$pid" 2>/dev/null || true; rm -rf "$work"' EXIT
-mkfifo "$work/pause"
-await() { timeout 60 bash -c "until $1; do read -r -t 0.1 _ <>$work/pause || true; done" >/dev/null 2>&1; }
-await 'drmqctl leader'
+start
 
 drmqctl balance pause
 drmqctl transfer-leader 1 --to 1
 await 'drmqctl balance | grep -q pinned'
-kill "$pid"
-wait "$pid"
-tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner -cf - data | gzip -n9 >"$out/stopped.tar.gz"
+save TERM stopped

@@ -4,22 +4,9 @@
 # tests/golden/make-kafka-groups.sh NAME BIN: like make.sh, for offsets with Kafka's extras and a member with a pattern.
 #
 #     stopped.tar.gz     the directory "data"
-set -euo pipefail
+. "$(dirname "$0")/prelude.bash"
 
-name=${1:?usage: make-kafka-groups.sh NAME BIN}
-bin=$(realpath "${2:?usage: make-kafka-groups.sh NAME BIN}")
-out=$(realpath "$(dirname "$0")")/$name
-mkdir "$out"
-work=$(mktemp -d)
-export PATH=$bin:$PATH XDG_RUNTIME_DIR=$work DRMQ_BROKERS=unix:$work/socket
-
-drmqd --node golden --data-dir "$work/data" --listen 127.0.0.1:0 --listen "unix:$work/socket" --set log.segment_size=1M \
-        >"$work/log" 2>&1 &
-pid=$!
-trap 'kill "$pid" 2>/dev/null || true; rm -rf "$work"' EXIT
-mkfifo "$work/pause"
-await() { timeout 60 bash -c "until $1; do read -r -t 0.1 _ <>$work/pause || true; done" >/dev/null 2>&1; }
-await 'drmqctl leader'
+start
 
 drmqctl topics create t --partitions 2
 KAFKA=$(grep -om1 '127.0.0.1:[0-9]*' "$work/log") PYTHONPATH=$out/../../kafka /usr/bin/python3 -B - <<'END'
@@ -27,6 +14,4 @@ from group_protocol import Consumer
 c = Consumer("members", "a", topics=["named"], regex="t.*", assignor="range")
 assert c.error == 0 and c.commit("offsets", "t", {0: -2, 1: 0}, epoch=7) == [0, 0]
 END
-kill "$pid"
-wait "$pid"
-tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner -cf - data | gzip -n9 >"$out/stopped.tar.gz"
+save TERM stopped

@@ -4,23 +4,9 @@
 # tests/golden/make-schedules.sh NAME BIN: like make.sh, for a log with every operation on schedules.
 #
 #     stopped.tar.gz     the directory "data"
-set -euo pipefail
+. "$(dirname "$0")/prelude.bash"
 
-name=${1:?usage: make-schedules.sh NAME BIN}
-bin=$(realpath "${2:?usage: make-schedules.sh NAME BIN}")
-out=$(realpath "$(dirname "$0")")/$name
-mkdir "$out"
-work=$(mktemp -d)
-pid=
-trap '[ -z "$pid" ] || kill "$pid"; rm -rf "$work"' EXIT
-export PATH=$bin:$PATH XDG_RUNTIME_DIR=$work DRMQ_BROKERS=unix:$work/socket
-mkfifo "$work/pause"
-
-await() { timeout 60 bash -c "until $1; do read -r -t 0.1 _ <>$work/pause || true; done" >/dev/null 2>&1; }
-
-drmqd --node golden --data-dir "$work/data" --port 0 --listen "unix:$work/socket" --set log.segment_size=1M >"$work/log" 2>&1 &
-pid=$!
-await 'drmqctl leader'
+start
 
 drmqctl schedules add often jobs --every 1s --key k --value v --header a=b
 timeout 60 drmq-recv jobs -n 2
@@ -33,7 +19,4 @@ drmqctl schedules run gone
 drmqctl schedules remove gone
 await "drmqctl log dump $work/data | grep 'forget schedule'"
 
-kill "$pid"
-wait "$pid"
-pid=
-tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner -cf - data | gzip -n9 >"$out/stopped.tar.gz"
+save TERM stopped

@@ -9,25 +9,11 @@
 #     stopped.tar.gz     the directory "data"
 #     backup.tar.zst     an archive of the running node
 #     messages.gz        topic, partition, offset, timestamp, key and value of all messages
-set -euo pipefail
+. "$(dirname "$0")/prelude.bash"
 
-name=${1:?usage: make-store.sh NAME BIN}
-bin=$(realpath "${2:?usage: make-store.sh NAME BIN}")
-out=$(realpath "$(dirname "$0")")/$name
-mkdir "$out"
-work=$(mktemp -d)
-pids=()
-trap 'kill "${pids[@]}" 2>/dev/null || true; rm -rf "$work"' EXIT
-export PATH=$bin:$PATH XDG_RUNTIME_DIR=$work DRMQ_BROKERS=unix:$work/socket
-
-mkfifo "$work/pause"
-await() { timeout 60 bash -c "until $1; do read -r -t 0.1 _ <>$work/pause || true; done" >/dev/null 2>&1; }
 filler() { head -c "$1" /dev/zero | tr '\0' x | fold -w 9999; }
 
-drmqd --node golden --data-dir "$work/data" --port 0 --listen "unix:$work/socket" --set log.segment_size=1M \
-        >"$work/log" 2>&1 &
-pids+=($!)
-await 'drmqctl leader'
+start
 drmq-gateway --listen 127.0.0.1:0 >"$work/gateway" 2>&1 &
 pids+=($!)
 await "grep -q 'Listening on http' $work/gateway"
@@ -63,8 +49,6 @@ for topic in kept sized jobs cut prices; do
 done | gzip -n9 >"$out/messages.gz"
 drmq-snapshot create --name golden --level 19 --to "$out/backup.tar.zst"
 chmod 644 "$out/backup.tar.zst"
-kill "${pids[@]}"
-wait
-tar -C "$work" -czf "$out/stopped.tar.gz" data
+save TERM stopped
 drmqctl log dump "$work/data" --groups | grep '	pack	'
 ls -l "$out"

@@ -8,29 +8,7 @@
 #     early.tar.gz       the directory "data" after the first transaction
 #     killed.tar.gz      with the other transactions only in the log
 #     stopped.tar.gz     with all of them in checkpoints
-set -euo pipefail
-
-name=${1:?usage: make-transactions.sh NAME BIN}
-bin=$(realpath "${2:?usage: make-transactions.sh NAME BIN}")
-out=$(realpath "$(dirname "$0")")/$name
-mkdir "$out"
-work=$(mktemp -d)
-export PATH=$bin:$PATH XDG_RUNTIME_DIR=$work DRMQ_BROKERS=unix:$work/socket
-mkfifo "$work/pause"
-trap 'kill "$pid" 2>/dev/null || true; rm -rf "$work"' EXIT
-
-start() {
-        drmqd --node golden --data-dir "$work/data" --port 0 --listen "unix:$work/socket" --set log.segment_size=1M \
-                >"$work/log" 2>&1 &
-        pid=$!
-        timeout 60 bash -c "until drmqctl leader; do read -r -t 0.1 _ <>$work/pause || true; done" >/dev/null 2>&1
-}
-
-save() { # SIGNAL NAME
-        kill "-$1" "$pid"
-        wait "$pid" || [ "$1" = KILL ]
-        tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner -cf - data | gzip -n9 >"$out/$2.tar.gz"
-}
+. "$(dirname "$0")/prelude.bash"
 
 transact() { # VALUE...
         /usr/bin/python3 - "$(sed -n 's/.*Listening on \(127\.0\.0\.1:[0-9]*\).*/\1/p' "$work/log")" "$@" <<'END'
