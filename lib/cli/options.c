@@ -110,6 +110,7 @@ void options_init(struct options *o, const struct program *p, int argc, char **a
 
 int options_error(const struct options *o, const char *format, ...) {
         char text[LOG_TEXT_MAX / 2];
+        const struct verb *v;
         va_list ap;
 
         assert(o);
@@ -126,7 +127,8 @@ int options_error(const struct options *o, const char *format, ...) {
 
                 return log_error_errno(-EINVAL, "%s: %s", o->origin, colon ? colon + 2 : text);
         }
-        log_error("%s; see %s --help", text, o->program->name);
+        v = verbs_match(o->program, (char **) o->words, o->n_words, /* ret_n_words= */ NULL);
+        log_error("%s; see %s --help%s%s", text, o->program->name, v ? " " : "", v ? v->name : "");
         return -EINVAL;
 }
 

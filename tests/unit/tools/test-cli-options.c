@@ -243,9 +243,9 @@ TEST(verbs_that_do_not_fit_are_refused) {
         START(&o, "thing", "drop");
         refuse(&o, "'thing' has no verb 'drop'; use one of take, list; see tool --help");
         START(&o, "thing", "take");
-        refuse(&o, "'thing take' needs NAME; see tool --help");
+        refuse(&o, "'thing take' needs NAME; see tool --help thing take");
         START(&o, "thing", "take", "a", "b");
-        refuse(&o, "'thing take': unexpected argument 'b'; see tool --help");
+        refuse(&o, "'thing take': unexpected argument 'b'; see tool --help thing take");
         START(&o, "status", "--force");
-        refuse(&o, "'status' does not accept --force; see tool --help");
+        refuse(&o, "'status' does not accept --force; see tool --help status");
 }
