@@ -4,6 +4,7 @@
  * thread pool. */
 
 #include "base/alloc.h"
+#include "base/text/base64.h"
 #include "base/text/format.h"
 #include "dlq/job-text.h"
 #include "dlq/letters.h"

@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/crc32c.h"
+#include "base/text/base64.h"
 #include "base/text/format.h"
 
 struct token {

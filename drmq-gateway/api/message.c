@@ -3,6 +3,7 @@
 #include "drmq-gateway/api/message.h"
 
 #include "base/alloc.h"
+#include "base/text/base64.h"
 #include "base/text/format.h"
 #include "cli/shown.h"
 

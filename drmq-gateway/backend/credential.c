@@ -9,6 +9,7 @@
 #include <strings.h>
 
 #include "base/alloc.h"
+#include "base/text/base64.h"
 #include "base/text/format.h"
 
 /* Room for both fields with every byte escaped. */

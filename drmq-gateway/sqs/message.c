@@ -14,6 +14,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "base/text/base64.h"
 #include "base/text/format.h"
 #include "base/text/parse.h"
 #include "dlq/letters.h"

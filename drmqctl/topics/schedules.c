@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/text/format.h"
 #include "base/logging.h"
+#include "base/text/base64.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/schedule-state.h"

@@ -19,38 +19,6 @@ struct keys {
         uint8_t client[SCRAM_KEY_MAX], stored[SCRAM_KEY_MAX], server[SCRAM_KEY_MAX];
 };
 
-static const char base64_digits[] =
-        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-
-void base64_write(char *dest, const void *p, size_t n) {
-        (void) EVP_EncodeBlock((unsigned char *) dest, p, (int) n);
-}
-
-ssize_t base64_read(const char *text, size_t n, uint8_t *dest, size_t n_dest) {
-        unsigned bits = 0, n_bits = 0;
-        size_t length = 0;
-
-        if (n % 4 != 0)
-                return -EBADMSG;
-        for (unsigned i = 0; i < 2 && n > 0 && text[n - 1] == '='; i++)
-                n--;
-        for (size_t i = 0; i < n; i++) {
-                const char *digit = memchr(base64_digits, text[i], sizeof(base64_digits) - 1);
-
-                if (!digit)
-                        return -EBADMSG;
-                bits = (bits << 6 | (unsigned) (digit - base64_digits)) & 0xffff;
-                n_bits += 6;
-                if (n_bits < 8)
-                        continue;
-                if (length == n_dest)
-                        return -EBADMSG;
-                n_bits -= 8;
-                dest[length++] = (uint8_t) (bits >> n_bits);
-        }
-        return (ssize_t) length;
-}
-
 /* Keys */
 
 static const EVP_MD *digest_of(enum scram_hash hash) {

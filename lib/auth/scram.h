@@ -13,6 +13,7 @@
  */
 
 #include "base/bytes.h"
+#include "base/text/base64.h"
 
 #define SCRAM_KEY_MAX 64u
 #define SCRAM_SALT_BYTES 16u
@@ -125,9 +126,3 @@ int plain_parse(const void *message,
                 size_t n,
                 char ret_user[static SCRAM_NAME_MAX + 1],
                 char ret_password[static PASSWORD_BYTES_MAX + 1]);
-
-/* Padded base64. @dest needs BASE64_BYTES(n) bytes. */
-#define BASE64_BYTES(n) (((n) + 2) / 3 * 4 + 1)
-void base64_write(char *dest, const void *p, size_t n);
-/* Return: the number of bytes; -EBADMSG if it is malformed or does not fit. */
-ssize_t base64_read(const char *text, size_t n, uint8_t *dest, size_t n_dest);

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/alloc.h"
+#include "base/text/base64.h"
 #include "base/text/text.h"
 #include "cli/interrupt.h"
 
@@ -183,19 +184,14 @@ void writer_put_json(struct writer *w, const char *s, size_t n) {
 }
 
 void writer_put_base64(struct writer *w, const void *p, size_t n) {
-        static const char alphabet[] =
-                "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-        const uint8_t *s = p;
+        enum { CHUNK = 3 * 256 }; /* a multiple of 3 needs no padding */
+        char text[BASE64_BYTES(CHUNK)];
 
-        for (; n > 0; s += MIN(n, (size_t) 3), n -= MIN(n, (size_t) 3)) {
-                uint32_t v = (uint32_t) s[0] << 16 | (n > 1 ? (uint32_t) s[1] << 8 : 0) |
-                             (n > 2 ? s[2] : 0);
-                char group[4] = { alphabet[v >> 18],
-                                  alphabet[v >> 12 & 63],
-                                  n > 1 ? alphabet[v >> 6 & 63] : '=',
-                                  n > 2 ? alphabet[v & 63] : '=' };
+        for (size_t i = 0; i < n; i += CHUNK) {
+                const size_t k = MIN(n - i, (size_t) CHUNK);
 
-                writer_put(w, group, sizeof(group));
+                base64_write(text, (const uint8_t *) p + i, k);
+                writer_put(w, text, BASE64_BYTES(k) - 1);
         }
 }
 

@@ -164,10 +164,6 @@ bool session_is_full(const struct session *s) {
         return s->is_full;
 }
 
-struct io *session_io(const struct session *s) {
-        return s->io;
-}
-
 const struct address *session_address(const struct session *s) {
         return s->state == SESSION_IDLE ? NULL : bootstrap_current(&s->bootstrap);
 }

@@ -140,7 +140,6 @@ bool session_is_idle(const struct session *s);
 bool session_is_busy(const struct session *s);
 /* No more produce requests for now; small ones always fit. */
 bool session_is_full(const struct session *s);
-struct io *session_io(const struct session *s);
 /* Where it is connected to, or was last; borrows; NULL before the first attempt. */
 const struct address *session_address(const struct session *s);
 /* Why there is no connection, in words (bootstrap_describe()). Return: a negative errno that says

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "base/text/base64.h"
 #include "base/text/format.h"
 #include "base/text/parse.h"
 

@@ -1062,10 +1062,6 @@ uint64_t raft_leader(const struct raft *r) {
         return r->leader;
 }
 
-uint64_t raft_leader_incarnation(const struct raft *r) {
-        return r->leader_incarnation;
-}
-
 uint64_t raft_commit_index(const struct raft *r) {
         return r->commit_index;
 }

@@ -384,7 +384,6 @@ enum raft_role raft_role(const struct raft *r);
 const char *raft_role_name(enum raft_role role);
 uint64_t raft_term(const struct raft *r);
 uint64_t raft_leader(const struct raft *r); /* node id; 0: none known */
-uint64_t raft_leader_incarnation(const struct raft *r);
 uint64_t raft_commit_index(const struct raft *r);
 uint64_t raft_last_index(const struct raft *r);
 /* The index of this leader's no-op: once it is applied, requests may be taken. 0 where we do not

@@ -5,6 +5,7 @@
 
 #include "auth/scram.h"
 #include "auth/token.h"
+#include "base/text/base64.h"
 #include "drmqd/core/front/http.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);

@@ -23,10 +23,3 @@ char *format_incarnation(char dest[static FORMAT_MAX], uint64_t incarnation);
 /* "host:port", "[v6]:port" or "unix:/path" as a new string; NULL: no memory. */
 struct address;
 char *format_address(const struct address *a);
-
-/* Base64 (RFC 4648 section 4, with padding, no line breaks). Returns a new string; NULL: no
- * memory. */
-char *base64_encode(const void *p, size_t n);
-/* @n characters at @s. Returns new bytes (a NUL follows them). -EINVAL on any foreign character, on
- * missing padding, and where the last character has bits that say nothing; -ENOMEM. */
-int base64_decode(const char *s, size_t n, uint8_t **ret, size_t *ret_n);

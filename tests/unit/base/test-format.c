@@ -7,6 +7,7 @@
 #include "base/text/format.h"
 #include "base/text/parse.h"
 #include "base/random.h"
+#include "base/text/base64.h"
 #include "tests/lib/test.h"
 
 TEST(bytes) {

@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/text/format.h"
 #include "base/random.h"
+#include "base/text/base64.h"
 #include "drmq-gateway/sqs/message.h"
 #include "tests/lib/test.h"
 
