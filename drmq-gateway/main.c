@@ -12,10 +12,10 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/options.h"
-#include "drmq-gateway/api/openapi.h"
 #include "loop/journal.h"
 
 #include "drmq-gateway/backend/backend.h"
+#include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/server/https.h"
 #include "drmq-gateway/server/listen.h"
 #include "drmq-gateway/server/routes.h"

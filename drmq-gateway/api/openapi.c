@@ -2,8 +2,6 @@
 
 /* GET /openapi.json: the files of openapi/, which the Makefile embeds, and the tables of settings. */
 
-#include "drmq-gateway/api/openapi.h"
-
 #include "base/logging.h"
 #include "base/settings.h"
 #include "drmq-gateway/server/areas.h"

@@ -41,3 +41,6 @@
 
 #define DECLARE_AREA(name) extern const struct area name##_area;
 AREAS(DECLARE_AREA)
+
+/* Returns the OpenAPI document of all areas, or NULL after logging why it cannot be built. */
+json_t *openapi_document(void);
