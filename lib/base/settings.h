@@ -55,7 +55,7 @@ extern const struct setting_def topic_setting_defs[TOPIC_SETTINGS];
 extern const struct setting_def group_setting_defs[DRMQ_GROUP_KEYS];
 
 #define SETTING_FOREACH(d, defs)                                                                   \
-        for (const struct setting_def *d = (defs); (d) < (defs) + ELEMENTSOF(defs); (d)++)
+        for (const struct setting_def *(d) = (defs); (d) < (defs) + ELEMENTSOF(defs); (d)++)
 
 /* Returns NULL if this version does not know the key. */
 const struct setting_def *topic_setting_def(uint32_t key);
