@@ -8,20 +8,22 @@
 
 /* Zero-initialize it. */
 struct cold_objects {
-        struct needed_object {
-                char key[COLD_KEY_MAX];
-                uint64_t n_bytes;
-        } * all;
-        size_t n, n_allocated;
+        struct state *states[SHARD_NUMBER_MAX + 1]; /* by shard; NULL: it needs no object */
+        const struct state *metadata;               /* borrowed until the check; may be NULL */
+        size_t n;
         bool is_incomplete; /* the catalog of a shard could not be read */
         bool is_checked;
         size_t n_missing; /* if it is checked */
 };
 
 void cold_objects_done(struct cold_objects *c);
-/* Adds the objects of a shard that have live messages. Return: 0; -ENOMEM, logged. */
-int cold_objects_add(struct cold_objects *c, const struct state *s, uint64_t shard);
-/* Looks each one up, and logs those that are missing or have the wrong size.
+/* Adds the objects of a shard that have live messages, and takes *@s if there are any.
+ * Return: 0; -EBADMSG, logged. */
+int cold_objects_add(struct cold_objects *c,
+                     struct state **s,
+                     uint64_t shard,
+                     const struct state *metadata);
+/* Looks each one up, or what has replaced it according to the bucket's catalog, and logs the missing messages.
  * Return: 0; a negative errno, logged, if the bucket cannot tell. */
 int cold_objects_check(struct cold_objects *c, struct io_bucket *b);
 /* Says that an archive depends on the objects, and checks them at @url unless that is NULL. Returns as above. */

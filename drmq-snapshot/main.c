@@ -85,8 +85,10 @@ static const struct verb_option restore_options[] = {
         { "data-dir", "DIR", "the data directory to create", .text = &arg_tool.data_dir },
         { "from-bucket",
           "URL",
-          "use the cold data at URL, not an archive",
-          .text = &arg_tool.from_bucket },
+          "restore the cold data and the state at URL",
+          .text = &arg_tool.from_bucket,
+          .excludes = "bucket" },
+        OPTION_BUCKET,
         { "accept-split",
           NULL,
           "accept transactions that may be incomplete",
@@ -225,8 +227,8 @@ static int parse_argv(int argc, char **argv) {
                 return options_error(&o, "--level needs --to: only archives are compressed");
         if (arg_verb->run == list_run && arg_n_args > 0 && !s3_is_url(arg_args[0]))
                 return options_error(&o, "list takes no argument but the URL of a bucket");
-        if (arg_verb->run == restore_run && (arg_n_args > 0) == (arg_tool.from_bucket != NULL))
-                return options_error(&o, "restore needs either FILE... or --from-bucket");
+        if (arg_verb->run == restore_run && arg_n_args == 0 && !arg_tool.from_bucket)
+                return options_error(&o, "restore needs FILE..., --from-bucket or both");
         if (arg_verb->run == restore_run && !arg_tool.data_dir)
                 return options_error(&o, "restore needs --data-dir");
         return 0;

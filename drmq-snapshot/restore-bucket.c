@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Builds a node's directory from the checkpoints that a cluster has uploaded to its bucket. Each shard gets
- * its newest checkpoint, an empty log after it, and a store without packs. Nothing is written to the bucket.
+ * Builds a node's directory from the catalogs that a cluster has published in its bucket, and from the archives that
+ * have been unpacked into it, if any. Nothing is written to the bucket.
  *
- *  I1  Partitions keep their end offsets, so no offset that the checkpoint knows is assigned again. The
- *      messages that were not uploaded become a deleted range, and are reported.
+ *  I1  Each shard gets the newer of the two states, and the messages of both (offline/rebuild.h).
  *  I2  The result is a new cluster, which starts closed, because a revocation may be among the lost changes.
  */
 #include <inttypes.h>
@@ -14,28 +13,24 @@
 #include "base/alloc.h"
 #include "base/text/format.h"
 #include "base/logging.h"
+#include "catalog/catalog.h"
 #include "cli/exit-code.h"
+#include "cli/interrupt.h"
 #include "drmq-snapshot/bucket.h"
 #include "drmq-snapshot/cold-objects.h"
 #include "drmq-snapshot/metadata.h"
 #include "drmq-snapshot/restore.h"
 #include "io/io-posix.h"
-#include "log/checkpoint.h"
-#include "log/store/cold-marker.h"
-#include "log/hardstate.h"
-#include "log/recovery.h"
-#include "log/store/store.h"
+#include "offline/rebuild.h"
 #include "offline/recover.h"
 #include "offline/staging.h"
 #include "offline/transactions.h"
-
-#define CHECKPOINT_BYTES_MAX ((size_t) 4 << 30)
-#define CANDIDATES_MAX 4u
 
 struct restore {
         struct io *io;
         struct io_bucket *bucket;
         struct staging *staging;
+        const struct manifest *archive; /* the first one; NULL: there is none */
         struct cold_marker marker;
         struct state *metadata;
         uint64_t shards[SHARD_NUMBER_MAX + 1]; /* that were restored; ascending */
@@ -59,138 +54,10 @@ static void restore_done(struct restore *d) {
         io_posix_free(d->io);
 }
 
-/* ---- Finding checkpoints ---- */
+/* ---- Shards ---- */
 
-/* The newest first. */
-struct candidates {
-        struct candidate {
-                uint64_t index;
-                struct io_bucket_object object;
-        } all[CANDIDATES_MAX];
-        size_t n;
-};
-
-static int note_candidate(void *userdata, const struct io_bucket_object *o) {
-        struct candidates *c = userdata;
-        uint64_t index;
-
-        if (!checkpoint_name_parse(strrchr(o->key, '/') + 1, &index))
-                return 0;
-        memmove(c->all + 1, c->all, (CANDIDATES_MAX - 1) * sizeof(c->all[0]));
-        c->all[0] = (struct candidate){ index, *o };
-        c->n = MIN(c->n + 1, (size_t) CANDIDATES_MAX);
-        return 0;
-}
-
-/* The file only passes through @dir, because checkpoint_read() verifies files. */
-static int decode(struct restore *d,
-                  const char *dir,
-                  uint64_t shard,
-                  uint64_t index,
-                  struct slice bytes,
-                  struct state **ret) {
-        _cleanup_(mem_freep) char *path = checkpoint_path(dir, index);
-        _cleanup_(io_file_unrefp) struct io_file *file = NULL;
-        _cleanup_(checkpoint_done) struct checkpoint c = { 0 };
-        _cleanup_(state_freep) struct state *s = NULL;
-        int r;
-
-        r = path ? io_open(d->io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file) : -ENOMEM;
-        if (r < 0)
-                return r;
-        r = io_pwrite(file, bytes.data, bytes.size, /* pos= */ 0);
-        if (r >= 0)
-                r = checkpoint_read(d->io, path, shard, index, &c);
-        (void) io_unlink(d->io, path);
-        if (r >= 0)
-                r = state_new(&s);
-        if (r >= 0)
-                r = state_decode(s, c.body, c.body_bytes);
-        if (r < 0)
-                return r;
-        s->index = c.index;
-        s->term = c.term;
-        s->time_ms = c.append_time_ms;
-        *ret = TAKE_PTR(s);
-        return 0;
-}
-
-/* Return: 1; 0 it is corrupt or gone; a negative errno. All but 1 are logged. */
-static int download(struct restore *d,
-                    const char *dir,
-                    uint64_t shard,
-                    const struct candidate *c,
-                    struct state **ret) {
-        _cleanup_(mem_freep) void *bytes = NULL;
-        struct io_bucket_error error;
-        size_t n = 0;
-        int r;
-
-        r = io_bucket_get_all(d->bucket, c->object.key, CHECKPOINT_BYTES_MAX, &bytes, &n, &error);
-        if (r < 0 && error.cause != IO_BUCKET_NO_KEY)
-                return bucket_log_error(&error, "read", c->object.key);
-        r = r < 0 ? -EBADMSG
-                  : decode(d,
-                           dir,
-                           shard,
-                           c->index,
-                           (struct slice){ .data = bytes, .size = n },
-                           ret);
-        if (r == -EPROTONOSUPPORT)
-                return log_error_errno(r, "%s was written by a newer version", c->object.key);
-        if (r != -EBADMSG)
-                return r < 0 ? log_error_errno(r, "Cannot load %s: %m", c->object.key) : 1;
-        log_warning("%s is corrupt or gone, so an older state is used if there is one",
-                    c->object.key);
-        d->has_fallen_back = true;
-        return 0;
-}
-
-/* A cluster that has just taken over may have no checkpoints of its own yet.
- * Return: 1; 0 there is none; a negative errno, logged. */
-static int load_shard(
-        struct restore *d, const char *dir, uint64_t shard, struct state **ret, int64_t *ret_ms) {
-        int r = 0;
-
-        for (size_t i = 0; r == 0 && i < d->marker.n_ids; i++) {
-                char prefix[COLD_KEY_MAX], start[COLD_KEY_MAX + 16];
-                struct candidates c = { 0 };
-
-                (void) snprintf(start,
-                                sizeof(start),
-                                "%scheckpoint-",
-                                cold_prefix(prefix, d->marker.ids[i], shard));
-                r = bucket_walk(d->bucket, start, note_candidate, &c);
-                for (size_t k = 0; r == 0 && k < c.n; k++) {
-                        r = download(d, dir, shard, c.all + k, ret);
-                        *ret_ms = c.all[k].object.modified_ms;
-                }
-        }
-        return r;
-}
-
-/* ---- Changing the states ---- */
-
-/* I2 */
-static int close_cluster(struct state *s) {
-        _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
-        int r;
-
-        (void) review_write_loss(&w, s);
-        r = byte_writer_result(&w);
-        return r < 0 ? r
-                     : state_apply(s,
-                                   &(const struct entry){
-                                           .index = s->index + 1,
-                                           .term = s->term,
-                                           .append_time_ms = s->time_ms,
-                                           .kind = ENTRY_ADMIN,
-                                           .body = w.data,
-                                           .body_bytes = (uint32_t) w.size,
-                                   });
-}
-
-static void report_lost(struct restore *d, const struct partition *p, uint64_t first) {
+static void report_lost(void *userdata, const struct partition *p, uint64_t first) {
+        struct restore *d = userdata;
         const struct topic_partition *tp = state_topic_partition(d->metadata, p->id);
 
         if (!tp)
@@ -203,116 +70,77 @@ static void report_lost(struct restore *d, const struct partition *p, uint64_t f
         output_number(d->lost_rows, p->next_offset - first);
 }
 
-/* I1 */
-static int forget_local_messages(struct restore *d, struct state *s, struct partition *p) {
-        const uint64_t first = partition_upload_offset(p);
-        struct partition_policy *pp = &p->policy;
+/* I1. Loads the catalog. Return: 1 its state is to be used; 0; a negative errno, logged. */
+static int choose(struct restore *d, struct catalog *c, const struct state *backup) {
+        int r = catalog_load(c);
 
-        p->cold.local_offset = p->cold.cold_offset;
-        if (first >= p->next_offset)
-                return 0;
-        report_lost(d, p, first);
-        /* Otherwise a message that is sent again would be taken for a duplicate. */
-        state_forget_producers(s);
-        if (first == p->first_offset)
-                return partition_trim(s, p, p->next_offset, /* n_bytes= */ 0);
-
-        while (pp->n_dead > 0 && pp->dead[pp->n_dead - 1].first >= first)
-                pp->n_dead--;
-        if (pp->n_dead > 0 && pp->dead[pp->n_dead - 1].end >= first)
-                pp->dead[pp->n_dead - 1].end = p->next_offset;
-        else if (pp->n_dead < DEAD_RANGES_MAX) {
-                if (!grow(pp->dead, pp->n_dead_allocated, pp->n_dead + 1))
-                        return -ENOMEM;
-                pp->dead[pp->n_dead++] = (struct offset_range){ first, p->next_offset };
+        if (r >= 0 && c->may_be_stale) {
+                log_error("The last saved state of shard %" PRIu64
+                          " is corrupt or cannot be identified, so an older one may be restored",
+                          c->shard);
+                d->has_fallen_back = true;
         }
-        partition_recount(s, p);
-        return 0;
+        if (r > 0 && backup) {
+                if (backup->index >= c->state->index && backup->time_ms >= c->state->time_ms)
+                        return 0;
+                r = catalog_continues(c, backup);
+                if (r == 0)
+                        return log_error_errno(
+                                -EXDEV,
+                                "The archive and the bucket hold different histories of shard %" PRIu64
+                                ", so nothing was restored. Use an older archive, or only one of the two",
+                                c->shard);
+        }
+        if (r == IO_BUCKET_FAILED)
+                return bucket_log_error(c->error, "restore from", "the bucket");
+        return r < 0 ? log_error_errno(r, "Cannot load shard %" PRIu64 ": %m", c->shard) : r;
 }
 
-/* ---- Writing ---- */
-
-static int write_store(struct restore *d, const char *dir, uint64_t shard, const struct state *s) {
-        _cleanup_(store_unrefp) struct store *empty = NULL, *store = NULL;
+static int
+rebuild(struct restore *d, const char *dir, const struct catalog *c, const struct state *backup) {
+        struct byte_writer w = { 0 };
         int r;
 
-        r = store_open(d->io, dir, shard, &empty);
+        if (c->shard == 0)
+                (void) review_write_loss(&w, c->state); /* I2 */
+        r = rebuild_amend(c->state, &w);
+        if (r >= 0 && !backup)
+                r = io_mkdir(d->io, dir);
         if (r >= 0)
-                r = store_copy(empty, &store);
-        if (r < 0)
-                return r;
-        MAP_FOREACH(&s->partitions, i) {
-                const struct partition *p = CONTAINER_OF(i, struct partition, by_id);
-                struct store_partition *sp;
-
-                r = store_get_partition(store, p->id, &sp);
-                if (r < 0)
-                        return r;
-                sp->next_offset = p->next_offset;
-                sp->evicted_offset = p->cold.cold_offset;
-        }
-        store->last_index = s->index;
-        store->last_time_ms = s->time_ms;
-        return store_save(d->io, dir, store);
+                r = rebuild_shard(
+                        &(const struct rebuild){
+                                d->io, c->shard, c->state, backup, report_lost, d },
+                        dir);
+        return r < 0 ? log_error_errno(r, "Cannot write %s: %m", dir) : 0;
 }
 
-static int write_shard(struct restore *d, const char *dir, uint64_t shard, struct state *s) {
-        const bool has_store = shard != 0 && s->policies.is_enabled;
-        _cleanup_(mem_freep) char *path = mem_asprintf("%s/" HARDSTATE_FILE_NAME, dir);
-        _cleanup_(segment_unrefp) struct segment *segment = NULL;
-        _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
-        int r;
-
-        if (!has_store)
-                s->log_start_index = s->index;
-        r = path ? state_encode(s, &w) : -ENOMEM;
-        if (r >= 0)
-                r = checkpoint_write(d->io,
-                                     dir,
-                                     shard,
-                                     &(const struct checkpoint){
-                                             .index = s->index,
-                                             .term = s->term,
-                                             .append_time_ms = s->time_ms,
-                                             .body = w.data,
-                                             .body_bytes = w.size,
-                                             .may_have_store = s->policies.is_enabled,
-                                     });
-        if (r >= 0 && has_store)
-                r = write_store(d, dir, shard, s);
-        if (r >= 0)
-                r = hardstate_create(
-                        d->io, path, &(struct hardstate){ .sequence = 1, .term = s->term });
-        if (r >= 0)
-                r = recovery_create_segment(d->io, dir, shard, s->index + 1, s->term, &segment);
-        return r < 0 ? r : io_sync_dir(d->io, dir);
-}
-
-/* Return: 1; 0 the bucket has no checkpoint of it; a negative errno, logged. */
+/* Return: 1; 0 neither the bucket nor an archive has it; a negative errno, logged. */
 static int restore_shard(struct restore *d, uint64_t shard) {
         _cleanup_(mem_freep) char *dir = datadir_path_of_shard(staging_path(d->staging), shard);
+        struct io_bucket_error error;
+        _cleanup_(catalog_done) struct catalog c = {
+                .bucket = d->bucket, .marker = &d->marker, .shard = shard, .error = &error
+        };
         _cleanup_(state_freep) struct state *s = NULL;
-        int64_t saved_ms = 0;
+        int64_t saved_ms = d->archive ? d->archive->created_ms : 0;
         int r;
 
         if (!dir)
                 return log_oom();
-        r = load_shard(d, staging_path(d->staging), shard, &s, &saved_ms);
-        if (r <= 0)
+        if (interrupt_count() > 0)
+                return log_error_errno(-ECANCELED, "Interrupted");
+        r = recover_load_state(d->io, staging_path(d->staging), shard, &s);
+        if (r < 0 && r != -ENOENT)
+                return log_error_errno(r, "Cannot read %s: %m", dir);
+        r = choose(d, &c, s);
+        if (r > 0) {
+                r = rebuild(d, dir, &c, s);
+                state_free(s);
+                s = TAKE_PTR(c.state);
+                saved_ms = c.saved_ms;
+        }
+        if (r < 0 || !s)
                 return r;
-        assert(s);
-
-        r = shard == 0 ? close_cluster(s) : 0;
-        MAP_FOREACH(&s->partitions, i)
-                if (r >= 0)
-                        r = forget_local_messages(d, s, CONTAINER_OF(i, struct partition, by_id));
-        if (r >= 0)
-                r = io_mkdir(d->io, dir);
-        if (r >= 0)
-                r = write_shard(d, dir, shard, s);
-        if (r < 0)
-                return log_error_errno(r, "Cannot write %s: %m", dir);
-        r = cold_objects_add(&d->objects, s, shard);
 
         output_number(d->shard_rows, shard);
         output_time(d->shard_rows, saved_ms);
@@ -320,9 +148,10 @@ static int restore_shard(struct restore *d, uint64_t shard) {
         output_number(d->shard_rows, s->cold.object_bytes);
         d->oldest_ms = d->n_shards == 0 ? saved_ms : MIN(d->oldest_ms, saved_ms);
         d->shards[d->n_shards++] = shard;
-        if (shard == 0)
-                d->metadata = TAKE_PTR(s);
-        return r < 0 ? r : 1;
+        if (shard != 0)
+                return cold_objects_add(&d->objects, &s, shard, d->metadata) ?: 1;
+        d->metadata = TAKE_PTR(s);
+        return 1;
 }
 
 static bool has_shard(const void *userdata, uint64_t number) {
@@ -430,17 +259,20 @@ static int warn_of_losses(const struct restore *d, const struct tool *t) {
         if (d->n_lost > 0)
                 log_warning(
                         "%" PRIu64
-                        " message(s) were only on local disks, and are missing. Readers skip their offsets",
-                        d->n_lost);
+                        " message(s) were only on local disks, and are missing. Readers skip their offsets%s",
+                        d->n_lost,
+                        d->archive ? ""
+                                   : ". To get those that a backup has, also name its archive");
         if (d->objects.n_missing > 0)
                 log_error(
                         "Readers will wait for the missing objects. Put them back, or run: drmqctl cold accept-loss KEY...");
         log_warning(
                 "Whatever happened after a shard was saved is lost. The offsets of messages sent since then will be assigned again, so reset readers that store their own offsets");
-        log_warning("%s. " REVIEW_ADVICE, review_describe(review_of(d->metadata)));
+        if (review_of(d->metadata) != REVIEW_NONE)
+                log_warning("%s. " REVIEW_ADVICE, review_describe(review_of(d->metadata)));
         cold_log_takeover_advice(d->marker.ids[0]);
         return restore_reports_split(t, &d->transactions) || d->missing.n > 0 ||
-                               d->objects.n_missing > 0 || d->has_fallen_back
+                               d->objects.n_missing > 0 || d->has_fallen_back || d->n_lost > 0
                        ? EXIT_PARTLY
                        : EXIT_DONE;
 }
@@ -470,11 +302,21 @@ static int begin(struct restore *d, const struct tool *t) {
                 return r;
         if (cold_marker_load(d->bucket, &d->marker, &error) < 0)
                 return bucket_log_error(&error, "restore from", "the bucket");
-        return restore_begin(t, &d->io, &d->staging);
+        if (d->archive && !cold_marker_lists(&d->marker, d->archive->cluster_id))
+                return log_error_errno(
+                        -EXDEV,
+                        "The archive is from a cluster that has not written to %s, so nothing was restored",
+                        d->bucket->url);
+        return d->archive ? 0 : restore_begin(t, &d->io, &d->staging);
 }
 
-int restore_from_bucket(const struct tool *t) {
-        _cleanup_(restore_done) struct restore d = { 0 };
+int restore_with_bucket(const struct tool *t,
+                        struct io *io,
+                        struct staging *staging,
+                        const struct manifest *archive) {
+        _cleanup_(restore_done) struct restore d = { .io = io,
+                                                     .staging = staging,
+                                                     .archive = archive };
         struct node_identity id;
         int r;
 

@@ -65,6 +65,7 @@ struct restore {
         struct segments segments;
         struct metadata metadata; /* from the archive that shard 0 came from */
         struct missing_shards missing;
+        struct cold_objects objects;
         int fd; /* of the file that is being written; negative if the file is only checked */
         uint64_t pos;
         uint64_t flushed_pos;
@@ -81,6 +82,7 @@ static void restore_done(struct restore *d) {
                 fd_close(d->unsynced[i]);
         mem_free(d->unsynced);
         mem_free(d->shards);
+        cold_objects_done(&d->objects);
         segments_done(&d->segments);
         metadata_done(&d->metadata);
         staging_free(d->staging);
@@ -364,8 +366,6 @@ static int finish(struct restore *d, const struct manifest *m, struct node_ident
 
         byte_writer_init(&origin, MANIFEST_BYTES_MAX);
         r = manifest_format(m, &origin);
-        if (r >= 0)
-                r = write_hardstates(d);
         if (r < 0)
                 return log_error_errno(r, "Cannot finish %s: %m", d->partial);
         return restore_publish(
@@ -385,6 +385,7 @@ static int show(const struct restore *d,
                 { "Files", "files", OUTPUT_NUMBER },
                 { "Size", "bytes", OUTPUT_BYTES },
                 { "Missing shards", "missing_shards", OUTPUT_NUMBERS },
+                COLD_OBJECTS_COLUMNS,
         };
         _cleanup_(output_freep) struct output *o = NULL;
         uint64_t n_files = 0, n_bytes = 0;
@@ -401,6 +402,7 @@ static int show(const struct restore *d,
         output_number(o, n_files);
         output_number(o, n_bytes);
         missing_shards_output(&d->missing, o);
+        cold_objects_output(&d->objects, o);
         r = output_print(o, form, STDOUT_FILENO);
         return r < 0 ? log_error_errno(r, "Cannot write to stdout: %m") : 0;
 }
@@ -469,6 +471,21 @@ static void check_metadata(struct restore *d) {
                         n_topics);
 }
 
+/* The directory is of use without the bucket, so only an interruption fails the restore. */
+static int check_objects(struct restore *d, const struct tool *t) {
+        const struct state *metadata = metadata_finish(&d->metadata);
+
+        for (size_t i = 0; (!metadata || metadata->cold.is_used) && i < d->n_shards; i++) {
+                _cleanup_(state_freep) struct state *s = NULL;
+                const uint64_t shard = d->shards[i].shard.shard;
+
+                if (recover_load_state(d->io, d->partial, shard, &s) < 0 ||
+                    cold_objects_add(&d->objects, &s, shard, metadata) < 0)
+                        d->objects.is_incomplete = true;
+        }
+        return cold_objects_check_archive(&d->objects, t->bucket) == -ECANCELED ? -ECANCELED : 0;
+}
+
 static int restore(struct restore *d, char **files, size_t n_files, const struct tool *t) {
         _cleanup_(archive_reader_freep) struct archive_reader *reader = NULL;
         const struct manifest *m;
@@ -494,7 +511,12 @@ static int restore(struct restore *d, char **files, size_t n_files, const struct
                         return r;
         }
 
-        r = finish(d, m, &id);
+        r = write_hardstates(d);
+        if (r < 0)
+                return log_error_errno(r, "Cannot finish %s: %m", d->partial);
+        if (t->from_bucket)
+                return restore_with_bucket(t, TAKE_PTR(d->io), TAKE_PTR(d->staging), m);
+        r = check_objects(d, t) ?: finish(d, m, &id);
         if (r < 0)
                 return r;
         warn_of_ages(d, files);
@@ -510,7 +532,8 @@ static int restore(struct restore *d, char **files, size_t n_files, const struct
                         n_files > 1 ? " or the other archives' nodes"
                                     : ", where the snapshot was taken");
         r = show(d, m, &id, t->form);
-        if (r >= 0 && restore_reports_split(t, &d->transactions))
+        if (r >= 0 && (restore_reports_split(t, &d->transactions) ||
+                       cold_objects_status(&d->objects) != EXIT_DONE))
                 return EXIT_PARTLY;
         return r >= 0 && (d->missing.n > 0 || d->n_anew > 0) ? EXIT_PARTLY : r;
 }
@@ -519,8 +542,8 @@ int restore_run(char **args, size_t n_args, void *userdata) {
         struct restore d = { .fd = -EBADF };
         int r;
 
-        if (((const struct tool *) userdata)->from_bucket)
-                return restore_from_bucket(userdata);
+        if (n_args == 0)
+                return restore_with_bucket(userdata, NULL, NULL, NULL);
         r = restore(&d, args, n_args, userdata);
         restore_done(&d);
         return r;

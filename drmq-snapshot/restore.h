@@ -49,5 +49,10 @@ void restore_output(struct output *o,
 /* Returns true, and logs an error, if a transaction may be incomplete and --accept-split is not set. */
 bool restore_reports_split(const struct tool *t, const struct transaction_sums *transactions);
 
-/* Runs "restore --from-bucket". Returns the exit status, or a negative errno, logged. */
-int restore_from_bucket(const struct tool *t);
+/* Runs "restore --from-bucket". It takes @io and @staging, into which @archive has been unpacked; all three are NULL
+ * without an archive. Returns the exit status, or a negative errno, logged. */
+struct manifest;
+int restore_with_bucket(const struct tool *t,
+                        struct io *io,
+                        struct staging *staging,
+                        const struct manifest *archive);

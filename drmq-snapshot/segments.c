@@ -30,7 +30,10 @@ static int end_replay(struct segments *s) {
                 return 0;
         state = metadata_finish(&s->data_state);
         if (state)
-                r = cold_objects_add(s->objects, state, s->data_shard);
+                r = cold_objects_add(s->objects,
+                                     &s->data_state.state,
+                                     s->data_shard,
+                                     metadata_finish(s->metadata));
         else if (manifest_find_shard(s->contents, s->data_shard)->last_index > 0)
                 s->objects->is_incomplete = true;
         metadata_done(&s->data_state);

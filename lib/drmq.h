@@ -61,6 +61,11 @@ int drmq_client_new_shared(drmq_client *other, drmq_client **ret);
 drmq_client *drmq_client_free(drmq_client *c);
 /* What the last failed call of this client, or of what was made from it, has to say. Never NULL. */
 const char *drmq_client_error(const drmq_client *c);
+/* Calls @on_notice with a sentence for the user if reads have waited for cold storage for a few seconds, and then once
+ * a minute. @on_notice must not call the library. NULL turns the notices off. */
+int drmq_client_set_notice(drmq_client *c,
+                           void (*on_notice)(const char *text, void *userdata),
+                           void *userdata);
 /* The cluster's id as 32 hex digits, valid as long as the client. Never blocks: NULL until the client
  * has looked up a topic, which it has by the time it sends or receives a message. */
 const char *drmq_client_cluster_id(const drmq_client *c);

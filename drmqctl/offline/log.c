@@ -18,6 +18,7 @@
 #include "cli/interrupt.h"
 #include "cli/progress.h"
 #include "cli/writer.h"
+#include "drmqctl/offline/from-bucket.h"
 #include "drmqctl/view.h"
 #include "io/io-posix.h"
 #include "log/segments/segment.h"
@@ -35,7 +36,7 @@ partition_name(char *dest, size_t n_dest, const struct offline_node *node, uint6
 }
 
 static bool arg_has_shard, arg_groups, arg_progress;
-static const char *arg_to;
+static const char *arg_to, *arg_from_bucket;
 static uint64_t arg_shard, arg_from_index;
 
 #define OUTPUT_BYTES ((size_t) 256 << 10)
@@ -783,6 +784,7 @@ static int log_verify(char **args, size_t n_args, void *userdata) {
 /* ---- salvage ---- */
 
 struct salvage_view {
+        struct from_bucket bucket;
         struct offline_node *node;
         struct progress progress;
         uint64_t n_bytes;
@@ -796,6 +798,14 @@ static bool on_salvage_progress(void *userdata, uint64_t n_bytes) {
                         &(struct progress_state){
                                 .n = n_bytes >> 20, .n_bytes = n_bytes, .done = n_bytes });
         return interrupt_count() == 0;
+}
+
+static int load_catalog(void *userdata, uint64_t shard, struct state **ret) {
+        _cleanup_(catalog_done) struct catalog c = { 0 };
+        const int r = from_bucket_load(&((struct salvage_view *) userdata)->bucket, shard, &c);
+
+        *ret = TAKE_PTR(c.state);
+        return r;
 }
 
 static void on_lost(void *userdata, uint64_t partition_id, uint64_t first, uint64_t last) {
@@ -813,6 +823,7 @@ static int log_salvage(char **args, size_t n_args, _unused_ void *userdata) {
         static const struct salvage_events events = {
                 .on_progress = on_salvage_progress,
                 .on_lost = on_lost,
+                .load_catalog = load_catalog,
                 .on_warning = warn,
         };
         struct salvage_view v = {};
@@ -838,16 +849,21 @@ static int log_salvage(char **args, size_t n_args, _unused_ void *userdata) {
                 (void) log_warn_of_packs(args[0]);
         progress_init(&v.progress, when(), "MiB", n_bytes);
         if (r >= 0)
+                r = from_bucket_open(&v.bucket, arg_from_bucket, io, args[0]);
+        if (r >= 0)
                 r = staging_new(io, arg_to, ".part", &to, &what);
         if (r >= 0)
                 r = salvage_run(io, args[0], to, &events, &v, &sums);
         staging_free(to);
+        from_bucket_done(&v.bucket);
         progress_finish(&v.progress,
                         &(struct progress_state){
                                 .n = v.n_bytes >> 20, .n_bytes = v.n_bytes, .done = v.n_bytes });
 
         if (r == -ECANCELED)
                 r = log_error_errno(r, "Interrupted; nothing was salvaged");
+        else if (r == IO_BUCKET_FAILED)
+                r = EXIT_FAILED;
         else if (r < 0)
                 r = fail(r, "salvage", args[0], what);
         else {
@@ -899,7 +915,10 @@ static int log_salvage(char **args, size_t n_args, _unused_ void *userdata) {
                                 "%" PRIu64
                                 " transactional message(s) are hidden, because the record of whether they were committed is lost",
                                 sums.n_undecided);
-                if (sums.review >= REVIEW_ANONYMOUS ||
+                if (sums.misses_cold && !arg_from_bucket)
+                        log_error(
+                                "Missing messages may be intact in cold storage. To keep them, run the command again with --from-bucket and the cluster's cold.url");
+                if (sums.review >= REVIEW_ANONYMOUS || sums.misses_cold ||
                     sums.n_undecided + sums.transactions.n_split > 0)
                         r = EXIT_PARTLY;
         }
@@ -1050,6 +1069,10 @@ static const struct verb_option verify_options[] = {
 
 static const struct verb_option salvage_options[] = {
         { "to", "DIR", "the directory to create (required)", .text = &arg_to },
+        { "from-bucket",
+          "URL",
+          "take lost checkpoints and shards from the cold data at URL",
+          .text = &arg_from_bucket },
         { "progress", NULL, "show progress", .flag = &arg_progress },
         {},
 };

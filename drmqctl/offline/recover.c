@@ -14,12 +14,13 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
+#include "drmqctl/offline/from-bucket.h"
 #include "drmqctl/view.h"
 #include "io/io-posix.h"
 #include "offline/recover.h"
 
 static bool arg_accept_loss, arg_has_shard;
-static const char *arg_data_dir;
+static const char *arg_data_dir, *arg_from_bucket;
 static uint64_t arg_shard;
 
 /* A node that does not answer so soon says nothing. */
@@ -40,6 +41,47 @@ static int check_interrupt(void) {
 
 static bool accepts_loss(void) {
         return interrupt_count() == 0;
+}
+
+static bool may_be_in_bucket(const struct recover_shard *s) {
+        return is_asked(s) && s->may_be_cold && s->last_index == 0;
+}
+
+static void on_lost(void *metadata, const struct partition *p, uint64_t first) {
+        const struct topic_partition *tp = state_topic_partition(metadata, p->id);
+
+        if (tp)
+                log_warning("%s/%" PRIu32 ": offsets %" PRIu64 " to %" PRIu64 " are lost",
+                            tp->topic->name,
+                            tp->number,
+                            first,
+                            p->next_offset - 1);
+}
+
+/* Rebuilds the shards that have no data here. Return: 0; an exit status or a negative errno, logged. */
+static int use_bucket(struct io *io, struct recover *rec) {
+        _cleanup_(from_bucket_done) struct from_bucket b = { 0 };
+        size_t n;
+        const struct recover_shard *shards = recover_shards(rec, &n);
+        int r = from_bucket_open(&b, arg_from_bucket, io, arg_data_dir);
+
+        for (const struct recover_shard *s = shards; r >= 0 && s < shards + n; s++) {
+                _cleanup_(catalog_done) struct catalog c = { 0 };
+
+                if (may_be_in_bucket(s) && !arg_from_bucket) {
+                        log_error(
+                                "Nothing was recovered. To keep the cold messages, add --from-bucket with the cluster's cold.url. To give them up, add --from-bucket none");
+                        return EXIT_USAGE;
+                }
+                r = is_asked(s) && s->last_index == 0 ? from_bucket_load(&b, s->number, &c) : 0;
+                if (r <= 0)
+                        continue;
+                r = recover_rebuild(rec, &c, on_lost);
+                if (r < 0)
+                        return log_error_errno(r, "Cannot write to %s: %m", arg_data_dir);
+                log_notice("Shard %" PRIu64 " continues from its state in the bucket", s->number);
+        }
+        return MIN(r, 0);
 }
 
 /* What is there, and what may be missing. */
@@ -87,6 +129,11 @@ static int tell(const struct view *v, const struct recover *rec) {
         for (size_t i = 0; i < n; i++)
                 if (!is_asked(shards + i))
                         continue;
+                else if (may_be_in_bucket(shards + i))
+                        log_warning(
+                                "Shard %" PRIu64
+                                " has no data on this node, but may have messages in cold storage. Its other messages are lost",
+                                shards[i].number);
                 else if (!shards[i].is_here)
                         log_warning("Shard %" PRIu64
                                     " has no replica on this node: its messages are "
@@ -178,7 +225,7 @@ static int ask_others(const struct view *v,
 }
 
 /* Of one shard, where the cluster goes on. */
-static int recover_one(const struct view *v, struct recover *rec) {
+static int recover_one(const struct view *v, struct io *io, struct recover *rec) {
         const struct recover_shard *shards, *s = NULL;
         uint64_t others_term;
         size_t n;
@@ -220,12 +267,13 @@ static int recover_one(const struct view *v, struct recover *rec) {
                 log_error("Nothing was changed. With --accept-loss, shard %" PRIu64 " %s",
                           arg_shard,
                           s->last_index > 0 ? "continues from the data on this node"
+                          : s->may_be_cold  ? "keeps at most its cold messages"
                                             : "restarts empty");
                 return EXIT_USAGE;
         }
 
-        r = check_interrupt();
-        if (r < 0)
+        r = check_interrupt() ?: use_bucket(io, rec);
+        if (r != 0)
                 return r;
         r = recover_run_shard(rec, arg_shard, others_term);
         if (r < 0)
@@ -298,7 +346,7 @@ static int node_recover(char **args, size_t n_args, void *userdata) {
                 goto finish;
         (void) log_warn_of_packs(arg_data_dir);
         if (arg_has_shard) {
-                r = recover_one(v, rec);
+                r = recover_one(v, io, rec);
                 goto finish;
         }
 
@@ -335,6 +383,9 @@ static int node_recover(char **args, size_t n_args, void *userdata) {
                 if (r < 0)
                         goto finish;
         }
+        r = use_bucket(io, rec);
+        if (r != 0)
+                goto finish;
         r = recover_run(rec, &id);
         if (r < 0)
                 r = log_error_errno(r,
@@ -368,6 +419,10 @@ static const struct verb_option recover_options[] = {
           NULL,
           "perform the recovery; data that only other nodes had is lost",
           .flag = &arg_accept_loss },
+        { "from-bucket",
+          "URL",
+          "take shards without a replica from the cold data at URL",
+          .text = &arg_from_bucket },
         {},
 };
 

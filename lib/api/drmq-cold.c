@@ -255,3 +255,12 @@ _public_ int drmq_cold_accept_loss(drmq_client *c, const char *key) {
                               /* on_answer= */ NULL,
                               NULL);
 }
+
+_public_ int drmq_client_set_notice(drmq_client *c,
+                                    void (*on_notice)(const char *text, void *userdata),
+                                    void *userdata) {
+        assert_return(c, -EINVAL);
+
+        roster_set_notice(c->roster, on_notice, userdata);
+        return 0;
+}

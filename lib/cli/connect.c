@@ -83,6 +83,10 @@ static int use_secret(drmq_client *c) {
 }
 
 /* Logs all failures except -ENOTUNIQ. */
+static void on_notice(const char *text, _unused_ void *userdata) {
+        log_warning("%s", text);
+}
+
 static int client_new(const char *brokers, usec_t timeout_usec, drmq_client **ret) {
         _cleanup_(drmq_client_freep) drmq_client *c = NULL;
         const char *given = brokers ?: getenv("DRMQ_BROKERS");
@@ -117,6 +121,7 @@ static int client_new(const char *brokers, usec_t timeout_usec, drmq_client **re
         if (r < 0)
                 return r;
 
+        (void) drmq_client_set_notice(c, on_notice, /* userdata= */ NULL);
         r = drmq_client_set_timeout(c, timeout_usec);
         if (r < 0)
                 return log_error_errno(r, "Cannot set the timeout: %m");

@@ -318,6 +318,7 @@ on_request_done(struct session_request *q, int r, const struct frame *answer, vo
                         answer, c->answer_descriptor, c->roster, ROSTER_SHARD_METADATA, c->session);
         if (drmq_error_is_retriable(code)) {
                 c->in_doubt = c->in_doubt || code == DRMQ_ERROR_TIMED_OUT;
+                roster_on_retry(c->roster, text);
                 memcpy(c->text, text, sizeof(text));
                 call_retry_later(c, drmq_error_to_errno(code));
                 return;

@@ -79,6 +79,9 @@ struct roster {
         struct link *main;
         struct credentials credentials;
         struct throttle throttle;
+        void (*on_notice)(const char *text, void *userdata);
+        void *notice_userdata;
+        usec_t notice_usec; /* when the next notice is due */
         struct list links;
         size_t n_links;
         struct address *addresses; /* given */
@@ -766,6 +769,28 @@ void roster_watch_remove(struct roster_watch *w) {
 
 struct credentials *roster_credentials(struct roster *c) {
         return &c->credentials;
+}
+
+void roster_set_notice(struct roster *c,
+                       void (*on_notice)(const char *text, void *userdata),
+                       void *userdata) {
+        c->on_notice = on_notice;
+        c->notice_userdata = userdata;
+}
+
+void roster_on_retry(struct roster *c, const char *text) {
+        const usec_t now = io_now(c->io);
+
+        if (!c->on_notice || now < c->notice_usec || !strstr(text, COLD_UNAVAILABLE_TEXT))
+                return;
+        /* A single slow download is not worth a notice. */
+        if (c->notice_usec == 0 || now - c->notice_usec > USEC_PER_MINUTE) {
+                c->notice_usec = now + USEC_PER_SEC;
+                return;
+        }
+        c->notice_usec = now + USEC_PER_MINUTE;
+        c->on_notice("Waiting for the bucket: " COLD_UNAVAILABLE_TEXT "; see drmqctl cold status",
+                     c->notice_userdata);
 }
 
 const struct throttle *roster_throttle(const struct roster *c) {

@@ -144,6 +144,27 @@ static int checkpoint_open(struct io *io,
         return 0;
 }
 
+int checkpoint_parse(uint8_t *p, size_t n, uint64_t shard, struct checkpoint *ret) {
+        struct checkpoint_header h;
+        const int r = n < CHECKPOINT_HEADER_BYTES ? -EBADMSG : header_decode(p, &h);
+
+        if (r < 0)
+                return r;
+        p += CHECKPOINT_HEADER_BYTES;
+        if (h.shard != shard || h.body_bytes != n - CHECKPOINT_HEADER_BYTES ||
+            crc32c(0, p, h.body_bytes) != h.body_crc)
+                return -EBADMSG;
+
+        *ret = (struct checkpoint){
+                .index = h.index,
+                .term = h.term,
+                .append_time_ms = h.append_time_ms,
+                .body = p,
+                .body_bytes = h.body_bytes,
+        };
+        return 0;
+}
+
 int checkpoint_read(
         struct io *io, const char *path, uint64_t shard, uint64_t index, struct checkpoint *ret) {
         _cleanup_(io_file_unrefp) struct io_file *file = NULL;

@@ -53,6 +53,10 @@ bool checkpoint_name_parse(const char *name, uint64_t *ret_index);
 int checkpoint_read(
         struct io *io, const char *path, uint64_t shard, uint64_t index, struct checkpoint *ret);
 
+/* Verifies the bytes of a checkpoint file. The body of @ret borrows from @p.
+ * Return: 0; -EBADMSG; -EPROTONOSUPPORT. */
+int checkpoint_parse(uint8_t *p, size_t n, uint64_t shard, struct checkpoint *ret);
+
 /**
  * checkpoint_load() - the newest good one
  * @ret: new body: checkpoint_done(); untouched unless 1 is returned

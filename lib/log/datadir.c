@@ -690,12 +690,13 @@ static int make_shard(const struct datadir *d, const struct datadir_shard *shard
         if (r >= 0)
                 r = io_mkdir(d->io, from);
         if (r >= 0)
-                r = shard_log_create(d->io,
-                                     from,
-                                     shard->number,
-                                     shard->entries,
-                                     shard->n_entries,
-                                     shard->is_blind);
+                r = shard->fill ? shard->fill(from, shard->userdata)
+                                : shard_log_create(d->io,
+                                                   from,
+                                                   shard->number,
+                                                   shard->entries,
+                                                   shard->n_entries,
+                                                   shard->is_blind);
         if (r >= 0)
                 r = inherit(d, shard, from);
         if (r >= 0)

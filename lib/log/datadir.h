@@ -90,6 +90,9 @@ struct datadir_shard {
         const struct entry *entries; /* from index 1 on, committed; borrows */
         size_t n_entries;
         bool is_blind; /* see shard_log_create(); where it certainly never was here, it votes all the same */
+        /* If set, it writes the files of the shard into an empty directory, and @entries is not used. */
+        int (*fill)(const char *dir, void *userdata);
+        void *userdata;
 };
 
 /**

@@ -6,11 +6,13 @@
 
 #include "base/alloc.h"
 #include "base/text/format.h"
+#include "catalog/catalog.h"
 #include "log/segments/appender.h"
 #include "log/checkpoint.h"
 #include "log/hardstate.h"
 #include "log/recovery.h"
 #include "offline/accept-loss.h"
+#include "offline/rebuild.h"
 #include "offline/walk.h"
 #include "raft/membership.h"
 #include "state/cluster/shortfall.h"
@@ -197,10 +199,15 @@ static int look(struct io *io, const char *path, struct recover **ret, char **re
                         return -ENOMEM;
         }
         for (size_t i = 0; i < r->n_shards; i++)
-                MAP_FOREACH(&r->metadata->topic_partitions, p)
-                        r->shards[i].n_partitions +=
-                                CONTAINER_OF(p, struct topic_partition, by_id)->shard ==
-                                r->shards[i].number;
+                MAP_FOREACH(&r->metadata->topic_partitions, p) {
+                        const struct topic_partition *tp =
+                                CONTAINER_OF(p, struct topic_partition, by_id);
+
+                        if (tp->shard != r->shards[i].number)
+                                continue;
+                        r->shards[i].n_partitions++;
+                        r->shards[i].may_be_cold |= tp->topic->policy.was_tiered;
+                }
 
         r->review = review_of(r->metadata);
         *ret = TAKE_PTR(r);
@@ -480,6 +487,27 @@ static int write_origin(const struct recover *r) {
         if (k >= 0)
                 k = io_fdatasync(file);
         return k < 0 ? k : io_sync_dir(r->io, r->path);
+}
+
+static int fill_shard(const char *dir, void *rebuild) {
+        return rebuild_shard(rebuild, dir);
+}
+
+int recover_rebuild(struct recover *r,
+                    const struct catalog *c,
+                    void (*on_lost)(void *metadata, const struct partition *p, uint64_t first)) {
+        struct rebuild d = { r->io, c->shard, c->state, /* backup= */ NULL, on_lost, r->metadata };
+        _cleanup_(mem_freep) char *removed = NULL;
+        int k = 0;
+
+        if (datadir_has_shard(r->dir, c->shard))
+                k = datadir_remove_shard(r->dir, c->shard, c->state->term, &removed)
+                            ?: datadir_delete(r->io, removed);
+        return k
+                       ?: datadir_create_shard(r->dir,
+                                               &(struct datadir_shard){ .number = c->shard,
+                                                                        .fill = fill_shard,
+                                                                        .userdata = &d });
 }
 
 int recover_run(struct recover *r, struct node_identity *ret) {

@@ -35,6 +35,7 @@ struct recover_shard {
         bool has_lost;         /* a majority of them was replaced or removed, which is for good */
         uint64_t
                 n_partitions; /* of topics that are known; of one that is not here, that begin anew */
+        bool may_be_cold;     /* one of those topics is tiered, or has been */
 };
 
 struct recover;
@@ -72,6 +73,13 @@ size_t recover_n_replicated_topics(const struct recover *r);
 size_t recover_n_others(const struct recover *r);
 /* Whether it is a cluster of this node alone, whole, to which nothing has to be done. */
 bool recover_is_done(const struct recover *r);
+/* Before either of the following: gives a shard that has no entries on this node the state of its catalog.
+ * @on_lost: as in rebuild.h, with the state of shard 0 as its first argument. Return: 0; as recover_run(). */
+struct catalog;
+struct partition;
+int recover_rebuild(struct recover *r,
+                    const struct catalog *c,
+                    void (*on_lost)(void *metadata, const struct partition *p, uint64_t first));
 /* Carries it out. Return: 0, and who it is now; -EIO, -ENOSPC, …: it may be begun again. */
 int recover_run(struct recover *r, struct node_identity *ret);
 /* The node stays who it is, in its cluster, and goes on alone with this one shard, of which it has a replica, and

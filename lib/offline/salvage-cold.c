@@ -26,15 +26,10 @@ static int copy_catalog(struct state *to, const struct state *from) {
                 r = copy_partition(to, CONTAINER_OF(n, struct partition, by_id));
 
         for (struct map_node *n = map_first(&from->cold.objects); n && r >= 0; n = map_next(n)) {
-                const struct cold_object *o = CONTAINER_OF(n, struct cold_object, by_id);
                 struct cold_object *copy =
-                        mem_dup(o, sizeof(*o) + o->info.n_extents * sizeof(o->extents[0]));
+                        cold_object_copy(CONTAINER_OF(n, struct cold_object, by_id));
 
-                if (!copy)
-                        return -ENOMEM;
-                for (uint32_t i = 0; i < o->info.n_extents; i++)
-                        copy->extents[i].object = copy;
-                r = cold_insert(to, copy);
+                r = copy ? cold_insert(to, copy) : -ENOMEM;
         }
         return r;
 }
@@ -64,7 +59,7 @@ static int evict(struct io *io, const char *dir, struct shard_log *log, const st
                 r = store_copy(shard_log_store(log), &store);
         if (r >= 0)
                 r = store_adoption_new(log,
-                                       s->index,
+                                       shard_log_last_index(log),
                                        shard_log_n_segments(log),
                                        store,
                                        &rules,
@@ -87,6 +82,20 @@ static int evict(struct io *io, const char *dir, struct shard_log *log, const st
         return shard_log_drop(log, store->last_index);
 }
 
+int salvage_move_to_store(struct writer_log *l, const struct state *s) {
+        int r = writer_log_sync(l);
+
+        if (r >= 0)
+                r = shard_log_roll(l->log);
+        if (r >= 0)
+                r = writer_log_sync(l);
+        if (r < 0)
+                return r;
+
+        shard_log_set_commit(l->log, shard_log_last_index(l->log));
+        return evict(l->io, l->dir, l->log, s) ?: writer_log_sync(l);
+}
+
 int salvage_cold(struct writer_log *l, const struct state *from) {
         struct byte_writer w = {};
         int r;
@@ -95,16 +104,6 @@ int salvage_cold(struct writer_log *l, const struct state *from) {
         policy_write_enable(&w);
         r = writer_log_append_admin(l, &w, from->time_ms);
         if (r >= 0)
-                r = writer_log_sync(l);
-        if (r >= 0)
-                r = shard_log_roll(l->log);
-        if (r >= 0)
-                r = writer_log_sync(l);
-        if (r >= 0)
                 r = copy_catalog(l->state, from);
-        if (r < 0)
-                return r;
-
-        shard_log_set_commit(l->log, l->state->index);
-        return evict(l->io, l->dir, l->log, l->state);
+        return r < 0 ? r : salvage_move_to_store(l, l->state);
 }

@@ -11,3 +11,5 @@
 
 /* Gives @l, which has all other entries, the cold data of the original state. Return: 0; a negative errno. */
 int salvage_cold(struct writer_log *l, const struct state *from);
+/* Moves the whole log to the store, without the messages that @s has evicted. Return: 0; a negative errno. */
+int salvage_move_to_store(struct writer_log *l, const struct state *s);

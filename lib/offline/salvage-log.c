@@ -31,7 +31,7 @@ void writer_log_done(struct writer_log *l) {
         mem_free(l->dir);
 }
 
-int writer_log_open(struct io *io, struct datadir *dir, uint64_t number, struct writer_log *ret) {
+int writer_log_resume(struct io *io, const char *dir, uint64_t number, struct writer_log *ret) {
         static const struct shard_log_events events = {
                 .on_synced = on_synced,
                 .on_hardstate_saved = on_nothing,
@@ -45,27 +45,34 @@ int writer_log_open(struct io *io, struct datadir *dir, uint64_t number, struct 
         ret->io = io;
         ret->number = number;
         ret->term = 1;
-        ret->dir = datadir_shard_path(dir, number);
-        if (!ret->dir)
-                return -ENOMEM;
-        r = datadir_create_shard(dir, &(struct datadir_shard){ .number = number });
-        if (r >= 0)
-                r = state_new(&ret->state);
+        ret->dir = mem_strdup(dir);
+        r = ret->dir ? state_new(&ret->state) : -ENOMEM;
         if (r < 0)
                 return r;
-        return shard_log_open(io,
-                              &(struct shard_log_config){
-                                      .dir = ret->dir,
-                                      .shard = number,
-                                      .segment_bytes = number == 0 ? SEGMENT_BYTES_METADATA
-                                                                   : SEGMENT_BYTES_DEFAULT,
-                                      .group_bytes = GROUP_BYTES_DEFAULT,
-                                      .append_budget_bytes = APPEND_BUDGET_BYTES_DEFAULT,
-                              },
-                              &events,
-                              ret,
-                              &ret->log,
-                              &report);
+        r = shard_log_open(io,
+                           &(struct shard_log_config){
+                                   .dir = ret->dir,
+                                   .shard = number,
+                                   .segment_bytes = number == 0 ? SEGMENT_BYTES_METADATA
+                                                                : SEGMENT_BYTES_DEFAULT,
+                                   .group_bytes = GROUP_BYTES_DEFAULT,
+                                   .append_budget_bytes = APPEND_BUDGET_BYTES_DEFAULT,
+                           },
+                           &events,
+                           ret,
+                           &ret->log,
+                           &report);
+        if (r >= 0)
+                ret->durable_index = shard_log_last_index(ret->log);
+        return r;
+}
+
+int writer_log_open(struct io *io, struct datadir *dir, uint64_t number, struct writer_log *ret) {
+        _cleanup_(mem_freep) char *path = datadir_shard_path(dir, number);
+        const int r = path ? datadir_create_shard(dir, &(struct datadir_shard){ .number = number })
+                           : -ENOMEM;
+
+        return r < 0 ? r : writer_log_resume(io, path, number, ret);
 }
 
 static int writer_log_wait(struct writer_log *l) {

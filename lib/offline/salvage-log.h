@@ -22,6 +22,8 @@ struct writer_log {
 
 /* Creates the shard in @dir. Call writer_log_done() also after a failure. */
 int writer_log_open(struct io *io, struct datadir *dir, uint64_t number, struct writer_log *ret);
+/* Opens the existing log in a shard's directory, with an empty state. */
+int writer_log_resume(struct io *io, const char *dir, uint64_t number, struct writer_log *ret);
 void writer_log_done(struct writer_log *l);
 /* Gives @e the next index, applies it and appends it. */
 int writer_log_append(struct writer_log *l, struct entry *e);

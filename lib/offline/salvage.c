@@ -250,6 +250,19 @@ static int check_metadata_end(const struct course *c, const struct state *state)
         return MIN(k, 0);
 }
 
+/* Replaces *@state with that of the published catalog, if that is newer. */
+static int use_catalog(struct salvage *s, uint64_t number, struct state **state) {
+        _cleanup_(state_freep) struct state *saved = NULL;
+        const int r =
+                s->events->load_catalog ? s->events->load_catalog(s->userdata, number, &saved) : 0;
+
+        if (r <= 0 || saved->index <= (*state)->index)
+                return MIN(r, 0);
+        state_free(*state);
+        *state = TAKE_PTR(saved);
+        return 0;
+}
+
 /* What a shard's log says at its end, as far as it is good. What is lost of shard 0 is counted; of the
  * others when their messages are read. */
 static int
@@ -262,16 +275,25 @@ load_state(struct salvage *s, uint64_t number, const struct state *topics, struc
         r = course_begin(&c, s, number, /* from_newest= */ true);
         if (r == -ENOENT) { /* all of the shard is lost */
                 s->sums.n_lost_places++;
-                return state_new(ret);
+                r = state_new(&state) ?: use_catalog(s, number, &state);
+                if (r >= 0)
+                        *ret = TAKE_PTR(state);
+                return r;
         }
         if (r < 0)
                 return r;
 
         state = TAKE_PTR(c.start);
-        r = add_stored_partitions(&c, topics, state);
+        if (walk_first_index(c.walk) == 0 || walk_first_index(c.walk) > c.next_index)
+                r = use_catalog(s, number, &state);
+        c.next_index = state->index + 1;
+        if (r >= 0)
+                r = add_stored_partitions(&c, topics, state);
         if (r < 0)
                 return r;
         while ((r = walk_next(c.walk, &e)) > 0) {
+                if (e.index <= state->index)
+                        continue;
                 r = number == 0 ? course_go_to(&c, e.index) : 0;
                 if (r < 0)
                         return r;
@@ -676,8 +698,10 @@ static int pass_to(const struct course *c,
                    uint64_t offset) {
         const uint64_t next = written_offset(l, id);
         const uint64_t evicted = MIN(store_evicted_offset(store, id), offset);
+        const struct partition *p = state_partition(c->messages, id);
         struct store_loss loss;
 
+        c->salvage->sums.misses_cold |= p && evicted > partition_upload_offset(p);
         course_miss(c, id, next, evicted);
         for (uint64_t from = MAX(next, evicted); store_find_loss(store, id, from, offset, &loss);
              from = loss.end)
@@ -1130,18 +1154,44 @@ static int fill_up(struct writer_log *l, const struct course *c, uint64_t id, ui
         return append_filler(l, id, next, offset, &(struct entry){});
 }
 
+static int copy_messages(struct course *c, struct writer_log *l) {
+        struct entry e;
+        int r;
+
+        r = salvage_store(c, l);
+        while (r >= 0 && (r = walk_next(c->walk, &e)) > 0) {
+                /* A running daemon may have moved the missing entries to the store (I2). */
+                r = e.index > c->next_index ? salvage_store(c, l) : 0;
+                if (r < 0 || e.index <= c->copied_index)
+                        continue;
+                r = course_go_to(c, e.index);
+                c->copied_index = e.index;
+                c->next_index = e.index + 1;
+                if (r >= 0 && e.kind == ENTRY_PRODUCE)
+                        r = salvage_entry(c->salvage, c, l, &e, c->messages);
+                if (r < 0)
+                        return r;
+        }
+        if (r >= 0 && c->next_index <= MAX(c->messages->index, walk_last_index(c->walk)))
+                r = salvage_store(c, l);
+        if (r >= 0)
+                r = course_end(c, MAX(c->messages->index, walk_last_index(c->walk)));
+        return r;
+}
+
 static int salvage_messages(struct salvage *s, uint64_t number, const struct state *messages) {
         _cleanup_(writer_log_done) struct writer_log l = {};
         _cleanup_(course_done) struct course c = {};
         const uint64_t n_lost_before = s->sums.n_lost_places;
-        struct entry e;
         int r;
 
         r = writer_log_open(s->io, s->dir, number, &l);
         if (r >= 0)
                 r = course_begin(&c, s, number, /* from_newest= */ false);
-        if (r == -ENOENT)
+        if (r == -ENOENT && messages->index == 0)
                 return writer_log_finish(&l);
+        if (r == -ENOENT) /* only its catalog is left */
+                r = state_new(&c.start);
         if (r < 0)
                 return r;
 
@@ -1149,25 +1199,8 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
         r = messages->groups.has_priorities ? append_index_priorities(&l) : 0;
         if (r >= 0)
                 r = append_gates(&l, messages, /* is_end= */ false);
-        if (r >= 0)
-                r = salvage_store(&c, &l);
-        while (r >= 0 && (r = walk_next(c.walk, &e)) > 0) {
-                /* A running daemon may have moved the missing entries to the store (I2). */
-                r = e.index > c.next_index ? salvage_store(&c, &l) : 0;
-                if (r < 0 || e.index <= c.copied_index)
-                        continue;
-                r = course_go_to(&c, e.index);
-                c.copied_index = e.index;
-                c.next_index = e.index + 1;
-                if (r >= 0 && e.kind == ENTRY_PRODUCE)
-                        r = salvage_entry(s, &c, &l, &e, messages);
-                if (r < 0)
-                        return r;
-        }
-        if (r >= 0 && c.next_index <= MAX(messages->index, walk_last_index(c.walk)))
-                r = salvage_store(&c, &l);
-        if (r >= 0)
-                r = course_end(&c, MAX(messages->index, walk_last_index(c.walk)));
+        if (r >= 0 && c.walk)
+                r = copy_messages(&c, &l);
         if (r < 0)
                 return r;
 
@@ -1216,6 +1249,33 @@ static int load_metadata(struct salvage *s, struct state **ret) {
         return r;
 }
 
+/* Adds the shards that only the bucket has to the @n in @numbers. */
+static int load_absent(struct salvage *s,
+                       const struct state *topics,
+                       uint64_t *numbers,
+                       struct state **messages,
+                       size_t *n) {
+        MAP_FOREACH(&topics->cluster.shards, node) {
+                const uint64_t number = CONTAINER_OF(node, struct cluster_shard, by_number)->number;
+                size_t i = 0;
+                int r;
+
+                while (i < *n && numbers[i] != number)
+                        i++;
+                if (number == 0 || i < *n || !topics->cold.is_used)
+                        continue;
+                r = s->events->load_catalog && i + 1 < DATADIR_SHARDS_MAX
+                            ? s->events->load_catalog(s->userdata, number, messages + i)
+                            : 0;
+                if (r < 0)
+                        return r;
+                if (r > 0)
+                        numbers[(*n)++] = number;
+                s->sums.misses_cold |= r == 0;
+        }
+        return 0;
+}
+
 static int salvage_shards(struct salvage *s, const struct datadir_info *info) {
         _cleanup_(state_freep) struct state *topics = NULL;
         struct state *messages[DATADIR_SHARDS_MAX] = {};
@@ -1238,12 +1298,15 @@ static int salvage_shards(struct salvage *s, const struct datadir_info *info) {
                 r = state_new(&topics);
         }
         if (r >= 0)
+                r = load_absent(s, topics, numbers, messages, &n);
+        if (r >= 0)
                 r = offline_transactions_end_states(
                         topics, numbers, messages, n, s->events->on_warning, &s->sums.transactions);
         if (r >= 0)
                 r = salvage_topics(s, topics, numbers, messages, n);
         for (size_t i = 0; i < n; i++) {
                 s->at = i;
+                s->sums.misses_cold |= topics && topics->cold.is_used && messages[i]->index == 0;
                 if (r >= 0)
                         r = salvage_messages(s, numbers[i], messages[i]);
                 state_free(messages[i]);

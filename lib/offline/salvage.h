@@ -15,6 +15,7 @@
  * deleted stays deleted. If the manifest is lost, packs are found by their trailers.
  *
  * The catalog of cold data is kept (salvage-cold.h). Lost messages that are also in the bucket are read from there.
+ * If the checkpoints of a shard are lost, or the node has no replica of it, its published catalog takes their place.
  *
  * Transactions are ended (transactions.h). Committed batches become ordinary ones. The others keep their
  * attribute, which hides them in a log that has no transactions.
@@ -29,6 +30,8 @@
 #include "offline/staging.h"
 #include "offline/transactions.h"
 #include "state/cluster/review.h"
+
+struct state;
 
 struct salvage_sums {
         uint64_t n_topics;
@@ -46,6 +49,7 @@ struct salvage_sums {
         uint64_t n_undecided;     /* messages that are hidden because their outcome is lost */
         uint64_t n_forgotten_ids; /* and idempotency keys, of shards that have lost something */
         uint64_t n_objects;       /* in the bucket, which the copy refers to */
+        bool misses_cold;         /* the bucket may have messages that the copy lacks */
         uint64_t n_users;
         bool had_other_nodes;
         enum review review;
@@ -58,6 +62,8 @@ struct salvage_events {
         void (*on_lost)(void *userdata, uint64_t partition_id, uint64_t first, uint64_t last);
         /* As in transactions.h. May be NULL. */
         void (*on_warning)(const char *text);
+        /* Loads the state of a shard's published catalog. Return: 1; 0 there is none; a negative errno. May be NULL. */
+        int (*load_catalog)(void *userdata, uint64_t shard, struct state **ret);
 };
 
 /**

@@ -74,6 +74,9 @@
         X(57, NOT_MIRRORING, ESTALE, false, "the topic is not being mirrored from this source")    \
         X(58, WRONG_OFFSET, EILSEQ, false, "the partition does not end at the expected offset")
 
+/* The text of a BUSY error. Clients recognize it, so it must not change. */
+#define COLD_UNAVAILABLE_TEXT "the messages are in cold storage, which cannot be read at the moment"
+
 enum drmq_error {
 #define DRMQ_ERROR_ENUM(code, id, error, retriable, text) DRMQ_ERROR_##id = code,
         DRMQ_ERROR_TABLE(DRMQ_ERROR_ENUM)

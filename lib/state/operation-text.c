@@ -276,7 +276,11 @@ int text_of_cold(struct operation_text *t, struct operation *op) {
                 return r;
         switch (c.kind) {
         case COLD_OP_ADD:
-                put(t, "add cold object %" PRIu64, c.objects[0]->name.id);
+        case COLD_OP_LINK:
+                put(t,
+                    "%s cold object %" PRIu64,
+                    c.kind == COLD_OP_ADD ? "add" : "link",
+                    c.objects[0]->name.id);
                 put(t, ": %" PRIu64 " bytes", pack_file_bytes(&c.objects[0]->info));
                 return put(t, ", %" PRIu32 " partition(s)", c.objects[0]->info.n_extents);
         case COLD_OP_SKIP:
@@ -284,6 +288,7 @@ int text_of_cold(struct operation_text *t, struct operation *op) {
                 put(t, c.kind == COLD_OP_SKIP ? "nothing more to upload of" : "evict");
                 return put(t, " %s below offset %" PRIu64, PARTITION(t, c.id), c.to);
         case COLD_OP_CLAIM:
+        case COLD_OP_ADVANCE:
                 return put(t, "claim %" PRIu64 " to the bucket", c.id);
         case COLD_OP_REPLACE:
                 return put(t, "replace %zu cold object(s) with %zu", c.n_ids, c.n_objects);

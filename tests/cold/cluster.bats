@@ -221,3 +221,24 @@ metric() { drmqctl metrics -b "$(cluster_address "$1")" | awk -v name="$2" '$1 =
         wait_until has_lines received 1
         [ "$(cat received)" = after ]
 }
+
+@test "a shard whose only replica is lost is recovered from the bucket" {
+        shard=$(drmqctl shards add --replicas 1)
+        cluster_wait_healthy 60
+        drmqctl topics create alone --partitions 4 --local-retention 1d
+        seq 1000 | sed 's,.*,&=&,' | drmq-send alone -K =
+        wait_until flush
+        lost=$(cluster_leader "$shard")
+        cluster_kill "$lost" KILL
+        cluster_wipe "$lost"
+        cluster_node_start "$lost"
+        wait_until grep -q 'has no quorum without the previous disk' "$cluster/$lost/log"
+        drmqctl node replace "$lost" "$(cluster_address "$lost")" --yes
+        wait_until test -e "$(cluster_data "$lost")/shard-$shard"
+        cluster_kill "$lost" TERM
+
+        drmqctl node recover --data-dir "$(cluster_data "$lost")" --shard "$shard" --accept-loss --from-bucket "$url"
+        cluster_node_start "$lost"
+        all_of alone | sort -n | cmp - <(seq 1000)
+        wait_until flush
+}

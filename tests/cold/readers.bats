@@ -65,17 +65,20 @@ teardown() {
 # It comes first, because nothing is cached yet.
 @test "during an outage, readers wait or get a retriable error, and recent messages still flow" {
         mv "$bucket" "$bucket.away"
-        drmq-recv away -g patient --lease 1s --tries 1 -e -f '%v/%d\n' >taken 3>&- &
+        drmq-recv away -g patient --lease 1s --tries 1 -e -f '%v/%d\n' >taken 2>notices 3>&- &
         reader=$!
+        timeout 120 drmq-recv away -e >/dev/null 2>single 3>&- &
 
         drmq-send away new
         recv away --from 10 -e | is new
-        run timeout 2 drmq-recv away -e
+        run --separate-stderr timeout 2 drmq-recv away -e
         [ "$status/$output" = 124/ ]
         run timeout 2 kcat -b "$(cat "$(drmqd_dir)/address")" -q -C -t away -e
         [ "$status/$output" = 124/ ]
         http POST /consumer-groups/web/topics/away/receive -d '{}'
         replies 503
+        wait_until grep -q 'Waiting for the bucket' notices
+        wait_until grep -q 'Waiting for the bucket' single
 
         mv "$bucket.away" "$bucket"
         timeout 60 tail -s 0.02 --pid="$reader" -f /dev/null

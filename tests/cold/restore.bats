@@ -58,7 +58,7 @@ reports() { jq -e "$1" <<<"$output"; }
         stop_drmqd "$(name_of original)" KILL
 
         restore second --from-bucket "$url"
-        expect 0
+        expect 7
         reports ".origin_cluster_id == \"$old\" and .cluster_id != \"$old\" and .missing_messages == 25 and .missing_objects == 0"
         reports '[.missing[] | [.topic, .first_offset, .last_offset]] == [["local", 0, 4], ["stopped", 10, 29]]'
         says 'will be assigned again'
@@ -87,7 +87,7 @@ reports() { jq -e "$1" <<<"$output"; }
         flush
         stop_drmqd "$(name_of second)"
         restore third --from-bucket "$url"
-        expect 0
+        reports '[.missing[].topic] == ["local"]'
         start_node third
         holds events 1 8100
         holds stopped 1 11
@@ -115,7 +115,7 @@ reports() { jq -e "$1" <<<"$output"; }
         reports '.missing_objects == 1'
 
         echo corrupt >corrupt
-        for key in $(bucket_keys | grep /1/checkpoint); do bucket_put "$key" corrupt; done
+        for key in $(bucket_keys | grep /1/catalog); do bucket_put "$key" corrupt; done
         restore third --from-bucket "$url"
         expect 7
         says 'no saved state of shard 1'
@@ -203,6 +203,163 @@ reports() { jq -e "$1" <<<"$output"; }
         wait_until health_says 'cannot use the bucket'
         drmqctl cold takeover "$old" --yes
         wait_until flush
+}
+
+add_scratch() {
+        drmqctl topics create scratch --local-retention 1d
+        send_lines scratch 1 1
+        flush
+}
+erase_scratch() {
+        drmqctl topics delete scratch --yes
+        wait_until eval 'flush && ! bucket_has_text scratch-0'
+}
+copy_original() { # NAME
+        stop_drmqd "$(name_of original)"
+        mkdir -p "$(drmqd_dir "$(name_of "$1")")"
+        cp -a "$(data_of original)" "$(data_of "$1")"
+}
+
+@test "a backup finds its messages after their object was rewritten" {
+        add_scratch
+        old=$(cluster_id)
+        drmq-snapshot create --to backup.tar.zst --bucket "$url"
+        restore whole backup.tar.zst --bucket "$url"
+        expect 0
+        erase_scratch
+        stop_drmqd "$(name_of original)" KILL
+
+        restore checked backup.tar.zst --bucket "$url"
+        expect 7
+        says 'offsets 0 to 0 of scratch/0'
+        [[ $stderr != *events/0* ]]
+        restore copy backup.tar.zst
+        expect 7
+        says 'were not checked'
+        start_node copy
+        holds events 1 8000
+        drmqctl cold takeover "$old" --yes
+        erase_scratch
+        holds events 1 8000
+}
+
+@test "a deletion on a copy of the disk costs the original no other topic" {
+        add_scratch
+        copy_original clone
+        start_node clone
+        erase_scratch
+        start_node original
+        holds events 1 8000
+}
+
+@test "after a rollback and a takeover, the bucket restores the real history" {
+        flush
+        copy_original real
+        start_node original
+        for i in {1..30}; do drmq-send events "abandoned-$i"; done
+        flush
+        drmq-snapshot create --to abandoned.tar.zst --bucket "$url"
+        stop_drmqd "$(name_of original)" KILL
+
+        start_node real
+        wait_until eval "drmqctl cold takeover $(cluster_id) --yes --force && flush"
+        send_lines events 8001 8100
+        flush
+        restore second --from-bucket "$url"
+        expect 0
+        restore mixed abandoned.tar.zst --from-bucket "$url"
+        expect 1
+        says 'different histories'
+        start_node second
+        holds events 1 8100
+}
+
+@test "a backup and the bucket are restored together" {
+        send_lines jobs 1 100
+        drmqctl topics create table --cleanup compact
+        printf 'a=1\nb=2\n' | drmq-send table -K =
+        flush
+        drmq-send jobs --delay 1d later
+        send_lines events 8001 8050
+        drmq-snapshot create --to backup.tar.zst --bucket "$url"
+        restore newer backup.tar.zst --from-bucket "$url"
+        expect 0
+        send_lines events 8051 9000
+        drmq-recv jobs -g workers -n 40 >/dev/null
+        add_scratch
+        restore both backup.tar.zst --from-bucket "$url"
+        expect 0
+        send_lines jobs 101 105
+        drmq-send table -K = a=3
+        flush
+        restore partly backup.tar.zst --from-bucket "$url"
+        expect 7
+        reports '[.missing[] | [.topic, .first_offset, .last_offset]] == [["jobs", 101, 105], ["table", 2, 2]]'
+        run_timeout drmqctl log verify "$(data_of partly)"
+        says ' 0 damaged'
+
+        start_node newer
+        holds events 1 8050
+        for name in both partly; do
+                start_node "$name"
+                drmqctl clean --wait
+                holds events 1 9000
+                holds scratch 1 1
+                holds jobs 1 100 -n 100
+                [ "$(all_of table | xargs)" = '1 2' ]
+                send_lines jobs 101 101
+                timeout 30 drmq-recv jobs -g workers -n 61 | cmp - <(lines jobs 41 101)
+        done
+}
+
+@test "a salvage takes lost checkpoints and lost shards from the bucket" {
+        flush
+        send_lines events 8001 8050
+        flush
+        send_lines events 8051 8100
+        stop_drmqd "$(name_of original)"
+        salvage() {
+                mkdir -p "$(drmqd_dir "$(name_of "$1")")"
+                run_timeout drmqctl log salvage "$(data_of original)" --to "$(data_of "$1")" "${@:2}"
+        }
+        rm "$(data_of original)"/shard-*/checkpoint-*
+        salvage without
+        expect 7
+        says 'again with --from-bucket'
+        salvage with --from-bucket "$url"
+        expect 0
+        start_node with
+        holds events 1 8100
+
+        rm -r "$(data_of original)/shard-1"
+        salvage bare --from-bucket "$url"
+        expect 7
+        start_node bare
+        holds events 1 8050
+}
+
+@test "a node without a replica recovers the shard from the bucket" {
+        stop_drmqd "$(name_of original)"
+        start_node original --set cluster.auto_join=yes
+        start_node joiner --join "$TCP"
+        wait_until drmqctl shards alter 1 --replicas 1
+        wait_until flush
+        wait_until test ! -e "$(data_of joiner)/shard-1"
+        stop_drmqd "$(name_of original)" KILL
+        stop_drmqd "$(name_of joiner)" KILL
+
+        mkdir "$(drmqd_dir "$(name_of salvaged)")"
+        run_timeout drmqctl log salvage "$(data_of joiner)" --to "$(data_of salvaged)" --from-bucket "$url"
+        start_node salvaged
+        holds events 1 8000
+
+        run_timeout drmqctl node recover --data-dir "$(data_of joiner)" --accept-loss
+        expect 2
+        says 'may have messages in cold storage'
+        drmqctl node recover --data-dir "$(data_of joiner)" --accept-loss --from-bucket "$url"
+        start_node joiner
+        send_lines events 8001 8100
+        holds events 1 8100
 }
 
 @test "create and rotate do not pass off an archive with cold data as complete" {

@@ -10,6 +10,7 @@
  * step runs only in the term in which its chore began, and struct tiering holds all of its resources.
  */
 
+#include "catalog/catalog.h"
 #include "drmqd/core/cold/claim.h"
 #include "drmqd/core/cold/copy.h"
 #include "drmqd/core/cold/tiering.h"
@@ -64,7 +65,8 @@ struct tiering_notes {
         char stuck_text[TIERING_ERROR_MAX];
 
         /* evict.c */
-        usec_t evicted_usec; /* the last eviction for space */
+        usec_t evicted_usec;    /* the last eviction for space */
+        int64_t unpublished_ms; /* the oldest extent that was added since the last catalog; 0: none */
 
         /* survey.c and rewrite.c */
         uint64_t rewrite_id;    /* 0: none */
@@ -85,6 +87,10 @@ struct tiering_notes {
         usec_t checkpoint_usec;
         int64_t checkpoint_ms;
         usec_t checked_usec; /* when the claims were last found in order; 0: they must be checked */
+        uint64_t checked_findings; /* the sampler's count at that time */
+        struct catalog_version
+                known;     /* the last catalog that this leader has published or followed */
+        bool has_followed; /* it is from another writer */
         usec_t sweep_usec, sweep_gap_usec;
         int64_t swept_erased_ms;
         uint64_t aged_index;  /* the garbage up to here has waited for a whole grace period */
@@ -101,7 +107,8 @@ struct tiering {
         struct tiering_notes notes;
         uint64_t n_errors, n_uploads, uploaded_bytes;
         bool wants_stager;
-        usec_t send_usec; /* how long it took to send the last object and to read it back */
+        bool is_unconditional; /* the store lacks conditional writes */
+        usec_t send_usec;      /* how long it took to send the last object and to read it back */
 
         /* The current chore. */
         bool is_busy;
@@ -119,6 +126,11 @@ struct tiering {
         struct io_bucket_error error;
         struct cold_marker marker;
         struct claims claims;
+        struct catalog catalog;
+        struct catalog_version version; /* that a job publishes, or expects to be current */
+        struct byte_writer own_state;   /* encoded, for a job */
+        struct io_bucket_error denial;  /* why this shard may not publish, if it may not */
+        bool is_conditional;
 
         /* The copy of an upload or a rewrite. */
         struct copy copy;
@@ -144,7 +156,7 @@ struct tiering {
         int64_t space_cutoff_ms;
 
         uint64_t index; /* of the checkpoint, or the end of the store when the pass began */
-        size_t n_checkpoints_kept;
+        bool keeps_previous;
         bool is_claim_new;
         uint64_t n_checkpoint_failures;
         struct io_bucket_page page;
@@ -215,7 +227,7 @@ bool checkpoint_upload_begin(struct tiering *t);
 size_t merge_choose(struct tiering *t, struct cold_object *ret[static COPY_SOURCES_MAX]);
 /* The offset from which this replica still has the messages of a live extent; its end if it has none. */
 uint64_t extent_local_offset(const struct tiering *t, const struct cold_extent *e);
-/* Like tiering_run(), for a job that uses t->claims. */
+/* Like tiering_run(), for a job that uses t->claims or t->catalog. */
 void run_with_claims(struct tiering *t, int (*run)(struct tiering *t), tiering_step_t then);
 /* I1 and I6, for such a job. */
 int check_sole_writer(struct tiering *t);

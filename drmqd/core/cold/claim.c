@@ -47,8 +47,9 @@ classify(const struct claims *c, const char *key, bool is_newest, enum claim_sta
                 return state;
         if (streq(key, claim_key(other, c, c->own.number, c->own.token)))
                 return CLAIM_STORED;
-        if (streq(key,
-                  claim_key(other, c, MAX(c->own.number, UINT64_C(1)) - 1, c->own.previous_token)))
+        /* The previous claim is known by its token, because numbers may have been skipped. */
+        claim_key(other, c, MAX(c->own.number, UINT64_C(1)) - 1, c->own.previous_token);
+        if (streq(strrchr(key, '-'), strrchr(other, '-')))
                 return state;
         return is_newest || strncmp(key, other, strlen(other) - TOKEN_DIGITS) >= 0 ? CLAIM_FOREIGN
                                                                                    : state;
@@ -101,6 +102,15 @@ int claims_store(struct claims *c) {
 
         claim_key(key, c, c->own.number, c->own.token);
         return io_bucket_put_bytes(c->bucket, key, "\n", 1, c->error) ?: claims_check(c) ?: delete_before(c, key);
+}
+
+int claims_probe(struct claims *c, bool *ret) {
+        char key[KEY_MAX];
+        const int r = io_bucket_create(
+                c->bucket, claim_key(key, c, c->own.number, c->own.token), "probe\n", 6, c->error);
+
+        *ret = r == -EEXIST;
+        return r == IO_BUCKET_FAILED ? r : 0;
 }
 
 int claims_dispute(struct claims *c) {

@@ -150,7 +150,7 @@ static int begin_extent(struct copy *c, struct copy_range *g) {
                 c->extent = (struct pack_extent){
                         .partition_id = g->partition_id,
                         .first_offset = g->first_offset,
-                        .next_offset = g->to,
+                        .next_offset = UINT64_MAX, /* its rows may continue after the range */
                         .first_row = g->first_row,
                         .n_rows = g->n_rows,
                 };

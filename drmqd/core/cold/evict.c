@@ -51,6 +51,11 @@ static int64_t space_cutoff_ms(struct tiering *t) {
         return oldest_ms + (newest_ms - oldest_ms) / 4 + 1;
 }
 
+/* Returns the time before which all extents are in the published catalog. */
+static int64_t published_ms(const struct tiering *t) {
+        return t->notes.checkpoint_index == 0 ? 0 : t->notes.unpublished_ms ?: INT64_MAX;
+}
+
 static void want_check(struct tiering *t, const struct cold_object *o) {
         for (size_t i = 0; i < t->n_names; i++)
                 if (t->names[i].id == o->name.id)
@@ -70,7 +75,9 @@ static uint64_t evictable_offset(struct tiering *t, const struct partition *p) {
         uint64_t offset = 0;
 
         if (i < p->cold.n_extents && age_ms < RETENTION_FOREVER / 2)
-                cutoff_ms = MAX(cutoff_ms, shard_age_cutoff_ms(t->shard, (int64_t) age_ms));
+                cutoff_ms =
+                        MAX(cutoff_ms,
+                            MIN(shard_age_cutoff_ms(t->shard, (int64_t) age_ms), published_ms(t)));
 
         for (; i < p->cold.n_extents && p->cold.extents[i]->last_time_ms < cutoff_ms; i++) {
                 const struct cold_object *o = p->cold.extents[i]->object;
@@ -150,6 +157,11 @@ static void on_checked(struct tiering *t, int r) {
 }
 
 bool evict_begin(struct tiering *t) {
+        if (tiering_is_flushing(t, CHORE_EVICT) && t->shard->state->cold.objects.n_nodes > 0 &&
+            published_ms(t) < INT64_MAX && tiering_space(t) == SPACE_AMPLE) {
+                t->notes.wanted_index = t->shard->state->index;
+                return false;
+        }
         t->space_cutoff_ms = t->shard->state->cold.objects.n_nodes > 0 ? space_cutoff_ms(t) : 0;
         t->is_missing = false;
         write_evictions(t);

@@ -13,7 +13,10 @@
 /* ---- Deleting ---- */
 
 static int delete_run(struct tiering *t) {
-        int r = check_sole_writer(t);
+        int r = check_sole_writer(t) ?: catalog_list(&t->catalog);
+
+        if (r >= 0 && t->catalog.versions[0].generation != t->version.generation)
+                return -ESTALE; /* I4 */
 
         while (r >= 0 && t->n_done < t->n_names) {
                 char key[COLD_KEY_MAX];
@@ -30,7 +33,12 @@ static void on_forgotten(struct tiering *t, int r) {
         tiering_end(t, t->n_done < t->n_names ? IO_BUCKET_FAILED : r);
 }
 
-static void on_deleted(struct tiering *t, _unused_ int r) {
+static void on_deleted(struct tiering *t, int r) {
+        if (r == -ESTALE) {
+                t->notes.checkpoint_index = 0;
+                tiering_end(t, -ECANCELED);
+                return;
+        }
         for (size_t i = 0; i < t->n_done; i++)
                 cold_write_forget(&t->ops, t->names[i].id);
         tiering_log(t, on_forgotten);
@@ -55,6 +63,7 @@ bool delete_begin(struct tiering *t) {
         bool is_waiting = false;
 
         age_garbage(t);
+        t->version = notes->known;
         t->n_names = t->n_done = 0;
         MAP_FOREACH(&t->shard->state->cold.garbage, n) {
                 const struct cold_garbage *g = CONTAINER_OF(n, struct cold_garbage, by_id);
@@ -101,7 +110,8 @@ static int list_run(struct tiering *t) {
                               &t->error);
 }
 
-/* No upload of this leader is under way, and none of an earlier term can be listed any more. Nobody knows
+/* No upload of this leader is under way, and none of an earlier term can be listed any more. A later term
+ * belongs to an abandoned copy, or else to a successor, and then this entry cannot commit. Nobody knows
  * what an orphan holds, so a recent purge denies it the grace period. */
 static void write_orphans(struct tiering *t) {
         const struct state *s = t->shard->state;
@@ -117,8 +127,7 @@ static void write_orphans(struct tiering *t) {
                 const struct io_bucket_object *o = t->page.objects + i;
 
                 if (strncmp(o->key, prefix, n) != 0 ||
-                    !cold_object_name_parse(o->key + n, &name.term, &name.id) ||
-                    (t->marker_at == 0 && name.term > t->term))
+                    !cold_object_name_parse(o->key + n, &name.term, &name.id))
                         continue;
                 if (BUG(SWEEP_CURRENT) && name.term == t->term && t->n_names < TIERING_BATCH_MAX)
                         t->names[t->n_names++] = name;
@@ -172,6 +181,7 @@ bool sweep_begin(struct tiering *t) {
                 return false;
 
         t->marker_at = t->n_names = t->n_done = 0;
+        t->version = t->notes.known;
         run_with_claims(t, list_run, on_page);
         return true;
 }

@@ -32,6 +32,7 @@ static int read_extent(struct broker *b,
 
         r = store_read_object(cold_file_io(&file), &pack, &extent, o->is_lost, q, result);
         result->bad_pack = NULL; /* no replica can repair it */
+        result->next_good_offset = MIN(result->next_good_offset, e->next_offset);
         if (r != -EILSEQ && (r != IO_BUCKET_FAILED || file.cause == IO_BUCKET_OK))
                 return r;
 

@@ -17,8 +17,6 @@
 #include "drmqd/core/node/core.h"
 #include "log/store/store.h"
 
-#define COLD_UNAVAILABLE_TEXT "the messages are in cold storage, which cannot be read at the moment"
-
 /* Like store_read(), for a query that store_query_is_evicted(). A read by offset ends with its extent.
  * Return: 1; 0 a search by time has no match among the evicted messages; I1; I2; -ENOMEM. */
 int cold_read(struct broker *b,

@@ -86,7 +86,7 @@ static void add_ranges(struct tiering *t, const struct piece *piece, bool begins
                         .from = from,
                         .to = split,
                         .source = t->sources + piece->source,
-                        .first_offset = e->first_offset,
+                        .first_offset = cold_extent_to_pack(e).first_offset,
                         .first_row = e->first_row,
                         .n_rows = e->n_rows,
                         .may_lose = e->object->is_lost,

@@ -243,6 +243,7 @@ static void release_chore(struct tiering *t) {
         io_bucket_page_done(&t->page);
         t->page = (struct io_bucket_page){ 0 };
         byte_writer_done(&t->ops);
+        byte_writer_done(&t->own_state);
 }
 
 static void note_result(struct tiering *t, int r) {
@@ -463,6 +464,7 @@ void tiering_status(const struct tiering *t, struct tiering_status *ret) {
                 .catalog_size = cold_catalog_size(state),
                 .catalog_max = tiering_config(t).catalog_max,
                 .is_flushing = has_flush_request(t),
+                .is_unconditional = t->is_unconditional,
                 .n_errors = t->n_errors,
                 .n_uploads = t->n_uploads,
                 .uploaded_bytes = t->uploaded_bytes,

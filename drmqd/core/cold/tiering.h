@@ -9,7 +9,7 @@
  *     evict        let the replicas drop what is older than local_retention, or all if space is short
  *     survey       make objects without live messages garbage, and find those to rewrite
  *     rewrite      replace objects to erase purged messages, to free dead space or to merge extents
- *     checkpoint   upload a checkpoint for restores, and delete the superseded ones
+ *     checkpoint   publish a checkpoint as the catalog in the bucket, or follow that of another writer
  *     delete       delete garbage that is due
  *     sweep        make objects garbage that the catalog does not know
  *
@@ -17,12 +17,14 @@
  *
  *  I1  Nothing is written to the bucket or deleted from it unless its marker names this cluster.
  *  I2  An object is listed only after it has been read back, and its messages are evicted only if it has
- *      just been seen in the bucket and is not known to be corrupt.
+ *      just been seen in the bucket and is not known to be corrupt. Unless space is short, they also wait for
+ *      a published catalog, because until then a second writer would take the object for an orphan.
  *  I3  A range that this replica cannot read is never skipped. It waits for repair, and is uploaded as a
  *      lost range only if no replica has it.
- *  I4  Garbage is deleted only after a checkpoint that no longer lists it has been uploaded.
+ *  I4  Garbage is deleted only while the current catalog in the bucket is this leader's, and does not list it.
  *  I5  A node stages one object at a time, which bounds its memory and its disk space.
  *  I6  Nothing is deleted, and no checkpoint is uploaded, after a second writer has been found (claim.h).
+ *  I7  Another writer's catalog is superseded only after this shard has linked the objects that it needs from it.
  */
 
 #include "drmqd/core/node/core.h"
@@ -51,6 +53,7 @@ struct tiering_status {
         char error[TIERING_ERROR_MAX]; /* why a chore is failing; empty if none is */
 
         /* Since the start of this node. */
+        bool is_unconditional; /* the store was found to lack conditional writes */
         uint64_t n_errors, n_uploads, uploaded_bytes;
 };
 

@@ -166,6 +166,9 @@ static void on_listed(struct tiering *t, int r) {
         }
         if (t->object)
                 t->notes.wanted_index = t->shard->state->index;
+        for (uint32_t i = 0; t->object && i < t->object->info.n_extents; i++)
+                t->notes.unpublished_ms = MIN(t->notes.unpublished_ms ?: INT64_MAX,
+                                              MAX(t->object->extents[i].last_time_ms, INT64_C(1)));
         probe_stuck(t);
 }
 

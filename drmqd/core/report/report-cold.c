@@ -26,6 +26,7 @@ static uint64_t sum_shards(const struct broker *b, struct tiering_status *sum) {
 
                 tiering_status(b->shards[i]->tiering, &t);
                 sum->n_errors += t.n_errors;
+                sum->is_unconditional |= t.is_unconditional;
                 sum->uploaded_bytes += t.uploaded_bytes;
                 if (!shard_is_leader(b->shards[i]))
                         continue;
@@ -65,6 +66,10 @@ void report_cold(struct exposition *e, const struct broker *b) {
                "drmq_cold_failing",
                "1 while this node cannot upload, read or delete cold data.",
                n_failing > 0);
+        single(e,
+               "drmq_cold_unconditional",
+               "1 if this node has found that the store lacks conditional writes.",
+               sum.is_unconditional);
         single(e,
                "drmq_cold_errors_total",
                "Failed uploads, reads and deletions of cold data.",

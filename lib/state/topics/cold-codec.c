@@ -11,6 +11,7 @@
 #define DIGITS 20u
 #define EXTENT_HAS_LOST 1u
 #define EXTENT_IS_ABANDONED 2u
+#define EXTENT_IS_PARTIAL 4u
 /* Each of the ten fields of an extent takes at least one byte. */
 #define EXTENT_BYTES_MIN 10u
 
@@ -101,6 +102,15 @@ struct cold_object *cold_object_new(const struct cold_name *name, const struct p
         return o;
 }
 
+struct cold_object *cold_object_copy(const struct cold_object *o) {
+        struct cold_object *copy =
+                mem_dup(o, sizeof(*o) + o->info.n_extents * sizeof(o->extents[0]));
+
+        for (uint32_t i = 0; copy && i < o->info.n_extents; i++)
+                copy->extents[i].object = copy;
+        return copy;
+}
+
 static uint64_t read_bounded(struct byte_reader *b, uint64_t min, uint64_t max) {
         const uint64_t x = byte_reader_uleb(b);
 
@@ -148,7 +158,8 @@ static void object_encode(const struct cold_object *o, struct byte_writer *w) {
                 write_time(w, e->max_expires_ms < INT64_MAX ? e->max_expires_ms : 0);
                 byte_writer_u8(w,
                                (e->has_lost ? EXTENT_HAS_LOST : 0) |
-                                       (e->is_abandoned ? EXTENT_IS_ABANDONED : 0));
+                                       (e->is_abandoned ? EXTENT_IS_ABANDONED : 0) |
+                                       (e->is_partial ? EXTENT_IS_PARTIAL : 0));
                 previous = e->partition_id;
         }
 }
@@ -174,9 +185,10 @@ extent_decode(struct byte_reader *b, struct cold_object *o, const struct cold_ex
         e.last_time_ms = read_time(b);
         e.max_timestamp_ms = (int64_t) (read_bounded(b, 0, (uint64_t) INT64_MAX + 1) - 1);
         e.max_expires_ms = read_time(b) ?: INT64_MAX;
-        flags = read_bounded(b, 0, EXTENT_HAS_LOST | EXTENT_IS_ABANDONED);
+        flags = read_bounded(b, 0, EXTENT_HAS_LOST | EXTENT_IS_ABANDONED | EXTENT_IS_PARTIAL);
         e.has_lost = flags & EXTENT_HAS_LOST;
         e.is_abandoned = flags & EXTENT_IS_ABANDONED;
+        e.is_partial = flags & EXTENT_IS_PARTIAL;
         return e;
 }
 
@@ -278,6 +290,17 @@ void cold_write_claim(struct byte_writer *w, uint64_t number, uint64_t token) {
         byte_writer_le64(w, token);
 }
 
+void cold_write_advance(struct byte_writer *w, uint64_t number, uint64_t token) {
+        write_op(w, COLD_OP_ADVANCE);
+        byte_writer_uleb(w, number);
+        byte_writer_le64(w, token);
+}
+
+void cold_write_link(struct byte_writer *w, const struct cold_object *o) {
+        write_op(w, COLD_OP_LINK);
+        object_encode(o, w);
+}
+
 void cold_operation_done(struct cold_operation *op) {
         for (size_t i = 0; i < op->n_objects; i++)
                 op->objects[i] = mem_free(op->objects[i]);
@@ -324,6 +347,7 @@ int cold_operation_decode(struct byte_reader *b, struct cold_operation *op) {
 
         switch (op->kind) {
         case COLD_OP_ADD:
+        case COLD_OP_LINK:
                 op->n_objects = 1;
                 return object_decode(b, op->objects);
         case COLD_OP_SKIP:
@@ -346,6 +370,7 @@ int cold_operation_decode(struct byte_reader *b, struct cold_operation *op) {
                 op->due_ms = read_time(b);
                 break;
         case COLD_OP_CLAIM:
+        case COLD_OP_ADVANCE:
                 op->id = byte_reader_uleb(b);
                 op->token = byte_reader_le64(b);
                 break;

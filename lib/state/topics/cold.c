@@ -91,8 +91,8 @@ cold_find(const struct partition *p, uint64_t offset, enum pack_key what, uint64
 struct pack_extent cold_extent_to_pack(const struct cold_extent *e) {
         return (struct pack_extent){
                 .partition_id = e->partition_id,
-                .first_offset = e->first_offset,
-                .next_offset = e->next_offset,
+                .first_offset = e->is_partial ? 0 : e->first_offset,
+                .next_offset = e->is_partial ? OFFSET_MAX : e->next_offset,
                 .first_row = e->first_row,
                 .n_rows = e->n_rows,
                 .n_bytes = e->n_bytes,
@@ -121,7 +121,7 @@ bool cold_extent_is_live(const struct state *s, const struct cold_extent *e) {
 bool cold_extent_must_erase(const struct state *s, const struct cold_extent *e) {
         const struct partition *p = partition_of(s, e);
 
-        return !p || e->first_offset + e->n_first <= p->policy.purge_offset;
+        return !p || e->is_partial || e->first_offset + e->n_first <= p->policy.purge_offset;
 }
 
 struct cold_object *cold_object(const struct state *s, uint64_t id) {
@@ -195,6 +195,25 @@ static int link_extent(struct partition *p, struct cold_extent *e) {
         return 0;
 }
 
+static void unlink_extent(struct partition *p, struct cold_extent *e) {
+        const size_t at = cold_extent_index(p, e->first_offset);
+
+        assert(p->cold.extents[at] == e);
+        memmove(p->cold.extents + at,
+                p->cold.extents + at + 1,
+                (--p->cold.n_extents - at) * sizeof(struct cold_extent *));
+        e->is_abandoned = true;
+}
+
+void cold_extent_set_range(struct cold_extent *e, uint64_t first, uint64_t next) {
+        const uint64_t row_end = MIN(MAX(e->first_offset + e->n_first, first + 1), next);
+
+        e->is_partial |= first > e->first_offset || next < e->next_offset;
+        e->n_first = (uint32_t) MIN(row_end - first, (uint64_t) UINT32_MAX);
+        e->first_offset = first;
+        e->next_offset = next;
+}
+
 int cold_insert(struct state *s, struct cold_object *o) {
         (void) map_insert(&s->cold.objects, &o->name.id, &o->by_id, NULL);
         s->cold.n_extents += o->info.n_extents;
@@ -235,19 +254,13 @@ static int discard(struct state *s, struct cold_object *o, int64_t due_ms) {
                 .last_partition = o->extents[o->info.n_extents - 1].partition_id,
         };
 
-        for (const struct cold_extent *e = o->extents; e < o->extents + o->info.n_extents; e++) {
+        for (struct cold_extent *e = o->extents; e < o->extents + o->info.n_extents; e++) {
                 struct partition *p = partition_of(s, e);
-                size_t at;
 
                 if (cold_extent_must_erase(s, e))
                         g.due_ms = 0; /* I6 */
-                if (!p)
-                        continue;
-                at = cold_extent_index(p, e->first_offset);
-                assert(p->cold.extents[at] == e);
-                memmove(p->cold.extents + at,
-                        p->cold.extents + at + 1,
-                        (--p->cold.n_extents - at) * sizeof(struct cold_extent *));
+                if (p)
+                        unlink_extent(p, e);
         }
         s->cold.n_extents -= o->info.n_extents;
         s->cold.object_bytes -= g.n_bytes;
@@ -341,6 +354,39 @@ static int apply_replace(struct state *s, struct cold_operation *op) {
         return r;
 }
 
+static void make_room(struct partition *p, const struct cold_extent *e) {
+        size_t i;
+
+        while ((i = cold_extent_index(p, e->first_offset)) < p->cold.n_extents &&
+               p->cold.extents[i]->first_offset < e->next_offset) {
+                struct cold_extent *old = p->cold.extents[i];
+
+                if (old->first_offset < e->first_offset)
+                        cold_extent_set_range(old, old->first_offset, e->first_offset);
+                else
+                        unlink_extent(p, old);
+        }
+}
+
+static int apply_link(struct state *s, struct cold_operation *op) {
+        const struct cold_object *o = op->objects[0];
+        const struct cold_extent *const end = o->extents + o->info.n_extents;
+        struct cold_object *listed = cold_object(s, o->name.id);
+
+        for (const struct cold_extent *e = o->extents; e < end; e++)
+                if (partition_of(s, e) && e->next_offset > partition_of(s, e)->cold.cold_offset)
+                        return 0; /* I3 */
+
+        if (listed && discard(s, listed, /* due_ms= */ 0) < 0)
+                return -ENOMEM;
+        if (cold_garbage(s, o->name.id))
+                garbage_free(&s->cold, cold_garbage(s, o->name.id));
+        for (const struct cold_extent *e = o->extents; e < end; e++)
+                if (partition_of(s, e))
+                        make_room(partition_of(s, e), e);
+        return cold_insert(s, TAKE_PTR(op->objects[0]));
+}
+
 static int apply_drop(struct state *s, const struct cold_operation *op) {
         struct cold_object *o = cold_object(s, op->id);
 
@@ -385,16 +431,21 @@ int cold_apply(struct state *s, struct byte_reader *b) {
                 return r;
 
         /* A shard without tiered partitions logs claims too. */
-        s->cold.is_used |= op.kind != COLD_OP_CLAIM;
+        s->cold.is_used |= op.kind != COLD_OP_CLAIM && op.kind != COLD_OP_ADVANCE;
         switch (op.kind) {
         case COLD_OP_CLAIM:
-                if (op.id == s->cold.claim.number + 1)
+        case COLD_OP_ADVANCE:
+                if (op.id == s->cold.claim.number + 1 ||
+                    (op.kind == COLD_OP_ADVANCE && op.id > s->cold.claim.number &&
+                     op.id <= INT64_MAX / 2))
                         s->cold.claim = (struct cold_claim){ op.id, op.token, s->cold.claim.token };
                 return 0;
         case COLD_OP_ADD:
                 return apply_add(s, &op);
         case COLD_OP_REPLACE:
                 return apply_replace(s, &op);
+        case COLD_OP_LINK:
+                return apply_link(s, &op);
         case COLD_OP_DROP:
                 return apply_drop(s, &op);
         case COLD_OP_ORPHAN:

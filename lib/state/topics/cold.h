@@ -7,7 +7,8 @@
  * to the configured prefix, and are never reused:
  *
  *     CLUSTER/SHARD/TERM-ID.pack        an object
- *     CLUSTER/SHARD/checkpoint-INDEX    a copy of a checkpoint file
+ *     CLUSTER/SHARD/catalog-NUMBER      a published checkpoint (catalog/catalog.h)
+ *     CLUSTER/SHARD/checkpoint-INDEX    the same, below FEATURE_LEVEL_CATALOG
  *     CLUSTER/SHARD/writer-...          a claim (struct cold_claim), or a record of a conflict
  *
  * CLUSTER is the id of the cluster that wrote the key, so a restored cluster still finds the old objects.
@@ -17,7 +18,8 @@
  *  I2  The local offset is not above the cold offset, which is not above the last stable offset. Both only
  *      grow. Replicas may drop their copies of the messages below the local offset.
  *  I3  The extents of a partition are sorted, do not overlap, and end at or below its cold offset.
- *  I4  An object is listed only by an entry of the term in its key, and never once it is garbage.
+ *  I4  An object is listed only by an entry of the term in its key, and never once it is garbage. The exception
+ *      is COLD_OP_LINK, for an object that the published catalog lists.
  *  I5  Only garbage is deleted from the bucket. A listed object becomes garbage when it has no live message,
  *      or when its replacement is listed.
  *  I6  A purge or a dropped partition makes all garbage due that may hold its messages.
@@ -30,6 +32,8 @@
 #include "log/store/pack.h"
 
 #define FEATURE_LEVEL_COLD 8u
+/* Catalogs have generations, and COLD_OP_LINK and COLD_OP_ADVANCE exist. */
+#define FEATURE_LEVEL_CATALOG 9u
 
 /* The catalog is part of every checkpoint. The same limit applies to the objects that are garbage. */
 #define COLD_EXTENTS_MAX 250000u
@@ -51,6 +55,8 @@ enum cold_op {
         COLD_OP_FORGET = 7,
         COLD_OP_LOSE = 8,
         COLD_OP_CLAIM = 9,
+        COLD_OP_LINK = 10,
+        COLD_OP_ADVANCE = 11,
 };
 
 /* With the shard's number, this makes the key of an object. */
@@ -71,7 +77,8 @@ struct cold_extent {
         uint32_t pos, n_bytes; /* of the batches */
         uint32_t n_first;      /* offsets in the first row, capped at UINT32_MAX */
         bool has_lost;         /* a row is a lost range */
-        bool is_abandoned;     /* its partition has been dropped */
+        bool is_abandoned;     /* its partition has been dropped, or does not use it */
+        bool is_partial;       /* it also has rows outside its offsets, which are not served */
 };
 
 struct cold_object {
@@ -161,7 +168,7 @@ cold_find(const struct partition *p, uint64_t offset, enum pack_key what, uint64
 struct pack_extent cold_extent_to_pack(const struct cold_extent *e);
 
 bool cold_extent_is_live(const struct state *s, const struct cold_extent *e);
-/* Whether it holds a batch that was purged, or whose topic was deleted. */
+/* Whether it holds a batch that was purged, or that belongs to no partition. */
 bool cold_extent_must_erase(const struct state *s, const struct cold_extent *e);
 
 struct cold_object *cold_object(const struct state *s, uint64_t id);
@@ -174,6 +181,10 @@ uint64_t cold_catalog_size(const struct state *s);
 /* Describes a pack for cold_write_add() or cold_write_replace(). The caller sets each n_first, and frees the
  * result with mem_free(). Returns NULL without memory. */
 struct cold_object *cold_object_new(const struct cold_name *name, const struct pack *pack);
+
+struct cold_object *cold_object_copy(const struct cold_object *o);
+/* Changes the offsets that the extent stands for. */
+void cold_extent_set_range(struct cold_extent *e, uint64_t first, uint64_t next);
 
 /* Lists the object and advances the cold offsets, if every extent continues its partition. */
 void cold_write_add(struct byte_writer *w, const struct cold_object *o);
@@ -199,6 +210,11 @@ void cold_write_forget(struct byte_writer *w, uint64_t id);
 void cold_write_lose(struct byte_writer *w, uint64_t id);
 /* Has an effect only if @number follows that of the last claim. */
 void cold_write_claim(struct byte_writer *w, uint64_t number, uint64_t token);
+/* Like a claim, but it may skip numbers. */
+void cold_write_advance(struct byte_writer *w, uint64_t number, uint64_t token);
+/* Lists an object that another copy of the cluster has written. Every other extent ends where one of @o begins to
+ * overlap it, so the same entry must link the objects that hold the rest of that extent. */
+void cold_write_link(struct byte_writer *w, const struct cold_object *o);
 
 /* A decoded operation. Each kind sets only the fields that its cold_write_…() takes. */
 struct cold_operation {

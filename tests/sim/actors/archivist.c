@@ -275,6 +275,7 @@ sim_archivist_start(struct sim_clients *all, struct sim_server *servers, uint64_
         a->bucket = sim_bucket_new(seed, sim_process_io(q->process), all->verdict->trace);
         a->check = sim_cold_check_new(all->verdict, servers, all->n_servers, a->bucket);
         configure(a, servers);
+        sim_bucket_set_conditions(a->bucket, seed % _SIM_CONDITIONS_MAX);
 
         a->reader = (struct sim_reader){
                 .all = all,

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "catalog/catalog.h"
 #include "drmqd/core/cold/claim.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
@@ -70,10 +71,10 @@ static bool is_listed(const struct sim_cold_check *c, const char *key) {
 
 static void on_delete(void *userdata, const char *key) {
         struct sim_cold_check *c = userdata;
-        uint64_t shard, index;
+        uint64_t shard, generation;
         const char *name = split_key(key, &shard);
 
-        if (name && checkpoint_name_parse(name, &index))
+        if (name && catalog_name_parse(name, &generation))
                 c->n_late[shard] = 0;
         if (is_listed(c, key))
                 sim_violation(c->verdict, "listed", "%s is deleted while it is listed", key);
@@ -233,30 +234,24 @@ static void check_listed(struct sim_cold_check *c, const struct shard *s) {
 }
 
 /* Returns the state in a checkpoint of the bucket, or NULL. */
-static struct state *
-load_checkpoint(struct sim_cold_check *c, const char *key, uint64_t shard, uint64_t index) {
-        _cleanup_(sim_disk_freep) struct sim_disk *disk = NULL;
-        _cleanup_(io_file_unrefp) struct io_file *f = NULL;
-        _cleanup_(checkpoint_done) struct checkpoint checkpoint = {};
+static struct state *load_checkpoint(struct sim_cold_check *c, const char *key, uint64_t shard) {
         _cleanup_(state_freep) struct state *s = NULL;
+        struct checkpoint checkpoint;
         size_t n;
-        const uint8_t *bytes = sim_bucket_peek(c->bucket, key, &n);
+        uint8_t *bytes = sim_bucket_peek(c->bucket, key, &n);
 
-        if (sim_disk_new(index, &disk) < 0 ||
-            io_open(sim_disk_io(disk), "/copy", IO_OPEN_WRITE | IO_OPEN_CREATE, &f) < 0 ||
-            io_pwrite(f, bytes, n, 0) < 0 ||
-            checkpoint_read(sim_disk_io(disk), "/copy", shard, index, &checkpoint) < 0 ||
-            state_new(&s) < 0 || state_decode(s, checkpoint.body, checkpoint.body_bytes) < 0)
+        if (checkpoint_parse(bytes, n, shard, &checkpoint) < 0 || state_new(&s) < 0 ||
+            state_decode(s, checkpoint.body, checkpoint.body_bytes) < 0)
                 return NULL;
 
-        s->index = index;
+        s->index = checkpoint.index;
         return TAKE_PTR(s);
 }
 
 struct checkpoints {
         unsigned n;
         const char *newest;
-        uint64_t index;
+        uint64_t generation;
 };
 
 static void find_checkpoints(const struct sim_cold_check *c,
@@ -264,11 +259,14 @@ static void find_checkpoints(const struct sim_cold_check *c,
         const char *key;
 
         for (size_t i = 0; (key = sim_bucket_key(c->bucket, i)); i++) {
-                uint64_t shard, index;
+                uint64_t shard, generation;
                 const char *name = split_key(key, &shard);
 
-                if (name && checkpoint_name_parse(name, &index))
-                        ret[shard] = (struct checkpoints){ ret[shard].n + 1, key, index };
+                if (!name || !catalog_name_parse(name, &generation))
+                        continue;
+                ret[shard].n++;
+                if (generation >= ret[shard].generation)
+                        ret[shard] = (struct checkpoints){ ret[shard].n, key, generation };
         }
 }
 
@@ -299,7 +297,7 @@ void sim_cold_check_objects(struct sim_cold_check *c) {
                 }
                 if (all[shard].n == 0)
                         continue;
-                restored = load_checkpoint(c, all[shard].newest, shard, all[shard].index);
+                restored = load_checkpoint(c, all[shard].newest, shard);
                 if (restored)
                         check_state(c, "restore", shard, restored);
                 else
@@ -338,7 +336,7 @@ static const char *shard_pending(struct sim_cold_check *c,
                         return "an object holds purged messages";
 
         if (checkpoints->n > 0)
-                restored = load_checkpoint(c, checkpoints->newest, s->number, checkpoints->index);
+                restored = load_checkpoint(c, checkpoints->newest, s->number);
         MAP_FOREACH(&s->state->partitions, i) {
                 const struct partition *p = CONTAINER_OF(i, struct partition, by_id);
                 const struct partition *copy = restored ? state_partition(restored, p->id) : NULL;
@@ -372,13 +370,13 @@ const char *sim_cold_check_pending(struct sim_cold_check *c) {
         }
 
         for (size_t i = 0; (key = sim_bucket_key(c->bucket, i)); i++) {
-                uint64_t shard, index;
+                uint64_t shard, generation;
                 const char *name = split_key(key, &shard);
 
                 if (name && streq(name, CLAIM_CONFLICT_NAME))
                         return "a leader has taken its own cluster for a second writer";
                 if (name && strncmp(name, "writer-", 7) != 0 &&
-                    !checkpoint_name_parse(name, &index) && !is_listed(c, key)) {
+                    !catalog_name_parse(name, &generation) && !is_listed(c, key)) {
                         (void) snprintf(c->pending, sizeof(c->pending), "%s is an orphan", key);
                         return c->pending;
                 }

@@ -26,6 +26,7 @@ struct sim_bucket {
         size_t n_objects;
         struct list deferred;
         enum io_bucket_cause outage;
+        enum sim_conditions conditions;
         struct sim_bucket_faults faults;
         struct sim_bucket_counts counts;
         void (*on_delete)(void *userdata, const char *key);
@@ -108,11 +109,15 @@ static int bucket_put(struct io_bucket *bucket,
         r = begin(b, &b->counts.n_puts, key, error);
         if (r < 0)
                 return r;
-        if (source->is_exclusive && find(b, key))
+        if (source->is_exclusive && b->conditions == SIM_CONDITIONS_REJECTED) {
+                (void) io_bucket_fail(error, IO_BUCKET_SERVICE, "The store rejects conditions");
+                return -EOPNOTSUPP;
+        }
+        if (source->is_exclusive && b->conditions == SIM_CONDITIONS_HONORED && find(b, key))
                 return -EEXIST;
 
         o = must(calloc(1, sizeof(*o) + source->size_bytes));
-        o->is_exclusive = source->is_exclusive;
+        o->is_exclusive = source->is_exclusive && b->conditions == SIM_CONDITIONS_HONORED;
         o->info.size_bytes = source->size_bytes;
         (void) snprintf(o->info.key, sizeof(o->info.key), "%s", key);
         r = io_bucket_source_read(source, o->data, source->size_bytes, 0, error);
@@ -160,7 +165,7 @@ static int bucket_get(struct io_bucket *bucket,
 
 static int bucket_remove(struct io_bucket *bucket, const char *key, struct io_bucket_error *error) {
         struct sim_bucket *b = bucket_of(bucket);
-        const size_t i = lower_bound(b, key);
+        size_t i;
         int r;
 
         r = begin(b, &b->counts.n_deletes, key, error);
@@ -171,6 +176,7 @@ static int bucket_remove(struct io_bucket *bucket, const char *key, struct io_bu
                 sim_trace(b->trace, "bucket: %s is deleted", key);
                 if (b->on_delete)
                         b->on_delete(b->userdata, key);
+                i = lower_bound(b, key); /* the hook may have added objects */
                 free(b->objects[i]);
                 memmove(b->objects + i,
                         b->objects + i + 1,
@@ -248,6 +254,10 @@ void sim_bucket_set_outage(struct sim_bucket *b, enum io_bucket_cause cause) {
 
 void sim_bucket_set_faults(struct sim_bucket *b, const struct sim_bucket_faults *faults) {
         b->faults = *faults;
+}
+
+void sim_bucket_set_conditions(struct sim_bucket *b, enum sim_conditions conditions) {
+        b->conditions = conditions;
 }
 
 bool sim_bucket_land(struct sim_bucket *b) {

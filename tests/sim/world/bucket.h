@@ -35,6 +35,14 @@ struct io_bucket *sim_bucket_io(struct sim_bucket *b);
 /* Every request fails with @cause, until the outage is ended with IO_BUCKET_OK. */
 void sim_bucket_set_outage(struct sim_bucket *b, enum io_bucket_cause cause);
 void sim_bucket_set_faults(struct sim_bucket *b, const struct sim_bucket_faults *faults);
+enum sim_conditions {
+        SIM_CONDITIONS_HONORED,
+        SIM_CONDITIONS_IGNORED,
+        SIM_CONDITIONS_REJECTED,
+        _SIM_CONDITIONS_MAX,
+};
+/* Sets what the store does with a conditional write. */
+void sim_bucket_set_conditions(struct sim_bucket *b, enum sim_conditions conditions);
 /* Lets the oldest deferred put take effect. Returns whether there was one. */
 bool sim_bucket_land(struct sim_bucket *b);
 /* @hook is called before an existing object is deleted. */

@@ -211,7 +211,7 @@ serves_store() { # NODE
         run_timeout drmq-snapshot create --dir "$(drmqd_dir cold)/data" --to cold.tar.zst
         expect 7
         says 'not complete by itself'
-        drmq-snapshot restore cold.tar.zst --data-dir "$(drmqd_dir restored-cold)/data"
+        drmq-snapshot restore cold.tar.zst --bucket "file://$(drmqd_dir cold)/bucket" --data-dir "$(drmqd_dir restored-cold)/data"
         for node in cold salvaged-cold restored-cold; do
                 start_drmqd_as $node --set "cold.url=file://$(drmqd_dir cold)/bucket"
                 run_timeout drmq-recv -b "unix:$(drmqd_dir $node)/socket" events -e
@@ -237,6 +237,25 @@ serves_store() { # NODE
         run_timeout drmqctl -b "unix:$dir/socket" cold flush --wait
         stop_drmqd claims
         says 'another copy of this cluster'
+}
+
+@test "linked objects and both forms of a published catalog are read" {
+        local dir
+
+        dir=$(drmqd_dir linked)
+        mkdir "$dir" released
+        tar -C released -xzf "$golden/cold-claims/stopped.tar.gz"
+        drmq-snapshot restore --from-bucket "file://$PWD/released/bucket" --data-dir released/restored
+
+        tar -C "$dir" -xzf "$golden/cold-catalog/stopped.tar.gz"
+        drmqctl log dump "$dir/data" | grep 'link cold object'
+        run_timeout drmq-snapshot restore --from-bucket "file://$dir/bucket" --data-dir "$dir/restored"
+        expect 7
+        says 'offsets 0 to 9 of events/0'
+        start_drmqd_as linked --set "cold.url=file://$dir/bucket"
+        run_timeout drmq-recv -b "unix:$dir/socket" events --from 10 -e
+        stop_drmqd linked
+        prints "$(seq 10 99)"
 }
 
 @test "a directory with a paused balancer and a pinned leader is read" {

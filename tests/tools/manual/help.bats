@@ -74,7 +74,7 @@ check_verbs() {
 
 @test "the help of a verb has only its own options, as that verb uses them" {
         [ "$(drmqctl help groups reset | grep -oE '^ +--[^ ]+' | xargs)" = '--to=WHERE --partition=N --yes' ]
-        [ "$(drmq-snapshot help restore | grep -oE '^ +--[^ ]+' | xargs)" = '--data-dir=DIR --from-bucket=URL --accept-split --progress' ]
+        [ "$(drmq-snapshot help restore | grep -oE '^ +--[^ ]+' | xargs)" = '--data-dir=DIR --from-bucket=URL --bucket=URL --accept-split --progress' ]
         run_timeout drmqctl log salvage -h
         [[ $output == *'--to=DIR '* && $output != *leader* && $output != *'log dump'* ]]
 }

@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/random.h"
+#include "catalog/catalog.h"
 #include "drmqd/core/cold/claim.h"
 #include "drmqd/core/cold/sample.h"
 #include "drmqd/core/cold/tiering.h"
@@ -139,7 +141,7 @@ static void produce(struct node *n, uint64_t id, char letter, unsigned count) {
 }
 
 /* Counts real messages, so a range that is served as removed is noticed. */
-static uint64_t count_messages(struct node *n, uint64_t id) {
+static uint64_t read_messages(struct node *n, uint64_t id, const char *letters) {
         uint64_t offset = partition_of(n, id)->first_offset, count = 0;
 
         for (unsigned n_empty = 0; offset < partition_of(n, id)->next_offset;) {
@@ -154,8 +156,16 @@ static uint64_t count_messages(struct node *n, uint64_t id) {
                 ASSERT_OK(batch_view_init(r->frame.body.data, r->frame.body.size, &v));
                 offset = (uint64_t) batch_next_offset(&v);
                 count += (uint64_t) v.n_records;
+                if (letters)
+                        ASSERT_EQ(r->frame.body
+                                          .data[MIN(r->frame.body.size, (size_t) VALUE_BYTES) / 2],
+                                  letters[offset - 1]);
         }
         return count;
+}
+
+static uint64_t count_messages(struct node *n, uint64_t id) {
+        return read_messages(n, id, /* letters= */ NULL);
 }
 
 static struct tiering_status try_flush(struct node *n) {
@@ -215,9 +225,9 @@ TEST(a_flush_moves_tiered_topics_into_shared_objects) {
         ASSERT_EQ(count_keys(&n, ".pack"), 4);
         ASSERT_EQ(status_of(&n).local_bytes, 0);
         ASSERT_FALSE(bucket_has(&n, 'L'));
-        ASSERT_GE(count_keys(&n, "/0/checkpoint-"), 1);
-        ASSERT_GE(count_keys(&n, "/1/checkpoint-"), 1);
-        ASSERT_LE(count_keys(&n, "/1/checkpoint-"), 2);
+        ASSERT_GE(count_keys(&n, "/0/catalog-"), 1);
+        ASSERT_GE(count_keys(&n, "/1/catalog-"), 1);
+        ASSERT_LE(count_keys(&n, "/1/catalog-"), 2);
 
         run(&n, 10);
         cut_power(&n);
@@ -586,6 +596,245 @@ TEST(a_second_writer_stops_deletions_until_a_takeover) {
                 ASSERT_FALSE(bucket_has(&n, 'P'));
                 end(&n);
         }
+}
+
+/* Publishes the same generation just after the claims were checked, like a copy that a stale listing has hidden. */
+static void publish_as_copy(void *userdata, const char *deleted) {
+        struct node *n = userdata;
+        struct io_bucket_error error;
+        char key[COLD_KEY_MAX];
+
+        if (!strstr(deleted, "/1/writer-"))
+                return;
+        catalog_key(key,
+                    datadir_identity(n->f.broker->datadir)->cluster_id,
+                    1,
+                    shard_of(n)->state->cold.claim.number);
+        ASSERT_OK(io_bucket_put_bytes(sim_bucket_io(n->bucket), key, "copy", 4, &error));
+}
+
+TEST(a_writer_that_loses_a_generation_neither_deletes_nor_evicts) {
+        struct node n;
+        uint64_t id;
+
+        begin(&n);
+        id = tiered(&n, "t", 1, 1);
+        produce(&n, id, 'P', 10);
+        flush(&n);
+        sim_bucket_on_delete(n.bucket, publish_as_copy, &n);
+        produce(&n, id, 'N', 10);
+        purge(&n, id, 10);
+        run(&n, 30);
+        ASSERT_NOT_NULL(strstr(status_of(&n).error, "already exists"));
+        ASSERT_TRUE(bucket_has(&n, 'P'));
+        ASSERT_EQ(partition_of(&n, id)->cold.cold_offset, 20);
+        ASSERT_EQ(partition_of(&n, id)->cold.local_offset, 10);
+        end(&n);
+}
+
+/* ---- Copies of a node that share its bucket ---- */
+
+struct history {
+        struct node n;
+        uint64_t kept, scratch; /* partitions that share their objects */
+        char letters[256];      /* of the messages in @kept */
+};
+
+static void history_add(struct history *h, char letter, unsigned count) {
+        ASSERT_LT(strlen(h->letters) + count, sizeof(h->letters));
+        memset(h->letters + strlen(h->letters), letter, count);
+        produce(&h->n, h->kept, letter, count);
+        produce(&h->n, h->scratch, 'S', 1);
+}
+
+static void history_begin(struct history *h, uint64_t catalog_max) {
+        *h = (struct history){};
+        prepare(&h->n);
+        sim_bucket_on_delete(h->n.bucket, NULL, NULL);
+        h->n.f.config.tiering.grace_usec = h->n.f.config.tiering.upload_usec = USEC_PER_SEC;
+        h->n.f.config.tiering.catalog_max = catalog_max;
+        start(&h->n);
+        h->kept = tiered(&h->n, "kept", 1, 1);
+        h->scratch = tiered(&h->n, "scratch", 1, 1);
+        history_add(h, 'a', 3);
+        flush(&h->n);
+}
+
+/* Starts a snapshot of the disk in a world of its own, whose time passes only while the test uses it. */
+static void history_fork(const struct history *from, uint64_t seed, struct history *to) {
+        struct node *n = &to->n;
+
+        *to = *from;
+        *n = (struct node){ .bucket = from->n.bucket };
+        broker_fixture_init(&n->f, seed);
+        n->f.config = from->n.f.config;
+        n->f.config.tracer = &n->f.tracer;
+        sim_disk_free(n->f.disk);
+        ASSERT_OK(sim_disk_clone(from->n.f.disk, seed, &n->f.disk));
+        broker_fixture_run(&n->f, sim_world_now(from->n.f.world) + 3600 * USEC_PER_SEC);
+        broker_fixture_start(&n->f);
+        broker_client_connect(&n->c, &n->f);
+        n->f.broker->io->bucket = sim_bucket_io(n->bucket);
+}
+
+static void history_end_fork(struct history *h) {
+        h->n.bucket = NULL;
+        end(&h->n);
+}
+
+static void history_purge(struct history *h) {
+        purge(&h->n, h->scratch, partition_of(&h->n, h->scratch)->next_offset);
+}
+
+static void history_check(struct history *h) {
+        run(&h->n, 10);
+        ASSERT_EQ(read_messages(&h->n, h->kept, h->letters), strlen(h->letters));
+}
+
+/* Afterwards, the bucket has this history and nothing else. */
+static void history_take_over(struct history *h) {
+        Drmq__Proto__ColdRequest q = DRMQ__PROTO__COLD_REQUEST__INIT;
+        struct io_bucket_error error;
+        struct cold_marker marker;
+        _cleanup_(catalog_done) struct catalog c = {
+                .bucket = sim_bucket_io(h->n.bucket), .marker = &marker, .shard = 1, .error = &error
+        };
+
+        run(&h->n, 10);
+        q.action = DRMQ__PROTO__COLD_ACTION__COLD_TAKE_OVER;
+        q.force = true;
+        call(&h->n, FRAME_COLD, &q);
+        history_purge(h);
+        run(&h->n, 20);
+        flush(&h->n);
+        history_check(h);
+        ASSERT_FALSE(bucket_has(&h->n, 'S'));
+        ASSERT_EQ(count_keys(&h->n, ".pack"), status_of(&h->n).n_objects);
+        ASSERT_OK(cold_marker_load(c.bucket, &marker, &error));
+        ASSERT_EQ(catalog_load(&c), 1);
+        ASSERT_EQ(c.state->cold.claim.token, shard_of(&h->n)->state->cold.claim.token);
+}
+
+static void history_step(struct history *h, struct random *random, char letter) {
+        const unsigned rate = random_chance(random, 1, 3) ? 50000 : 0;
+
+        sim_bucket_set_faults(h->n.bucket, &(struct sim_bucket_faults){ rate, rate, rate, rate });
+        if (random_chance(random, 1, 3))
+                history_purge(h);
+        else
+                history_add(h, letter, (unsigned) random_between(random, 1, 4));
+        if (random_chance(random, 2, 3))
+                tiering_flush(shard_of(&h->n)->tiering);
+        broker_fixture_run(&h->n.f,
+                           random_below(random, 4 * USEC_PER_SEC) >> random_below(random, 4));
+        sim_bucket_set_faults(h->n.bucket, &(struct sim_bucket_faults){});
+        while (random_chance(random, 1, 2) && sim_bucket_land(h->n.bucket))
+                ;
+}
+
+/* The copy is a clone if it runs beside the original, and a rollback or an old backup if it runs afterwards. */
+static void run_copies(uint64_t seed) {
+        const enum sim_conditions conditions = seed % _SIM_CONDITIONS_MAX;
+        struct history h[2];
+        struct random random;
+        uint64_t at;
+
+        printf("# seed %" PRIu64 "\n", seed);
+        random_init(&random, seed);
+        history_begin(h, /* catalog_max= */ seed % 2 ? 10 : 0);
+        sim_bucket_set_conditions(h->n.bucket, conditions);
+        for (unsigned i = 0; i < 3; i++)
+                history_step(h, &random, 'b');
+        history_fork(h, 100 + seed, h + 1);
+        at = random_below(&random, 2);
+        for (unsigned i = 0; i < 12; i++) {
+                history_step(h + at, &random, (char) ('x' + at));
+                at ^= random_chance(&random, 1, 6);
+        }
+        while (sim_bucket_land(h->n.bucket))
+                ;
+        history_check(h);
+        history_check(h + 1);
+
+        at = random_below(&random, 2);
+        history_take_over(h + at);
+        ASSERT_FALSE(bucket_has(&h->n, (char) ('y' - at)));
+        ASSERT_EQ(status_of(&h[at].n).is_unconditional, conditions != SIM_CONDITIONS_HONORED);
+        history_end_fork(h + 1);
+        end(&h->n);
+}
+
+TEST(clones_rollbacks_and_old_backups_keep_their_messages) {
+        const uint64_t n = strtoull(getenv("DRMQ_COPY_SEEDS") ?: "24", NULL, 10);
+
+        for (uint64_t seed = 0; seed < n; seed++)
+                run_copies(seed);
+}
+
+TEST(an_old_copy_reads_only_its_own_part_of_a_merged_object) {
+        struct cold_marker marker = { .n_ids = 2 };
+        struct io_bucket_error error;
+        struct history original, old;
+
+        history_begin(&original, /* catalog_max= */ 10);
+        history_fork(&original, 7, &old);
+        while (partition_of(&original.n, original.kept)->cold.extents[0]->next_offset == 3) {
+                history_add(&original, 'x', 3);
+                run(&original.n, 5);
+        }
+        /* It does not own the bucket, so it cannot rewrite the object yet. */
+        memcpy(marker.ids[1], datadir_identity(old.n.f.broker->datadir)->cluster_id, 16);
+        ASSERT_OK(cold_marker_save(sim_bucket_io(old.n.bucket), &marker, &error));
+        history_add(&old, 'y', 2);
+        history_check(&old);
+        ASSERT_TRUE(partition_of(&old.n, old.kept)->cold.extents[0]->is_partial);
+        set_owner(&old.n, 0);
+        history_take_over(&old);
+        ASSERT_FALSE(bucket_has(&old.n, 'x'));
+        history_end_fork(&old);
+        end(&original.n);
+}
+
+TEST(an_abandoned_copy_is_not_given_other_messages_at_its_offsets) {
+        struct history abandoned, real;
+        uint64_t object;
+
+        history_begin(&abandoned, /* catalog_max= */ 0);
+        history_fork(&abandoned, 7, &real);
+        history_add(&abandoned, 'x', 3);
+        flush(&abandoned.n);
+        object = partition_of(&abandoned.n, abandoned.kept)->cold.extents[1]->object->name.id;
+        history_add(&real, 'y', 3);
+        history_take_over(&real);
+
+        run(&abandoned.n, 20);
+        ASSERT_EQ(partition_of(&abandoned.n, abandoned.kept)->cold.extents[0]->object->name.id,
+                  partition_of(&real.n, real.kept)->cold.extents[0]->object->name.id);
+        ASSERT_EQ(partition_of(&abandoned.n, abandoned.kept)->cold.extents[1]->object->name.id,
+                  object);
+        history_end_fork(&real);
+        end(&abandoned.n);
+}
+
+TEST(a_cluster_below_the_level_of_catalogs_keeps_the_old_names) {
+        struct node n;
+
+        prepare(&n);
+        n.f.config.feature_level = FEATURE_LEVEL_COLD;
+        start(&n);
+        produce(&n, tiered(&n, "t", 1, HOUR_MS), 'T', 3);
+        flush(&n);
+        ASSERT_EQ(count_keys(&n, "/catalog-"), 0);
+        ASSERT_EQ(count_keys(&n, "/1/checkpoint-"), 2);
+
+        n.f.config.feature_level = FEATURE_LEVEL_CATALOG;
+        cut_power(&n);
+        produce(&n, tiered(&n, "u", 1, HOUR_MS), 'T', 3);
+        run(&n, 5);
+        flush(&n);
+        ASSERT_EQ(count_keys(&n, "/1/catalog-"), 2);
+        ASSERT_EQ(count_keys(&n, "/checkpoint-"), 0);
+        end(&n);
 }
 
 TEST(switching_tiering_off_keeps_cold_messages_from_the_limit_of_the_log) {
