@@ -146,7 +146,8 @@ void copy_on_fetch(struct pair *p, const struct source_fetch *f) {
 
         if (p->is_rewinding)
                 return;
-        if (f->error == -ERANGE || f->error == -ESTALE || f->error == -ENOMEM) {
+        if (f->error == -ERANGE || f->error == -ESTALE || f->error == -ENOMEM ||
+            (f->is_doubtful && !p->is_blank)) {
                 pair_halt(p, PAIR_UNVERIFIED); /* M1 */
                 return;
         }

@@ -95,7 +95,7 @@ int source_topic_update(struct source *s,
                         struct source_topic **ret) {
         struct source_topic *t = source_topic_find(s, name);
 
-        if (t && !streq(t->id, id))
+        if (t && t->id[0] && id[0] && !streq(t->id, id))
                 topic_retire(s, TAKE_PTR(t));
         if (!t) {
                 t = mem_alloc0(s->topic_bytes);
@@ -105,10 +105,11 @@ int source_topic_update(struct source *s,
                         mem_free(t);
                         return -ENOMEM;
                 }
-                (void) snprintf(t->id, sizeof(t->id), "%s", id);
                 (void) map_insert(&s->topics, name, &t->by_name, /* ret_existing= */ NULL);
                 list_append(&s->all_topics, &t->link);
         }
+        if (id[0])
+                (void) snprintf(t->id, sizeof(t->id), "%s", id);
         t->is_listed = true;
         *ret = t;
         return n_partitions > t->n_partitions ? topic_add_partitions(s, t, n_partitions) : 0;

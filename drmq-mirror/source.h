@@ -85,6 +85,8 @@ struct source_fetch {
          *  other    the partition cannot be read: -EACCES, -EBADMSG corrupt, -EPROTONOSUPPORT old format. */
         int error;
         const char *text;
+        /* The source cannot tell whether these messages continue the previous ones. */
+        bool is_doubtful;
         int64_t from; /* the offset that was requested; the reader ignores a result that is outdated */
         int64_t next; /* all committed messages in [from, next) are in the batches */
         const struct source_batch *batches;
@@ -96,7 +98,7 @@ typedef int (*source_group_offset_t)(const char *group,
                                      bool is_share,
                                      struct source_partition *p,
                                      int64_t offset,
-                                     const char *metadata, /* NULL: none */
+                                     const char *metadata, /* NULL or empty: none */
                                      void *userdata);
 
 /* The blocking operations return 0, or a negative errno with the reason in source.error: -ENOTCONN or -ETIMEDOUT
@@ -109,7 +111,7 @@ struct source_ops {
          * offset is read from the partition's leader, after this call began. */
         int (*refresh_offsets)(struct source *s);
         /* Blocks. Reports the committed offsets of the selected groups in topics that are not gone, one group
-         * after another. An error from @on_offset ends it. */
+         * after another. It returns an error from @on_offset, which may be called from the loop. */
         int (*list_groups)(struct source *s, source_group_offset_t on_offset, void *userdata);
         /* Starts fetches for wanted partitions where none is in flight. The source also does that by itself
          * after each response. */
@@ -160,7 +162,8 @@ int source_set_error(struct source *s, int r, const char *format, ...) _printf_(
 
 /* Returns NULL if there is no such topic, or if it is gone. */
 struct source_topic *source_topic_find(const struct source *s, const char *name);
-/* Finds or adds a topic, and adds missing partitions. If the id has changed, the old topic is gone.
+/* Finds or adds a topic, and adds missing partitions. If the id has changed, the old topic is gone. An empty id
+ * matches any other.
  * Return: 0; -ENOMEM. */
 int source_topic_update(struct source *s,
                         const char *name,

@@ -107,7 +107,7 @@ static uint64_t target_id(const struct mirrored *t) {
         return t->target ? native_of(t->target->partitions[0])->id : 0;
 }
 
-/* Kafka before 2.8 has no topic ids. */
+/* Kafka before 2.8 has no topic ids. A topic that gets its first one stays the same, which M1 verifies. */
 static char *id_text(const char *id) {
         return (char *) (id[0] ? id : "none");
 }
@@ -127,8 +127,9 @@ static void take_state(struct mirrored *t, const Drmq__Proto__Mirror *record) {
                         !record->report->is_last && record->report_age_ms < REPORT_AGE_MS_MAX;
         t->is_same_cluster =
                 source && streq(source->cluster_id, id_text(t->mirror->source->cluster_id));
-        t->is_same_topic =
-                t->is_same_cluster && t->source && streq(source->topic_id, id_text(t->source->id));
+        t->is_same_topic = t->is_same_cluster && t->source &&
+                           (streq(source->topic_id, t->source->id) || !t->source->id[0] ||
+                            streq(source->topic_id, id_text("")));
         mem_free(t->origin);
         t->origin = source ? mem_strdup(source->label) : NULL;
 

@@ -46,6 +46,7 @@ struct kafka_broker {
         bool is_holding;            /* a response is still in use, so no fetch can start */
         struct connection verifier; /* checks the topic ids after a fetch by name */
         bool is_failing;
+        usec_t fetched_usec, interval_usec; /* the last fetch response, and the time before it */
 };
 
 struct kafka_topic {
@@ -61,8 +62,9 @@ struct kafka_partition {
         struct list link;
         struct kafka_broker *leader; /* NULL: none */
         int32_t leader_epoch;
-        bool is_suspended; /* not fetched until the next metadata response */
-        bool was_fetched;  /* since refresh_offsets() began */
+        bool is_suspended;    /* not fetched until the next metadata response */
+        bool was_interrupted; /* since its last messages: see source_fetch.is_doubtful */
+        bool was_fetched;     /* since refresh_offsets() began */
         enum bound bounds[_LANE_MAX];
         enum kafka_error error; /* of the last ListOffsets */
         unsigned n_errors;      /* consecutive fetches with an unexpected error */
@@ -125,6 +127,8 @@ struct kafka_topic *metadata_topic(struct kafka_source *k, const struct wire_top
 /* Returns NULL unless @t has that partition, and @b leads it or is NULL. @t may be NULL. */
 struct kafka_partition *
 metadata_partition(struct kafka_topic *t, int32_t number, const struct kafka_broker *b);
+/* Whether both have an id, and the ids differ. During an upgrade, only some brokers report ids. */
+bool metadata_is_recreated(const struct kafka_topic *t, const struct wire_topic *w);
 void metadata_set_problem(struct kafka_topic *t, const char *problem);
 
 /* ---- settings.c ---- */

@@ -15,7 +15,7 @@
 /* Kafka accepts no larger request by default, and therefore no larger batch. */
 #define RESPONSE_BYTES_MAX ((size_t) 112 << 20)
 #define DECODED_BYTES_MAX ((size_t) 64 << 20)
-#define TOO_OLD "it is too old; drmq-mirror needs Kafka 2.8 or later"
+#define TOO_OLD "it is too old; drmq-mirror needs Kafka 2.1 or later"
 
 static struct io *io_of(const struct connection *c) {
         return io_loop_io(c->dialer->loop);
@@ -32,13 +32,14 @@ static void disconnect(struct connection *c) {
         c->stream = io_stream_close(c->stream);
         c->scram = mem_free(c->scram);
         c->is_ready = false;
-        kafka_message_done(&c->out);
+        byte_writer_done(&c->out);
         connection_release(c);
 }
 
 void connection_close(struct connection *c) {
         disconnect(c);
-        kafka_message_done(&c->pending);
+        byte_writer_done(c->pending);
+        byte_writer_done(c->pending + 1);
         io_timer_cancel(io_of(c), &c->timer);
         c->is_busy = false;
 }
@@ -99,17 +100,33 @@ static void set_timer(struct connection *c, usec_t deadline_usec) {
         }
 }
 
-static int encode(enum wire_request request,
-                  int32_t correlation,
-                  const struct wire_message *body,
-                  struct kafka_message *ret) {
-        const struct kafka_wire *wire = wire_requests + request;
-        const struct kafka_header header = { .key = wire->key,
-                                             .version = wire->max_version,
-                                             .correlation = correlation,
-                                             .client_id = CLIENT_ID };
+static bool is_older(const struct connection *c, enum wire_request request) {
+        return c->older >> request & 1;
+}
 
-        return body ? kafka_encode_request(wire, &header, body, ret) : -ENOMEM;
+static struct kafka_header header_of(enum wire_request request, bool is_old, size_t correlation) {
+        const struct kafka_wire *wire = wire_requests + request;
+
+        return (struct kafka_header){ .key = wire->key,
+                                      .version = (int16_t) (is_old ? wire->min_version
+                                                                   : wire->max_version),
+                                      .correlation = (int32_t) correlation,
+                                      .client_id = CLIENT_ID };
+}
+
+/* Appends a request to @w, or sets w->failed. */
+static void encode(enum wire_request request,
+                   bool is_old,
+                   size_t correlation,
+                   const struct wire_message *body,
+                   struct byte_writer *w) {
+        const struct kafka_header header = header_of(request, is_old, correlation);
+        _cleanup_(kafka_message_done) struct kafka_message m = {};
+
+        if (!body || kafka_encode_request(wire_requests + request, &header, body, &m) < 0)
+                w->failed = true;
+        else /* a request without batches has only one slice */
+                byte_writer_bytes(w, m.slices->data, m.slices->size);
 }
 
 static void start_writing(struct connection *c, enum wire_request request) {
@@ -123,13 +140,23 @@ static void start_writing(struct connection *c, enum wire_request request) {
 /* The requests before the call have the correlation id 0. */
 static void
 send_preamble(struct connection *c, enum wire_request request, const struct wire_message *body) {
-        if (encode(request, 0, body, &c->out) < 0)
+        encode(request, is_older(c, request), 0, body, &c->out);
+        if (c->out.failed)
                 fail(c, -ENOMEM, "out of memory");
         else
                 start_writing(c, request);
 }
 
+static void ask_versions(struct connection *c, bool is_old) {
+        c->older = (uint32_t) is_old << WIRE_API_VERSIONS;
+        send_preamble(c,
+                      WIRE_API_VERSIONS,
+                      &(struct wire_message){ .name = CLIENT_ID, .text = DRMQ_VERSION });
+}
+
 static void send_call(struct connection *c) {
+        const bool is_old = is_older(c, c->request);
+
         c->is_ready = true;
         if (!(c->supported >> c->request & 1)) {
                 fail(c,
@@ -139,8 +166,9 @@ static void send_call(struct connection *c) {
                      wire_requests[c->request].name);
                 return;
         }
-        c->out = c->pending;
-        c->pending = (struct kafka_message){};
+        c->out = c->pending[is_old];
+        c->pending[is_old] = (struct byte_writer){};
+        byte_writer_done(c->pending + !is_old);
         start_writing(c, c->request);
 }
 
@@ -152,11 +180,16 @@ static void on_versions(struct connection *c, const struct wire_message *m) {
 
         c->supported = 0;
         for (const struct wire_api *a = m->apis; a < m->apis + m->n_apis; a++)
-                for (size_t i = 0; i < _WIRE_REQUEST_MAX; i++)
-                        if (a->key == wire_requests[i].key &&
-                            a->min_version <= wire_requests[i].max_version &&
-                            a->max_version >= wire_requests[i].max_version)
+                for (enum wire_request i = 0; i < _WIRE_REQUEST_MAX; i++) {
+                        const bool is_old = a->max_version < wire_requests[i].max_version;
+                        const struct kafka_header h = header_of(i, is_old, /* correlation= */ 0);
+
+                        if (a->key == h.key && a->min_version <= h.version &&
+                            a->max_version >= h.version) {
                                 c->supported |= 1u << i;
+                                c->older |= (uint32_t) is_old << i;
+                        }
+                }
         for (size_t i = 0; i < m->n_features; i++)
                 c->dialer->is_drmq |= streq(m->features[i].name, "drmq.feature.level");
 
@@ -249,23 +282,30 @@ static void on_token(struct connection *c, const struct wire_message *m) {
 
 /* ---- The stream ---- */
 
-static void on_response(struct connection *c) {
+/* Returns whether the call has more responses to read. */
+static bool on_response(struct connection *c) {
         const struct kafka_wire *wire = wire_requests + c->sent;
-        struct kafka_header header = { .key = wire->key, .version = wire->max_version };
+        struct kafka_header header = header_of(c->sent, is_older(c, c->sent), /* correlation= */ 0);
+        const bool has_more = c->is_ready && c->n_responses + 1 < c->n_requests;
         const struct wire_message *m;
         void *body;
         int r;
 
+        if (!has_more)
+                byte_writer_done(&c->out);
         /* A broker that lacks this version of ApiVersions responds in version 0. */
         if (c->sent == WIRE_API_VERSIONS && c->n_read >= 10 &&
             be16_load(c->in + 8) == KAFKA_UNSUPPORTED_VERSION) {
-                fail(c, -EPROTONOSUPPORT, TOO_OLD);
-                return;
+                if (is_older(c, WIRE_API_VERSIONS))
+                        fail(c, -EPROTONOSUPPORT, TOO_OLD);
+                else
+                        ask_versions(c, /* is_old= */ true);
+                return false;
         }
         c->arena = (struct arena){ .limit_bytes = DECODED_BYTES_MAX };
         r = kafka_decode_response(
                 wire, (struct kafka_bytes){ c->in, c->n_read }, &c->arena, &header, &body);
-        if (r >= 0 && header.correlation != (c->is_ready ? c->correlation : 0))
+        if (r >= 0 && header.correlation != (c->is_ready ? (int32_t) ++c->n_responses : 0))
                 r = -EBADMSG;
         if (r < 0) {
                 fail(c,
@@ -273,7 +313,7 @@ static void on_response(struct connection *c) {
                      "its %s response is %s",
                      wire->name,
                      r == -EBADMSG ? "invalid" : "too large");
-                return;
+                return false;
         }
 
         m = c->response = body;
@@ -281,7 +321,11 @@ static void on_response(struct connection *c) {
                 c->throttled_until_usec =
                         io_now(io_of(c)) +
                         MIN((usec_t) m->throttle_ms * USEC_PER_MSEC, THROTTLE_USEC_MAX);
-        if (c->is_ready)
+        if (c->is_ready && c->on_each)
+                c->on_each(m, c->n_responses - 1, c->userdata);
+        if (has_more)
+                connection_release(c);
+        else if (c->is_ready)
                 finish(c, 0);
         else if (c->sent == WIRE_API_VERSIONS)
                 on_versions(c, m);
@@ -289,6 +333,7 @@ static void on_response(struct connection *c) {
                 on_handshake(c, m);
         else
                 on_token(c, m);
+        return has_more;
 }
 
 static bool begin_response(struct connection *c) {
@@ -327,19 +372,14 @@ static void read_response(struct connection *c) {
                 c->n_read += (size_t) k;
                 if (c->n_read < size)
                         continue;
-                if (c->in) {
-                        kafka_message_done(&c->out);
-                        on_response(c);
-                        return;
-                }
-                if (!begin_response(c))
+                if (c->in ? !on_response(c) : !begin_response(c))
                         return;
         }
 }
 
 static void write_request(struct connection *c) {
-        const struct slice *s = c->out.slices; /* a request without batches has only one */
-        const struct iovec iov = { (void *) (s->data + c->n_written), s->size - c->n_written };
+        const struct byte_writer *s = &c->out;
+        const struct iovec iov = { s->data + c->n_written, s->size - c->n_written };
         const ssize_t k = io_stream_writev(c->stream, &iov, 1);
 
         /* After a failure, the read explains it. */
@@ -394,7 +434,7 @@ static void on_timer(_unused_ struct io_timer *timer, void *userdata) {
                 return;
         }
         c->is_waiting = false;
-        if (!c->pending.slices) {
+        if (c->pending[0].failed || c->pending[1].failed) {
                 fail(c, -ENOMEM, "out of memory");
                 return;
         }
@@ -410,9 +450,7 @@ static void on_timer(_unused_ struct io_timer *timer, void *userdata) {
         if (r < 0)
                 fail(c, -ENOTCONN, "%s", strerrordesc_np(-r));
         else
-                send_preamble(c,
-                              WIRE_API_VERSIONS,
-                              &(struct wire_message){ .name = CLIENT_ID, .text = DRMQ_VERSION });
+                ask_versions(c, /* is_old= */ false);
 }
 
 void connection_init(struct connection *c,
@@ -423,17 +461,45 @@ void connection_init(struct connection *c,
                                   .timer = { .on_timer = on_timer, .userdata = c } };
 }
 
+/* The broker's versions may not be known yet, so both are encoded. on_timer() reports a failure. */
+static void add_request(struct connection *c, const struct wire_message *body) {
+        c->n_requests++;
+        for (size_t i = 0; i < ELEMENTSOF(c->pending); i++)
+                encode(c->request, /* is_old= */ i > 0, c->n_requests, body, c->pending + i);
+}
+
+static void begin_call(struct connection *c, enum wire_request request, usec_t delay_usec) {
+        assert(!c->is_busy);
+
+        c->request = request;
+        c->on_each = NULL;
+        c->n_requests = c->n_responses = 0;
+        c->is_busy = c->is_waiting = true;
+        set_timer(c, MAX(io_now(io_of(c)) + delay_usec, c->throttled_until_usec));
+}
+
 void connection_call(struct connection *c,
                      enum wire_request request,
                      const struct wire_message *body,
                      usec_t delay_usec) {
-        assert(!c->is_busy);
-
-        c->request = request;
-        c->correlation = c->correlation % INT32_MAX + 1;
-        c->is_busy = c->is_waiting = true;
-        (void) encode(
-                request, c->correlation, body, &c->pending); /* on_timer() reports a failure */
+        begin_call(c, request, delay_usec);
+        add_request(c, body);
         connection_release(c);
-        set_timer(c, MAX(io_now(io_of(c)) + delay_usec, c->throttled_until_usec));
+}
+
+void connection_call_each(struct connection *c,
+                          enum wire_request request,
+                          const char *const *groups,
+                          size_t n,
+                          connection_each_t on_each,
+                          void *userdata) {
+        begin_call(c, request, /* delay_usec= */ 0);
+        c->on_each = on_each;
+        c->userdata = userdata;
+        for (size_t i = 0; i < n; i++)
+                add_request(
+                        c,
+                        &(struct wire_message){ .name = groups[i],
+                                                .groups = &(struct wire_group){ .name = groups[i] },
+                                                .n_groups = 1 });
 }

@@ -5,6 +5,9 @@
  *
  * Before Kafka 3.1, a fetch names topics instead of their ids. Its response is then held until a Metadata
  * request has shown that no topic was recreated in the meantime.
+ *
+ * Before Kafka 2.8, there are no ids, and before 2.7 no reports of divergence. A partition can be replaced or truncated
+ * only with an error, a new leader or a pause in the fetches, so the messages that follow one are marked as doubtful.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -178,6 +181,9 @@ static void take_partition(struct kafka_partition *p, struct wire_partition *w) 
         epoch = records_select(w, &p->leader->source->batches, &f);
         p->leader->must_pause |= f.error != 0;
         if (f.next > f.from) {
+                f.is_doubtful = p->was_interrupted &&
+                                (!s->topic->id[0] || p->leader->lanes[LANE_FETCH].older != 0);
+                p->was_interrupted = false;
                 p->epoch = epoch;
                 p->epoch_offset = f.next;
                 /* Without a session, the order of the request decides which partitions fit in a response. */
@@ -217,9 +223,25 @@ static void take_ranges(struct kafka_broker *b) {
         }
 }
 
+static void interrupt_all(struct kafka_broker *b) {
+        LIST_FOREACH(&b->partitions, p, struct kafka_partition, link)
+                p->was_interrupted = true;
+}
+
+/* The limit follows the previous interval, so that a slow link still makes progress. */
+static void detect_pause(struct kafka_broker *b) {
+        const usec_t now = now_monotonic_usec(), interval = now - (b->fetched_usec ?: now);
+
+        if (interval > USEC_PER_SEC / 2 + 2 * b->interval_usec)
+                interrupt_all(b);
+        b->fetched_usec = now;
+        b->interval_usec = interval;
+}
+
 static void take_failure(struct kafka_broker *b, const char *text) {
         if (!b->is_failing)
                 log_info("%s; trying again", text);
+        interrupt_all(b);
         b->is_failing = b->must_reset = b->must_pause = true;
         client_locate(b->source);
 }
@@ -259,7 +281,8 @@ static void on_verified(struct connection *c) {
                 const struct wire_topic *w = c->response->topics + i;
                 const struct kafka_topic *t = metadata_topic(b->source, w);
 
-                if (t && memcmp(&t->id, &w->id, sizeof(t->id)) != 0)
+                if (t &&
+                    (w->error == KAFKA_UNKNOWN_TOPIC_OR_PARTITION || metadata_is_recreated(t, w)))
                         problem = "A topic has been deleted in Kafka";
         }
         if (problem)
@@ -287,9 +310,11 @@ static void on_response(struct connection *c) {
                 client_locate(b->source);
         } else {
                 b->is_failing = false;
+                detect_pause(b);
                 b->session_id = m->session_id;
                 b->session_epoch = m->session_id == 0 ? 0 : b->session_epoch % INT32_MAX + 1;
-                if (c->request == WIRE_FETCH_BY_NAME && verify_ids(b))
+                if (c->request == WIRE_FETCH_BY_NAME && !(c->older >> WIRE_METADATA & 1) &&
+                    verify_ids(b))
                         return;
                 take_fetch(b);
         }

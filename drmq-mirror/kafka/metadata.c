@@ -34,6 +34,11 @@ metadata_partition(struct kafka_topic *t, int32_t number, const struct kafka_bro
         return !b || p->leader == b ? p : NULL;
 }
 
+bool metadata_is_recreated(const struct kafka_topic *t, const struct wire_topic *w) {
+        return t->topic.id[0] && !bytes_are_zero(&w->id, sizeof(w->id)) &&
+               memcmp(&t->id, &w->id, sizeof(t->id)) != 0;
+}
+
 void metadata_set_problem(struct kafka_topic *t, const char *problem) {
         mem_free(t->topic.problem);
         t->topic.problem = problem ? mem_strdup(problem) : NULL;
@@ -47,6 +52,7 @@ static void set_leader(struct kafka_partition *p, struct kafka_broker *b) {
                 p->leader->must_reset |= p->is_in_session;
         }
         p->leader = b;
+        p->was_interrupted = true;
         p->is_in_session = false;
         if (b)
                 list_append(&b->partitions, &p->link);
@@ -86,6 +92,7 @@ update_leaders(struct kafka_source *k, struct kafka_topic *t, const struct wire_
                 if (!p || (x->leader_epoch < p->leader_epoch && p->leader && p->leader->is_listed &&
                            !p->is_suspended))
                         continue;
+                p->was_interrupted |= p->is_suspended || p->leader_epoch != x->leader_epoch;
                 p->leader_epoch = x->leader_epoch;
                 p->is_suspended = false;
                 set_leader(p, client_broker(k, x->leader));
@@ -112,7 +119,7 @@ bool metadata_apply(struct kafka_source *k, const struct wire_message *m) {
         for (const struct wire_topic *w = m->topics; w < m->topics + m->n_topics; w++) {
                 struct kafka_topic *t = metadata_topic(k, w);
 
-                if (t && (w->error != KAFKA_NONE || memcmp(&t->id, &w->id, sizeof(t->id)) == 0)) {
+                if (t && (w->error != KAFKA_NONE || !metadata_is_recreated(t, w))) {
                         t->is_missing = false;
                         update_leaders(k, t, w);
                 }
@@ -143,7 +150,8 @@ static int update_topic(struct kafka_source *k, const struct wire_topic *w) {
         if (source_topic_update(&k->source, w->name, id, (uint32_t) w->n_partitions, &found) < 0)
                 return -ENOMEM;
         t = kafka_topic_of(found);
-        t->id = w->id;
+        if (id[0])
+                t->id = w->id;
         return 0;
 }
 

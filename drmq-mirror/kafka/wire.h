@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * The requests that drmq-mirror sends to Kafka, none of which changes anything. Kafka 2.8 has all but the optional ones.
+ * The requests that drmq-mirror sends to Kafka, none of which changes anything. Kafka 2.1 has all but the optional ones.
  * The messages have much in common, so they share three structs, of which each uses a few members.
  */
 

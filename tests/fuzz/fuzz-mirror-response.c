@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Any bytes as a response of Kafka to drmq-mirror. The first byte chooses the request. Fetched batches and topic configs
+/* Any bytes as a response of Kafka to drmq-mirror. The first byte chooses the request and its version. Fetched batches and topic configs
  * are then processed as the mirror does. */
 
 #include "base/alloc.h"
@@ -33,6 +33,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n) {
         struct arena arena = { .limit_bytes = 1u << 20 };
         struct wire_message *m = NULL;
 
+        if (n > 0 && data[0] >= 128)
+                header.version = wire->min_version;
         if (n > 0)
                 (void) kafka_decode_response(wire,
                                              (struct kafka_bytes){ data + 1, n - 1 },

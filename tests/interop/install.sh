@@ -7,6 +7,7 @@ cd "$(dirname "$0")/../.."
 
 tests/lib/fetch-jars.sh tests/interop/jars/mirror.pom.xml build/interop/mirror
 tests/lib/fetch-jars.sh tests/interop/jars/old-kafka.pom.xml build/interop/old-kafka
+tests/lib/fetch-jars.sh tests/interop/jars/oldest-kafka.pom.xml build/interop/oldest-kafka
 tests/lib/fetch-jars.sh tests/interop/jars/debezium.pom.xml build/interop/plugins/debezium
 tests/lib/fetch-jars.sh tests/interop/jars/file.pom.xml build/interop/file
 

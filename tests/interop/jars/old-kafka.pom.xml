@@ -1,6 +1,6 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <!-- SPDX-License-Identifier: Apache-2.0 -->
-<!-- The oldest Kafka that drmq-mirror supports. It includes ZooKeeper. -->
+<!-- The first Kafka with topic ids. It includes ZooKeeper. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>drmq</groupId>
