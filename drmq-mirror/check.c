@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/alloc.h"
 #include "base/logging.h"
 #include "base/text/plural.h"
 #include "cli/exit-code.h"
@@ -146,6 +147,40 @@ static int compare_messages(struct engine *m) {
                                : r;
 }
 
+/* Asks the target what a mirror would change. One that is running gets time to do that. */
+static int compare_state(struct engine *m) {
+        const usec_t deadline_usec = now_monotonic_usec() + 2 * GRACE_USEC;
+
+        for (bool is_waiting = true; is_waiting;) {
+                const int r = groups_sync(m);
+
+                if (r < 0)
+                        return r;
+                is_waiting = false;
+                TOPICS_FOREACH(m, t)
+                PAIRS_FOREACH(t, p) {
+                        _cleanup_(mem_freep) char *difference = TAKE_PTR(p->difference);
+
+                        if (difference && !p->has_agreed && t->has_mirror &&
+                            now_monotonic_usec() < deadline_usec) {
+                                is_waiting = true;
+                                continue;
+                        }
+                        if (difference && !p->has_agreed) {
+                                log_error("Partition %" PRIu32
+                                          " of topic %s differs in the state of %s",
+                                          p->source->number,
+                                          t->name,
+                                          difference);
+                                m->n_differences++;
+                        }
+                        p->has_agreed = true;
+                }
+                pause_until(is_waiting ? now_monotonic_usec() + 5 * POLL_USEC : 0);
+        }
+        return 0;
+}
+
 static int check(struct engine *m) {
         uint64_t n_groups = 0;
         int r;
@@ -159,6 +194,8 @@ static int check(struct engine *m) {
 
         r = await_mirror(m) ?: m->source->ops->refresh_offsets(m->source) ?: groups_compare(m, /* is_final= */ true, &n_groups);
         m->n_differences += n_groups;
+        if (r >= 0 && n_groups == 0 && mirror_copies_all(m))
+                r = compare_state(m);
         return r ?: group_settings_sync(m) ?: compare_messages(m);
 }
 
@@ -169,7 +206,7 @@ int check_run(struct engine *m) {
         m->n_differences += mirror_log_missing(m, LOG_ERR);
         if (n_topics == 0)
                 return EXIT_NOTHING;
-        omissions_warn(m);
+        mirror_warn_of_versions(m);
         r = check(m);
         progress_clear(&m->progress);
         if (r < 0) {

@@ -116,6 +116,8 @@ enqueue(struct pair *p, const struct source_batch *batch, int64_t offset, bool i
                 .batch_bytes = le32_of((uint32_t) b->view.size),
                 .epoch = le32_of(p->topic->epoch),
                 .priority = b->priority,
+                .append_ms_high = le16_of((uint16_t) (b->append_time_ms >> 32)),
+                .append_ms_low = le32_of((uint32_t) b->append_time_ms),
         };
         if (batch)
                 memcpy(c->body.buf->data + c->body.size, b->view.data, b->view.size);
@@ -410,6 +412,8 @@ void copy_start(struct pair *p) {
         }
         list_append(&p->lane->pairs, &p->in_lane);
         p->state = PAIR_COPYING;
+        p->last_key = (struct mirror_key){};
+        p->copied_keys_mark = 0;
         p->source->offset = p->copied;
         p->trim = p->target->start_offset;
         mirror_want(m, p->source, !p->lane->is_paused);

@@ -39,7 +39,7 @@ struct follower {
         char problem[MIRROR_TEXT_MAX], groups_problem[MIRROR_TEXT_MAX];
         size_t n_missing; /* topics that were named, and that the source lacked at the start */
         bool is_checked;  /* the last round has done all that a promotion requires */
-        bool has_caught_up;
+        bool has_caught_up, has_promoted;
 };
 
 /* ---- State ---- */
@@ -82,6 +82,13 @@ static size_t count_failed(struct engine *m) {
         return n;
 }
 
+static bool is_behind(struct engine *m) {
+        TOPICS_FOREACH(m, t)
+        if (t->phase == TOPIC_ACTIVE && t->is_behind && !t->source->problem && !t->group_problem)
+                return true;
+        return false;
+}
+
 static bool is_promotion_waiting(struct engine *m) {
         TOPICS_FOREACH(m, t)
         if (t->phase == TOPIC_ACTIVE && t->check != 0)
@@ -105,8 +112,8 @@ static void describe(struct follower *f, struct mirrored *t, Drmq__Proto__Mirror
                 report->source_end += end;
                 report->lag += p ? pair_lag(p) : end;
                 problem = problem ?: p ? copy_problem(p) : NULL;
-                is_settled =
-                        is_settled && p && p->state == PAIR_COPYING && p->copied == (int64_t) end;
+                is_settled = is_settled && p && p->state == PAIR_COPYING &&
+                             p->copied == (int64_t) end && p->target->start_offset >= p->trim;
         }
         if (topic_has_reached(t, /* is_goal= */ false))
                 t->caught_up_usec = MAX(t->caught_up_usec, t->mark_usec);
@@ -283,6 +290,10 @@ static int run_round(struct follower *f, bool is_complete) {
         int r = 0;
 
         m->is_due = false;
+        if (is_complete)
+                m->schedules_usec = 0;
+        if (is_promotion_waiting(m))
+                f->trim_usec = 0;
         TOPICS_FOREACH(m, t)
         t->seen_check = t->check;
         if (has_groups) {
@@ -354,6 +365,20 @@ static void announce(struct follower *f) {
                          plural(n, "topic", "topics"));
 }
 
+/* Return: 1 topics have appeared meanwhile, and need a promotion too; 0; a negative errno, logged. */
+static int finish_promotion(struct follower *f) {
+        int r = promoter_finish(TAKE_PTR(f->promoter));
+
+        f->has_promoted = true;
+        f->has_caught_up = false;
+        if (r < 0)
+                return r;
+        r = send_reports(f, /* is_last= */ false);
+        if (r < 0)
+                return log_error_errno(r, "%s", mirror_error(f->mirror, r));
+        return count_topics(f->mirror, TOPIC_ACTIVE) + count_topics(f->mirror, TOPIC_NEW) > 0;
+}
+
 /* Returns 0 when the work is done, or a negative errno. */
 static int run_loop(struct follower *f) {
         struct engine *m = f->mirror;
@@ -374,7 +399,8 @@ static int run_loop(struct follower *f) {
                                      f->problem[0] ? ". " : "",
                                      f->problem);
                 if (is_there && f->error == 0 && is_caught_up(m, /* is_goal= */ true) &&
-                    (!m->exits_at_end || (f->is_checked && f->groups_error == 0))) {
+                    (!m->exits_at_end ||
+                     (f->is_checked && f->groups_error == 0 && !is_behind(m)))) {
                         announce(f);
                         if (m->exits_at_end && (!m->promotes || count_failed(m) + f->n_missing > 0))
                                 return 0;
@@ -382,8 +408,13 @@ static int run_loop(struct follower *f) {
                         if (r < 0)
                                 return r;
                 }
-                if (f->promoter ? promoter_is_done(f->promoter)
-                                : !m->exits_at_end && f->error == 0 && !may_get_more_topics(m))
+                if (f->promoter && promoter_is_done(f->promoter)) {
+                        r = finish_promotion(f);
+                        if (r <= 0)
+                                return r;
+                        active_usec = now;
+                }
+                if (!m->exits_at_end && f->error == 0 && !may_get_more_topics(m))
                         return 0;
 
                 if (n_done != m->n_offsets + m->n_compared)
@@ -419,7 +450,7 @@ int follow_run(struct engine *m) {
         m->source->timeout_usec = m->target->timeout_usec = MIN(m->timeout_usec, STEP_USEC);
         m->needs_refresh = true;
         notify_ready();
-        omissions_warn(m);
+        mirror_warn_of_versions(m);
 
         r = run_loop(&f);
         notify_stopping();
@@ -442,7 +473,8 @@ int follow_run(struct engine *m) {
                 log_error("%zu %s not mirrored%s",
                           n_failed,
                           plural(n_failed, "topic is", "topics are"),
-                          m->promotes && !f.promoter ? ", so none was promoted" : "");
+                          m->promotes && !f.promoter && !f.has_promoted ? ", so none was promoted"
+                                                                        : "");
         else if (r >= 0 && m->exits_at_end && !m->promotes && count_topics(m, TOPIC_ACTIVE) > 0)
                 log_info(
                         "The topics stay read-only. To switch over, stop the source's producers, and repeat this command with --promote");

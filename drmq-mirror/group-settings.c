@@ -6,6 +6,7 @@
  */
 
 #include "base/alloc.h"
+#include "base/crc32c.h"
 #include "base/logging.h"
 #include "base/text/parse.h"
 #include "drmq-mirror/mirror.h"
@@ -17,6 +18,7 @@ struct lease_group {
         struct mirrored *topic; /* one that it reads; NULL: it is left out of this round */
         struct stored copied[DRMQ_GROUP_KEYS];
         bool is_copied, has_warning;
+        uint32_t configs_crc;
         char name[];
 };
 
@@ -124,6 +126,49 @@ static int write_changes(const struct lease_group *g,
         return q.n_setting > 0 ? call_target(g, &q, /* ret= */ NULL) : 0;
 }
 
+static char *config_of(const Drmq__Proto__GroupAlterResponse *response, const char *key) {
+        for (size_t i = 0; i < response->n_config; i++)
+                if (streq(response->config[i]->key, key))
+                        return response->config[i]->value;
+        return (char *) "";
+}
+
+/* Copies Kafka's group configs. */
+static int update_configs(const struct lease_group *g,
+                          const Drmq__Proto__GroupAlterResponse *wanted) {
+        _cleanup_(message_freep) Drmq__Proto__GroupAlterResponse *present = NULL;
+        Drmq__Proto__GroupConfig rows[_GROUP_CONFIG_KEY_MAX], *pointers[_GROUP_CONFIG_KEY_MAX];
+        Drmq__Proto__GroupAlterRequest read = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
+        Drmq__Proto__GroupConfigRequest q = DRMQ__PROTO__GROUP_CONFIG_REQUEST__INIT;
+        struct engine *m = g->topic->mirror;
+        const int r = mirror_copies_all(m) ? call_target(g, &read, &present) : 0;
+
+        for (size_t i = 0; present && i < _GROUP_CONFIG_KEY_MAX; i++) {
+                drmq__proto__group_config__init(rows + i);
+                rows[i].key = (char *) group_config_types[i].key;
+                rows[i].value = config_of(wanted, rows[i].key);
+                if (!streq(rows[i].value, config_of(present, rows[i].key)))
+                        pointers[q.n_config++] = rows + i;
+        }
+        if (q.n_config == 0)
+                return r;
+        if (m->is_check) {
+                log_error("Group %s differs: it has another %s on the target",
+                          g->name,
+                          pointers[0]->key);
+                m->n_differences++;
+                return 0;
+        }
+        q.group = (char *) g->name;
+        q.config = pointers;
+        return native_call(m->target,
+                           ROSTER_SHARD_METADATA,
+                           FRAME_GROUP_CONFIG,
+                           &q,
+                           &drmq__proto__group_config_response__descriptor,
+                           /* ret_response= */ NULL);
+}
+
 static int update_target(const struct lease_group *g, const struct stored *wanted) {
         _cleanup_(message_freep) Drmq__Proto__GroupAlterResponse *response = NULL;
         Drmq__Proto__GroupAlterRequest q = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
@@ -144,6 +189,8 @@ static int update_target(const struct lease_group *g, const struct stored *wante
         }
         r = write_changes(g, wanted, present, DRMQ_GROUP_BY_ADMIN)
                     ?: write_changes(g, wanted, present, DRMQ_GROUP_BY_WORKER);
+        /* A removed setting returns to its default, but a worker may have chosen another value since. */
+        g->topic->is_behind |= r >= 0;
         if (r >= 0)
                 log_info("Group %s now has the source's settings", g->name);
         return r;
@@ -152,17 +199,30 @@ static int update_target(const struct lease_group *g, const struct stored *wante
 static int take_settings(struct lease_group *g, const Drmq__Proto__GroupAlterResponse *response) {
         struct source *target = g->topic->mirror->target;
         struct stored wanted[DRMQ_GROUP_KEYS];
+        uint32_t crc = 0;
         int r;
 
-        if (unpack(response, wanted) && !g->has_warning) {
+        if (unpack(response, wanted) && !g->has_warning && !mirror_copies_all(g->topic->mirror)) {
                 log_warning(
                         "Group %s has Kafka group configs, which are not copied. Set them on the target too",
                         g->name);
                 g->has_warning = true;
         }
-        if (g->is_copied && memcmp(wanted, g->copied, sizeof(wanted)) == 0)
+        for (size_t i = 0; i < response->n_config; i++) {
+                crc = crc32c(crc, response->config[i]->key, strlen(response->config[i]->key) + 1);
+                crc = crc32c(
+                        crc, response->config[i]->value, strlen(response->config[i]->value) + 1);
+        }
+        if (g->is_copied && crc == g->configs_crc && memcmp(wanted, g->copied, sizeof(wanted)) == 0)
                 return 0;
-        r = update_target(g, wanted);
+        /* The target rejects a config while a setting overrides it, and that setting may be about to come or go. */
+        r = update_configs(g, response);
+        if (r == -EINVAL) {
+                target->error[0] = '\0';
+                r = update_target(g, wanted) ?: update_configs(g, response);
+        } else if (r >= 0)
+                r = update_target(g, wanted);
+        g->configs_crc = crc;
         g->is_copied = r >= 0;
         memcpy(g->copied, wanted, sizeof(wanted));
         if (g->topic->mirror->is_check || (r != -EPERM && r != -ENOBUFS && r != -EINVAL))

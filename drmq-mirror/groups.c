@@ -6,6 +6,7 @@
  */
 
 #include <inttypes.h>
+#include <stdlib.h>
 
 #include "base/alloc.h"
 #include "base/crc32c.h"
@@ -44,7 +45,13 @@ static int collect(struct source_partition *p, Drmq__Proto__MirrorPartition *gro
                     patterns_match(&pair->topic->mirror->groups_wanted, g->name)) {
                         groups->group[i] = groups->group[n];
                         groups->group[n++] = g;
-                        if (p == pair->source && g->has_leases && !streq(g->name, REDRIVE_GROUP) &&
+                        if (g->is_partial && needs_warning(pair->topic, g->name))
+                                log_warning(
+                                        "Group %s has too many unfinished jobs in topic %s to copy the retries and errors of all",
+                                        g->name,
+                                        pair->topic->name);
+                        if (p == pair->source && (g->has_leases || g->has_configs) &&
+                            !streq(g->name, REDRIVE_GROUP) &&
                             (pair->state == PAIR_COPYING || pair->topic->mirror->is_check) &&
                             group_settings_want(pair->topic, g->name) < 0)
                                 return -ENOMEM;
@@ -56,7 +63,11 @@ static int collect(struct source_partition *p, Drmq__Proto__MirrorPartition *gro
                                 g->name,
                                 pair->topic->name);
         }
-        if (n == 0 && groups->n_cancelled == 0 && groups->n_moved == 0)
+        if (p == pair->source)
+                pair->keys_mark = groups->keys_mark;
+        selected.keys_mark = 0;
+        if (n == 0 && groups->n_cancelled == 0 && groups->n_moved == 0 &&
+            groups->purge_offset == 0 && !groups->has_all_groups)
                 return 0;
         selected.n_group = n;
         return message_pack(&selected, p == pair->source ? &pair->groups : &pair->target_groups);
@@ -135,7 +146,7 @@ int groups_read(struct engine *m) {
 
         forget(m, /* is_source= */ true);
         if (m->is_native)
-                r = native_list_groups(m->source, collect);
+                r = native_list_groups(m->source, mirror_copies_all(m), collect);
         else if (m->groups_wanted.n > 0)
                 r = m->source->ops->list_groups(m->source, on_offset, NULL);
         if (r >= 0)
@@ -189,12 +200,15 @@ static int send_sync(struct source *s,
 
         q.partition = rows;
         q.n_partition = n;
+        q.is_dry_run = ((struct engine *) s->userdata)->is_check;
         r = native_call(s,
                         all[0]->shard,
                         FRAME_MIRROR_SYNC,
                         &q,
                         &drmq__proto__mirror_sync_response__descriptor,
                         &response);
+        for (size_t i = 0; r >= 0 && i < MIN(n, response->n_difference); i++)
+                pair_set_difference(all[i]->base.userdata, response->difference[i]);
         for (size_t i = 0; r >= 0 && i < n; i++)
                 for (size_t k = 0; k < rows[i]->n_group && at < response->n_result; k++)
                         take_result(((struct pair *) all[i]->base.userdata)->topic,
@@ -237,25 +251,86 @@ static int sync_shard(struct source *s, struct native_partition **all, size_t n,
 static bool has_groups(struct source_partition *target) {
         const struct pair *p = target->userdata;
 
-        /* The offsets of an unverified partition may refer to other messages. */
-        return p && p->target == target && p->state == PAIR_COPYING && p->groups.size > 0;
+        return pair_is_synced(p) && p->target == target && p->groups.size > 0;
+}
+
+int groups_send(struct engine *m) {
+        const int r = native_visit(m->target, has_groups, sync_shard, /* userdata= */ NULL);
+
+        forget(m, /* is_source= */ true);
+        return r;
+}
+
+static int name_compare(const void *a, const void *b) {
+        return strcmp((*(Drmq__Proto__MirrorGroup *const *) a)->name,
+                      (*(Drmq__Proto__MirrorGroup *const *) b)->name);
+}
+
+/* Adds the groups and group configs that only the target has. A group that is merely hidden must stay. */
+static int add_removals(struct pair *p) {
+        _cleanup_(message_freep) Drmq__Proto__MirrorPartition *source = NULL, *target = NULL;
+        Drmq__Proto__MirrorPartition one = DRMQ__PROTO__MIRROR_PARTITION__INIT;
+        int r = unpack(&p->groups, &source) ?: unpack(&p->target_groups, &target);
+
+        if (r < 0)
+                return r;
+        if (source->n_group > 0)
+                qsort(source->group, source->n_group, sizeof(void *), name_compare);
+        one.n_group = 1;
+        for (size_t i = 0; r >= 0 && i < target->n_group; i++) {
+                Drmq__Proto__MirrorGroup *g = target->group[i];
+
+                one.group = target->group + i;
+                g->is_deleted = source->n_group == 0 || !bsearch(one.group,
+                                                                 source->group,
+                                                                 source->n_group,
+                                                                 sizeof(void *),
+                                                                 name_compare);
+                if (g->is_deleted && source->has_all_groups)
+                        r = message_pack(&one, &p->groups);
+                else if (!g->is_deleted && g->has_configs)
+                        r = group_settings_want(p->topic, g->name);
+        }
+        return r;
+}
+
+static int add_state(struct engine *m) {
+        int r = schedules_sync(m);
+
+        forget(m, /* is_source= */ false);
+        r = r ?: native_list_groups(m->target, /* with_progress= */ false, collect);
+        TOPICS_FOREACH(m, t)
+        PAIRS_FOREACH(t, p) {
+                const uint32_t crc =
+                        p->groups.size > 0 ? crc32c(0, p->groups.data, p->groups.size) : 1;
+
+                p->has_agreed |= p->state_crc != 0 && p->state_crc != crc;
+                p->state_crc = crc;
+                if (r >= 0 && pair_is_synced(p))
+                        r = add_removals(p);
+        }
+        return r;
 }
 
 int groups_sync(struct engine *m) {
+        const bool copies_all = mirror_copies_all(m);
         int r;
 
-        r = groups_read(m);
-        if (r < 0)
-                return r;
         TOPICS_FOREACH(m, t) {
-                t->group_problem = mem_free(t->group_problem);
                 t->is_behind = false;
                 PAIRS_FOREACH(t, p)
                 t->is_behind = t->is_behind || p->state != PAIR_COPYING;
         }
-        r = native_visit(m->target, has_groups, sync_shard, /* userdata= */ NULL);
-        forget(m, /* is_source= */ true);
-        return r ?: group_settings_sync(m);
+        r = groups_read(m);
+        if (r < 0)
+                return r;
+        TOPICS_FOREACH(m, t)
+        t->group_problem = mem_free(t->group_problem);
+        r = copies_all ? add_state(m) : 0;
+        r = groups_send(m) ?: r;
+        if (r >= 0 && copies_all)
+                r = keys_sync(m);
+        return r < 0 || m->is_check ? r : group_settings_sync(m);
 }
 
 /* ---- Comparing ---- */
@@ -301,7 +376,7 @@ int groups_compare(struct engine *m, bool is_final, uint64_t *ret_n) {
 
         *ret_n = 0;
         forget(m, /* is_source= */ false);
-        r = native_list_groups(m->target, collect);
+        r = native_list_groups(m->target, /* with_progress= */ false, collect);
         TOPICS_FOREACH(m, t)
         PAIRS_FOREACH(t, p) {
                 _cleanup_(message_freep) Drmq__Proto__MirrorPartition *source = NULL,

@@ -10,6 +10,7 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "state/groups/dead-letter.h"
+#include "state/topics/mirrors.h"
 
 static bool selects_topic(const char *name, void *userdata) {
         const struct engine *m = userdata;
@@ -66,6 +67,34 @@ void mirror_want(struct engine *m, struct source_partition *p, bool is_wanted) {
                 mirror_kick(m);
         }
         p->is_wanted = is_wanted;
+}
+
+bool mirror_copies_all(const struct engine *m) {
+        return m->is_native &&
+               roster_feature_level(native_roster(m->source)) >= FEATURE_LEVEL_STANDBY &&
+               roster_feature_level(native_roster(m->target)) >= FEATURE_LEVEL_STANDBY;
+}
+
+void mirror_warn_of_versions(const struct engine *m) {
+        if (m->is_native && !mirror_copies_all(m))
+                log_warning(
+                        "Schedules, pauses, retries and de-duplication ids are not copied until all nodes of both clusters run DRMQ 0.5 or later");
+}
+
+/* The offsets of an unverified partition may refer to other messages. */
+bool pair_is_synced(const struct pair *p) {
+        return p &&
+               (p->topic->mirror->is_check
+                        ? p->state != PAIR_IDLE &&
+                                  p->topic->state == DRMQ__PROTO__MIRROR_STATE__MIRROR_MIRRORING
+                        : p->state == PAIR_COPYING);
+}
+
+void pair_set_difference(struct pair *p, const char *name) {
+        if (p->difference || !name[0])
+                return;
+        p->difference = mem_strdup(name);
+        p->topic->mirror->n_differences += !p->difference;
 }
 
 void pair_halt(struct pair *p, enum pair_state state) {
@@ -166,6 +195,7 @@ static void free_pairs(struct source *s) {
                         pair_halt(p, PAIR_IDLE);
                         byte_writer_done(&p->groups);
                         byte_writer_done(&p->target_groups);
+                        mem_free(p->difference);
                         mem_free(p);
                 }
 }

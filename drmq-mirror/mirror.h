@@ -10,7 +10,8 @@
  *     copy.c            appends fetched batches to the target
  *     groups.c          copies and compares the offsets of groups
  *     group-settings.c  copies and compares the settings of lease groups
- *     omissions.c       warns about state that is not copied
+ *     keys.c            copies de-duplication ids and idempotency keys
+ *     schedules.c       copies schedules
  *     check.c           --check
  *
  *  M1  A partition is copied only after its last message on the target has been found in the source. That is
@@ -58,6 +59,15 @@ struct pair {
 
         /* groups.c */
         struct byte_writer groups, target_groups; /* each is a packed MirrorPartition */
+
+        /* keys.c */
+        struct mirror_key last_key; /* all keys of the source's shard up to this one are copied */
+        uint64_t keys_mark, copied_keys_mark; /* see MirrorPartition */
+
+        /* --check */
+        char *difference;   /* names something that a mirror would change */
+        uint32_t state_crc; /* of .groups */
+        bool has_agreed;    /* once, or its state in the source keeps changing */
 };
 
 enum topic_phase {
@@ -74,7 +84,7 @@ struct mirrored {
         enum topic_phase phase;
         char *error;         /* TOPIC_STOPPED */
         char *group_problem; /* why a group's offsets or settings cannot be copied */
-        bool is_behind;      /* the last groups_sync() had to skip some partitions */
+        bool is_behind;      /* the last groups_sync() has left work for the next one */
         bool needs_adoption, needs_stop, is_created, is_problem_logged, is_group_problem_logged;
         uint32_t warned[16]; /* checksums of the groups that have got a warning */
         size_t n_warned;
@@ -86,7 +96,7 @@ struct mirrored {
         uint32_t epoch;
         uint64_t check;      /* unless 0, a promotion waits for reports with this number */
         uint64_t seen_check; /* .check when the round began */
-        bool is_same_cluster, is_same_topic;
+        bool is_same_cluster, is_same_topic, lacks_id;
         bool has_mirror; /* a drmq-mirror has reported on it lately, and has not exited */
         char *origin;    /* the source's label */
 
@@ -118,6 +128,8 @@ struct engine {
         struct list lanes;
         size_t queued_bytes;
         unsigned n_paused;
+
+        usec_t schedules_usec; /* when they are due */
 
         /* group-settings.c */
         struct map lease_groups;
@@ -160,6 +172,12 @@ const char *mirror_error(struct engine *m, int r);
 void mirror_want(struct engine *m, struct source_partition *p, bool is_wanted);
 /* Logs the names without a wildcard that the source lacks, and returns their number. */
 size_t mirror_log_missing(const struct engine *m, int level);
+/* Whether both clusters can exchange the progress of jobs, schedules and keys. */
+bool mirror_copies_all(const struct engine *m);
+void mirror_warn_of_versions(const struct engine *m);
+/* Whether the state of @p, which may be NULL, is being copied, or with --check compared. */
+bool pair_is_synced(const struct pair *p);
+void pair_set_difference(struct pair *p, const char *name);
 /* Stops fetching and comparing, and sets the state. */
 void pair_halt(struct pair *p, enum pair_state state);
 /* The number of the source's offsets that the target lacks. */
@@ -207,7 +225,10 @@ void copy_done(struct engine *m);
 /* groups.c */
 /* Reads the source's groups into pair.groups. */
 int groups_read(struct engine *m);
+/* Copies everything but messages and topics. With --check, it sets pair.difference instead. */
 int groups_sync(struct engine *m);
+/* Sends pair.groups to the target, and empties it. */
+int groups_send(struct engine *m);
 /* Counts the offsets from groups_read() that the target has not reached. Logs them if @is_final. */
 int groups_compare(struct engine *m, bool is_final, uint64_t *ret_n);
 
@@ -220,8 +241,11 @@ void group_settings_skip(struct engine *m, const char *name);
 /* With --check, it counts the differences instead. */
 int group_settings_sync(struct engine *m);
 
-/* omissions.c. It blocks, and logs its errors. */
-void omissions_warn(struct engine *m);
+/* keys.c */
+int keys_sync(struct engine *m);
+
+/* schedules.c. It copies the definitions, and adds the status of each to pair.groups. */
+int schedules_sync(struct engine *m);
 
 /* follow.c and check.c. They log their errors, and return an exit status. */
 int follow_run(struct engine *m);

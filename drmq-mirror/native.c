@@ -7,9 +7,11 @@
 #include "api/api.h"
 #include "base/alloc.h"
 #include "base/logging.h"
+#include "base/queue-config.h"
 #include "state/topics/mirrors.h"
 
 #define FETCH_PARTITIONS_MAX 65536u
+#define QUEUES_PER_REQUEST 128u
 #define RETRY_USEC (100 * USEC_PER_MSEC)
 
 struct native_shard {
@@ -33,7 +35,7 @@ struct native {
         struct map partitions;
         struct source_batch *batches;
         size_t n_batches_allocated;
-        bool has_mirror_read;
+        bool has_mirror_read, with_progress;
 };
 
 static struct native *native_from(const struct source *s) {
@@ -48,7 +50,7 @@ static int partition_compare(const void *key, const struct map_node *n) {
         return CMP(*(const uint64_t *) key, CONTAINER_OF(n, struct native_partition, by_id)->id);
 }
 
-static struct native_partition *partition_find(const struct source *s, uint64_t id) {
+struct native_partition *native_partition_find(const struct source *s, uint64_t id) {
         struct map_node *n = map_find(&native_from(s)->partitions, &id);
 
         return n ? CONTAINER_OF(n, struct native_partition, by_id) : NULL;
@@ -67,9 +69,17 @@ struct outcome {
         int result;
 };
 
+int native_copy(const ProtobufCMessage *m, void *ret) {
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+
+        return message_pack(m, &w)
+                       ?: message_unpack(m->descriptor,
+                                         (struct slice){ .data = w.data, .size = w.size },
+                                         ret);
+}
+
 static void on_response(
         struct call *c, int r, const char *text, const ProtobufCMessage *response, void *userdata) {
-        _cleanup_(byte_writer_done) struct byte_writer w = {};
         struct outcome *o = userdata;
 
         (void) c;
@@ -77,10 +87,7 @@ static void on_response(
                 /* -ECANCELED would mean a signal, but here it means that the node is stopping. */
                 o->result =
                         source_set_error(o->source, r == -ECANCELED ? -ENOTCONN : r, "%s", text);
-        else if (message_pack(response, &w) < 0 ||
-                 message_unpack(response->descriptor,
-                                (struct slice){ .data = w.data, .size = w.size },
-                                &o->response) < 0)
+        else if (native_copy(response, &o->response) < 0)
                 o->result = no_memory(o->source);
 }
 
@@ -225,7 +232,7 @@ static bool take_response(struct native_shard *shard, const Drmq__Proto__FetchRe
         byte_reader_init(&body, shard->fetch.body.data, shard->fetch.body.size);
         for (size_t i = 0; i < m->n_partition; i++) {
                 const Drmq__Proto__FetchPartition *row = m->partition[i];
-                struct native_partition *p = partition_find(s, row->partition_id);
+                struct native_partition *p = native_partition_find(s, row->partition_id);
                 const uint32_t code = row->error ? row->error->code : DRMQ_ERROR_NONE;
                 struct source_fetch f = { .text = "a batch is corrupt" };
 
@@ -391,7 +398,7 @@ static int take_topic(struct source *s, const Drmq__Proto__Topic *m) {
                 p->shard = shard->number;
                 p->asked_offset = -1;
                 /* The topic was hidden for a while. */
-                earlier = partition_find(s, p->id);
+                earlier = native_partition_find(s, p->id);
                 if (earlier) {
                         map_remove(&native_from(s)->partitions, &earlier->by_id);
                         list_remove(&earlier->link);
@@ -410,6 +417,42 @@ static int take_topic(struct source *s, const Drmq__Proto__Topic *m) {
         mem_free(t->problem);
         t->problem = m->is_unreadable ? mem_strdup("the user lacks the right to read it") : NULL;
         return t->configs && (t->problem || !m->is_unreadable) ? 0 : -ENOMEM;
+}
+
+/* Only a request that names SQS queues returns their tags. */
+static int read_tags(struct source *s) {
+        Drmq__Proto__MetadataRequest q = DRMQ__PROTO__METADATA_REQUEST__INIT;
+        char *names[QUEUES_PER_REQUEST];
+        int r = 0;
+
+        q.topic = names;
+        q.current = q.configs = true;
+        for (struct map_node *n = map_first(&s->topics); r >= 0 && n; n = map_next(n)) {
+                _cleanup_(message_freep) Drmq__Proto__MetadataResponse *m = NULL;
+                struct source_topic *t = CONTAINER_OF(n, struct source_topic, by_name);
+
+                if (queue_is_active(t->configs))
+                        names[q.n_topic++] = t->name;
+                if (q.n_topic == 0 || (q.n_topic < QUEUES_PER_REQUEST && map_next(n)))
+                        continue;
+                r = native_call(s,
+                                ROSTER_ANY,
+                                FRAME_METADATA,
+                                &q,
+                                &drmq__proto__metadata_response__descriptor,
+                                &m);
+                for (size_t i = 0; r >= 0 && i < m->n_topic; i++) {
+                        t = source_topic_find(s, m->topic[i]->name);
+                        if (!t || m->topic[i]->configs.len == 0)
+                                continue;
+                        mem_free(t->configs);
+                        t->configs = mem_strndup((char *) m->topic[i]->configs.data,
+                                                 m->topic[i]->configs.len);
+                        r = t->configs ? 0 : no_memory(s);
+                }
+                q.n_topic = 0;
+        }
+        return r;
 }
 
 static int refresh_topics(struct source *s) {
@@ -437,7 +480,7 @@ static int refresh_topics(struct source *s) {
                         return no_memory(s);
         source_topics_sweep(s);
         wake(s); /* a topic may have become readable again */
-        return 0;
+        return read_tags(s);
 }
 
 /* ---- Offsets ---- */
@@ -504,7 +547,7 @@ static int refresh_offsets(struct source *s) {
 
 static int
 report_groups(struct source *s, native_groups_t on_groups, Drmq__Proto__MirrorPartition *m) {
-        struct native_partition *p = partition_find(s, m->partition_id);
+        struct native_partition *p = native_partition_find(s, m->partition_id);
 
         return p && !p->base.topic->is_gone && on_groups(&p->base, m) < 0 ? no_memory(s) : 0;
 }
@@ -522,6 +565,7 @@ static int read_groups(struct source *s, struct native_partition **all, size_t n
                 _cleanup_(message_freep) Drmq__Proto__MirrorReadResponse *m = NULL;
 
                 q.partition_id = ids + at;
+                q.with_progress = native_from(s)->with_progress;
                 q.n_partition_id = n - at;
                 r = native_call(s,
                                 all[0]->shard,
@@ -574,9 +618,10 @@ list_released(struct source *s, uint64_t shard, bool positions, native_groups_t 
         return 0;
 }
 
-int native_list_groups(struct source *s, native_groups_t on_groups) {
+int native_list_groups(struct source *s, bool with_progress, native_groups_t on_groups) {
         int r = 0;
 
+        native_from(s)->with_progress = with_progress;
         if (native_from(s)->has_mirror_read)
                 return native_visit(s, /* selects= */ NULL, read_groups, (void *) &on_groups);
         LIST_FOREACH(&native_from(s)->shards, shard, struct native_shard, link) {

@@ -26,6 +26,11 @@ static inline struct native_partition *native_of(struct source_partition *p) {
 /* Takes @client, also on failure. Return: 0; -ENOMEM, logged. */
 int native_source_new(drmq_client *client, struct source **ret);
 struct roster *native_roster(const struct source *s);
+/* Returns NULL if the id is not known. */
+struct native_partition *native_partition_find(const struct source *s, uint64_t id);
+
+/* Copies a message. Free the copy with message_free(). Return: 0; -ENOMEM. */
+int native_copy(const ProtobufCMessage *m, void *ret);
 
 /* Sends a request to the leader of @shard and blocks like an operation of @s. The caller frees the response with
  * message_free(). @ret_response may be NULL. */
@@ -37,7 +42,7 @@ int native_call(struct source *s,
                 void *ret_response);
 /* Like native_call(), with up to NATIVE_CALLS_MAX requests at once. The caller frees all responses, also after a
  * failure. */
-#define NATIVE_CALLS_MAX 128u
+#define NATIVE_CALLS_MAX 512u
 int native_calls(struct source *s,
                  uint64_t shard,
                  enum frame_type type,
@@ -57,4 +62,4 @@ int native_visit(
 /* Replaces list_groups(), which a native source lacks: it also reports lease groups and the marks of single jobs.
  * @on_groups may be called several times for a partition, and may reorder and shorten the lists in @groups. */
 typedef int (*native_groups_t)(struct source_partition *p, Drmq__Proto__MirrorPartition *groups);
-int native_list_groups(struct source *s, native_groups_t on_groups);
+int native_list_groups(struct source *s, bool with_progress, native_groups_t on_groups);

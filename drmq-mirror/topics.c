@@ -127,9 +127,10 @@ static void take_state(struct mirrored *t, const Drmq__Proto__Mirror *record) {
                         !record->report->is_last && record->report_age_ms < REPORT_AGE_MS_MAX;
         t->is_same_cluster =
                 source && streq(source->cluster_id, id_text(t->mirror->source->cluster_id));
-        t->is_same_topic = t->is_same_cluster && t->source &&
-                           (streq(source->topic_id, t->source->id) || !t->source->id[0] ||
-                            streq(source->topic_id, id_text("")));
+        t->lacks_id = source && streq(source->topic_id, id_text(""));
+        t->is_same_topic =
+                t->is_same_cluster && t->source &&
+                (streq(source->topic_id, t->source->id) || !t->source->id[0] || t->lacks_id);
         mem_free(t->origin);
         t->origin = source ? mem_strdup(source->label) : NULL;
 
@@ -537,9 +538,20 @@ int topics_reconcile(struct engine *m) {
 
 /* ---- States on the target ---- */
 
+/* With the id on record, a later recreation is recognized. */
+static bool needs_id(const struct mirrored *t) {
+        PAIRS_FOREACH(t, p)
+        if (p->state != PAIR_COPYING)
+                return false;
+        return t->phase == TOPIC_ACTIVE && t->lacks_id && t->source->id[0] &&
+               roster_feature_level(native_roster(t->mirror->target)) >= FEATURE_LEVEL_STANDBY;
+}
+
 static Drmq__Proto__MirrorAction next_action(const struct mirrored *t) {
         if (t->needs_stop)
                 return ACTION(STOP);
+        if (needs_id(t))
+                return ACTION(IDENTIFY);
         if (t->phase != TOPIC_ACTIVE || t->state == STATE(MIRRORING))
                 return ACTION(ACTION_NONE);
         PAIRS_FOREACH(t, p)
@@ -564,7 +576,7 @@ static int publish(struct mirrored *t, Drmq__Proto__MirrorAction action) {
         change.epoch = t->epoch;
         if (action == ACTION(STOP))
                 change.error = t->error ?: (char *) "out of memory";
-        if (action == ACTION(ADOPT)) {
+        if (action == ACTION(ADOPT) || action == ACTION(IDENTIFY)) {
                 describe_source(t, &source);
                 change.source = &source;
         }

@@ -85,11 +85,30 @@ static int family_find(drmq_client *c, const char *topic, struct family *ret) {
         return r;
 }
 
+/* Promotes the dead-letter topics that the mirror has found during the promotion of @topic. */
+static int promote_late(struct http_request *q, drmq_client *c, const char *topic, bool force) {
+        _cleanup_(family_done) struct family f = {};
+        const struct drmq_promotion *results;
+        int r = family_find(c, topic, &f);
+
+        if (r < 0 || f.n == 1)
+                return r;
+        r = drmq_mirrors_promote(
+                c, (const char *const *) f.names + 1, f.n - 1, force, PROMOTE_WAIT_USEC, &results);
+        return r != 0 ? r
+                      : http_fail(
+                                q,
+                                409,
+                                "Topic %s is promoted, but its new dead-letter topic %s is not. Try again.",
+                                topic,
+                                f.names[1]);
+}
+
 static int promote_mirror(struct http_request *q, drmq_client *c) {
         _cleanup_(family_done) struct family f = {};
         _cleanup_(mem_freep) char *text = NULL;
         const struct drmq_promotion *results, *p;
-        bool force = false;
+        bool force = false, is_complete;
         int r;
 
         if (http_json(q, "force") < 0 || http_json_bool(q, "force", &force) < 0)
@@ -112,13 +131,17 @@ static int promote_mirror(struct http_request *q, drmq_client *c) {
                 return -ENOMEM;
         if (r == 0)
                 return http_fail(q, 409, "%s.", text);
+        is_complete = p->is_complete;
+        r = promote_late(q, c, f.names[0], force);
+        if (r < 0)
+                return r;
         return http_reply_json(q,
                                200,
                                json_pack("{ss sb ss?}",
                                          "topic",
-                                         results[0].topic,
+                                         f.names[0],
                                          "confirmed",
-                                         p->is_complete,
+                                         is_complete,
                                          "message",
                                          text[0] ? text : NULL));
 }

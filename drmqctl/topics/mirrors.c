@@ -172,6 +172,10 @@ static int mirrors_promote(char **args, size_t n_args, void *userdata) {
                 if (r <= 0)
                         break;
                 n_done += n;
+                /* The mirror has looked at the source again, and may have found new topics. */
+                r = n_done == names.n ? select_topics(v->client, args, n_args, &names) : 0;
+                if (r < 0)
+                        return r;
         }
         if (n_done == names.n)
                 return view_show(v, o);

@@ -802,6 +802,11 @@ static int append_gates(struct writer_log *l, const struct state *messages, bool
                                 &w, MIRROR_OP_GATE, p->id, is_end ? GATE_WRITERS : GATE_MIRROR);
                 if (is_end && p->mirror_gate != GATE_NONE && p->first_offset > 0)
                         mirror_write_op(&w, MIRROR_OP_START, p->id, p->first_offset);
+                for (size_t i = 0; is_end && i < p->source_times.n; i++)
+                        mirror_write_time(&w,
+                                          p->id,
+                                          p->source_times.marks[i].end,
+                                          p->source_times.marks[i].time_ms);
         }
         return w.size > 0 || w.failed ? append_operations(l, &w) : 0;
 }

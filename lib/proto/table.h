@@ -50,9 +50,23 @@ struct mirror_slice {
         le32_t batch_bytes; /* 0: only the gap */
         le32_t epoch;       /* of the mirror */
         uint8_t priority;
-        uint8_t zero[7];
+        uint8_t zero;
+        le16_t append_ms_high; /* the 48 bits of its append time in the source; 0: not known */
+        le32_t append_ms_low;
 };
 static_assert(sizeof(struct mirror_slice) == 56, "layout");
+
+/* One result of a de-duplication id or an idempotency key (state/topics/keys.h). */
+struct mirror_key {
+        uint8_t hash[16]; /* without the topic's id */
+        le64_t fingerprint;
+        le64_t time_ms;
+        le64_t partition_id; /* in the source */
+        le64_t end_offset; /* the result's offset plus 1; 0: only the record on the key's home shard */
+        le32_t n_partitions;
+        le32_t n_results; /* on the source's shard */
+};
+static_assert(sizeof(struct mirror_key) == 56, "layout");
 
 struct mirror_result {
         le64_t end_offset; /* of the partition after this row, also if the row was rejected */

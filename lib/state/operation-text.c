@@ -264,6 +264,12 @@ int text_of_mirrored(struct operation_text *t, struct operation *op) {
                            o.value == GATE_WRITERS ? "no mirror" : "only its mirror");
         if (o.op == MIRROR_OP_START)
                 return put(t, "mirrored %s starts at %" PRIu64, partition, o.value);
+        if (o.op == MIRROR_OP_KEY)
+                return put(t, "mirrored idempotency key of %s", partition);
+        if (o.op == MIRROR_OP_TIME) {
+                put(t, "the source had %s below offset %" PRIu64, partition, o.value);
+                return put(t, " at %" PRId64 " ms", o.time_ms);
+        }
         put(t, "mirrored %s %s", o.group.has_leases ? "group" : "offset of", o.group.name);
         return put(t, " at %s %" PRIu64, partition, o.group.offset);
 }

@@ -58,6 +58,7 @@ static const struct section sections[] = {
         { 33, mirror_gates_are_used, mirror_gates_encode, mirror_gates_decode },
         { 34, cold_is_used, cold_encode, cold_decode },
         { 35, cold_claim_is_used, cold_claim_encode, cold_claim_decode },
+        { 45, source_times_are_used, source_times_encode, source_times_decode },
         { 0 },
 };
 

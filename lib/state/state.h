@@ -59,6 +59,7 @@
 #include "state/topics/policy.h"
 #include "state/groups/position-metadata.h"
 #include "state/topics/schedules.h"
+#include "state/topics/source-times.h"
 #include "state/transactions/transactions.h"
 
 #define PARTITIONS_PER_TOPIC_MAX 10000u
@@ -140,6 +141,7 @@ struct partition {
         struct priorities *priorities; /* NULL if all of its messages have level 0 */
         struct partition_transactions transactions;
         enum mirror_gate mirror_gate;
+        struct source_times source_times;
 };
 
 /* The last stable offset. Readers of committed data, and all groups, stop before it. */

@@ -10,7 +10,7 @@ load ../lib/tls
 load ../kafka/scenario
 load interop
 
-admin() { timeout "$limit" "$python" "$here/python/migration.py" "$plain" "$@"; }
+admin() { REPLICAS=1 timeout "$limit" "$python" "$here/python/migration.py" "$plain" "$@"; }
 dump() { timeout "$limit" kcat -C -E -e -q -b "$1" -t "$2" -X isolation.level=read_committed -f '%p %o %T %k %s %h\n' | sort; }
 is_equal() { dump "$plain" "$1" >kafka.dump && [ -s kafka.dump ] && dump "$KAFKA" "$1" | diff kafka.dump -; }
 is_stopped() { drmqctl mirrors list --json | jq -es "any(.topic == \"$1\" and .state == \"stopped\" and (.problem | test(\"$2\")))"; }

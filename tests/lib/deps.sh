@@ -31,7 +31,7 @@ interop=(postgresql python3-venv)
 deb=(build-essential debhelper "${dashboard[@]}")
 package=(git lintian protobuf-compiler)
 more=(git clang libclang-rt-dev clang-format clang-tidy shellcheck flake8 mandoc groff-base valgrind e2fsprogs xfsprogs zsh fish
-        nftables user-mode-linux btrfs-progs kmod qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
+        nftables python3 user-mode-linux btrfs-progs kmod qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
 containers=(buildah mmdebstrap runc umoci)
 systemd=(systemd-container dbus libnss-systemd sudo)
 

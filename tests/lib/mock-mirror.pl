@@ -5,6 +5,7 @@
 #
 #     create    creates the topic, and copies "a" at offset 100, "b" at 103, a gap up to 105, and two groups at 103
 #     empty=N   creates the empty topics TOPIC-1 to TOPIC-N
+#     config=MS sets Kafka's lock duration for the group named TOPIC; without MS, removes it
 #     exit=LAG  reports that lag, as a mirror that exits
 #     run=LAG   reports that lag until the topic is promoted
 #     fail=CODE relays one client from the socket ./relay, and answers its requests for mirrors with that error
@@ -12,7 +13,7 @@ use strict;
 use warnings;
 use IO::Socket::UNIX;
 
-use constant { CREATE => 5, MIRRORS => 82, REPORT => 83, APPEND => 86, SYNC => 88, MIRRORING => 1 };
+use constant { CREATE => 5, CONFIG => 72, MIRRORS => 82, REPORT => 83, APPEND => 86, SYNC => 88, MIRRORING => 1 };
 
 my ($path, $topic, @steps) = @ARGV;
 my $socket = IO::Socket::UNIX->new(Peer => $path) or die "Cannot connect: $!\n";
@@ -140,6 +141,7 @@ for (@steps) {
         create() if $step eq 'create';
         create_topics(map { "$topic-$_" } 1 .. $n) if $step eq 'empty';
         report($n, 1) if $step eq 'exit';
+        call(CONFIG, string(1, $topic) . string(2, string(1, 'share.record.lock.duration.ms') . string(2, $n))) if $step eq 'config';
         relay($n) if $step eq 'fail';
         next if $step ne 'run';
         for (my $mirror = report($n, 0); $mirror->{2} == MIRRORING; $mirror = report($n, 0, $mirror->{10})) {

@@ -83,7 +83,7 @@ teardown() {
         [ "$(b drmq-recv "$topic" -g workers -n 1)" = bad ]
 }
 
-settings() { "$1" drmqctl groups alter "$topic" --json; }
+settings() { "$1" drmqctl groups describe "$topic" --json | jq -e .settings; }
 has_settings() { [ "$(settings a)" = "$(settings b)" ]; }
 
 @test "a lease group's settings follow, and hold after the promotion" {
@@ -104,24 +104,6 @@ has_settings() { [ "$(settings a)" = "$(settings b)" ]; }
         has_settings
         b drmq-recv "$topic" -g "$topic" -n 1 --exec false || true
         wait_until b drmqctl dlq show "$topic" "$topic"
-}
-
-@test "schedules, pauses and de-duplication ids get a warning, but only if the source has any" {
-        a drmq-send "$topic" 1
-        a drmq-recv "$topic" -g "$topic" -n 1
-        a drmq-send other-"$topic" 1
-        a drmqctl schedules add other other-"$topic" --every 1d
-        mirror -e
-        expect 0
-        [[ $stderr != *'not copied'* ]]
-        a drmqctl schedules add nightly "$topic" --every 1d
-        a drmqctl groups pause "$topic"
-        a drmq-send "$topic" 2 --id two
-        mirror -e
-        expect 0
-        says 'Schedules are not copied, and the source has 1 for these topics .nightly'
-        says "group $topic is paused in the source"
-        says 'De-duplication ids .* are not copied'
 }
 
 @test "on a terminal, the progress line shows the lag while following, and a bar with -e" {

@@ -122,7 +122,7 @@ next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
         patience=60 wait_until is_copied
 }
 
-@test "a released broker can be the source, and is refused as the target" {
+@test "a released broker can be the source, and the target if it knows mirrors" {
         local release old=unix:$BATS_FILE_TMPDIR/old/socket
 
         for release in ${DRMQ_RELEASES:?is set by make check-mirror}; do
@@ -134,12 +134,22 @@ next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
                 A=$old a drmq-recv "$topic" --single -g reader -n 2
                 A=$old mirror -e
                 expect 0
+                says "Schedules, .* are not copied until"
                 A=$old is_copied
                 [ "$(b drmq-recv "$topic" -g workers -n 1)" = 2 ]
                 [ "$(b drmq-recv "$topic" --single -g reader -e)" = 3 ]
                 B=$old topic=jobs mirror -e
-                expect 1
-                says 'cannot hold mirrored topics'
+                if [ -e "$release/build/bin/drmq-mirror" ]; then
+                        expect 0
+                        B=$old is_copied jobs
+                        A=$old a drmq-send "$topic" 4
+                        PATH=$release/build/bin:$PATH A=$old mirror -e
+                        expect 0
+                        A=$old is_copied
+                else
+                        expect 1
+                        says 'cannot hold mirrored topics'
+                fi
                 stop_drmqd old
         done
 }

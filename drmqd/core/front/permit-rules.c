@@ -451,6 +451,8 @@ void check_ordered_member(struct check *k, const void *message) {
 void check_schedule_change(struct check *k, const void *message) {
         const Drmq__Proto__ScheduleChangeRequest *q = message;
 
+        if (q->schedule && q->mirror_epoch != 0)
+                need(k, RIGHT_MANAGE, RESOURCE_TOPIC, q->schedule->topic);
         if (q->schedule && q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_ADD)
                 need(k, RIGHT_WRITE, RESOURCE_TOPIC, q->schedule->topic);
         else if (q->schedule && q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_RUN)
@@ -510,8 +512,8 @@ void check_mirror_sync(struct check *k, const void *message) {
         for (size_t i = 0; i < q->n_partition; i++) {
                 const Drmq__Proto__MirrorPartition *p = q->partition[i];
 
-                need_partition(k, RIGHT_MANAGE, p->partition_id);
-                if (p->n_cancelled > 0 || p->n_moved > 0)
+                need_partition(k, q->is_dry_run ? RIGHT_READ : RIGHT_MANAGE, p->partition_id);
+                if (!q->is_dry_run && p->n_cancelled + p->n_moved + p->n_key + p->n_schedule > 0)
                         need_partition(k, RIGHT_WRITE, p->partition_id);
                 for (size_t n = 0; n < p->n_group; n++)
                         need_group(k, RIGHT_READ, p->group[n]->name, p->partition_id);

@@ -272,6 +272,7 @@ static int pack_letter(const struct dead_letters *d,
                 state_topic_partition(broker_metadata(d->broker)->state, g->partition->id);
         const struct waiting *w = group_waiting(g, d->offset);
         size_t n;
+        struct log_read_slice slice = *log_read_slices(d->read, &n);
         const struct letter_facts facts = {
                 .why = d->is_raw                            ? DEAD_WHY_UNDECODABLE
                        : w->n_failures >= g->settings.tries ? "failed"
@@ -285,10 +286,11 @@ static int pack_letter(const struct dead_letters *d,
                 .n_deliveries = w->n_deliveries,
                 .n_failures = w->n_failures,
                 .time_ms = shard_now_ms(d->shard),
-                .source = log_read_slices(d->read, &n),
+                .source = &slice,
                 .failure = failures_find(g, d->offset),
         };
 
+        slice.append_time_ms = source_time_of(g->partition, d->offset, slice.append_time_ms);
         return letter_pack(&facts, record, ret);
 }
 

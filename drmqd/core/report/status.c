@@ -176,7 +176,8 @@ void handle_partition(struct request *r) {
                         a->n_batches = p->n_batches;
                         a->n_bytes = p->n_bytes;
                         a->n_producers = p->n_producers;
-                        a->last_append_ms = p->last_append_ms;
+                        a->last_append_ms =
+                                source_time_of(p, p->next_offset - 1, p->last_append_ms);
                 }
                 if (error == DRMQ_ERROR_NONE && usage_fill(s, q->readers, a) < 0)
                         lacks_memory = true;

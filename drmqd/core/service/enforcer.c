@@ -156,7 +156,7 @@ static int schedule(struct enforcer *e, const struct partition *p, int64_t now_m
         const struct topic_partition *tp = state_topic_partition(metadata_of(e), p->id);
         const uint64_t age_ms = retention_ms(e, p);
         const bool is_due = trim_is_due(e->shard->state, p);
-        int64_t due_ms;
+        int64_t due_ms, oldest_ms;
 
         if (p->first_offset == p->next_offset || p->id == PARTITION_OUTCOMES ||
             (age_ms == 0 && !is_due)) {
@@ -178,8 +178,11 @@ static int schedule(struct enforcer *e, const struct partition *p, int64_t now_m
                 (void) map_insert(&e->candidates, &p->id, &c->by_id, NULL);
         }
 
+        /* Until its promotion, a mirror follows the deletions of its source. */
+        oldest_ms = source_time_of(
+                p->mirror_gate == GATE_WRITERS ? p : NULL, p->first_offset, c->notes.oldest_ms);
         due_ms = is_due ? now_ms
-                        : MAX(MAX(shard_age_due_ms(e->shard, c->notes.oldest_ms, (int64_t) age_ms),
+                        : MAX(MAX(shard_age_due_ms(e->shard, oldest_ms, (int64_t) age_ms),
                                   c->notes.search_ms),
                               now_ms + doubt_left_ms(e, age_ms));
         heap_remove(&e->due, &c->by_due);

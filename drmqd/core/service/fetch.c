@@ -266,6 +266,19 @@ static bool is_deleted(const struct fetch *f,
                slice->expires_at_ms <= s->state->policies.expiry_horizon_ms;
 }
 
+static int64_t append_time_of(const struct fetch *f,
+                              const struct fetch_item *item,
+                              const struct log_read_slice *slice) {
+        struct shard *s;
+
+        if (broker_metadata_state(f->broker)->n_mirrors == 0 ||
+            broker_route(f->broker, item->partition_id, &s) != DRMQ_ERROR_NONE)
+                return slice->append_time_ms;
+        return source_time_of(state_partition(s->state, item->partition_id),
+                              slice->base_offset,
+                              slice->append_time_ms);
+}
+
 /* Returns the number of rows; fewer than f->n_slices if there is no memory. */
 static size_t fetch_fill_slices(const struct fetch *f,
                                 struct fetch_slice *rows,
@@ -298,7 +311,8 @@ static size_t fetch_fill_slices(const struct fetch *f,
                                 .partition_id = le64_of(f->items[i].partition_id),
                                 .base_offset = le64_of(slices[k].base_offset),
                                 .term = le64_of(slices[k].term),
-                                .append_time_ms = le64_of((uint64_t) slices[k].append_time_ms),
+                                .append_time_ms = le64_of(
+                                        (uint64_t) append_time_of(f, f->items + i, slices + k)),
                                 .not_before_ms = le64_of((uint64_t) slices[k].not_before_ms),
                                 .expires_at_ms = le64_of((uint64_t) slices[k].expires_at_ms),
                                 .batch_bytes = le32_of((uint32_t) slices[k].batch.size),

@@ -136,9 +136,14 @@ static void query_on_read(struct query *q, int r) {
                 a->offset = slices[0].base_offset;
                 a->append_time_ms = slices[0].append_time_ms;
                 if (broker_route(q->broker, a->partition_id, &s) == DRMQ_ERROR_NONE &&
-                    state_partition(s->state, a->partition_id))
-                        first = partition_next_live(state_partition(s->state, a->partition_id),
-                                                    a->offset);
+                    state_partition(s->state, a->partition_id)) {
+                        const struct partition *p = state_partition(s->state, a->partition_id);
+
+                        a->offset = MAX(a->offset,
+                                        source_offset_at(p, q->asked->query[q->at]->time_ms));
+                        a->append_time_ms = source_time_of(p, a->offset, a->append_time_ms);
+                        first = partition_next_live(p, a->offset);
+                }
                 if (a->offset < first) { /* it is about to go: nobody can fetch it any more */
                         a->offset = first;
                         a->append_time_ms = 0;
@@ -201,7 +206,7 @@ static int query_step(struct query *q) {
         if (p && !asked->uncommitted)
                 next = partition_stable_offset(p);
         a->offset = next;
-        a->append_time_ms = p ? p->last_append_ms : 0;
+        a->append_time_ms = p ? source_time_of(p, p->next_offset - 1, p->last_append_ms) : 0;
         switch (asked->kind) {
         case DRMQ__PROTO__OFFSET_KIND__OFFSET_BEGINNING:
                 a->offset = first;

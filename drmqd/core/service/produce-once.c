@@ -6,8 +6,10 @@
 
 #include "auth/auth.h"
 #include "base/alloc.h"
+#include "base/text/parse.h"
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
 
@@ -199,21 +201,24 @@ static struct shard *once_route(struct request *r, const Drmq__Proto__ProduceReq
 }
 
 /* Each user has keys of its own, so it can neither read nor use up another's. Clients that are no user
- * share theirs. Ids are kept apart from keys by a last byte that no user name has. */
-static int
-key_hash_of(const Drmq__Proto__ProduceKey *q, const struct principal *p, struct key_hash *ret) {
+ * share theirs. Ids are kept apart from keys by a last byte that no user name has.
+ * With @name, the topic's id is only mixed in afterwards, so that a mirror can exchange it. */
+static int key_hash_of(const Drmq__Proto__ProduceKey *q,
+                       const struct principal *p,
+                       const char *name,
+                       struct key_hash *ret) {
         const size_t n_user = p->kind == PRINCIPAL_USER ? strlen(p->name) : 0;
-        const le64_t topic = le64_of(q->topic_id);
-        uint8_t digest[AUTH_PROOF_BYTES], scope[sizeof(topic) + USER_NAME_MAX + 1];
+        const le64_t id = le64_of(q->topic_id);
+        const size_t n_topic = name ? strlen(name) + 1 : sizeof(id);
+        uint8_t digest[AUTH_PROOF_BYTES], scope[TOPIC_NAME_MAX + 1 + USER_NAME_MAX + 1];
         int r;
 
-        memcpy(scope, &topic, sizeof(topic));
-        memcpy(scope + sizeof(topic), p->name, n_user);
-        scope[sizeof(topic) + n_user] = 0xff;
-        r = auth_hmac_sha256(
-                scope, sizeof(topic) + n_user + q->is_id, q->key.data, q->key.len, digest);
+        memcpy(scope, name ?: (const char *) &id, n_topic);
+        memcpy(scope + n_topic, p->name, n_user);
+        scope[n_topic + n_user] = 0xff;
+        r = auth_hmac_sha256(scope, n_topic + n_user + q->is_id, q->key.data, q->key.len, digest);
         if (r >= 0)
-                memcpy(ret, digest, sizeof(*ret));
+                *ret = key_hash_toggle(digest, name ? q->topic_id : 0);
         return r;
 }
 
@@ -223,6 +228,21 @@ is_remembered(struct shard *s, const Drmq__Proto__ProduceKey *q, const struct ke
         const struct key *k = keys_find(&s->state->keys, hash, now_ms);
 
         return k && (!q->is_id || q->max_age_ms == 0 || now_ms - k->time_ms <= q->max_age_ms);
+}
+
+/* A key may have been stored before the upgrade, or by a leader that knew of it earlier, so both hashes are tried. */
+static int choose_hash(const struct request *r,
+                       struct shard *s,
+                       const Drmq__Proto__ProduceKey *q,
+                       struct key_hash *ret) {
+        const char *name =
+                state_topic_partition(broker_metadata_state(r->broker), q->topic_id)->topic->name;
+        const bool is_named = has_standby_level(r->broker);
+        const int k = key_hash_of(q, &r->conn->principal, is_named ? NULL : name, ret);
+
+        if (k < 0 || head_key_ticket(&s->head, ret) > 0 || is_remembered(s, q, ret))
+                return k;
+        return key_hash_of(q, &r->conn->principal, is_named ? name : NULL, ret);
 }
 
 bool once_admit(struct request *r,
@@ -235,7 +255,7 @@ bool once_admit(struct request *r,
 
         if (!s)
                 return false;
-        if (key_hash_of(q->once, &r->conn->principal, ret_hash) < 0) {
+        if (choose_hash(r, s, q->once, ret_hash) < 0) {
                 fail_no_memory(r);
                 return false;
         }

@@ -124,8 +124,13 @@ step_age(struct trim *t, struct trim_task *task, const struct partition *p, stru
         struct trim_notes *notes = task->notes;
         const int64_t cutoff_ms =
                 task->cutoff_ms + (BUG(RETAIN_HALF) ? (int64_t) task->age_ms / 2 : 0);
+        const uint64_t aged = task->age_ms > 0 && p->mirror_gate == GATE_WRITERS
+                                      ? source_offset_at(p, cutoff_ms)
+                                      : 0;
         int r;
 
+        if (aged > p->first_offset)
+                (void) write_trim(w, p, aged, /* n_bytes= */ 0);
         if (task->age_ms == 0 || notes->oldest_ms >= cutoff_ms || task->now_ms < notes->search_ms)
                 return STEP_SIZE;
 

@@ -98,7 +98,23 @@ void failures_note(struct group *g, uint64_t offset, uint32_t delivery, const st
         (void) record_add(g, offset, delivery, f);
 }
 
+int failures_set(struct group *g, uint64_t offset, uint32_t delivery, const struct failure *f) {
+        struct failures *fs = &g->groups->failures;
+
+        if (fs->are_notes) /* I3 */
+                failures_clear(fs);
+        fs->are_notes = false;
+        return record_add(g, offset, delivery, f);
+}
+
 /* ---- Lookups ---- */
+
+uint64_t failures_next(const struct group *g, uint64_t offset) {
+        const struct stored *f =
+                g->groups->failures.are_notes ? NULL : record_first(g, offset, UINT64_MAX);
+
+        return f ? f->key.offset : UINT64_MAX;
+}
 
 const struct failure *failures_find(const struct group *g, uint64_t offset) {
         const struct stored *f = record_first(g, offset, offset);

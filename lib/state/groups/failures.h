@@ -79,6 +79,10 @@ void failures_note(struct group *g, uint64_t offset, uint32_t delivery, const st
 bool failure_report_read(struct byte_reader *b, struct failure_report *ret);
 /* The unfinished messages of @first..@last have failed. Return: 0; -ENOMEM. */
 int failures_on_failed(struct group *g, uint64_t first, uint64_t last, uint32_t delivery);
+/* Returns the first offset from @offset on that has a failure, or UINT64_MAX. */
+uint64_t failures_next(const struct group *g, uint64_t offset);
+/* Sets the failure of an unfinished message. Return: 0; -ENOMEM. */
+int failures_set(struct group *g, uint64_t offset, uint32_t delivery, const struct failure *f);
 /* The messages @first..@last are finished. */
 void failures_drop(struct group *g, uint64_t first, uint64_t last);
 

@@ -201,6 +201,17 @@ bool job_has_moved(const struct jobs *js,
         return set && offsets_has(&set->offsets, offset);
 }
 
+int jobs_mark(const struct group *g, enum job_mark kind, uint64_t first, uint64_t end) {
+        struct jobs *js = &g->groups->jobs;
+
+        for (uint64_t at = MAX(first, g->partition->first_offset);
+             at < MIN(end, g->partition->next_offset) && js->n_marks < JOB_MARKS_MAX;
+             at++)
+                if (mark(js, key_of(g, kind), at) < 0)
+                        return -ENOMEM;
+        return 0;
+}
+
 void jobs_forget(const struct group *g, enum job_mark kind) {
         (void) unmark(g, kind, 0, UINT64_MAX); /* removing all needs no memory */
 }

@@ -100,6 +100,8 @@ bool job_search_next(struct job_search *search, struct job_cursor *ret);
 int jobs_sweep(struct group *g, uint64_t first, uint64_t end);
 /* Removes the marks of a partition that are lower than @below. */
 int jobs_trim(struct jobs *js, uint64_t partition_id, uint64_t below);
+/* Adds marks to the offsets from @first up to, but not including, @end, as far as I2 and I3 allow. */
+int jobs_mark(const struct group *g, enum job_mark kind, uint64_t first, uint64_t end);
 void jobs_forget(const struct group *g, enum job_mark kind);
 
 bool jobs_are_used(const struct state *s);

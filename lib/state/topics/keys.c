@@ -105,9 +105,18 @@ void key_write(struct byte_writer *w, const struct key *k) {
         key_encode(k, w);
 }
 
-/* Adds a key as the newest. It replaces an expired key with the same hash. */
+/* Adds @k as the newest key. It replaces one with the same hash. */
+static void key_insert(struct keys *ks, struct key *k) {
+        struct map_node *old = map_find(&ks->by_hash, &k->hash);
+
+        if (old)
+                key_remove(ks, CONTAINER_OF(old, struct key, by_hash));
+        (void) map_insert(&ks->by_hash, &k->hash, &k->by_hash, NULL); /* the hash is free now */
+        list_append(&ks->by_age, &k->by_age);
+        ks->n_results += k->n_results;
+}
+
 static int key_add(struct keys *ks, struct operation *op, int64_t time_ms) {
-        struct map_node *old;
         struct key *k;
 
         if (op->number == 0 || op->number > PARTITIONS_PER_TOPIC_MAX || op->n > op->number)
@@ -126,12 +135,7 @@ static int key_add(struct keys *ks, struct operation *op, int64_t time_ms) {
                 k->results[i].offset = byte_reader_uleb(&op->items);
         }
 
-        old = map_find(&ks->by_hash, op->hash);
-        if (old)
-                key_remove(ks, CONTAINER_OF(old, struct key, by_hash));
-        (void) map_insert(&ks->by_hash, op->hash, &k->by_hash, NULL); /* the hash is free now */
-        list_append(&ks->by_age, &k->by_age);
-        ks->n_results += op->n;
+        key_insert(ks, k);
         return 0;
 }
 
@@ -141,6 +145,64 @@ int keys_apply(struct state *s, struct operation *op) {
 
 int key_window_decode(struct state *s, struct byte_reader *b) {
         return operation_restore(s, group_operations.rows + GROUP_OP_KEY_WINDOW, b);
+}
+
+struct key_hash key_hash_toggle(const uint8_t hash[static sizeof(struct key_hash)],
+                                uint64_t topic_id) {
+        struct key_hash h;
+
+        memcpy(&h, hash, sizeof(h));
+        le64_store(h.bytes, le64_load(hash) ^ topic_id);
+        return h;
+}
+
+bool key_copy_is_valid(const struct key_copy *c) {
+        return c->time_ms > 0 && c->n_partitions > 0 &&
+               c->n_partitions <= PARTITIONS_PER_TOPIC_MAX && c->end_offset <= OFFSET_MAX;
+}
+
+static bool is_same_request(const struct key *k, const struct key_copy *c) {
+        return k && k->fingerprint == c->fingerprint && k->n_partitions == c->n_partitions;
+}
+
+bool keys_lack(const struct keys *ks, uint64_t partition_id, const struct key_copy *c) {
+        const struct key *k = keys_find(ks, &c->hash, /* time_ms= */ 0);
+
+        if (!k || k->time_ms < c->time_ms)
+                return true;
+        for (uint32_t i = 0; i < k->n_results; i++)
+                if (k->results[i].partition_id == partition_id)
+                        return false;
+        return is_same_request(k, c) && c->end_offset > 0 && k->n_results < k->n_partitions;
+}
+
+/* The results stay in the order of their partitions, which clients rely on. */
+int keys_merge(struct keys *ks, uint64_t partition_id, const struct key_copy *c) {
+        const struct key *old = keys_find(ks, &c->hash, /* time_ms= */ 0);
+        const uint32_t n_old = is_same_request(old, c) ? old->n_results : 0;
+        uint32_t i = 0;
+        struct key *k;
+
+        if (!keys_lack(ks, partition_id, c))
+                return 0;
+        k = mem_alloc0(sizeof(*k) + (n_old + 1) * sizeof(k->results[0]));
+        if (!k)
+                return -ENOMEM;
+        k->hash = c->hash;
+        k->fingerprint = c->fingerprint;
+        k->n_partitions = (uint32_t) c->n_partitions;
+        k->time_ms = MAX(c->time_ms, old ? old->time_ms : INT64_C(0));
+        while (i < n_old && old->results[i].partition_id < partition_id)
+                k->results[k->n_results++] = old->results[i++];
+        if (c->end_offset > 0) {
+                k->results[k->n_results++] = (struct key_result){ partition_id, c->end_offset - 1 };
+                i += i < n_old && old->results[i].partition_id == partition_id;
+        }
+        while (i < n_old)
+                k->results[k->n_results++] = old->results[i++];
+        k->n_results = MIN(k->n_results, k->n_partitions);
+        key_insert(ks, k);
+        return 0;
 }
 
 bool keys_are_used(const struct state *s) {

@@ -8,7 +8,8 @@
  *
  *  I1  by_age is ordered by time_ms. After each entry, no key is older than window.age_ms, and there are
  *      at most window.n_max keys, with KEY_RESULTS_MAX results in total or one each if that is more.
- *      The oldest keys are removed first.
+ *      The oldest keys are removed first. Keys that a mirror has copied keep their times but are added last, so
+ *      they may stay in memory after they have expired.
  *
  * The operation GROUP_OP_KEY holds:
  *     hash (16 bytes), fingerprint (8 bytes), partition count, number of results, and for each result
@@ -55,6 +56,14 @@ struct key {
         struct key_result results[];
 };
 
+/* A key of a mirror's source, for one partition. The two clusters may divide its results over other shards. */
+struct key_copy {
+        struct key_hash hash;
+        uint64_t fingerprint, n_partitions;
+        int64_t time_ms;
+        uint64_t end_offset; /* the result's offset plus 1; 0: no result */
+};
+
 struct key_window {
         uint64_t n_max;
         int64_t age_ms;
@@ -74,6 +83,15 @@ void keys_init(struct keys *ks);
 void keys_clear(struct keys *ks);
 /* Returns NULL if the key is unknown, or has expired at @time_ms. */
 const struct key *keys_find(const struct keys *ks, const struct key_hash *hash, int64_t time_ms);
+/* Mixes the id of a topic's partition 0 into a hash, or takes it out again. */
+struct key_hash key_hash_toggle(const uint8_t hash[static sizeof(struct key_hash)],
+                                uint64_t topic_id);
+
+bool key_copy_is_valid(const struct key_copy *c);
+/* Whether keys_merge() would add anything. */
+bool keys_lack(const struct keys *ks, uint64_t partition_id, const struct key_copy *c);
+/* Return: 0; -ENOMEM. */
+int keys_merge(struct keys *ks, uint64_t partition_id, const struct key_copy *c);
 
 /* Writes GROUP_OP_KEY. Only the hash, the fingerprint, the partition count and the results are used. */
 void key_write(struct byte_writer *w, const struct key *k);

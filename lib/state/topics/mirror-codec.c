@@ -3,6 +3,7 @@
 
 #include "base/alloc.h"
 #include "base/text/parse.h"
+#include "state/groups/group-progress.h"
 #include "state/state.h"
 
 /* ---- Shard 0 ---- */
@@ -100,7 +101,11 @@ void mirror_write_op(struct byte_writer *w,
 void mirror_write_group(struct byte_writer *w,
                         uint64_t partition_id,
                         const struct mirror_group *g) {
-        write_head(w, g->has_leases ? MIRROR_OP_GROUP : MIRROR_OP_POSITION, partition_id);
+        write_head(w,
+                   !g->has_leases          ? MIRROR_OP_POSITION
+                   : g->progress_bytes > 0 ? MIRROR_OP_PROGRESS
+                                           : MIRROR_OP_GROUP,
+                   partition_id);
         byte_writer_string(w, g->name);
         byte_writer_uleb(w, g->offset);
         if (!g->has_leases) {
@@ -111,6 +116,34 @@ void mirror_write_group(struct byte_writer *w,
         byte_writer_uleb(w, g->n_done / 2);
         for (size_t i = 0; i < g->n_done; i++)
                 byte_writer_uleb(w, g->done[i]);
+        if (g->progress_bytes > 0)
+                byte_writer_blob(w, g->progress, g->progress_bytes);
+}
+
+void mirror_write_time(struct byte_writer *w,
+                       uint64_t partition_id,
+                       uint64_t end,
+                       int64_t time_ms) {
+        mirror_write_op(w, MIRROR_OP_TIME, partition_id, end);
+        byte_writer_uleb(w, (uint64_t) time_ms);
+}
+
+void mirror_write_key(struct byte_writer *w, uint64_t partition_id, const struct key_copy *k) {
+        mirror_write_op(w, MIRROR_OP_KEY, partition_id, k->end_offset);
+        byte_writer_uleb(w, (uint64_t) k->time_ms);
+        byte_writer_bytes(w, &k->hash, sizeof(k->hash));
+        byte_writer_le64(w, k->fingerprint);
+        byte_writer_uleb(w, k->n_partitions);
+}
+
+static int read_key(struct byte_reader *b, struct key_copy *k) {
+        k->end_offset = byte_reader_uleb(b);
+        k->time_ms = (int64_t) byte_reader_uleb(b);
+        for (size_t i = 0; i < sizeof(k->hash); i++)
+                k->hash.bytes[i] = byte_reader_u8(b);
+        k->fingerprint = byte_reader_le64(b);
+        k->n_partitions = byte_reader_uleb(b);
+        return key_copy_is_valid(k) ? byte_reader_result(b) : -EBADMSG;
 }
 
 static int read_leases(struct byte_reader *b, struct mirror_group *g) {
@@ -135,20 +168,32 @@ int mirror_operation_read(struct byte_reader *b, struct mirror_operation *ret) {
 
         ret->op = (enum mirror_op) op;
         ret->partition_id = byte_reader_uleb(b);
-        if (op < MIRROR_OP_GATE || op > MIRROR_OP_GROUP || ret->partition_id == PARTITION_OUTCOMES)
+        if (op < MIRROR_OP_GATE || op > MIRROR_OP_TIME || ret->partition_id == PARTITION_OUTCOMES)
                 return -EBADMSG;
         if (op == MIRROR_OP_GATE || op == MIRROR_OP_START) {
                 ret->value = byte_reader_uleb(b);
                 return op == MIRROR_OP_GATE && ret->value > GATE_WRITERS ? -EBADMSG
                                                                          : byte_reader_result(b);
         }
+        if (op == MIRROR_OP_KEY)
+                return read_key(b, &ret->key);
+        if (op == MIRROR_OP_TIME) {
+                ret->value = byte_reader_uleb(b);
+                ret->time_ms = (int64_t) byte_reader_uleb(b);
+                return ret->time_ms <= 0 ? -EBADMSG : byte_reader_result(b);
+        }
 
         ret->group.name = byte_reader_string(b, TOPIC_NAME_MAX);
         ret->group.offset = byte_reader_uleb(b);
-        if (op == MIRROR_OP_GROUP)
+        if (op != MIRROR_OP_POSITION)
                 r = read_leases(b, &ret->group);
         else
                 ret->group.metadata = byte_reader_string(b, POSITION_METADATA_MAX);
+        if (r >= 0 && op == MIRROR_OP_PROGRESS) {
+                ret->group.progress = byte_reader_blob(b, &ret->group.progress_bytes);
+                b->failed |=
+                        !group_progress_is_valid(ret->group.progress, ret->group.progress_bytes);
+        }
         if (r >= 0)
                 r = byte_reader_result(b);
         return r >= 0 && !ret->group.name[0] ? -EBADMSG : r;

@@ -4,6 +4,7 @@
 /* Decodes the operations of state/topics/mirrors.h, for the state machine and for drmqctl log. */
 
 #include "base/macro.h"
+#include "state/topics/keys.h"
 #include "state/topics/mirrors.h"
 
 struct mirror_change {
@@ -15,7 +16,9 @@ struct mirror_change {
 struct mirror_operation {
         enum mirror_op op;
         uint64_t partition_id;
-        uint64_t value; /* the gate or the first offset */
+        uint64_t value; /* the gate or an offset */
+        int64_t time_ms;
+        struct key_copy key;
         struct mirror_group group;
 };
 

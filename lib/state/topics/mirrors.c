@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "state/groups/group-internal.h"
+#include "state/groups/group-progress.h"
 #include "state/topics/mirror-codec.h"
 #include "state/state.h"
 
@@ -103,7 +104,11 @@ judge_leases(struct group *g, const struct mirror_group *want, uint64_t offset) 
         offset = MAX(offset, g->partition->first_offset);
         if (g->members.n_nodes > 0)
                 return MIRROR_GROUP_ACTIVE;
-        if (offset == g->first_offset && has_same_done(g, want))
+        if (offset == g->first_offset &&
+            (want->progress_bytes > 0
+                     ? (g->flags & GROUP_MIRRORED) &&
+                               group_progress_equals(g, want->progress, want->progress_bytes)
+                     : has_same_done(g, want)))
                 return MIRROR_GROUP_SAME;
         if (g->flags & GROUP_MIRRORED)
                 return MIRROR_GROUP_CHANGES;
@@ -128,6 +133,13 @@ mirror_judge_group(const struct state *s, uint64_t partition_id, const struct mi
         return p->is_mirrored || p->offset < offset ? MIRROR_GROUP_CHANGES : MIRROR_GROUP_AHEAD;
 }
 
+bool mirror_owns_group(const struct state *s, uint64_t partition_id, const char *name) {
+        const struct position *p = find_position(s, partition_id, name);
+        const struct group *g = groups_find(&s->groups, partition_id, name);
+
+        return (p && p->is_mirrored) || (g && (g->flags & GROUP_MIRRORED));
+}
+
 static int set_position(struct state *s, uint64_t id, struct mirror_group *g) {
         const int r = state_set_position(s, g->name, id, MIN(g->offset, end_of(s, id)));
         struct position *p = find_position(s, id, g->name);
@@ -144,7 +156,8 @@ static int set_position(struct state *s, uint64_t id, struct mirror_group *g) {
 }
 
 static int set_leases(struct state *s, uint64_t id, const struct mirror_group *want) {
-        struct group *g;
+        struct group *g = groups_find(&s->groups, id, want->name);
+        const bool has_tokens = g && !(g->flags & GROUP_MIRRORED);
         int r;
 
         r = group_get(s, want->name, id, want->offset, want->is_share ? GROUP_NO_BREAKER : 0, &g);
@@ -153,6 +166,10 @@ static int set_leases(struct state *s, uint64_t id, const struct mirror_group *w
         group_reset(g, want->offset);
         g->flags |= GROUP_MIRRORED;
         group_touch(&s->groups, g);
+        if (want->progress_bytes > 0) {
+                g->n_resets -= !has_tokens; /* users see this count */
+                return group_progress_apply(g, want->progress, want->progress_bytes);
+        }
         if (want->n_done > 0)
                 r = group_take_new(g, delays_pending(&s->groups.delays, id));
         for (size_t i = 0; r >= 0 && i + 1 < want->n_done; i += 2) {
@@ -206,6 +223,10 @@ int mirror_apply_group_op(struct state *s, struct byte_reader *b) {
                 return set_gate(s, o.partition_id, (enum mirror_gate) o.value);
         if (o.op == MIRROR_OP_START)
                 return p ? set_start(s, p, o.value) : 0;
+        if (o.op == MIRROR_OP_TIME)
+                return p ? source_times_add(p, o.value, o.time_ms) : 0;
+        if (o.op == MIRROR_OP_KEY)
+                return keys_merge(&s->keys, o.partition_id, &o.key);
         if (mirror_gate_of(s, o.partition_id) == GATE_WRITERS ||
             mirror_judge_group(s, o.partition_id, &o.group) != MIRROR_GROUP_CHANGES)
                 return 0;

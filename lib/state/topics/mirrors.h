@@ -19,15 +19,21 @@
  *     start       the new first offset
  *     position    group, offset, metadata
  *     group       group, offset, is share u8, number of finished ranges, for each its first offset and its end
+ * These need FEATURE_LEVEL_STANDBY:
+ *     progress    as group, then the progress (state/groups/group-progress.h) with its length
+ *     key         offset plus 1 (0: no result), time, hash (16 bytes), fingerprint (8 bytes), partition count
+ *     time        offset, time: see state/topics/source-times.h
  */
 
 #include "base/bytes.h"
 
 #define FEATURE_LEVEL_MIRRORS 8u
+#define FEATURE_LEVEL_STANDBY 9u
 #define MIRROR_NAME_MAX 255u
 #define MIRROR_ERROR_MAX 1024u
 #define MIRROR_DONE_RANGES_MAX 4096u
 
+struct key_copy;
 struct partition;
 struct state;
 struct topic;
@@ -53,6 +59,9 @@ enum mirror_op {
         MIRROR_OP_START = 2,
         MIRROR_OP_POSITION = 3,
         MIRROR_OP_GROUP = 4,
+        MIRROR_OP_PROGRESS = 5,
+        MIRROR_OP_KEY = 6,
+        MIRROR_OP_TIME = 7,
 };
 
 /* The strings are in the same allocation. */
@@ -68,9 +77,11 @@ struct mirror_group {
         const char *name;
         uint64_t offset;
         bool has_leases, is_share;
-        const char *metadata; /* without leases */
-        const uint64_t *done; /* with leases: pairs of first offset and end */
-        size_t n_done;        /* elements, not pairs */
+        const char *metadata;    /* without leases */
+        const uint64_t *done;    /* with leases: pairs of first offset and end */
+        size_t n_done;           /* elements, not pairs */
+        const uint8_t *progress; /* with leases; optional */
+        size_t progress_bytes;
 };
 
 enum mirror_verdict {
@@ -85,6 +96,8 @@ const char *mirror_state_name(uint64_t state);
 /* Whether shard 0 keeps other writers out of the topic, which may be NULL. */
 bool topic_is_mirrored(const struct topic *t);
 enum mirror_gate mirror_gate_of(const struct state *s, uint64_t partition_id);
+/* Whether a mirror has set the group or committed offset, and nobody has changed it since. */
+bool mirror_owns_group(const struct state *s, uint64_t partition_id, const char *name);
 /* What the operation for @g would do now (I3). An offset past the end of the partition counts as the end. */
 enum mirror_verdict
 mirror_judge_group(const struct state *s, uint64_t partition_id, const struct mirror_group *g);
@@ -101,6 +114,8 @@ void mirror_write_op(struct byte_writer *w,
                      uint64_t partition_id,
                      uint64_t value);
 void mirror_write_group(struct byte_writer *w, uint64_t partition_id, const struct mirror_group *g);
+void mirror_write_key(struct byte_writer *w, uint64_t partition_id, const struct key_copy *k);
+void mirror_write_time(struct byte_writer *w, uint64_t partition_id, uint64_t end, int64_t time_ms);
 
 /* ---- For the rest of lib/state. Those with an int result return 0, -EBADMSG or -ENOMEM. ---- */
 

@@ -303,6 +303,7 @@ void policies_on_partition_gone(struct state *s, struct partition *p) {
         list_remove(&p->policy.touched);
         mem_free(p->policy.dead);
         mem_free(p->policy.marks);
+        mem_free(p->source_times.marks);
         mem_free(p->policy.expiring.ranges);
 }
 

@@ -38,7 +38,7 @@ def deny(user, topic, operation):
 def create(topic, partitions, *configs):
     """The partitions are a count, or the replicas of a single one, such as 2:3."""
     placement = (dict(num_partitions=1, replica_assignment=[list(map(int, partitions.split(":")))]) if ":" in partitions
-                 else dict(num_partitions=int(partitions)))
+                 else dict(num_partitions=int(partitions), replication_factor=int(os.environ.get("REPLICAS", -1))))
     results(client.create_topics([a.NewTopic(topic, config=dict(c.split("=") for c in configs), **placement)]))
 
 

@@ -637,11 +637,14 @@ TEST(an_offset_follows_the_source_until_the_group_moves_here) {
         index = data()->index;
         expect_position(4, RESULT(SET), 4);
         ASSERT_EQ(data()->index, index);
-        ASSERT_EQ(sync_group(GROUP(.has_leases = true)), RESULT(OTHER_MODE));
+        ASSERT_EQ(sync_group(GROUP(.has_leases = true)), RESULT(SET));
+        expect_position(4, RESULT(SET), 4);
 
         ASSERT_EQ(broker_client_commit(&client, "g", 1, 6), DRMQ_ERROR_NONE);
+        ASSERT_EQ(sync_group(GROUP(.has_leases = true)), RESULT(OTHER_MODE));
         expect_position(8, RESULT(ACTIVE), 6);
         broker_fixture_run(&node, 11 * USEC_PER_SEC);
+        ASSERT_EQ(sync_group(GROUP(.is_deleted = true)), RESULT(SET));
         expect_position(5, RESULT(AHEAD), 6);
         expect_position(8, RESULT(SET), 8);
 
@@ -854,5 +857,65 @@ TEST(dead_letters_wait_while_their_topic_is_a_mirror) {
         broker_fixture_run(&node, 2 * USEC_PER_SEC);
         ASSERT_EQ(groups_find(&data()->groups, 1, "g")->n_waiting[WAITING_DYING], 1);
         ASSERT_EQ(broker_client_read(&client, 2, 0), 0);
+        tear_down();
+}
+
+TEST(retention_counts_from_the_append_in_the_source) {
+        const uint64_t minute_ms = 60000, n = 2 * (uint64_t) SOURCE_TIMES_MAX;
+        uint64_t first_ms;
+
+        set_up_with(PROTO(TopicSetting,
+                          topic_setting,
+                          .tag = POLICY_RETENTION_MS,
+                          .value = (n - 100) * minute_ms));
+        first_ms = (uint64_t) io_wall_ms(node.broker->io) - n * minute_ms;
+        for (uint64_t i = 0, ms = first_ms; i < n; i++, ms += minute_ms)
+                expect(send_row((struct mirror_slice){ .expected_offset = le64_of(i),
+                                                       .base_offset = le64_of(i),
+                                                       .append_ms_high =
+                                                               le16_of((uint16_t) (ms >> 32)),
+                                                       .append_ms_low = le32_of((uint32_t) ms) },
+                                plain(1),
+                                /* is_start= */ false),
+                       DRMQ_ERROR_NONE,
+                       i + 1);
+        restart(/* is_crash= */ false);
+        broker_fixture_run(&node, USEC_PER_MINUTE);
+        ASSERT_EQ(partition()->first_offset, 0);
+
+        promote();
+        for (unsigned i = 0; i < 2; i++) {
+                uint64_t n_expired;
+
+                broker_fixture_run(&node, 10 * USEC_PER_MINUTE);
+                n_expired = ((uint64_t) io_wall_ms(node.broker->io) - first_ms) / minute_ms -
+                            (n - 100) + 1;
+                ASSERT_TRUE(partition()->first_offset <= n_expired);
+                ASSERT_TRUE(partition()->first_offset + 4 >= n_expired);
+        }
+        tear_down();
+}
+
+TEST(a_key_is_stored_only_after_its_message_and_a_purge_erases) {
+        struct mirror_key key = { .end_offset = le64_of(3), .n_partitions = le32_of(1) };
+        Drmq__Proto__MirrorPartition *p = PROTO(
+                MirrorPartition,
+                mirror_partition,
+                ONE(group, MirrorGroup, GROUP()),
+                .purge_offset = 1,
+                .n_key = 1,
+                .key = &(ProtobufCBinaryData){ .data = (uint8_t *) &key, .len = sizeof(key) });
+
+        set_up();
+        key.time_ms = le64_of((uint64_t) io_wall_ms(node.broker->io));
+        append(0, 0, plain(2), 2);
+        (void) sync_partition(p);
+        ASSERT_EQ(data()->keys.n_results, 0);
+        append(2, 2, plain(1), 3);
+        expect(send_at(3, 2, NO_BATCH, /* is_start= */ true), DRMQ_ERROR_NONE, 3);
+        (void) sync_partition(p);
+        restart(/* is_crash= */ true);
+        ASSERT_EQ(data()->keys.n_results, 1);
+        ASSERT_EQ(partition()->policy.purge_offset, 1);
         tear_down();
 }

@@ -4,6 +4,7 @@
 
 #include "base/random.h"
 #include "state/groups/dead-letter.h"
+#include "state/groups/group-progress.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 
@@ -317,6 +318,72 @@ TEST(the_rules_match_a_model_of_each_message, .timeout_sec = 120) {
                 trim(m, m->next);
                 ASSERT_FALSE(jobs_are_used(m->state));
                 ASSERT_EQ(m->state->groups.jobs.n_marks, 0);
+                model_free(m);
+        }
+}
+
+static void copy_progress(struct model *to, const struct group *g, const struct byte_writer *w) {
+        mirror_write_group(&to->body,
+                           1,
+                           &(struct mirror_group){ .name = g->name,
+                                                   .offset = g->first_offset,
+                                                   .has_leases = true,
+                                                   .progress = w->data,
+                                                   .progress_bytes = w->size });
+        (void) apply_body(to, ENTRY_GROUP);
+        reload(to);
+}
+
+/* Returns a model with the messages and cancellations of @m, and groups without members. */
+static struct model *standby_of(struct model *m) {
+        struct model *copy = model_new();
+
+        copy->time_ms = m->time_ms;
+        for (unsigned i = 0; i < N_GROUPS; i++)
+                group_write_leave(&copy->body, i + 1, 7, LEAVE_CLEAN);
+        (void) apply_body(copy, ENTRY_GROUP);
+        for (uint64_t at = 0; at < m->next; at++) {
+                produce(copy,
+                        1,
+                        m->sent_due_ms[at],
+                        (uint8_t) priority_of(group_of(m, 0)->partition, at));
+                if (job_has_mark(group_of(m, 0), MARK_CANCELLED, at))
+                        (void) apply_job(copy, GROUP_OP_CANCEL, 1, at);
+        }
+        trim(copy, m->first);
+        return copy;
+}
+
+TEST(progress_is_copied_exactly_and_a_mutated_one_breaks_no_invariant, .timeout_sec = 120) {
+        for (uint64_t seed = 1; seed <= 40; seed++) {
+                struct model *m = model_new(), *copy;
+                struct random random;
+
+                random_init(&random, seed);
+                while (m->next < 40 + seed) {
+                        step(m, &random, /* has_priorities= */ seed % 2 == 0);
+                        for (unsigned i = 0; i < N_GROUPS; i++)
+                                observe_leases(m, i);
+                }
+                for (unsigned i = 0; i < N_GROUPS; i++)
+                        group_write_leave(&m->body, i + 1, 7, LEAVE_GONE);
+                tick(m, 0);
+                copy = standby_of(m);
+                for (unsigned i = 0; i < 100; i++) {
+                        _cleanup_(byte_writer_done) struct byte_writer w = {};
+                        struct group *g = group_of(m, i % N_GROUPS);
+
+                        ASSERT_TRUE(group_progress_encode(g, &w));
+                        if (i >= N_GROUPS)
+                                w.data[random_below(&random, w.size)] =
+                                        (uint8_t) random_below(&random, 40);
+                        if (group_progress_is_valid(w.data, w.size))
+                                copy_progress(copy, g, &w);
+                        if (i < N_GROUPS)
+                                ASSERT_TRUE(
+                                        group_progress_equals(group_of(copy, i), w.data, w.size));
+                }
+                model_free(copy);
                 model_free(m);
         }
 }

@@ -89,7 +89,18 @@ setting_shown(const struct state *s, const char *group, enum drmq_group_key key)
 static void answer_settings(struct request *r, const char *group) {
         Drmq__Proto__GroupAlterResponse answer = DRMQ__PROTO__GROUP_ALTER_RESPONSE__INIT;
         Drmq__Proto__GroupStoredSetting rows[DRMQ_GROUP_KEYS], *pointers[DRMQ_GROUP_KEYS];
+        Drmq__Proto__GroupConfig configs[_GROUP_CONFIG_KEY_MAX],
+                *config_pointers[_GROUP_CONFIG_KEY_MAX];
 
+        answer.config = config_pointers;
+        for (enum group_config_key key = 0; key < _GROUP_CONFIG_KEY_MAX; key++) {
+                drmq__proto__group_config__init(configs + key);
+                configs[key].key = (char *) group_config_types[key].key;
+                configs[key].value =
+                        (char *) group_config_text(broker_metadata_state(r->broker), group, key);
+                if (configs[key].value)
+                        config_pointers[answer.n_config++] = configs + key;
+        }
         answer.setting = pointers;
         for (enum drmq_group_key key = 0; key < DRMQ_GROUP_KEYS; key++) {
                 const struct stored v = setting_shown(broker_metadata_state(r->broker), group, key);

@@ -288,6 +288,22 @@ static int prepare_shard(const struct append *a, const struct mirror_slice *rows
         return 0;
 }
 
+static int64_t source_ms_of(const struct mirror_slice *row) {
+        return (int64_t) le16_get(row->append_ms_high) << 32 | le32_get(row->append_ms_low);
+}
+
+/* Logs when the source appended an accepted row, unless that was just now, or @next, which may be NULL, is as old. */
+static void
+draft_add_time(struct draft *d, const struct mirror_slice *row, const struct mirror_slice *next) {
+        const uint64_t id = le64_get(row->partition_id);
+        const int64_t ms = source_ms_of(row);
+
+        if (ms > 0 && ms < d->time_ms - SOURCE_TIME_SLACK_MS && has_standby_level(d->broker) &&
+            !(next && le64_get(next->partition_id) == id &&
+              source_ms_of(next) / SOURCE_TIME_SLACK_MS == ms / SOURCE_TIME_SLACK_MS))
+                mirror_write_time(&d->starts, id, head_next_offset(&d->shard->head, id), ms);
+}
+
 static void append_rows(struct append *a, const struct mirror_slice *rows, bool is_start) {
         _cleanup_(draft_done) struct draft d = { .broker = a->request->broker, .shard = a->shard };
         const uint8_t *batch = a->request->frame.body.data;
@@ -308,6 +324,8 @@ static void append_rows(struct append *a, const struct mirror_slice *rows, bool 
                         r = DRMQ_ERROR_WRONG_OFFSET;
                 else
                         r = draft_add_row(&d, rows + i, batch, next);
+                if (r == 0 && le32_get(rows[i].batch_bytes) > 0)
+                        draft_add_time(&d, rows + i, i + 1 < a->n_rows ? rows + i + 1 : NULL);
                 if (r == 0 && is_start)
                         mirror_write_op(
                                 &d.starts, MIRROR_OP_START, id, le64_get(rows[i].base_offset));

@@ -1,13 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* In a source cluster, returns the groups and the marks of jobs in the form in which a target takes them. */
+/* In a source cluster, returns groups, the marks of jobs and keys in the form in which a target takes them. */
+#include <stdlib.h>
+
 #include "base/alloc.h"
 #include "drmqd/core/conn/filter.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/mirrors/mirrors.h"
+#include "proto/table.h"
+#include "state/groups/group-progress.h"
+#include "state/groups/group-stored.h"
 #include "state/groups/jobs-moved.h"
 
 /* A response is ended after the partition with which it reaches about this size. */
 #define READ_BYTES ((size_t) 1 << 20)
+/* After this size, the remaining groups of that partition have no progress. */
+#define PROGRESS_BYTES ((size_t) 4 << 20)
 
 /* Builds a response. Its parts are allocated one by one, and its strings are borrowed from the state. */
 struct reading {
@@ -15,7 +22,7 @@ struct reading {
         const struct state *state;
         void **parts;
         size_t n_parts, n_allocated, n_bytes;
-        bool has_failed;
+        bool has_failed, with_progress;
         Drmq__Proto__MirrorPartition *partition; /* the current one */
         size_t n_groups_allocated, n_moved_allocated;
 };
@@ -64,8 +71,10 @@ static Drmq__Proto__MirrorGroup *add_group(struct reading *x, char *name, uint64
         Drmq__Proto__MirrorPartition *p = x->partition;
         Drmq__Proto__MirrorGroup *m;
 
-        if (!may_see(x, name))
+        if (!may_see(x, name)) {
+                p->has_all_groups = false;
                 return NULL;
+        }
         m = keep(x,
                  grow(p->group, x->n_groups_allocated, p->n_group + 1)
                          ? new (Drmq__Proto__MirrorGroup, 1)
@@ -75,6 +84,7 @@ static Drmq__Proto__MirrorGroup *add_group(struct reading *x, char *name, uint64
                 return NULL;
         drmq__proto__mirror_group__init(m);
         m->name = name;
+        m->has_configs = stored_has_any(broker_metadata_state(x->request->broker), name);
         m->offset = offset;
         return p->group[p->n_group++] = m;
 }
@@ -100,12 +110,28 @@ static int add_moved(uint64_t offset, const char *group, void *userdata) {
         return 0;
 }
 
+static void read_progress(struct reading *x, struct group *g, Drmq__Proto__MirrorGroup *m) {
+        struct byte_writer w = {};
+
+        m->is_partial = x->n_bytes > PROGRESS_BYTES || !group_progress_encode(g, &w);
+        x->has_failed |= w.failed;
+        if (w.data)
+                m->progress =
+                        (ProtobufCBinaryData){ .data = keep(x, w.data, w.size), .len = w.size };
+}
+
 static void read_groups(struct reading *x) {
         Drmq__Proto__MirrorPartition *p = x->partition;
         const struct partition *partition = state_partition(x->state, p->partition_id);
         const struct groups *gs = &x->state->groups;
+        const struct key *newest = list_last(&x->state->keys.by_age, struct key, by_age);
         Drmq__Proto__MirrorGroup *m;
 
+        p->has_all_groups = true;
+        p->purge_offset = partition ? partition->policy.purge_offset : 0;
+        p->keys_mark = newest ? ((uint64_t) newest->time_ms << 20) + x->state->keys.n_results +
+                                        x->state->keys.n_evicted
+                              : 0;
         x->n_groups_allocated = x->n_moved_allocated = 0;
         for (struct map_node *n = state_position_from(x->state, p->partition_id, ""); n;
              n = map_next(n)) {
@@ -129,6 +155,8 @@ static void read_groups(struct reading *x) {
                 m->is_share = (g->flags & GROUP_NO_BREAKER) != 0;
                 m->done = read_ranges(
                         x, &g->done, g->first_offset, MIRROR_DONE_RANGES_MAX, &m->n_done);
+                if (x->with_progress)
+                        read_progress(x, g, m);
         }
         p->cancelled = read_ranges(
                 x, jobs_cancelled(&gs->jobs, p->partition_id), 0, JOB_MARKS_MAX, &p->n_cancelled);
@@ -137,6 +165,67 @@ static void read_groups(struct reading *x) {
                 (void) keep(x, p->group, 0);
         if (p->moved)
                 (void) keep(x, p->moved, 0);
+}
+
+static int id_compare(const void *a, const void *b) {
+        return CMP(*(const uint64_t *) a, *(const uint64_t *) b);
+}
+
+/* Returns the place of the key that @row was made from. If that has changed or gone, the listing starts over. */
+static const struct list *
+find_cursor(const struct broker *b, const struct keys *ks, ProtobufCBinaryData after) {
+        const struct mirror_key *row = (const void *) after.data;
+        struct key_hash hash;
+        const struct key *k;
+
+        if (after.len != sizeof(*row))
+                return &ks->by_age;
+        hash = mirror_toggle_hash(b, row->hash, le64_get(row->partition_id));
+        k = keys_find(ks, &hash, /* time_ms= */ 0);
+        return k && (uint64_t) k->time_ms == le64_get(row->time_ms) &&
+                               k->n_results == le32_get(row->n_results)
+                       ? &k->by_age
+                       : &ks->by_age;
+}
+
+static void
+answer_keys(struct request *r, const struct keys *ks, const Drmq__Proto__MirrorReadRequest *q) {
+        Drmq__Proto__MirrorReadResponse response = DRMQ__PROTO__MIRROR_READ_RESPONSE__INIT;
+        const struct list *at = find_cursor(r->broker, ks, q->after_key)->next;
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+
+        qsort(q->partition_id, q->n_partition_id, sizeof(uint64_t), id_compare);
+        for (; at != &ks->by_age && w.size < READ_BYTES; at = at->next) {
+                const struct key *k = CONTAINER_OF(at, struct key, by_age);
+
+                for (const struct key_result *x = k->results; x < k->results + k->n_results; x++) {
+                        struct mirror_key row = {
+                                .fingerprint = le64_of(k->fingerprint),
+                                .time_ms = le64_of((uint64_t) k->time_ms),
+                                .partition_id = le64_of(x->partition_id),
+                                .end_offset = le64_of(x->offset + 1),
+                                .n_partitions = le32_of(k->n_partitions),
+                                .n_results = le32_of(k->n_results),
+                        };
+                        struct key_hash hash;
+
+                        if (!bsearch(&x->partition_id,
+                                     q->partition_id,
+                                     q->n_partition_id,
+                                     sizeof(uint64_t),
+                                     id_compare))
+                                continue;
+                        hash = mirror_toggle_hash(r->broker, k->hash.bytes, x->partition_id);
+                        memcpy(row.hash, &hash, sizeof(hash));
+                        byte_writer_bytes(&w, &row, sizeof(row));
+                }
+        }
+        response.keys = (ProtobufCBinaryData){ .data = w.data, .len = w.size };
+        response.has_more_keys = at != &ks->by_age;
+        if (w.failed)
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+        else
+                request_answer(r, &response, NULL, 0, NULL, 0);
 }
 
 void handle_mirror_read(struct request *r) {
@@ -151,8 +240,13 @@ void handle_mirror_read(struct request *r) {
         s = mirror_route(r, q->partition_id, q->n_partition_id, handle_mirror_read);
         if (!s)
                 return;
+        if (q->keys_only) {
+                answer_keys(r, &s->state->keys, q);
+                return;
+        }
 
         x.state = s->state;
+        x.with_progress = q->with_progress;
         all = keep(&x, new (Drmq__Proto__MirrorPartition, q->n_partition_id), 0);
         response.partition = keep(&x, new (Drmq__Proto__MirrorPartition *, q->n_partition_id), 0);
         for (size_t i = 0; !x.has_failed && x.n_bytes < READ_BYTES && i < q->n_partition_id; i++) {

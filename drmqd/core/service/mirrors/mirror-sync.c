@@ -1,12 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Stores what a mirror copies besides messages: committed offsets, lease groups and the marks of jobs. The fence, which
- * ends these writes and its appends, is here too. */
+/* Stores what a mirror copies besides messages: committed offsets, lease groups, the marks of jobs, keys, purges and
+ * the status of schedules. The fence, which ends these writes and its appends, is here too. */
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/mirrors/mirrors.h"
+#include "drmqd/core/service/schedules/schedule-times.h"
 #include "drmqd/core/service/service.h"
+#include "proto/table.h"
+#include "state/groups/group-progress.h"
 #include "state/groups/jobs-moved.h"
 
 /* A standalone consumer has no session, so it counts as active for this long after a commit. */
@@ -32,6 +35,14 @@ mirror_route(struct request *r, const uint64_t *ids, size_t n, void (*handler)(s
                 return NULL;
         shards[1] = s->number;
         return request_await(r, AWAITED_SHARDS, shards, 2, handler) ? NULL : s;
+}
+
+struct key_hash
+mirror_toggle_hash(const struct broker *b, const uint8_t *hash, uint64_t partition_id) {
+        const struct topic_partition *tp =
+                state_topic_partition(broker_metadata_state(b), partition_id);
+
+        return key_hash_toggle(hash, tp ? tp->topic->partitions[0]->id : 0);
 }
 
 /* ---- The fence ---- */
@@ -142,7 +153,8 @@ static void on_synced(struct waiter *w, int error) {
 
 static bool group_is_valid(const Drmq__Proto__MirrorGroup *m) {
         return wide_name_is_valid(m->name) && strlen(m->metadata) <= POSITION_METADATA_MAX &&
-               m->n_done % 2 == 0 && m->n_done / 2 <= MIRROR_DONE_RANGES_MAX;
+               m->n_done % 2 == 0 && m->n_done / 2 <= MIRROR_DONE_RANGES_MAX &&
+               (m->progress.len == 0 || group_progress_is_valid(m->progress.data, m->progress.len));
 }
 
 /* The state machine checks the members of lease groups. The others are not state of this shard. */
@@ -183,6 +195,8 @@ sync_group(struct sync *x, struct byte_writer *w, uint64_t id, const Drmq__Proto
                 .metadata = m->metadata,
                 .done = m->done,
                 .n_done = m->n_done,
+                .progress = m->progress.data,
+                .progress_bytes = has_standby_level(x->request->broker) ? m->progress.len : 0,
         };
         enum mirror_verdict verdict;
         uint64_t first, end;
@@ -190,6 +204,14 @@ sync_group(struct sync *x, struct byte_writer *w, uint64_t id, const Drmq__Proto
         if (!group_is_valid(m))
                 return RESULT(INVALID);
         verdict = mirror_judge_group(x->shard->state, id, &g);
+        /* The source has deleted the group, and may have given its name to one of the other kind. */
+        if ((m->is_deleted || verdict == MIRROR_GROUP_OTHER_MODE) &&
+            mirror_owns_group(x->shard->state, id, m->name) && !group_is_active(x, id, m->name)) {
+                group_write_change(w, GROUP_CHANGE_DELETE, m->name, id, /* offset= */ 0);
+                verdict = MIRROR_GROUP_CHANGES;
+        }
+        if (m->is_deleted)
+                return RESULT(SET);
         if (verdict == MIRROR_GROUP_OTHER_MODE)
                 return RESULT(OTHER_MODE);
         if (verdict == MIRROR_GROUP_ACTIVE || group_is_active(x, id, m->name))
@@ -245,11 +267,113 @@ sync_jobs(struct sync *x, struct byte_writer *w, const Drmq__Proto__MirrorPartit
         }
 }
 
+/* A key without its message would make a retry succeed without storing it. */
+static void
+sync_keys(struct sync *x, struct byte_writer *w, const Drmq__Proto__MirrorPartition *m) {
+        const struct broker *b = x->request->broker;
+        const struct keys *ks = &x->shard->state->keys;
+
+        for (size_t i = 0;
+             i < m->n_key && m->key[i].len == sizeof(struct mirror_key) && has_standby_level(b);
+             i++) {
+                const struct mirror_key *row = (const void *) m->key[i].data;
+                const struct key_copy k = {
+                        .hash = mirror_toggle_hash(b, row->hash, m->partition_id),
+                        .fingerprint = le64_get(row->fingerprint),
+                        .n_partitions = le32_get(row->n_partitions),
+                        .time_ms = (int64_t) le64_get(row->time_ms),
+                        .end_offset = le64_get(row->end_offset),
+                };
+
+                if (key_copy_is_valid(&k) &&
+                    k.end_offset <= broker_stable_offset(b, m->partition_id) &&
+                    k.time_ms >= shard_append_time_ms(x->shard) - ks->window.age_ms &&
+                    keys_lack(ks, m->partition_id, &k))
+                        mirror_write_key(w, m->partition_id, &k);
+        }
+}
+
+static int64_t schedule_time(int64_t ms) {
+        return MIN(MAX(ms, INT64_C(0)), SCHEDULE_NEVER_MS);
+}
+
+/* An occurrence counts as fired only when its message is here. */
+static void
+sync_schedules(struct sync *x, struct byte_writer *w, const Drmq__Proto__MirrorPartition *m) {
+        const struct broker *b = x->request->broker;
+
+        for (size_t i = 0; i < m->n_schedule; i++) {
+                const Drmq__Proto__Schedule *want = m->schedule[i];
+                const struct schedule *s = schedule_find_id(broker_metadata_state(b), want->id);
+                struct schedule_status old, t;
+
+                if (!s || s->partition_id != m->partition_id ||
+                    (want->n_fired > 0 &&
+                     want->last_offset >= broker_stable_offset(b, s->partition_id)))
+                        continue;
+                t = old = schedule_status_of(x->shard->state, s);
+                t.next_ms = schedule_time(want->next_ms) ?: t.next_ms;
+                t.last_ms = schedule_time(want->last_ms);
+                t.missed_ms = schedule_time(want->missed_ms);
+                t.last_offset = want->last_offset;
+                t.n_fired = want->n_fired;
+                t.n_missed = want->n_missed;
+                t.is_unbroken = false;
+                t.n_spans = t.last_ms > 0;
+                t.spans[0] = (struct schedule_span){ t.last_ms, t.last_ms };
+                if (t.next_ms != old.next_ms || t.n_fired != old.n_fired ||
+                    t.n_missed != old.n_missed)
+                        schedule_write_status(w, s->id, &t);
+        }
+}
+
+/* The messages are deleted by then. This has their bytes erased. */
+static void
+sync_purge(struct sync *x, struct byte_writer *w, const Drmq__Proto__MirrorPartition *m) {
+        const struct partition *p = state_partition(x->shard->state, m->partition_id);
+
+        if (p && MIN(m->purge_offset, p->first_offset) > p->policy.purge_offset)
+                policy_write_purge(w, p->id, MIN(m->purge_offset, p->first_offset));
+}
+
+/* Returns the name of the last thing that changes, or "". */
+static const char *sync_partition(struct sync *x,
+                                  struct byte_writer *w,
+                                  const Drmq__Proto__MirrorPartition *m,
+                                  bool may_write) {
+        static const struct {
+                void (*sync)(struct sync *x,
+                             struct byte_writer *w,
+                             const Drmq__Proto__MirrorPartition *m);
+                const char *name;
+        } kinds[] = {
+                { sync_jobs, "cancelled or retried jobs" },
+                { sync_keys, "de-duplication ids" },
+                { sync_schedules, "a schedule" },
+        };
+        const char *difference = "";
+
+        for (size_t i = 0, size = w->size; may_write && i < ELEMENTSOF(kinds);
+             i++, size = w->size) {
+                kinds[i].sync(x, w, m);
+                difference = w->size > size ? kinds[i].name : difference;
+        }
+        for (size_t i = 0, size = w->size; i < m->n_group; i++, size = w->size) {
+                x->results[x->n_results++] =
+                        may_write ? sync_group(x, w, m->partition_id, m->group[i]) : RESULT(FENCED);
+                difference = w->size > size ? m->group[i]->name : difference;
+        }
+        return difference;
+}
+
 void handle_mirror_sync(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__MirrorSyncRequest *q = NULL;
         _cleanup_(byte_writer_done) struct byte_writer w = { .limit = ENTRY_BYTES_MAX / 4 * 3 };
         _cleanup_(mem_freep) struct sync *x = NULL;
         _cleanup_(mem_freep) uint64_t *ids = NULL;
+        _cleanup_(byte_writer_done) struct byte_writer purges = {};
+        _cleanup_(mem_freep) char **differences = NULL;
+        Drmq__Proto__MirrorSyncResponse response = DRMQ__PROTO__MIRROR_SYNC_RESPONSE__INIT;
         size_t n_groups = 0;
         struct shard *s;
 
@@ -261,7 +385,8 @@ void handle_mirror_sync(struct request *r) {
                 n_groups += q->partition[i]->n_group;
         }
         x = mem_alloc0(sizeof(*x) + n_groups * sizeof(x->results[0]));
-        if (!ids || !x) {
+        differences = new (char *, q->n_partition + 1);
+        if (!ids || !x || !differences) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;
         }
@@ -275,12 +400,18 @@ void handle_mirror_sync(struct request *r) {
                 const Drmq__Proto__MirrorPartition *m = q->partition[i];
                 const bool may_write = mirror_may_write(r->broker, s, m->partition_id, m->epoch);
 
+                differences[i] = (char *) sync_partition(x, &w, m, may_write);
                 if (may_write)
-                        sync_jobs(x, &w, m);
-                for (size_t k = 0; k < m->n_group; k++)
-                        x->results[x->n_results++] =
-                                may_write ? sync_group(x, &w, m->partition_id, m->group[k])
-                                          : RESULT(FENCED);
+                        sync_purge(x, &purges, m);
         }
-        mirror_propose(s, ENTRY_GROUP, &w, &TAKE_PTR(x)->waiter, on_synced);
+        if (q->is_dry_run && w.failed)
+                mirror_fail(r, s, -ENOMEM);
+        else if (q->is_dry_run) {
+                response.difference = differences;
+                response.n_difference = q->n_partition;
+                request_answer(r, &response, NULL, 0, NULL, 0);
+        } else {
+                mirror_propose(s, ENTRY_ADMIN, &purges, /* waiter= */ NULL, /* on_done= */ NULL);
+                mirror_propose(s, ENTRY_GROUP, &w, &TAKE_PTR(x)->waiter, on_synced);
+        }
 }

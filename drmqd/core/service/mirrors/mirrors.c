@@ -469,6 +469,7 @@ static const struct transition {
         [ACTION(PROMOTE)] = { IN(MIRRORING), MIRROR_PROMOTING },
         [ACTION(FORCE)] = { IN(MIRRORING) | IN(STOPPED) | IN(VERIFYING), MIRROR_PROMOTING },
         [ACTION(OPEN)] = { IN(PROMOTING), MIRROR_PROMOTED },
+        [ACTION(IDENTIFY)] = { IN(MIRRORING), MIRROR_MIRRORING },
 };
 
 struct change {
@@ -524,6 +525,8 @@ static void write_change(struct byte_writer *w,
                                   : *t->mirror;
         char error[MIRROR_ERROR_MAX + 1];
 
+        if (action == ACTION(IDENTIFY))
+                m.topic_id = c->source->topic_id;
         m.state = transitions[action].to;
         m.error = m.state == MIRROR_STOPPED ? copy_printable(error,
                                                              MIRROR_ERROR_MAX,
@@ -556,11 +559,13 @@ void handle_mirror_change(struct request *r) {
         if (!request_unpack(r, &drmq__proto__mirror_change_request__descriptor, (void **) &q) ||
             !admit(r, q->n_change, handle_mirror_change))
                 return;
-        if (q->action < ACTION(STOP) || q->action > ACTION(OPEN)) {
+        if (q->action < ACTION(STOP) || q->action > ACTION(IDENTIFY)) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request to change mirrors is malformed");
                 return;
         }
-        for (size_t i = 0; q->action == ACTION(ADOPT) && i < q->n_change; i++)
+        for (size_t i = 0;
+             (q->action == ACTION(ADOPT) || q->action == ACTION(IDENTIFY)) && i < q->n_change;
+             i++)
                 if (!mirror_source_is_valid(r, q->change[i]->source))
                         return;
         c = new0(struct change, 1);

@@ -356,6 +356,7 @@ find_first(struct request *r, const struct schedule *x, int64_t now_ms, int64_t 
 static bool find_partition(struct request *r,
                            const struct topic *t,
                            const Drmq__Proto__Schedule *m,
+                           bool is_copy,
                            struct schedule *x) {
         const uint32_t number =
                 m->has_partition ? m->partition
@@ -374,7 +375,7 @@ static bool find_partition(struct request *r,
                 return false;
         }
         x->partition_id = t->partitions[number]->id;
-        problem = schedule_check_message(r->broker, x);
+        problem = is_copy ? SCHEDULE_OK : schedule_check_message(r->broker, x);
         if (problem != SCHEDULE_OK)
                 request_fail(r,
                              schedule_problem_error(problem),
@@ -388,6 +389,29 @@ static int64_t now_ms_of(const struct request *r) {
                    CALENDAR_SECONDS_MAX * 1000);
 }
 
+/* Only an administrator may add a schedule in the name of another user. */
+static void keep_owner(const struct request *r, char *name, struct schedule *x) {
+        const struct access_user *u =
+                access_find_user(&broker_metadata_state(r->broker)->access, name);
+
+        if (!u || conn_grants(r->conn).role != ROLE_ADMIN)
+                return;
+        x->owner_kind = SCHEDULE_OWNER_USER;
+        x->owner = name;
+        x->owner_id = u->id;
+}
+
+/* Fails the request of a mirror whose topic has been promoted or stopped. */
+static bool is_fenced(struct request *r, const Drmq__Proto__ScheduleChangeRequest *q) {
+        const struct topic *t = state_topic(broker_metadata_state(r->broker), q->schedule->topic);
+
+        if (q->mirror_epoch == 0 || (t && t->mirror && t->mirror->state == MIRROR_MIRRORING &&
+                                     t->mirror->epoch == q->mirror_epoch))
+                return false;
+        request_fail(r, DRMQ_ERROR_NOT_MIRRORING, "The schedule's topic is not being mirrored");
+        return true;
+}
+
 static void add(struct request *r, Drmq__Proto__ScheduleChangeRequest **q) {
         _cleanup_(byte_writer_done) struct byte_writer message = {}, w = {};
         const struct state *metadata = broker_metadata_state(r->broker);
@@ -395,13 +419,17 @@ static void add(struct request *r, Drmq__Proto__ScheduleChangeRequest **q) {
         const struct topic *t = state_topic(metadata, m->topic);
         const char *problem = check_fields(m);
         const int64_t now_ms = now_ms_of(r);
+        const bool is_copy = (*q)->mirror_epoch != 0;
         struct schedule x = {
-                .id = (*q)->call,
+                .id = is_copy ? m->id : (*q)->call,
                 .name = m->name,
                 .cron = m->cron,
                 .zone = m->zone,
                 .every_ms = (int64_t) m->every_ms,
-                .created_ms = now_ms,
+                .created_ms =
+                        is_copy ? MIN(MAX(m->created_ms, INT64_C(0)), CALENDAR_SECONDS_MAX * 1000)
+                                : now_ms,
+                .is_paused = is_copy && m->is_paused,
                 .priority = (uint8_t) m->priority,
                 .epoch = 1,
                 .started_ms = now_ms,
@@ -420,10 +448,12 @@ static void add(struct request *r, Drmq__Proto__ScheduleChangeRequest **q) {
                 respond(r, *q, message.size);
                 return;
         }
-        if (!find_partition(r, t, m, &x))
+        if (!find_partition(r, t, m, is_copy, &x))
                 return;
         schedule_set_owner(&x, &r->conn->principal);
-        schedule_write_add(&w, x.id, &x);
+        if (is_copy)
+                keep_owner(r, m->owner, &x);
+        schedule_write_add(&w, (*q)->call, &x);
         propose(r, q, &w, message.size);
 }
 
@@ -474,7 +504,7 @@ void handle_schedule_change(struct request *r) {
                 return;
         }
         if (request_await_metadata(r, handle_schedule_change) ||
-            !share_groups_are_known(r, "Schedules", handle_schedule_change))
+            !share_groups_are_known(r, "Schedules", handle_schedule_change) || is_fenced(r, q))
                 return;
 
         /* Permission was checked for the partition that the request names. */

@@ -135,8 +135,10 @@ static void plan_set_state(struct scheduler *sc,
                            struct plan *p,
                            const struct schedule *x,
                            enum schedule_problem problem) {
-        const enum schedule_state state = x->is_paused                        ? SCHEDULE_PAUSED
-                                          : problem == SCHEDULE_OK            ? SCHEDULE_ACTIVE
+        /* The schedules of a standby wait for its promotion, which is no cause for an alert. */
+        const enum schedule_state state = x->is_paused ? SCHEDULE_PAUSED
+                                          : problem == SCHEDULE_OK || problem == SCHEDULE_MIRRORED
+                                                  ? SCHEDULE_ACTIVE
                                           : problem == SCHEDULE_NOT_PERMITTED ? SCHEDULE_SUSPENDED
                                                                               : SCHEDULE_BLOCKED;
 

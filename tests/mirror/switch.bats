@@ -1,0 +1,288 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# A planned switch changes nothing that a user can see. The two sides have different numbers of shards.
+# DRMQ_SEEDS and DRMQ_STEPS choose the runs of the random test.
+
+load ../lib/drmq
+load ../lib/cluster
+load ../lib/mirror
+load ../lib/transactions
+
+setup_file() {
+        start_sides
+        a drmqctl shards add
+        b drmqctl shards add
+        b drmqctl shards add
+        b drmqctl topics create local # partition ids then differ too
+}
+teardown_file() { stop_sides; }
+setup() {
+        cd "$BATS_TEST_TMPDIR"
+        patience=60
+}
+teardown() {
+        end_transaction KILL
+        stop_followers
+        [ ! -e "$(drmqd_dir far)/pid" ] || stop_drmqd far
+        [ ! -e steps ] || grep ^step steps
+}
+
+# pick WORD... sets $picked. A subshell would not advance $RANDOM.
+pick() { picked=${*:RANDOM % $# + 1:1}; }
+
+# on_job STATE COMMAND... runs the command with a job of $group in that state, if there is one.
+on_job() {
+        local jobs
+
+        jobs=$(a drmqctl jobs list "$group" "$queue" --state "$1" --json | jq -r '"\(.partition):\(.offset)"')
+        # shellcheck disable=SC2086 # one word for each job
+        pick ${jobs:-none}
+        [ "$picked" = none ] || a "${@:2}" "$picked"
+}
+
+# A worker reports a failed job in its exit status.
+work() { a drmq-recv "$queue" -g "$group" -n "$n" --take 1 --idle 100ms --backoff 1h:2h "$@" || [ $? = 7 ]; }
+
+mock() { perl "$BATS_TEST_DIRNAME/../lib/mock-mirror.pl" "$(drmqd_dir "$1")/socket" "${@:2}"; }
+
+operations=(send send delay delay priority ttl id id commit abort keyed ack ack fail fail kill run run_retry cancel retry discard
+        redrive pause resume resume reset alter config offset ordered forget purge setting grow create schedule schedule freeze)
+
+operate() { # OPERATION
+        local n=$((RANDOM % 3 + 1)) queue group
+
+        pick "$topic" "$topic" "$topic-acked"
+        queue=$picked
+        pick "$topic-one" "$topic-two"
+        group=$picked
+        echo "step $step: $1 $queue $group $n"
+        case $1 in
+        send) a drmq-send "$queue" -k "k$n" -H "step=$step" -z lz4 {a,b,c}"$step" ;;
+        delay) a drmq-send "$queue" -k "k$n" --delay 30d {d,e}"$step" ;;
+        priority) a drmq-send "$queue" -k "k$step" --priority "$n" "p$step" ;;
+        ttl) a drmq-send "$queue" -k "k$step" --ttl 1d "t$step" ;;
+        id)
+                a drmq-send "$queue" --id "id$step" "i$step"
+                echo "$queue --id id$step i$step" >>"$topic.ids"
+                ;;
+        commit | abort)
+                DRMQ_BROKERS=$A open_transaction "$topic-log"
+                if [ "$1" = abort ]; then end_transaction TERM; else end_transaction; fi
+                ;;
+        keyed) a drmq-send "$topic-compact" -K : "k$step:v" ;;
+        ack) work ;;
+        fail) work --tries 9 --exec "echo error $step >&2; exit $n" ;;
+        kill) work --tries 1 --exec false ;;
+        run) on_job delayed drmqctl jobs run "$group" "$queue" ;;
+        run_retry) on_job retrying drmqctl jobs run "$group" "$queue" ;;
+        cancel)
+                pick ready delayed retrying
+                on_job "$picked" drmqctl jobs cancel "$queue"
+                ;;
+        retry) on_job dead drmqctl dlq retry "$group" "$queue" ;;
+        discard) on_job dead drmqctl dlq delete "$group" "$queue" ;;
+        redrive) on_job dead bash -c "drmqctl dlq redrive $group $queue" ;;
+        pause | resume) a drmqctl groups "$1" "$group" "$queue" ;;
+        reset) a drmqctl groups reset "$group" "$topic" --to "-$n" --yes ;;
+        alter)
+                pick --lease={"${n}min",default} --per-key={"$n",default} --concurrency=5"$n" --breaker=off
+                a drmqctl groups alter "$group" "$picked"
+                ;;
+        config)
+                pick "${n}0000" ''
+                mock a "$topic-idle" "config=$picked"
+                ;;
+        offset) a drmq-recv "$topic-log" --single -g "$topic-reader$n" -n 1 -e ;;
+        ordered) a drmq-recv "$topic-compact" --ordered -g "$topic-ordered" -e ;;
+        forget)
+                a drmq-recv "$topic-log" --single -g "$topic-reader$n" -e
+                a drmqctl groups delete "$topic-reader$n" --yes
+                ;;
+        purge) a drmqctl topics purge "$topic" --partition 0 --before "$n" --yes ;;
+        setting) a drmqctl topics alter "$topic-log" --retention "${n}d" ;;
+        grow) a drmqctl topics alter "$topic" --partitions $((++partitions)) ;;
+        create) a drmq-send "$topic-new$step" first ;;
+        schedule)
+                a drmqctl schedules add "$topic-$n" "$topic" --every "${n}d" --value "s$n" --priority "$n" --if-not-exists
+                pick pause resume run remove
+                a drmqctl schedules "$picked" "$topic-$n"
+                ;;
+        freeze)
+                pick STOP STOP CONT KILL
+                kill "-$picked" "$follower"
+                [ "$picked" != KILL ] || follow --accept-gaps
+                ;;
+        esac
+}
+
+# Shards, ids, producers and the size of gaps belong to each cluster.
+# Append times agree only to a second, and have their own test.
+show() {
+        echo "== ${*:2}"
+        "$1" drmqctl "${@:2}" --json | jq --arg topic "$topic" 'select(.name // .topic // $topic | test($topic + "($|-)")) |
+                del(.. | objects | .shard, .id, .created, .last_append, .bytes, .live_bytes, .batches, .producers, .mirror)'
+}
+
+# view SIDE prints every listing, and the metrics on which the alerts of topics, groups and schedules rest.
+view() {
+        local name queue state
+
+        for name in topics groups dlq schedules; do show "$1" "$name" list; done
+        for name in $("$1" drmqctl topics list | cut -f1 | grep -E "$topic(\$|-)"); do
+                show "$1" topics describe "$name"
+                listing "$1" "$name"
+        done
+        for name in "$topic"-{one,two,idle}; do
+                show "$1" groups describe "$name"
+                for queue in "$topic" "$topic-acked"; do
+                        for state in ready delayed retrying dead; do
+                                "$1" drmqctl jobs list "$name" "$queue" --state "$state" --limit 1000 --json
+                        done
+                done
+        done
+        "$1" drmqctl metrics | grep -E "^drmq_(healthy|schedules.*(blocked|suspended)|group_.*\"$topic[\"-])" | sort
+        while read -ra name; do "$1" drmq-send --offsets "${name[@]}" 2>&1; done <"$topic.ids"
+}
+views_agree() { diff -U 5 -F ^== <(view a 2>&1) <(view b 2>&1) >views.diff; }
+
+@test "after random operations and a switch, both sides look the same" {
+        local seed step group partitions
+
+        for seed in ${DRMQ_SEEDS:-1 2}; do
+                echo "seed $seed"
+                topic=seed$seed partitions=2 RANDOM=$seed step=0
+                a drmqctl topics create "$topic" --partitions 2
+                a drmqctl topics create "$topic-acked" --cleanup acked
+                a drmqctl topics create "$topic-compact" --cleanup compact
+                a drmq-send "$topic-log" 1 2 3
+                a drmqctl groups commit "$topic-reader1" "$topic-log" 1
+                for group in one two idle; do a drmq-recv "$topic" "$topic-acked" -g "$topic-$group" -e; done
+                a drmq-send "$topic" --partition 0 1 2 3
+                operate id
+                follow --accept-gaps
+                wait_until has_state mirroring
+                for step in $(seq "${DRMQ_STEPS:-120}"); do
+                        pick "${operations[@]}"
+                        operate "$picked" >>steps
+                done
+                kill -CONT "$follower"
+                b drmqctl mirrors promote "$topic*"
+                stop_followers
+                patience=10 wait_until views_agree || { cat views.diff && false; }
+                stop_drmqd b
+                start_drmqd_as b
+                view a >a.view
+                view b >b.view
+                diff -U 5 -F ^== a.view b.view
+                grep -q '^drmq_group_dead_total' b.view
+        done
+}
+
+# differs_until_copied TEXT: --check names a difference, which a copy removes.
+differs_until_copied() {
+        mirror --check
+        expect 1
+        says "differs in the state of $1"
+        mirror -e
+        expect 0
+        mirror --check
+        expect 0
+}
+
+@test "--check finds a job that was made due, a pause, a deleted group and a schedule" {
+        a drmq-send "$topic" first
+        a drmq-send "$topic" later --delay 30d
+        a drmq-recv "$topic" -g "$topic" -n 1
+        a drmqctl groups commit gone "$topic" 1
+        mirror -e
+        a drmqctl jobs run "$topic" "$topic" 0:1
+        differs_until_copied "$topic"
+        a drmqctl groups pause "$topic"
+        differs_until_copied "$topic"
+        a drmqctl groups delete gone --yes
+        differs_until_copied gone
+        a drmqctl schedules add nightly "$topic" --cron '0 3 29 2 *' --zone UTC
+        differs_until_copied nightly
+        b drmqctl metrics | grep -x 'drmq_schedules{state="blocked"} 0'
+        mirror --promote
+        b drmqctl groups resume "$topic"
+        [ "$(b drmq-recv "$topic" -g "$topic" -n 1)" = later ]
+}
+
+fired() { "$1" drmqctl schedules list "$topic" --json | jq .fired; }
+has_fired() { [ "$(fired "$1")" -gt "$2" ]; }
+
+@test "a schedule goes on after the switch, and a name that is taken is an error" {
+        a drmqctl topics create "$topic"
+        a drmqctl schedules add "$topic" "$topic" --every 1s
+        wait_until has_fired a 0
+        a drmqctl schedules pause "$topic"
+        b drmqctl schedules add "$topic" local --every 1d
+        mirror --promote
+        expect 7
+        says "schedule $topic cannot be copied: the target has another"
+        b drmqctl schedules remove "$topic"
+        mirror --promote
+        expect 0
+        [ "$(fired a)" = "$(fired b)" ]
+        b drmqctl schedules resume "$topic"
+        wait_until has_fired b "$(fired a)"
+}
+
+@test "a promotion includes the topics and dead-letter topics that have just appeared" {
+        a drmq-send "$topic" bad
+        follow
+        wait_until grep -q 'Caught up' log
+        a drmq-send "$topic-new" 1
+        a drmq-recv "$topic" -g workers -n 1 --tries 1 --exec false || true
+        wait_until a drmqctl dlq show workers "$topic"
+        b drmqctl mirrors promote "$topic*"
+        has_state promoted "$topic-new"
+        has_state promoted "dlq.workers.$topic"
+}
+
+is_after() { [ "$(date +%s%3N)" -gt "$1" ]; }
+appended() { "$1" drmqctl topics describe "$topic" --json | jq -e '.partitions[0].last_append'; }
+
+@test "messages that are copied late keep their append times" {
+        local between
+
+        a drmq-send "$topic" old
+        between=$(($(date +%s) + 1))
+        wait_until is_after "${between}000"
+        a drmq-send "$topic" new
+        wait_until is_after $(($(date +%s%3N) + 1000))
+        mirror -e
+        [ "$(b drmq-recv "$topic" -e --from "$(date -u -d "@$between" +%FT%TZ)")" = new ]
+        [ "$(appended a)" = "$(appended b)" ]
+}
+
+@test "an id is still known after a switch and the switch back" {
+        a drmqctl topics create "$topic" --partitions 6
+        for id in 1 2 3; do a drmq-send "$topic" --id "$id" "$id"; done
+        mirror --promote
+        for id in 1 2 3 4 5 6; do b drmq-send "$topic" --id "$id" -k "other$id" "$id"; done
+        mirror --from "drmq://$B" -b "$A" --adopt --promote
+        expect 0
+        for id in 1 2 3 4 5 6 7; do a drmq-send "$topic" --id "$id" "$id"; done
+        [ "$(a drmq-recv "$topic" -e | sort | xargs)" = '1 2 3 4 5 6 7' ]
+}
+
+# With one round trip for each group, the promotion gives up.
+@test "a distant Kafka source with many groups can be promoted, also after groups were deleted" {
+        local ports A=unix:$BATS_FILE_TMPDIR/far/socket
+
+        mapfile -t ports < <(cluster_ports 2)
+        start_drmqd_as far --listen "127.0.0.1:${ports[1]}" --set "node.advertise_on=far:${ports[1]}=127.0.0.1:${ports[0]}"
+        python3 "$BATS_TEST_DIRNAME/../lib/slow-link.py" "${ports[@]}" 100 3>&- &
+        followers+=("$!")
+        a drmq-send "$topic" 1 2 3
+        seq 100 | a xargs -P 4 -I {} drmqctl groups commit far{} "$topic" 1
+        follow --from "kafka://127.0.0.1:${ports[0]}"
+        wait_until b drmqctl groups describe far99
+        for group in far{1,2}; do a drmqctl groups delete "$group" --yes; done
+        a drmqctl groups commit far99 "$topic" 2
+        b drmqctl mirrors promote "$topic"
+        [ "$(b drmq-recv "$topic" --single -g far99 -e)" = 3 ]
+}
