@@ -54,6 +54,7 @@ struct kafka_topic {
         struct map_node by_id;
         struct kafka_uuid id; /* all zeroes: none */
         bool is_missing;      /* the latest metadata lacks it, or has another id */
+        usec_t unlisted_usec; /* since when refresh_topics() has not found it; 0: it has */
         usec_t describe_usec; /* when its configs are due; 0: they are not known */
 };
 

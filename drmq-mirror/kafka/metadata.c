@@ -9,6 +9,7 @@
 #define DESCRIBE_TOPICS_MAX 200u
 /* The configs are read again at a rate of one topic in this time. */
 #define DESCRIBE_USEC (25 * USEC_PER_MSEC)
+#define UNLISTED_USEC (15 * USEC_PER_SEC)
 
 int metadata_compare_id(const void *key, const struct map_node *n) {
         return memcmp(
@@ -155,6 +156,20 @@ static int update_topic(struct kafka_source *k, const struct wire_topic *w) {
         return 0;
 }
 
+/* A broker that has just started lists only some topics, or none, so a deletion is believed only if it lasts. */
+static void sweep(struct source *s) {
+        const usec_t now = now_monotonic_usec();
+
+        MAP_FOREACH(&s->topics, n) {
+                struct kafka_topic *t =
+                        kafka_topic_of(CONTAINER_OF(n, struct source_topic, by_name));
+
+                t->unlisted_usec = t->topic.is_listed ? 0 : t->unlisted_usec ?: now;
+                t->topic.is_listed |= now - t->unlisted_usec < UNLISTED_USEC;
+        }
+        source_topics_sweep(s);
+}
+
 static void index_topics(struct kafka_source *k) {
         map_init(&k->topics_by_id, metadata_compare_id);
         MAP_FOREACH(&k->source.topics, n) {
@@ -234,7 +249,7 @@ static int try_refresh(struct kafka_source *k, usec_t deadline, _unused_ void *u
                     s->selects_topic(w->name, s->userdata))
                         r = update_topic(k, w);
         if (r >= 0)
-                source_topics_sweep(s);
+                sweep(s);
         index_topics(k);
         if (r < 0 || !metadata_apply(k, m))
                 return source_set_error(s, -ENOMEM, "Out of memory");
