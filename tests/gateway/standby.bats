@@ -25,7 +25,7 @@ teardown() { stop_followers; }
 use_standby() { url=$(<"$BATS_FILE_TMPDIR/standby/url"); }
 sqs() { # ACTION [FIELDS]
         http POST / -H "X-Amz-Target: AmazonSQS.$1" -H 'Content-Type: application/x-amz-json-1.0' \
-                -d "$(jq -cn "{QueueUrl: \"$url/000000000000/$topic\", ${2:-}}")"
+                -d "$(jq -cn "{${2:-}} | if .QueueName then . else .QueueUrl = \"$url/000000000000/$topic\" end")"
 }
 send() { http POST "/topics/$topic/produce" -H 'Idempotency-Key: k' -d "$(jq -cn '[range(1; 6) | {value: "v", partition: .}]')"; }
 

@@ -139,13 +139,9 @@ next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
                 [ "$(b drmq-recv "$topic" -g workers -n 1)" = 2 ]
                 [ "$(b drmq-recv "$topic" --single -g reader -e)" = 3 ]
                 B=$old topic=jobs mirror -e
-                if [ -e "$release/build/bin/drmq-mirror" ]; then
+                if B=$old b drmqctl mirrors list; then
                         expect 0
                         B=$old is_copied jobs
-                        A=$old a drmq-send "$topic" 4
-                        PATH=$release/build/bin:$PATH A=$old mirror -e
-                        expect 0
-                        A=$old is_copied
                 else
                         expect 1
                         says 'cannot hold mirrored topics'

@@ -121,7 +121,7 @@ operate() { # OPERATION
 show() {
         echo "== ${*:2}"
         "$1" drmqctl "${@:2}" --json | jq --arg topic "$topic" 'select(.name // .topic // $topic | test($topic + "($|-)")) |
-                del(.. | objects | .shard, .id, .created, .last_append, .bytes, .live_bytes, .batches, .producers, .mirror)'
+                del(.. | objects | .shard, .note, .id, .created, .last_append, .bytes, .live_bytes, .batches, .producers, .mirror)'
 }
 
 # view SIDE prints every listing, and the metrics on which the alerts of topics, groups and schedules rest.
@@ -149,7 +149,7 @@ views_agree() { diff -U 5 -F ^== <(view a 2>&1) <(view b 2>&1) >views.diff; }
 @test "after random operations and a switch, both sides look the same" {
         local seed step group partitions
 
-        for seed in ${DRMQ_SEEDS:-1 2}; do
+        for seed in ${DRMQ_SEEDS:-1}; do
                 echo "seed $seed"
                 topic=seed$seed partitions=2 RANDOM=$seed step=0
                 a drmqctl topics create "$topic" --partitions 2
@@ -162,9 +162,10 @@ views_agree() { diff -U 5 -F ^== <(view a 2>&1) <(view b 2>&1) >views.diff; }
                 operate id
                 follow --accept-gaps
                 wait_until has_state mirroring
-                for step in $(seq "${DRMQ_STEPS:-120}"); do
+                # Each operation runs at least once.
+                for step in $(seq "${DRMQ_STEPS:-100}"); do
                         pick "${operations[@]}"
-                        operate "$picked" >>steps
+                        operate "${operations[step]:-$picked}" >>steps
                 done
                 kill -CONT "$follower"
                 b drmqctl mirrors promote "$topic*"

@@ -478,6 +478,26 @@ serves_store() { # NODE
         jq -se 'map([.name, .state, .value]) == [["nightly", "active", "build"], ["often", "paused", "v"]] and .[1].fired == 2' <<<"$output"
 }
 
+@test "a standby's directory keeps the source's retries, ids and append times" {
+        local name socket
+        mkdir "$(drmqd_dir standby)" "$(drmqd_dir salvaged-standby)"
+        tar -C "$(drmqd_dir standby)" -xzf "$golden/standby/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir standby)/data" >dump
+        grep -q 'mirrored idempotency key of jobs/0' dump
+        grep -q 'the source had jobs/0 below offset 1 at' dump
+        drmqctl log verify "$(drmqd_dir standby)/data"
+        drmqctl log salvage "$(drmqd_dir standby)/data" --to "$(drmqd_dir salvaged-standby)/data"
+        for name in standby salvaged-standby; do
+                socket=unix:$(drmqd_dir "$name")/socket
+                start_drmqd_as "$name"
+                drmqctl -b "$socket" groups why workers jobs 0 >"$name.why" || true
+                drmqctl -b "$socket" topics describe jobs --json >topic || true
+                stop_drmqd "$name"
+                jq '.partitions[0].last_append' topic | diff - "$golden/standby/appended"
+        done
+        grep -q 'no luck' standby.why
+}
+
 @test "a directory with mirrors is read, and salvaged" {
         local name socket
         mkdir "$(drmqd_dir mirrors)" "$(drmqd_dir salvaged-mirrors)"
