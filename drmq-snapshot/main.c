@@ -47,6 +47,8 @@ static struct tool arg_tool = { .timeout_usec = CONNECT_TIMEOUT_USEC, .n_keep = 
 #define OPTION_LEVEL { "level", "N", "zstd compression level, 1 (default) to 19", .id = ARG_LEVEL }
 #define OPTION_BUCKET { "bucket", "URL", "check the cold data at URL", .text = &arg_tool.bucket }
 #define OPTION_PROGRESS { "progress", NULL, "show progress", .flag = &arg_tool.progress }
+#define OPTION_ACCEPT_SPLIT \
+        { "accept-split", NULL, "accept transactions that may be incomplete", .flag = &arg_tool.accepts_split }
 /* clang-format on */
 
 static const struct verb_option create_options[] = {
@@ -89,10 +91,14 @@ static const struct verb_option restore_options[] = {
           .text = &arg_tool.from_bucket,
           .excludes = "bucket" },
         OPTION_BUCKET,
-        { "accept-split",
-          NULL,
-          "accept transactions that may be incomplete",
-          .flag = &arg_tool.accepts_split },
+        OPTION_ACCEPT_SPLIT,
+        OPTION_PROGRESS,
+        {},
+};
+
+static const struct verb_option drill_options[] = {
+        OPTION_BUCKET,
+        OPTION_ACCEPT_SPLIT,
         OPTION_PROGRESS,
         {},
 };
@@ -142,6 +148,15 @@ static const struct verb verbs[] = {
           .details =
                   "--data-dir is required. The restored node forms a new single-node cluster. If no node has all shards, name the archives of several nodes.",
           .options = restore_options },
+        { "drill",
+          "SOURCE...",
+          "restore temporarily, and read every message",
+          drill_run,
+          .example = "drill backup.tar.zst",
+          .details =
+                  "SOURCE is an archive, a directory or URL of rotate, or a cluster's cold.url. The exit status is 0 only if everything is there.",
+          .completes = "FILE...",
+          .options = drill_options },
         {},
 };
 

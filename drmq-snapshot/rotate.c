@@ -113,7 +113,7 @@ static int backups_list(struct backups *b) {
 
         if (b->bucket)
                 return bucket_walk(b->bucket, "backup-", note_object, b);
-        n = scandirat(b->dir_fd, ".", &entries, /* filter= */ NULL, alphasort);
+        n = scandir(b->dir, &entries, /* filter= */ NULL, alphasort);
         if (n < 0)
                 return log_error_errno(-errno, "Cannot list %s: %m", b->dir);
         for (int i = 0; i < n; i++) {
@@ -122,6 +122,18 @@ static int backups_list(struct backups *b) {
         }
         free((void *) entries);
         return r;
+}
+
+int rotate_find_newest(const char *dir, char **ret) {
+        _cleanup_(backups_done) struct backups b = { .dir = dir, .dir_fd = -EBADF };
+        int r;
+
+        r = (s3_is_url(dir) ? bucket_open(dir, &b.bucket, /* ret_key= */ NULL) : 0)
+                    ?: backups_list(&b);
+        if (r < 0 || b.n == 0)
+                return r;
+        *ret = mem_asprintf("%.*s/%s", (int) url_length(dir), dir, b.names[b.n - 1]);
+        return *ret ? 0 : log_oom();
 }
 
 static int backups_delete(const struct backups *b, const char *name) {

@@ -31,6 +31,11 @@ int inspect_run(char **args, size_t n_args, void *userdata);
 int verify_run(char **args, size_t n_args, void *userdata);
 int restore_run(char **args, size_t n_args, void *userdata);
 int rotate_run(char **args, size_t n_args, void *userdata);
+int drill_run(char **args, size_t n_args, void *userdata);
+
+/* Finds the path of the newest backup in a directory or at a URL. Leaves @ret alone if there is none.
+ * Return: 0; a negative errno, logged. */
+int rotate_find_newest(const char *dir, char **ret);
 
 /* The steps that rotate shares with create and verify. They return what the verbs return. The caller
  * releases @ret (drmq-snapshot/check.h), also after an error. */

@@ -44,7 +44,10 @@ int bucket_open(const struct config *c, bool is_check, struct io_bucket **ret) {
                 (void) snprintf(path, sizeof(path), "%s/cold-credentials", directory);
                 config.credentials_file = access(path, F_OK) < 0 ? NULL : path;
         }
+        if (c->is_drill)
+                s3_config_from_environment(&config);
         if (s3_open(&config, ret, &error) >= 0) {
+                (*ret)->is_read_only = c->is_drill;
                 if (io_bucket_check_files(*ret, &error) < 0)
                         log_event(LOG_WARNING,
                                   DRMQ_MESSAGE_CONFIG_PROBLEM,

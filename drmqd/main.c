@@ -32,6 +32,7 @@ enum {
         OPTION_PEERS = OPTION_LONG(11),
         OPTION_JOIN = OPTION_LONG(12),
         OPTION_RELOAD = OPTION_LONG(13),
+        OPTION_DRILL = OPTION_LONG(14),
 };
 
 static const struct option_spec option_specs[] = {
@@ -87,6 +88,7 @@ static const struct option_spec option_specs[] = {
           "PID",
           "make a running node reload, and wait for the result",
           NULL },
+        { OPTION_DRILL, "drill", NULL, "run in isolation, for drmq-snapshot drill", NULL },
         { OPTION_DEBUG, "debug", NULL, "log debug messages too", NULL },
 #ifdef DRMQ_PLANTED_BUGS
         { OPTION_PLANT, "plant", "BUG", "enable a planted bug (test builds only)", NULL },
@@ -107,7 +109,7 @@ static const struct program program = {
 static struct config_argument *arg_arguments;
 static size_t arg_n_arguments, arg_n_allocated;
 static const char *arg_file;
-static bool arg_check;
+static bool arg_check, arg_drill;
 static uint64_t arg_reload_pid;
 
 /* The options that are keys. */
@@ -218,6 +220,9 @@ static int parse_option(const struct options *o, int id, const char *value) {
         case OPTION_CHECK_CONFIG:
                 arg_check = true;
                 return 0;
+        case OPTION_DRILL:
+                arg_drill = true;
+                return 0;
         case OPTION_RELOAD:
                 return options_uint(o, value, 1, INT32_MAX, &arg_reload_pid);
         case OPTION_PLANT:
@@ -251,7 +256,7 @@ static int parse_argv(int argc, char **argv) {
                 return options_error(&o,
                                      "--peers and --join cannot be combined: use --peers to "
                                      "bootstrap a new cluster, or --join to join an existing one");
-        if (arg_reload_pid > 0 && (arg_n_arguments > 0 || arg_file || arg_check))
+        if (arg_reload_pid > 0 && (arg_n_arguments > 0 || arg_file || arg_check || arg_drill))
                 return options_error(&o, "--reload cannot be combined with other options");
         if (o.n_args > 0)
                 return options_error(&o, "No arguments are expected: \"%s\"", o.args[0]);
@@ -302,6 +307,7 @@ static int run(int argc, char **argv) {
         if (r < 0)
                 return r == -EINVAL ? EX_CONFIG : EX_OSERR;
 
+        c.is_drill = arg_drill;
         r = arg_check ? shell_check(&c) : shell_run(&c, &sources);
         config_done(&c);
         return r;

@@ -604,6 +604,14 @@ static int check_reach(struct shell *s, bool is_member) {
         return r == EX_OK && is_member ? sockets_check_advertised(s->config) : r;
 }
 
+static int refuse_to_connect(_unused_ struct io *io,
+                             _unused_ const struct address *a,
+                             _unused_ io_stream_handler_t handler,
+                             _unused_ void *userdata,
+                             _unused_ struct io_stream **ret) {
+        return -ENETUNREACH;
+}
+
 static int shell_start(struct shell *s) {
         usec_t started_usec = now_monotonic_usec();
         sigset_t signals;
@@ -680,6 +688,11 @@ static int shell_start(struct shell *s) {
         }
 
         fd_cache_enable_waiting(io_base_fd_cache(io_loop_io(s->loop)));
+        if (s->config->is_drill) {
+                CONTAINER_OF(io_loop_io(s->loop), struct io_base, io)->ops.connect =
+                        refuse_to_connect;
+                broker_freeze(s->broker);
+        }
         broker_start(s->broker);
         tell_unborn(s);
         s->lets_in = s->n_nodes > 0;

@@ -863,6 +863,14 @@ int broker_new(struct io *io,
         return 0;
 }
 
+void broker_freeze(struct broker *b) {
+        for (size_t i = 0; i < b->n_shards; i++)
+                if (b->shards[i]->number != SHARD_METADATA) {
+                        enforcer_freeze(b->shards[i]->enforcer);
+                        scheduler_freeze(b->shards[i]->scheduler);
+                }
+}
+
 void broker_start(struct broker *b) {
         assert(b);
         assert(b->stage == BROKER_STARTING);

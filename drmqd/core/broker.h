@@ -41,6 +41,9 @@ int broker_new(struct io *io,
 struct broker *broker_free(struct broker *b);
 DEFINE_CLEANUP(struct broker *, broker_free)
 
+/* For a drill: retention, expiry and compaction decide nothing new, and no schedule fires. Call it before
+ * broker_start(). */
+void broker_freeze(struct broker *b);
 void broker_start(struct broker *b);
 /* Applies what of @config can change while it runs: auto_create, default_partitions, sync_usec,
  * reserve_bytes, checkpoint_bytes, catch_up_bytes_per_second, log_max_bytes, log_max_age_usec, the budgets but

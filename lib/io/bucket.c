@@ -118,7 +118,7 @@ int io_bucket_create(struct io_bucket *b,
                      struct io_bucket_error *error) {
         const struct io_bucket_source source = { .data = p, .size_bytes = n, .is_exclusive = true };
         _cleanup_(mem_freep) void *found = NULL;
-        uint64_t size;
+        uint64_t size = 0;
         int r;
 
         r = begin_write(b, key, error) ?: b->ops->put(b, key, &source, error);

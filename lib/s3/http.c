@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/alloc.h"
+#include "base/text/base64.h"
 #include "base/text/format.h"
 #include "s3/backend.h"
 
@@ -71,7 +72,7 @@ struct transfer {
         struct io_bucket_error *error;
         bool has_failed; /* a callback has filled in the error */
         char sha256[2 * SHA256_BYTES + 1];
-        char md5[2 * MD5_BYTES]; /* in Base64; may be empty */
+        char md5[BASE64_BYTES(MD5_BYTES)]; /* may be empty */
         char curl_error[CURL_ERROR_SIZE];
 };
 
@@ -265,7 +266,7 @@ static int hash_source(struct transfer *t, struct io_bucket_error *error) {
                 has_md5 = has_md5 && r >= 0 && EVP_DigestUpdate(md5, chunk, n);
         }
         if (has_md5 && EVP_DigestFinal_ex(md5, digest, NULL))
-                EVP_EncodeBlock((unsigned char *) t->md5, digest, MD5_BYTES);
+                base64_write(t->md5, digest, MD5_BYTES);
         EVP_MD_CTX_free(md5);
         is_ok = is_ok && EVP_DigestFinal_ex(context, digest, NULL);
         EVP_MD_CTX_free(context);

@@ -124,6 +124,7 @@ survives_each_fault() { # MODES COMMAND...
         : >requests
         AWS_S3_ADDRESSING_STYLE=virtual restore --from-bucket s3://bucket/cold --endpoint "http://localhost:$(<port)"
         grep 'GET /cold/marker' requests
+        AWS_S3_ADDRESSING_STYLE=virtual drmq-snapshot drill s3://bucket/cold --endpoint "http://localhost:$(<port)"
 
         AWS_S3_ADDRESSING_STYLE=host run_timeout drmq-snapshot list "$bucket"
         expect 1

@@ -362,6 +362,15 @@ copy_original() { # NAME
         holds events 1 8100
 }
 
+@test "a drill passes its credentials on to its node" {
+        flush
+        unset AWS_SHARED_CREDENTIALS_FILE
+        drmq-snapshot drill "$url" --credentials-file "${STORE_CREDENTIALS:-unused}"
+        AWS_ACCESS_KEY_ID=$STORE_ACCESS_KEY AWS_SECRET_ACCESS_KEY=$STORE_SECRET_KEY run_timeout drmq-snapshot drill "$url" --json
+        expect 0
+        reports '.messages == 8000'
+}
+
 @test "create and rotate do not pass off an archive with cold data as complete" {
         flush
         run_timeout drmq-snapshot rotate backups --keep 1

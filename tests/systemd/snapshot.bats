@@ -144,6 +144,19 @@ n_backups() { # [DIRECTORY]
         has_exposure_at_most "$s3_unit" 15
 }
 
+@test "the drill's service reads the newest backup, and fails if it is corrupt" {
+        drill=drmq-snapshot-drill@node1.service
+        systemctl start "$unit"
+        systemctl start "$drill"
+        logged "$drill" 'numbers +1,?000 '
+        truncate -s -100 "$backups"/backup-*
+        run ! systemctl start "$drill"
+
+        systemctl start drmq-snapshot-drill@node1.timer
+        has_property drmq-snapshot-drill@node1.timer Unit "$drill"
+        has_exposure_at_most "$drill" 15
+}
+
 @test "the backup's exposure is at most 1.0" {
         has_exposure_at_most "$unit" 10
 }

@@ -48,6 +48,7 @@ struct enforcer {
         bool must_sync_all;
         uint64_t open_index; /* the first index of the open segment at the last check for padding */
         bool must_enable_cleaner;
+        bool is_frozen;
         bool limits_wait, limits_may_act; /* enforcer_defers_limits() */
 
         /* I3 */
@@ -91,7 +92,7 @@ static bool has_level(const struct enforcer *e) {
 
 static bool may_act(const struct enforcer *e) {
         return e->broker->stage == BROKER_SERVING && shard_is_writable(e->shard) &&
-               !e->shard->is_stopping;
+               !e->shard->is_stopping && !e->is_frozen;
 }
 
 /* ---- Time ---- */
@@ -520,6 +521,10 @@ void enforcer_settle(struct enforcer *e) {
         /* Without memory for the timer, the next event tries again. */
         if (due_usec < e->timer_usec && io_timer_set(e->broker->io, &e->timer, due_usec) >= 0)
                 e->timer_usec = due_usec;
+}
+
+void enforcer_freeze(struct enforcer *e) {
+        e->is_frozen = true;
 }
 
 bool enforcer_defers_limits(struct enforcer *e) {

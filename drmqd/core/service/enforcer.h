@@ -29,5 +29,7 @@ struct enforcer *enforcer_free(struct enforcer *e);
 
 /* Call it after every event. It takes constant time, except once for each segment, and only sets a timer. */
 void enforcer_settle(struct enforcer *e);
+/* From now on it runs no round, and so also defers the limits indefinitely. */
+void enforcer_freeze(struct enforcer *e);
 /* Implements shard_events.awaits_policies. */
 bool enforcer_defers_limits(struct enforcer *e);

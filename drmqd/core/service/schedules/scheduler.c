@@ -44,7 +44,7 @@ struct scheduler {
         uint64_t review_id; /* where the next review starts */
         usec_t review_usec, retry_usec;
         struct io_timer timer;
-        bool must_look;
+        bool must_look, is_frozen;
         bool is_waiting; /* for the timer, before which it cannot do anything */
 
         struct firing firing; /* I1 */
@@ -442,7 +442,8 @@ static usec_t look(struct scheduler *sc) {
 static void look_if_due(struct scheduler *sc) {
         usec_t deadline;
 
-        if (sc->is_flying || sc->term == 0 || !(sc->must_look || (!sc->is_waiting && has_news(sc))))
+        if (sc->is_frozen || sc->is_flying || sc->term == 0 ||
+            !(sc->must_look || (!sc->is_waiting && has_news(sc))))
                 return;
         sc->must_look = false;
         deadline = look(sc);
@@ -492,6 +493,10 @@ void scheduler_settle(struct scheduler *sc) {
 }
 
 /* ---- The rest of the interface ---- */
+
+void scheduler_freeze(struct scheduler *sc) {
+        sc->is_frozen = true;
+}
 
 bool scheduler_defer(struct scheduler *sc, struct request *r, void (*handler)(struct request *r)) {
         struct held *h;

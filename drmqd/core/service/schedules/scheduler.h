@@ -18,6 +18,8 @@
 int scheduler_new(struct broker *b, struct shard *s, struct scheduler **ret);
 /* These two accept NULL. */
 struct scheduler *scheduler_free(struct scheduler *sc);
+/* No schedule fires by itself from now on. */
+void scheduler_freeze(struct scheduler *sc);
 /* Called at the end of every event. */
 void scheduler_settle(struct scheduler *sc);
 
