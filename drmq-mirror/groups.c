@@ -270,10 +270,10 @@ static int name_compare(const void *a, const void *b) {
 static int add_removals(struct pair *p) {
         _cleanup_(message_freep) Drmq__Proto__MirrorPartition *source = NULL, *target = NULL;
         Drmq__Proto__MirrorPartition one = DRMQ__PROTO__MIRROR_PARTITION__INIT;
-        int r = unpack(&p->groups, &source) ?: unpack(&p->target_groups, &target);
+        int r = 0;
 
-        if (r < 0)
-                return r;
+        if (unpack(&p->groups, &source) < 0 || unpack(&p->target_groups, &target) < 0)
+                return -ENOMEM;
         if (source->n_group > 0)
                 qsort(source->group, source->n_group, sizeof(void *), name_compare);
         one.n_group = 1;

@@ -13,7 +13,7 @@ mapfile -t ports < <(cluster_ports 2)
 
 start_node source --listen "127.0.0.1:${ports[1]}" --set "node.advertise_on=far:${ports[1]}=127.0.0.1:${ports[0]}"
 near=$DRMQ_BROKERS
-python3 "$root/tests/lib/slow-link.py" "${ports[@]}" 100 &
+python3 "$root/tests/mirror/slow-link.py" "${ports[@]}" 100 &
 started+=("$!")
 disown
 

@@ -24,7 +24,7 @@ setup() {
 teardown() {
         end_transaction KILL
         stop_followers
-        [ ! -e "$(drmqd_dir far)/pid" ] || stop_drmqd far
+        [ -z "${far:-}" ] || stop_drmqd far
         [ ! -e steps ] || grep ^step steps
 }
 
@@ -46,7 +46,7 @@ work() { a drmq-recv "$queue" -g "$group" -n "$n" --take 1 --idle 100ms --backof
 
 mock() { perl "$BATS_TEST_DIRNAME/../lib/mock-mirror.pl" "$(drmqd_dir "$1")/socket" "${@:2}"; }
 
-operations=(send send delay delay priority ttl id id commit abort keyed ack ack fail fail kill run run_retry cancel retry discard
+operations=(send send delay delay priority ttl id id commit abort keyed ack ack drain fail fail kill run run_retry cancel retry discard
         redrive pause resume resume reset alter config offset ordered forget purge setting grow create schedule schedule freeze)
 
 operate() { # OPERATION
@@ -72,6 +72,7 @@ operate() { # OPERATION
                 ;;
         keyed) a drmq-send "$topic-compact" -K : "k$step:v" ;;
         ack) work ;;
+        drain) for group in "$topic"-{one,two,idle}; do queue=$topic-acked n=9 work; done ;;
         fail) work --tries 9 --exec "echo error $step >&2; exit $n" ;;
         kill) work --tries 1 --exec false ;;
         run) on_job delayed drmqctl jobs run "$group" "$queue" ;;
@@ -141,7 +142,7 @@ view() {
                         done
                 done
         done
-        "$1" drmqctl metrics | grep -E "^drmq_(healthy|schedules.*(blocked|suspended)|group_.*\"$topic[\"-])" | sort
+        "$1" drmqctl metrics | grep -E "^drmq_(healthy|schedules.*(blocked|suspended)|group_.*\"${topic}[\"-])" | sort
         while read -ra name; do "$1" drmq-send --offsets "${name[@]}" 2>&1; done <"$topic.ids"
 }
 views_agree() { diff -U 5 -F ^== <(view a 2>&1) <(view b 2>&1) >views.diff; }
@@ -270,20 +271,39 @@ appended() { "$1" drmqctl topics describe "$topic" --json | jq -e '.partitions[0
         [ "$(a drmq-recv "$topic" -e | sort | xargs)" = '1 2 3 4 5 6 7' ]
 }
 
-# With one round trip for each group, the promotion gives up.
-@test "a distant Kafka source with many groups can be promoted, also after groups were deleted" {
-        local ports A=unix:$BATS_FILE_TMPDIR/far/socket
+# Starts another source, which is 100 ms away at the address $far.
+start_far() {
+        local ports
 
         mapfile -t ports < <(cluster_ports 2)
         start_drmqd_as far --listen "127.0.0.1:${ports[1]}" --set "node.advertise_on=far:${ports[1]}=127.0.0.1:${ports[0]}"
-        python3 "$BATS_TEST_DIRNAME/../lib/slow-link.py" "${ports[@]}" 100 3>&- &
+        python3 "$BATS_TEST_DIRNAME/slow-link.py" "${ports[@]}" 100 3>&- &
         followers+=("$!")
+        A=unix:$(drmqd_dir far)/socket far=127.0.0.1:${ports[0]}
+}
+
+# With one round trip for each group, the promotion gives up.
+@test "a distant Kafka source with many groups can be promoted, also after groups were deleted" {
+        start_far
         a drmq-send "$topic" 1 2 3
         seq 100 | a xargs -P 4 -I {} drmqctl groups commit far{} "$topic" 1
-        follow --from "kafka://127.0.0.1:${ports[0]}"
+        follow --from "kafka://$far"
         wait_until b drmqctl groups describe far99
         for group in far{1,2}; do a drmqctl groups delete "$group" --yes; done
         a drmqctl groups commit far99 "$topic" 2
         b drmqctl mirrors promote "$topic"
         [ "$(b drmq-recv "$topic" --single -g far99 -e)" = 3 ]
+}
+
+# On the slow link, the topic appears well before the promotion reads the source for the last time.
+@test "--promote includes a topic that appears while it runs" {
+        start_far
+        a drmq-send "$topic" 1
+        follow --from "drmq://$far" --promote
+        wait_until grep -q 'Caught up' log
+        kill -STOP "$follower"
+        a drmq-send "$topic-new" 1
+        kill -CONT "$follower"
+        wait "$follower"
+        has_state promoted "$topic-new"
 }
