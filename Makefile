@@ -38,14 +38,13 @@ LIBRARIES_drmq-gateway := libmicrohttpd gnutls
 PROTOC_C ?= $(if $(shell command -v protoc-c),protoc-c,protoc)
 PKG_CONFIG ?= pkg-config
 OBJCOPY ?= objcopy
-PROVE ?= prove
 CLANG ?= clang
 FUZZ_SECONDS ?= 10
 SOAK ?= 60s
 SOAK_FIRST ?= 1000000
 # The commits that later builds stay compatible with.
 RELEASES := f0783d1 14f2cf83 f55be4d1
-PROVE_JOBS ?= $(shell nproc)
+TEST_JOBS ?= $(shell nproc)
 
 our_cppflags = -D_GNU_SOURCE -DDRMQ_VERSION='"$(VERSION)"' -Ilib -I$(B)/gen -I. $(PKG_CFLAGS)
 our_warnings := -Wall -Wextra -Wmissing-prototypes -Wstrict-prototypes -Wshadow -Wvla -Wformat=2 -Wundef
@@ -74,9 +73,16 @@ our_cflags += -w -fno-pic -fprofile-partial-training $(profile_flags)
 our_ldflags += -w -no-pie $(profile_flags)
 endif
 
-compile = $(CC) $(our_cppflags) $(CPPFLAGS) $(our_cflags) $(CFLAGS) -MMD -MP -c -o $@ $<
-compile_planted = $(CC) -DDRMQ_PLANTED_BUGS $(our_cppflags) $(CPPFLAGS) $(our_cflags) $(CFLAGS) -MMD -MP -c -o $@ $<
-link = $(CC) $(our_ldflags) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(libs) $(PKG_LIBS_$(@F)) $(CFLAGS) $(LDFLAGS)
+compile = $(CC) $(our_cppflags) $(CPPFLAGS) $(our_cflags) $(CFLAGS) $(test_cflags) -MMD -MP -c -o $@ $<
+compile_planted = $(CC) -DDRMQ_PLANTED_BUGS $(our_cppflags) $(CPPFLAGS) $(our_cflags) $(CFLAGS) $(test_cflags) -MMD -MP -c -o $@ $<
+link = $(CC) $(our_ldflags) $(test_ldflags) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(libs) $(PKG_LIBS_$(@F)) $(CFLAGS) $(LDFLAGS)
+
+# Unit tests spend their time in the product's code, so optimizing them costs more time than it saves.
+UNIT_CFLAGS ?= $(if $(COVERAGE),,-Og)
+$(B)/obj/tests/%.o $(B)/planted/obj/tests/%.o: private test_cflags = -U_FORTIFY_SOURCE $(if $(filter tests/unit/%,$<),$(UNIT_CFLAGS))
+# mold links the hundreds of test programs several times as fast. The compiler is asked once, at the first link.
+fast_linker = $(eval fast_linker := $(shell $(CC) -fuse-ld=mold -Wl,--version >/dev/null 2>&1 && echo -fuse-ld=mold))$(fast_linker)
+$(B)/tests/%: private test_ldflags = $(fast_linker)
 
 # With V=1 the commands themselves are shown, else a line for each file made.
 say = $(if $(V),,@printf '  %-8s %s\n' $(1) $@;)
@@ -265,6 +271,7 @@ $(B)/bin/$(1): $(call objects,$(filter-out drmqd/core/%,$(call c_files,$(1)))) $
 	$$(call say,LINK)$$(link)
 endef
 $(foreach t,$(tools),$(eval $(call tool,$(t))))
+$(addprefix $(B)/bin/,$(tools)): $(if $(CRASH_LOG),$(B)/obj/tests/runner/crash-log.o)
 
 # The gateway embeds the parts of its OpenAPI document. A newer directory alone must not recompile it.
 $(B)/obj/drmq-gateway/api/openapi.o: $(B)/gen/gateway-openapi.inc
@@ -345,7 +352,7 @@ bench: all $(benches)
 
 include drmq-gateway/web/dashboard.mk
 
-# ---- Tests: programs and bats suites alike speak TAP; one prove runs them and prints the totals ----
+# ---- Tests: programs and bats suites alike speak TAP; one runner prints the totals ----
 
 .PHONY: check check-unit check-raft check-sim check-tools check-crash check-valgrind tests
 
@@ -355,25 +362,39 @@ tests: all $(unit_tests) $(replays) $(planted_daemon) $(manager)
 test_environment = DRMQ_BUILD='$(abspath $(B))' PATH='$(abspath $(B))/bin':"$$PATH"
 # What watches every access takes several times as long.
 test_environment += $(if $(SANITIZE),DRMQ_TEST_TIMEOUT=300)
-# Takes the tests' names; `make check TESTS=tests/tools/send-recv/recv.bats` runs only these. Where a folder is still empty there is
-# nothing to run.
-run_tests = $(if $(strip $(1)),$(quiet)$(test_environment) $(2) $(PROVE) -j$(PROVE_JOBS) --failures --comments --exec tests/lib/run-test.sh $(PROVE_FLAGS) $(or $(TESTS),$(1)),@echo 'Nothing to run.')
+# Takes the tests and their environment; see tests/runner/README.md.
+run_tests = $(quiet)tests/runner/run.py --jobs $(TEST_JOBS) $(extra_jobs) $(TEST_FLAGS) $(test_environment) $(2) $(or $(TESTS),$(1))
+lint check-interop: export DRMQ_FILE_TIMEOUT ?= 3600
+check-long check-valgrind coverage: export DRMQ_FILE_TIMEOUT ?= 14400
+fuzz: export DRMQ_FILE_TIMEOUT ?= $(if $(FUZZ_RUNS),86400,$(shell echo $$(($(FUZZ_SECONDS) + 900))))
 
-# The longest suites start first, so that no core is idle at the end. One more job fills the time in which they wait.
-check: PROVE_JOBS = $(shell echo $$(($$(nproc) + 1)))
-check: deps-check tests
-	$(call run_tests,$(sim_suites) $(tool_suites) $(unit_tests) $(replays))
+# Builds a goal on all cores, unless the caller has chosen a number of jobs.
+parallel_goals := $(addprefix parallel-,all tests unit-programs)
+.PHONY: $(parallel_goals)
+$(parallel_goals): parallel-%:
+	$(quiet)$(if $(filter -j%,$(MAKEFLAGS)),:,$(MAKE) --no-print-directory -j$$(nproc) $* DASHBOARD=no </dev/null)
+
+# These programs sweep through faults, and take the longest. SWEEPS=no leaves them out of check-unit.
+sweeps := %/replay-index $(addprefix %/test-,accept-loss balancer birth broker-limits broker-retention broker-snapshot \
+  client-roster cluster-space fd-cache group install node-removal rot sectors shard-group shard-install shard-log \
+  shard-replicas ship tokens truncate verify)
+unit_programs := $(if $(filter no,$(SWEEPS)),,$(filter $(sweeps),$(unit_tests) $(replays))) \
+  $(filter-out $(sweeps),$(unit_tests) $(replays))
+
+# The longest suites start first, so that no core is idle at the end. More jobs fill the time in which they wait.
+check: TEST_JOBS = $(shell echo $$(($$(nproc) + 1)))
+check: extra_jobs = $(if $(filter file,$(origin TEST_JOBS)),--extra-jobs $$(nproc))
+check: deps-check parallel-tests tests
+	$(call run_tests,$(sim_suites) $(tool_suites) $(wildcard tests/runner/*.bats) $(unit_programs))
 .PHONY: unit-programs
-# WITHOUT='test-a test-b' leaves these programs out.
-unit_programs := $(filter-out $(addprefix %/,$(WITHOUT)),$(unit_tests) $(replays))
 unit-programs: $(unit_programs)
-check-unit: deps-check unit-programs
+check-unit: deps-check parallel-unit-programs unit-programs
 	$(call run_tests,$(unit_programs))
 check-raft: deps-check $(filter $(B)/tests/unit/raft/%,$(unit_tests))
 	$(call run_tests,$(filter $(B)/tests/unit/raft/%,$(unit_tests)))
-check-sim: deps-check all
+check-sim: deps-check parallel-all all
 	$(call run_tests,$(sim_suites))
-check-tools: deps-check all $(manager)
+check-tools: deps-check parallel-all all $(manager)
 	$(call run_tests,$(tool_suites))
 # The simulator on seeds of its own, for as long as it is told; a seed that fails is printed, and replays. That it is
 # built twice, the second time for what it was seen to do, takes a minute or two once, and a fifth off each run.
@@ -421,7 +442,7 @@ check-reference: kafka-jars product
 lint-interop: kafka-jars
 	@tests/interop/compile.sh
 # Each suite runs several JVMs.
-check-interop: PROVE_JOBS = 1
+check-interop: TEST_JOBS = 1
 check-interop: lint-interop product
 	@tests/lib/deps.sh interop
 	@tests/interop/install.sh
@@ -437,10 +458,10 @@ cold_suites := $(sort $(wildcard tests/cold/*.bats))
 cold_store_suites = $(shell grep -lx 'load cold' $(cold_suites))
 cold_services = $(filter-out file,$(COLD_STORES))
 .PHONY: check-cold
-check-cold: PROVE_JOBS = 4
+check-cold: TEST_JOBS = 4
 check-cold: deps-check deps-kafka product $(B)/tests/unit/io/test-bucket
 	$(if $(cold_services),@bash -c '. tests/cold/stores.bash && store_install $(cold_services)')
-	$(foreach store,$(COLD_STORES),$(call run_tests,$(if $(filter $(store),$(firstword $(COLD_STORES))),$(cold_suites),$(cold_store_suites)),DRMQ_COLD_STORE=$(store) DRMQ_COLD_STORES='$(COLD_STORES)')$(newline))
+	$(foreach store,$(COLD_STORES),$(call run_tests,$(if $(filter $(store),$(firstword $(COLD_STORES))),$(cold_suites),$(cold_store_suites)),DRMQ_TEST_VARIANT=$(store) DRMQ_COLD_STORE=$(store) DRMQ_COLD_STORES='$(COLD_STORES)')$(newline))
 
 define newline
 
@@ -494,7 +515,7 @@ check-long: deps-more all
 	$(quiet)DRMQ_LONG=1 $(MAKE) --no-print-directory lint TESTS=tests/lint/check-tidy.sh
 	$(quiet)DRMQ_LONG=1 $(MAKE) --no-print-directory check-sim
 	$(quiet)DRMQ_LONG=1 $(MAKE) --no-print-directory check-crash
-	$(quiet)$(B)/bin/drmq-sim --first 1 --count 430 --jobs $(PROVE_JOBS) --twice --counts --every-kind --quiet
+	$(quiet)$(B)/bin/drmq-sim --first 1 --count 430 --jobs $(TEST_JOBS) --twice --counts --every-kind --quiet
 	$(quiet)$(MAKE) --no-print-directory check-unit SANITIZE=address,undefined
 	$(quiet)$(MAKE) --no-print-directory fuzz FUZZ_SECONDS=60
 
@@ -540,13 +561,15 @@ fuzz_obj := $(patsubst $(B)/obj/%,$(F)/obj/%,$(lib_obj) $(core_obj) $(test_obj))
 
 # What the fuzzer is to find new ways in is the code under test, not the world that is simulated around it.
 $(F)/obj/tests/sim/%.o $(F)/obj/tests/lib/%.o: fuzz_coverage := -ffunction-sections
+# FUZZ_CFLAGS=-O0 shortens the build. It does not apply to the inner loops.
+$(F)/obj/lib/base/%.o $(F)/obj/lib/log/%.o $(F)/obj/tests/sim/world/%.o: override FUZZ_CFLAGS :=
 
 $(F)/obj/gen/%.o: $(B)/gen/%.c $(B)/packages.mk
 	@mkdir -p $(@D)
-	$(call say,CLANG)$(CLANG) $(our_cppflags) $(our_cflags) $(fuzz_flags) $(fuzz_coverage) -MMD -MP -c -o $@ $<
+	$(call say,CLANG)$(CLANG) $(our_cppflags) $(our_cflags) $(fuzz_flags) $(fuzz_coverage) $(FUZZ_CFLAGS) -MMD -MP -c -o $@ $<
 $(F)/obj/%.o: %.c $(B)/packages.mk | $(proto_header)
 	@mkdir -p $(@D)
-	$(call say,CLANG)$(CLANG) $(our_cppflags) $(our_cflags) $(fuzz_flags) $(fuzz_coverage) -MMD -MP -c -o $@ $<
+	$(call say,CLANG)$(CLANG) $(our_cppflags) $(our_cflags) $(fuzz_flags) $(fuzz_coverage) $(FUZZ_CFLAGS) -MMD -MP -c -o $@ $<
 $(F)/libdrmq-fuzz.a: $(fuzz_obj)
 	$(call say,AR)rm -f $@ && ar rcs $@ $^
 $(F)/fuzz-%: $(F)/obj/tests/fuzz/fuzz-%.o $(F)/obj/tests/fuzz/plant.o $(F)/libdrmq-fuzz.a

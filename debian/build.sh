@@ -41,7 +41,7 @@ find "$tree" -mindepth 1 -maxdepth 1 ! -name build -exec rm -rf {} +
 tar --null -T "$work/files" -cf - | tar -C "$tree" --no-same-owner --no-same-permissions -xf -
 
 # debian/rules sets the flags and paths. Those of the calling make must not leak into the packages.
-unset MAKEFLAGS MFLAGS MAKELEVEL CFLAGS CPPFLAGS LDFLAGS DESTDIR SANITIZE COVERAGE PROFILE
+unset MAKEFLAGS MFLAGS MAKELEVEL CFLAGS CPPFLAGS LDFLAGS DESTDIR SANITIZE COVERAGE PROFILE CRASH_LOG
 
 echo "Building the packages. The log is $work/log."
 if ! (cd "$tree" && dpkg-buildpackage --build=binary --no-pre-clean --no-sign) >"$work/log" 2>&1 9>&-; then

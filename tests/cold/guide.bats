@@ -13,7 +13,7 @@ load ../lib/drmq
                 awk '/^```/ { inside = $1 == "```sh"; next } inside' "$BATS_TEST_DIRNAME/../../docs/cold-storage.md"
                 echo 'drmqctl cold status --json'
         } >script
-        run --separate-stderr timeout --kill-after=5 120 env -i PATH="$PATH:/usr/sbin" HOME="$PWD" \
+        run --separate-stderr timeout --kill-after=5 120 env -i PATH="$PATH:/usr/sbin" HOME="$PWD" DRMQ_CRASH_LOG="${DRMQ_CRASH_LOG-}" \
                 unshare -rmnpf --kill-child --mount-proc bash -eo pipefail script </dev/null 3>&-
         expect 0
         [ "$(grep -cx 100000 <<<"$output")" -eq 2 ]

@@ -9,13 +9,13 @@
 #   kafka   the clients that `make check-kafka` runs   interop   what `make check-interop` needs besides
 #   java   what fetches and runs Apache Kafka   bullmq   the peer of `make bench-jobs`
 #   sqs   what installs the clients that `make check-sqs` runs
-#   containers   what `make check-containers` needs in addition to check
+#   containers   what `make check-containers` needs in addition to check        ci   what only .ci/run needs
 set -euo pipefail
 
 build=(gcc libc6-dev make pkg-config libsystemd-dev libprotobuf-c-dev protobuf-c-compiler libzstd-dev liblz4-dev libsnappy-dev
         zlib1g-dev libjansson-dev libssl-dev libedit-dev libmicrohttpd-dev libgnutls28-dev libwslay-dev
         libcurl4-openssl-dev libexpat1-dev)
-check=(bats curl g++ iproute2 jq kcat openssl perl procps systemd strace tzdata zstd)
+check=(bats curl g++ iproute2 jq kcat mold openssl perl procps python3 systemd strace tzdata zstd)
 dashboard=(esbuild node-react node-react-dom)
 browser=(chromium nginx-light)
 # Node.js from elsewhere includes npm, and conflicts with Debian's.
@@ -53,9 +53,10 @@ for arg in "$@"; do
         package) packages+=("${package[@]}") ;;
         more) packages+=("${more[@]}") ;;
         systemd) packages+=("${systemd[@]}") ;;
+        ci) packages+=(ccache) ;;
         containers) packages+=("${containers[@]}") ;;
         *)
-                echo "usage: deps.sh [--only-check] build|check|dashboard|browser|deb|package|more|kafka|sqs|bullmq|java|interop|systemd|containers..." >&2
+                echo "usage: deps.sh [--only-check] build|check|dashboard|browser|deb|package|more|kafka|sqs|bullmq|java|interop|systemd|containers|ci..." >&2
                 exit 2
                 ;;
         esac
@@ -69,7 +70,7 @@ fi
 installed=$(dpkg-query -W -f '${db:Status-Status} ${Package}\n' "${packages[@]}" 2>/dev/null | sed -n 's/^installed //p' || true)
 missing=()
 for name in "${packages[@]}"; do
-        grep -qxF "$name" <<<"$installed" || missing+=("$name")
+        [[ " ${installed//$'\n'/ } " == *" $name "* ]] || missing+=("$name")
 done
 [ ${#missing[@]} -gt 0 ] || exit 0
 

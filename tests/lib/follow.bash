@@ -7,6 +7,20 @@
 
 # Packages without optimization, debug information or compression.
 quick_packages=(DEB_BUILD_OPTIONS='noopt nostrip' DEB_CFLAGS_APPEND=-g0 DPKG_DEB_COMPRESSOR_TYPE=none)
+# In CI, ccache already has the optimized objects.
+if [ -n "${CCACHE_DIR-}" ] && [ -n "${DEB_CFLAGS_APPEND-}" ]; then
+        mapfile -t -O ${#quick_packages[@]} quick_packages < <(env | grep -E '^(CCACHE_|DEB_CFLAGS_APPEND=)')
+        quick_packages+=(DEB_BUILD_OPTIONS=nostrip)
+fi
+quick_cflags='-O0 -g0'
+
+# reuse_objects TREE: copies the objects under test to a copy of the source tree, so that follow() only has to link them.
+reuse_objects() {
+        [[ $DRMQ_BUILD == */build ]] || return 0
+        env -i PATH="$PATH" CFLAGS="$quick_cflags" make -s -C "$1" build/flags
+        cp -r "$DRMQ_BUILD/gen" "$1/build"
+        tar -C "$DRMQ_BUILD" --exclude=obj/tests/unit -c obj | tar -C "$1/build" --touch --no-same-owner -x
+}
 
 # follow PAGE... — runs the pages one after the other, and leaves what they printed in $output. With BLOCKS=N, only the first N
 # blocks run. With REAL_PACKAGES=1, `make deb` builds the packages and the commands run from their contents.
@@ -21,8 +35,9 @@ follow() {
         # The environment is a new user's. Optimization would only make the build slower. Without a network, the tools for the
         # dashboard cannot be installed; the packages include it regardless.
         run timeout --kill-after=5 800 env -i PATH="${PATH#"$DRMQ_BUILD/bin:"}:/usr/sbin" HOME="$BATS_TEST_TMPDIR" \
-                TMPDIR="$BATS_TEST_TMPDIR" DESTDIR="$BATS_TEST_TMPDIR/root" CFLAGS='-O0 -g0' MAKEFLAGS=-j2 \
+                TMPDIR="$BATS_TEST_TMPDIR" DESTDIR="$BATS_TEST_TMPDIR/root" CFLAGS="$quick_cflags" MAKEFLAGS=-j2 \
                 "${quick_packages[@]}" REAL_PACKAGES="${REAL_PACKAGES-}" DASHBOARD=no \
+                CRASH_LOG="${CRASH_LOG-}" DRMQ_CRASH_LOG="${DRMQ_CRASH_LOG-}" \
                 unshare -rmnpf --kill-child --mount-proc bash "$script" </dev/null 3>&-
         [ "$status" -eq 0 ] || { tail -n 30 <<<"$output" >&2 && return 1; }
 }

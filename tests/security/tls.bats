@@ -335,7 +335,8 @@ EOF
                 echo 'src=$PWD && mkdir -p build/run && touch build/run/env'
                 awk '/^```/ { inside = $0 == "```sh"; next } inside' "$BATS_TEST_DIRNAME/../../docs/tls.md"
         } >script
-        run_timeout env -i PATH="$PATH:/usr/sbin" unshare -rmnpf --kill-child --mount-proc bash -e script </dev/null 3>&-
+        run_timeout env -i PATH="$PATH:/usr/sbin" DRMQ_CRASH_LOG="${DRMQ_CRASH_LOG-}" \
+                unshare -rmnpf --kill-child --mount-proc bash -e script </dev/null 3>&-
         expect 0
         [ "$(grep -cx 'sent over TLS' <<<"$output")" -eq 2 ]
         [[ $output == *'"topic":"orders"'* ]]

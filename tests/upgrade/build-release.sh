@@ -23,6 +23,6 @@ for tool in drmq-gateway drmq-bench; do
         [ ! -e "$dir/$tool/main.c" ] || targets+=("build/bin/$tool")
 done
 # The caller's make variables describe the current build. Optimization would only take time.
-env -u MAKEFLAGS -u SANITIZE -u COVERAGE -u PROFILE -u DEVELOPER make -s -C "$dir" -j"$(nproc)" CFLAGS='-O0 -g0' \
+env -u MAKEFLAGS -u SANITIZE -u COVERAGE -u PROFILE -u DEVELOPER make -s -C "$dir" -j"$(nproc)" CFLAGS='-O0 -g0' CPPFLAGS= \
         "${targets[@]}" >/dev/null
 touch "$dir/built-$commit"

@@ -13,6 +13,7 @@ setup_file() {
         unshare -rmnpf true 2>/dev/null || lacks "there are no namespaces"
         mkdir "$BATS_FILE_TMPDIR/clone"
         tar -C "$root" --exclude=./build --exclude=./.git -cf - . | tar -C "$BATS_FILE_TMPDIR/clone" --no-same-owner -xf -
+        reuse_objects "$BATS_FILE_TMPDIR/clone"
 }
 
 setup() {

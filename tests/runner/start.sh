@@ -1,19 +1,9 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# run-test.sh TEST — what prove starts for each test: a bats suite, a script, a program, the replay of a fuzz corpus, or a
-# fuzzer for $FUZZ_SECONDS or $FUZZ_RUNS. All of them print TAP. $DRMQ_TEST_WRAPPER (valgrind) goes before programs.
-# With $DRMQ_MAY_SKIP, a regular expression, a test that is skipped for a reason that it does not match has failed: for
-# machines that are to run all of them.
+# start.sh TEST: starts a bats suite, a script, a program, the replay of a fuzz corpus, or a fuzzer for $FUZZ_SECONDS or
+# $FUZZ_RUNS. All of them print TAP. $DRMQ_TEST_WRAPPER (valgrind) goes before programs.
 set -euo pipefail
-
-if [ -n "${DRMQ_MAY_SKIP:-}" ]; then
-        env -u DRMQ_MAY_SKIP "$0" "$@" | MAY_SKIP=$DRMQ_MAY_SKIP perl -ne '
-                BEGIN { $| = 1 }
-                s/^ok (.*) # skip\b/not ok $1 - skipped:/i if / # skip\b(.*)/i && $1 !~ /$ENV{MAY_SKIP}/;
-                print'
-        exit
-fi
 
 test=$1
 name=${test##*/}
@@ -21,8 +11,11 @@ read -ra wrapper <<<"${DRMQ_TEST_WRAPPER:-}"
 
 case $name in
 *.bats)
-        [[ $test != *tests/systemd/* ]] || exec tests/systemd/container.sh bats --tap "tests/systemd/$name" </dev/null
-        exec bats --tap "$test"
+        [[ $test == *tests/systemd/* ]] || exec bats --tap "$test"
+        # The packaged tools have no crash log, so the journal shows whether a failure was a crash.
+        # shellcheck disable=SC2016 # expanded in the container
+        tests/systemd/container.sh sh -c 'bats --tap "$0" || { journalctl -o cat | grep -E "$1"; exit 1; }' \
+                "tests/systemd/$name" 'Assertion .* failed|status=[0-9]+/(SEGV|BUS)' 2>&1 | cat
         ;;
 *.bats@*)
         # An upgrade suite, and the commit of the release that it tests.

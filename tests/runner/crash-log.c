@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* `make CRASH_LOG=1` links this file to every tool. It appends a line to $DRMQ_CRASH_LOG when the
+ * process crashes or fails an assertion. Without it, a test sees a daemon's crash as a timeout, or
+ * not at all. */
+
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+static const char *path;
+
+static void on_fatal_signal(int number, siginfo_t *info, void *context) {
+        (void) context;
+
+        /* A signal from another process, such as a watchdog, is not a crash. */
+        if (info->si_code > 0 || info->si_pid == getpid()) {
+                char line[128], *end = line;
+
+                end = mempcpy(end,
+                              program_invocation_short_name,
+                              strnlen(program_invocation_short_name, 64));
+                end = stpcpy(stpcpy(end, " crashed with SIG"), sigabbrev_np(number));
+                *end++ = '\n';
+                (void) !write(
+                        open(path, O_WRONLY | O_APPEND | O_CLOEXEC), line, (size_t) (end - line));
+        }
+        (void) raise(number);
+}
+
+__attribute__((constructor)) static void install_handlers(void) {
+        static const int fatal[] = { SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV };
+        /* After a stack overflow, the handler needs a stack of its own. */
+        static char stack[64 * 1024];
+        const struct sigaction action = {
+                .sa_sigaction = on_fatal_signal,
+                .sa_flags = (int) (SA_SIGINFO | SA_RESETHAND | SA_ONSTACK),
+        };
+
+        path = getenv("DRMQ_CRASH_LOG");
+        if (!path)
+                return;
+        (void) sigaltstack(&(stack_t){ .ss_sp = stack, .ss_size = sizeof(stack) }, NULL);
+        for (size_t i = 0; i < sizeof(fatal) / sizeof(fatal[0]); i++)
+                (void) sigaction(fatal[i], &action, NULL);
+}

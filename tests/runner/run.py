@@ -1,0 +1,189 @@
+#!/usr/bin/python3 -B
+# SPDX-License-Identifier: Apache-2.0
+"""Runs test files in parallel, and records the result and the times of each. See README.md."""
+
+import argparse
+import fcntl
+import json
+import os
+import signal
+import sys
+import tempfile
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+import supervise
+from verdict import Verdict, evaluate
+
+COLUMNS = ("test", "wall_seconds", "cpu_seconds", "passed", "skipped", "failed", "repeated", "failures")
+Row = dict[str, str]
+
+# Python adds LC_CTYPE to os.environ, which would change the locale of the tests.
+INHERITED = dict(entry.split("=", 1) for entry in os.fsdecode(Path("/proc/self/environ").read_bytes()).split("\0")
+                 if "=" in entry)
+CORES = os.sched_getaffinity(0)
+
+
+@dataclass
+class Test:
+    path: str
+    settings: dict[str, str]
+    first_failures: str = ""
+
+    @property
+    def name(self) -> str:
+        return f"{self.path} {self.settings.get('DRMQ_TEST_VARIANT', '')}".strip()
+
+
+class Attempt:
+    def __init__(self, test: Test) -> None:
+        self.test = test
+        self.started = time.monotonic()
+        self.temporary = tempfile.TemporaryDirectory(prefix="drmq-runner-")
+        directory = Path(self.temporary.name)
+        self.files = [directory / name for name in ("stdout", "stderr", "crashes")]
+        for file in self.files:
+            file.touch(0o600)
+        # Some tests run the tools as another user.
+        directory.chmod(0o711)
+        self.files[2].chmod(0o622)
+        self.environment = INHERITED | test.settings | {"DRMQ_CRASH_LOG": str(self.files[2])}
+        self.pid = supervise.start([str(Path(__file__).with_name("start.sh")), test.path], self.environment, directory,
+                                   float(self.environment.get("DRMQ_FILE_TIMEOUT", 900)))
+
+    def finish(self, status: int, cpu: float) -> tuple[Verdict, Row]:
+        wall = time.monotonic() - self.started
+        stdout, stderr, crashes = (file.read_text(errors="replace") for file in self.files)
+        self.temporary.cleanup()
+        verdict = evaluate(self.test.path, status, stdout, stderr, crashes, self.environment)
+        print(f"{'FAIL' if verdict.failures else 'ok  '} {self.test.name} ({wall:.1f} s, CPU {cpu:.1f} s)")
+        for line in stdout.splitlines() + stderr.splitlines():
+            if not line.startswith(("ok ", "1..")):
+                print("    ", line)
+        values = (self.test.name, f"{wall:.1f}", f"{cpu:.1f}", verdict.passed, verdict.skipped, len(verdict.failures),
+                  self.test.first_failures, "; ".join(verdict.failures))
+        return verdict, {column: " ".join(str(value).split()) for column, value in zip(COLUMNS, values)}
+
+
+class Load:
+    """Measures how busy the cores are. Work at a lowered priority counts as idle time."""
+
+    def __init__(self) -> None:
+        self.since, self.ticks = time.monotonic(), self.busy_ticks()
+
+    @staticmethod
+    def busy_ticks() -> int:
+        names = {f"cpu{core}" for core in CORES}
+        lines = (line.split() for line in Path("/proc/stat").read_text().splitlines())
+        return sum(int(fields[i]) for fields in lines if fields[0] in names for i in (1, 3, 6, 7, 8))
+
+    def has_room(self) -> bool:
+        """Returns True at most every two seconds, so that the previous test has had its effect."""
+        now = time.monotonic()
+        if now - self.since < 2:
+            return False
+        ticks = self.busy_ticks()
+        busy = (ticks - self.ticks) / os.sysconf("SC_CLK_TCK") / (now - self.since) / len(CORES)
+        self.since, self.ticks = now, ticks
+        return busy < 0.7
+
+
+def update_results(path: Path, *new: Row) -> dict[str, Row]:
+    """Replaces these rows of the results file, which several runners may share, and returns all rows."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with path.open("a+") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        file.seek(0)
+        old = [dict(zip(COLUMNS, line.split("\t"))) for line in file.read().splitlines()[1:]]
+        rows = {row["test"]: row for row in (*old, *new) if len(row) == len(COLUMNS)}
+        file.truncate(0)
+        file.writelines("\t".join(fields) + "\n" for fields in (COLUMNS, *(row.values() for row in rows.values())))
+    return rows
+
+
+def run(tests: list[Test], jobs: int, extra_jobs: int, results: Path) -> list[tuple[Test, Verdict, Row]]:
+    stop_signals = {number for number in supervise.STOP_SIGNALS if signal.getsignal(number) != signal.SIG_IGN}
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_BLOCK, stop_signals | {signal.SIGCHLD})
+    waiting, finished, load = list(tests), [], Load()
+    running: dict[int, Attempt] = {}
+
+    while waiting or running:
+        if waiting and (len(running) < jobs or (load.has_room() and len(running) < jobs + extra_jobs)):
+            attempt = Attempt(waiting.pop(0))
+            running[attempt.pid] = attempt
+            continue
+        pid, status, usage = os.wait4(-1, os.WNOHANG)
+        if pid in running:
+            attempt = running.pop(pid)
+            verdict, row = attempt.finish(abs(os.waitstatus_to_exitcode(status)), usage.ru_utime + usage.ru_stime)
+            update_results(results, row)
+            finished.append((attempt.test, verdict, row))
+        elif (event := signal.sigtimedwait(stop_signals | {signal.SIGCHLD}, 0.5)) and event.si_signo in stop_signals:
+            for pid in running:
+                os.kill(pid, signal.SIGTERM)
+            for pid in running:
+                os.waitpid(pid, 0)
+            sys.exit("Interrupted while running: " + ", ".join(attempt.test.name for attempt in running.values()))
+    return finished
+
+
+def summarize(rows: list[Row], failed_steps: list[str]) -> int:
+    passed, skipped, failed = (sum(int(row[column]) for row in rows) for column in ("passed", "skipped", "failed"))
+    for label, column in (("Repeated after a failure", "repeated"), ("FAILED", "failures")):
+        for row in rows:
+            if row[column]:
+                print(f"{label}: {row['test']}: {row[column]}")
+    for step in failed_steps:
+        print(f"FAILED step: {step}")
+    if skipped:
+        print(f"{skipped} skipped")
+    # A step usually fails because a test did, which must not count twice.
+    failed = failed or len(failed_steps)
+    print(f"{passed} passed, {failed} failed")
+    return 1 if failed or not rows else 0
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("words", nargs="*", metavar="NAME=VALUE|TEST", help="the tests and their environment")
+    parser.add_argument("--jobs", type=int, default=len(CORES), help="files to run at once")
+    parser.add_argument("--extra-jobs", type=int, default=0, help="additional files to run while the cores are idle")
+    parser.add_argument("--repeat", action="store_true", help="repeat a file once, alone, if timing may have failed it")
+    parser.add_argument("--results", type=Path, default=Path("build/test-results.tsv"))
+    parser.add_argument("--enqueue", type=Path, metavar="FILE", help="add the tests to FILE instead of running them")
+    parser.add_argument("--queue", type=Path, metavar="FILE", help="run the tests in FILE")
+    parser.add_argument("--summary", nargs="*", metavar="FAILED_STEP", help="only summarize the recorded results")
+    options = parser.parse_args()
+    sys.stdout = open(1, "w", buffering=1, errors="replace", closefd=False)
+
+    recorded = update_results(options.results)
+    if options.summary is not None:
+        return summarize(list(recorded.values()), options.summary)
+    settings = dict(word.split("=", 1) for word in options.words if "=" in word)
+    tests = [Test(word, settings) for word in dict.fromkeys(options.words) if "=" not in word]
+    if options.queue:
+        tests += [Test(*json.loads(line)) for line in options.queue.read_text().splitlines()]
+    if not tests:
+        parser.error("there are no tests to run")
+    if options.jobs < 1:
+        parser.error("--jobs must be at least 1")
+    if options.enqueue:
+        with options.enqueue.open("a") as file:
+            file.writelines(json.dumps([test.path, test.settings]) + "\n" for test in tests)
+        return 0
+
+    # The longest files start first, so that no core is idle at the end. Files without a time keep their order.
+    tests.sort(key=lambda test: -float(recorded.get(test.name, {}).get("wall_seconds", "inf")))
+    rows = []
+    for test, verdict, row in run(tests, options.jobs, options.extra_jobs, options.results):
+        if options.repeat and verdict.may_repeat:
+            print(f"Repeating {test.name} alone, because its failure may be due to timing.")
+            [(_, _, row)] = run([Test(test.path, test.settings, row["failures"])], 1, 0, options.results)
+        rows.append(row)
+    return summarize(rows, [])
+
+
+if __name__ == "__main__":
+    sys.exit(main())

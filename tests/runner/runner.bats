@@ -1,0 +1,141 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# The test runner and .ci/run, with mock tests.
+
+load ../lib/drmq
+
+runner=$BATS_TEST_DIRNAME/run.py
+
+setup() {
+        cd "$BATS_TEST_TMPDIR"
+        unset DRMQ_MAY_SKIP DRMQ_BUILD DRMQ_FILE_TIMEOUT
+        # The mock bats files are shell scripts.
+        mock bin/bats 'exec bash "$2"'
+        PATH=$PWD/bin:$PATH
+}
+
+mock() { # FILE SCRIPT
+        mkdir -p "$(dirname "$1")"
+        printf '#!/bin/bash\n%s\n' "$2" >"$1"
+        chmod +x "$1"
+}
+
+passes() { mock "$1" "set -e; echo 1..1; ${2-:}; echo ok 1"; }
+
+# flaky FILE [SCRIPT]: a test that runs the script and fails the first time, and passes afterwards.
+flaky() {
+        passes "$1" "if mkdir \$0.ran 2>/dev/null; then echo not ok 1 race; ${2-:}; exit 1; fi"
+}
+
+@test "a test has default signal handling, an open stdin and the caller's locale" {
+        passes a.sh 'bash -c "kill -HUP \$\$" || hup=$?; [ $hup = 129 ]; grep "^SigBlk:.0*$" /proc/self/status
+                grep -E "^SigIgn:.*[08]0{7}$" /proc/self/status; [ /dev/stdin -ef /dev/null ]; [ "$A,${LC_CTYPE-}" = "b c," ]'
+        run -0 bash -c '"$@" <&-' - env -u LANG -u LC_ALL -u LC_CTYPE --ignore-signal --block-signal=USR1 "$runner" 'A=b c' a.sh
+        [ "${lines[-1]}" = '1 passed, 0 failed' ]
+}
+
+@test "a file fails on a failed case, a wrong plan, no cases, an exit status, a signal and a forbidden skip" {
+        mock 1.sh 'echo 1..1; echo not ok 1'
+        mock 2.sh 'echo 1..2; echo ok 1'
+        mock 3.sh 'echo ok 1'
+        mock 4.sh 'echo 1..0'
+        mock 5.sh 'echo 1..1; echo ok 1; exit 1'
+        mock 6.sh 'echo 1..1; echo ok 1; kill -KILL $$'
+        mock 7.sh 'echo 1..2; echo "ok 1 # skip no disk"; echo "ok 2 # SKIP no root"'
+        run -1 "$runner" DRMQ_MAY_SKIP=root ./?.sh ./missing
+        [ "${lines[-2]}, ${lines[-1]}" = '1 skipped, 4 passed, 8 failed' ]
+        run -0 "$runner" 7.sh
+        run -2 "$runner" A=b
+}
+
+@test "a file that hangs fails at its time limit, and is not repeated" {
+        flaky a.bats 'trap "" TERM; tail -f /dev/null'
+        run -1 "$runner" --repeat DRMQ_FILE_TIMEOUT=1 a.bats
+        [[ $output == *'Still running: '*'FAILED: a.bats: '*'exceeded its time limit'* ]]
+}
+
+@test "no daemon outlives its test, even if the runner is interrupted" {
+        passes a.sh '(setsid tail -f /dev/null & echo $! >a.pid)'
+        "$runner" a.sh
+        [ ! -e "/proc/$(<a.pid)" ]
+
+        passes b.sh 'tail -f /dev/null & echo $! >b.pid; wait'
+        "$runner" b.sh 3>&- &
+        patience=60 wait_until test -s b.pid
+        kill $!
+        wait $! || code=$?
+        [ "$code" = 1 ]
+        [ ! -e "/proc/$(<b.pid)" ]
+}
+
+@test "the times include orphans, and the longest file starts first in the next run" {
+        passes short.sh
+        passes long.sh '(perl -e "1 until (times)[0] + (times)[1] > 0.3" &) | cat'
+        "$runner" short.sh long.sh
+        awk '$1 == "long.sh" && $2 >= 0.3 && $3 >= 0.3' build/test-results.tsv | grep .
+        sed -i 's/^long.sh\t/&100/' build/test-results.tsv
+        run -0 "$runner" --jobs 1 short.sh long.sh
+        [[ $output == *long.sh*short.sh* ]]
+}
+
+@test "a bats file is repeated once, visibly, and only on request" {
+        flaky a.bats
+        run -1 "$runner" a.bats
+        flaky b.bats
+        run -0 "$runner" --repeat b.bats@release
+        [ "${lines[-2]}" = 'Repeated after a failure: b.bats@release: race' ]
+        mock c.bats 'echo 1..1; echo not ok 1 always; echo >>runs'
+        run -1 "$runner" --repeat c.bats
+        [ "$(wc -l <runs)" = 2 ]
+}
+
+@test "unit tests, the simulator, sanitizers, crashes and lost data are never repeated" {
+        files=(./test-unit ./replay-frame lint.sh tests/sim/sim.bats)
+        for file in "${files[@]}"; do flaky "$file"; done
+        for text in 'Not what was acknowledged' 'a b differ: byte 1, line 1' 'drmqd: a.c:1: f: Assertion x failed.' \
+                'ERROR: AddressSanitizer' 'failed with status 139'; do
+                files+=("${#files[@]}.bats")
+                flaky "${files[-1]}" "echo '# $text'"
+        done
+        run -1 "$runner" --repeat "${files[@]}"
+        [ "${lines[-1]}" = '0 passed, 9 failed' ]
+        flaky a.bats
+        run -1 "$runner" --repeat DRMQ_BUILD=build/sanitize-address a.bats
+}
+
+@test "a daemon's crash fails the file, even if the test does not notice it" {
+        ulimit -c 0
+        cc -D_GNU_SOURCE -o daemon "$BATS_TEST_DIRNAME/crash-log.c" -x c - <<'END'
+#include <assert.h>
+int main(int argc, char **argv) { assert(argc == 1); return *argv[argc]; }
+END
+        passes a.bats '(./daemon || true) 2>/dev/null'
+        flaky b.bats '(./daemon assert || true) 2>/dev/null'
+        run -1 "$runner" --repeat a.bats b.bats
+        [[ $output == *'FAILED: a.bats: daemon crashed with SIGSEGV'* ]]
+        [[ $output == *'FAILED: b.bats: race; daemon crashed with SIGABRT'* ]]
+}
+
+@test "CI continues after failures, lists them, and ends with the totals" {
+        install -D "$BATS_TEST_DIRNAME/../../.ci/run" .ci/run
+        for file in tests/lib/{deps,promtool}.sh tests/sqs/install.sh debian/rules build/bin/drmq-sim; do mock "$file" :; done
+        mock bin/nice 'exec "${@:3}"'
+        ln -s "$BATS_TEST_DIRNAME" tests/runner
+        mock bin/make 'for word; do [[ $word != TEST_FLAGS=* ]] || export "$word"; done
+                [ ! -e "./$1.sh" ] || exec tests/runner/run.py $TEST_FLAGS "$1.sh"
+                [ ! -e "./$1.broken" ]'
+        for suite in check check-crash check-matrix fuzz; do passes $suite.sh; done
+        run -0 .ci/run
+        [ "${lines[-1]}" = '4 passed, 0 failed' ]
+
+        touch lint.broken
+        run -1 .ci/run
+        [ "${lines[-1]}" = '4 passed, 1 failed' ]
+
+        flaky check.sh
+        flaky check-crash.sh
+        run -1 .ci/run
+        [[ $output == *Summary*'FAILED: check.sh: race'*'FAILED: check-crash.sh: race'*'FAILED step: '*'make lint'* ]]
+        [ "${lines[-1]}" = '2 passed, 2 failed' ]
+}

@@ -1,0 +1,54 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Decides from the TAP output of a test file whether it passed, and whether a failure may be due to timing."""
+
+import re
+from dataclasses import dataclass, field
+
+from supervise import TIMED_OUT
+
+# These bats files run the simulator or unit tests.
+DETERMINISTIC = re.compile(r"tests/(sim/|cold/client\.bats|crash/crash-arm64\.bats)")
+NOT_TIMING = re.compile(
+    r"Not what was acknowledged|Not one cluster|cmp: EOF on| differ: (byte|char) "
+    r"|Assertion .* failed\.|Segmentation fault|core dumped|dumped core|Bus error|\d Aborted|status=\d+/(SEGV|BUS)"
+    r"|(status|exit code \d+, got) 13[2459]\b|Sanitizer|runtime error: |FAILED checker")
+
+
+@dataclass
+class Verdict:
+    passed: int = 0
+    skipped: int = 0
+    failures: list[str] = field(default_factory=list)
+    may_repeat: bool = False
+
+
+def evaluate(test: str, status: int, stdout: str, stderr: str, crashes: str, environment: dict[str, str]) -> Verdict:
+    verdict = Verdict()
+    fatal = sorted(set(crashes.splitlines()))
+    cases = re.findall(r"^(not )?ok\b[ \d]*(?:- )?(.*)", stdout, re.M)
+    for failed, name in cases:
+        skip = re.search(r"# skip\b(.*)", name, re.I)
+        if failed:
+            verdict.failures.append(name)
+        elif not skip:
+            verdict.passed += 1
+        elif re.search(environment.get("DRMQ_MAY_SKIP", ""), skip[1]):
+            verdict.skipped += 1
+        else:
+            fatal.append(f"must not be skipped: {name}")
+
+    plans = re.findall(r"^1\.\.(\d+)", stdout, re.M)
+    fatal += re.findall(r"^Bail out!.*", stdout, re.M)
+    if status == TIMED_OUT:
+        fatal.append("exceeded its time limit")
+    elif status > 1 or (status and not verdict.failures):
+        fatal.append(f"exited with status {status}")
+    elif not verdict.failures and (not cases or plans != [str(len(cases))]):
+        fatal.append(f"ran {len(cases)} cases, and planned {', '.join(plans) or 'none'}")
+
+    diagnostics = re.sub(r"^(not )?ok\b.*", "", stdout, flags=re.M) + stderr
+    verdict.may_repeat = bool(verdict.failures and re.search(r"\.bats(@|$)", test)) and not (
+        fatal or DETERMINISTIC.search(test) or NOT_TIMING.search(diagnostics)
+        or "/sanitize-" in environment.get("DRMQ_BUILD", ""))
+    verdict.failures += fatal
+    return verdict
