@@ -1227,7 +1227,7 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         if (run->groups && !run->clients.has_retention && !run->verdict->checker)
                 audit(run);
         run->n_looks_before = run->admin.n_looks;
-        has_admin = run->admin.process;
+        has_admin = run->admin.actor.process;
         if (has_admin &&
             !run_until(run, admin_has_looked, "the admin is told what topics there are"))
                 return;

@@ -24,19 +24,13 @@ static void scratch_name(char dest[static 32], unsigned i) {
 }
 
 static void schedule(struct sim_admin *a) {
-        struct io *io = sim_process_io(a->process);
-
-        if (io_timer_set(io,
-                         &a->timer,
-                         io_now(io) + random_between(&a->random, 1, a->pause_max_usec)) < 0)
-                abort();
+        sim_actor_pause(&a->actor, &a->random, a->pause_max_usec);
 }
 
 /* What is asked of the subject may come to pass later, or not at all. */
 static void on_unknown(struct sim_admin *a) {
         sim_topics_on_unknown(a->topics, a->subject);
-        a->rest_until_usec[a->subject - SCRATCH_FIRST] =
-                io_now(sim_process_io(a->process)) + REST_USEC;
+        a->rest_until_usec[a->subject - SCRATCH_FIRST] = sim_actor_now(&a->actor) + REST_USEC;
 }
 
 static void on_changed(
@@ -83,7 +77,7 @@ static void
 on_looked(struct call *c, int r, const char *text, const ProtobufCMessage *answer, void *userdata) {
         const Drmq__Proto__MetadataResponse *m = (const void *) answer;
         struct sim_admin *a = userdata;
-        const usec_t now = io_now(sim_process_io(a->process));
+        const usec_t now = sim_actor_now(&a->actor);
 
         (void) c;
         (void) text;
@@ -122,14 +116,14 @@ static void start_call(struct sim_admin *a,
                        const ProtobufCMessageDescriptor *descriptor) {
         call_init(&a->call, on_done, a);
         if (call_start(&a->call,
-                       a->roster,
+                       a->actor.roster,
                        type >= FRAME_SNAPSHOT_CREATE && type <= FRAME_SNAPSHOT_DELETE
                                ? ROSTER_HERE
                                : ROSTER_SHARD_METADATA,
                        type,
                        message,
                        descriptor,
-                       io_now(sim_process_io(a->process)) + CALL_USEC) < 0)
+                       sim_actor_now(&a->actor) + CALL_USEC) < 0)
                 abort();
 }
 
@@ -265,26 +259,24 @@ static void on_timer(struct io_timer *t, void *userdata) {
         if (a->snapshots && random_chance(&a->random, 1, 3))
                 change_snapshots(a);
         else if (random_chance(&a->random, 1, 2) ||
-                 a->rest_until_usec[i] > io_now(sim_process_io(a->process)))
+                 a->rest_until_usec[i] > sim_actor_now(&a->actor))
                 look(a);
         else
                 change(a, i);
 }
 
 void sim_admin_start(struct sim_admin *a) {
-        sim_start_process(a->all, "admin", /* server= */ 0, &a->process, &a->roster);
-        a->timer = (struct io_timer){ .on_timer = on_timer, .userdata = a };
-        roster_connect(a->roster);
+        sim_actor_start(&a->actor, a->all, "admin", /* server= */ 0, on_timer, a);
+        roster_connect(a->actor.roster);
         schedule(a);
 }
 
 void sim_admin_kill(struct sim_admin *a) {
-        if (!a->process)
+        if (!a->actor.process)
                 return;
 
-        sim_process_kill(a->process, /* is_silent= */ false);
+        sim_actor_kill(&a->actor);
         if (call_is_pending(&a->call))
                 call_cancel(&a->call);
-        a->roster = roster_free(a->roster);
-        a->process = sim_process_free(a->process);
+        sim_actor_done(&a->actor);
 }

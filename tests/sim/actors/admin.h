@@ -20,9 +20,7 @@ struct sim_admin {
         struct random random;
         usec_t pause_max_usec;
 
-        struct sim_process *process; /* NULL: not started */
-        struct roster *roster;
-        struct io_timer timer;
+        struct sim_actor actor;
         struct call call;
         unsigned subject;      /* of the call under way: a topic's number, or a snapshot's */
         unsigned n_partitions; /* that it asks for */

@@ -21,7 +21,7 @@ struct sim_archivist {
         struct sim_cold_check *check;
         struct sim_request request;
         struct sim_reader reader;
-        struct io_timer timer;
+        struct sim_actor actor;
         usec_t fault_usec, reread_usec, check_usec, done_usec; /* when each is next due */
         bool is_calm, has_outage;
 };
@@ -35,10 +35,7 @@ static usec_t between_ms(struct sim_archivist *a, uint64_t low, uint64_t high) {
 }
 
 static void schedule(struct sim_archivist *a) {
-        if (io_timer_set(sim_process_io(a->request.process),
-                         &a->timer,
-                         now_of(a) + random_between(&a->random, 1, PAUSE_USEC_MAX)) < 0)
-                abort();
+        sim_actor_pause(&a->actor, &a->random, PAUSE_USEC_MAX);
 }
 
 /* ---- Requests ---- */
@@ -223,7 +220,7 @@ void sim_archivist_look(struct sim_archivist *a) {
 
 void sim_archivist_calm(struct sim_archivist *a) {
         a->is_calm = true;
-        io_timer_cancel(sim_process_io(a->request.process), &a->timer);
+        io_timer_cancel(sim_process_io(a->actor.process), &a->actor.timer);
         sim_reader_kill(&a->reader);
         sim_bucket_set_outage(a->bucket, IO_BUCKET_OK);
         sim_bucket_set_faults(a->bucket, &(struct sim_bucket_faults){});
@@ -271,8 +268,9 @@ sim_archivist_start(struct sim_clients *all, struct sim_server *servers, uint64_
 
         a->all = all;
         random_init(&a->random, seed);
-        sim_start_process(all, "archivist", /* server= */ 0, &q->process, &q->roster);
-        a->bucket = sim_bucket_new(seed, sim_process_io(q->process), all->verdict->trace);
+        sim_actor_start(&a->actor, all, "archivist", /* server= */ 0, on_timer, a);
+        q->actor = &a->actor;
+        a->bucket = sim_bucket_new(seed, sim_process_io(a->actor.process), all->verdict->trace);
         a->check = sim_cold_check_new(all->verdict, servers, all->n_servers, a->bucket);
         configure(a, servers);
         sim_bucket_set_conditions(a->bucket, seed % _SIM_CONDITIONS_MAX);
@@ -291,13 +289,12 @@ sim_archivist_start(struct sim_clients *all, struct sim_server *servers, uint64_
         random_init(&a->reader.random, random_u64(&a->random));
 
         a->fault_usec = a->reread_usec = 2 * USEC_PER_SEC;
-        a->timer = (struct io_timer){ .on_timer = on_timer, .userdata = a };
         call_init(&q->call, on_response, a);
         return a;
 }
 
 void sim_archivist_begin(struct sim_archivist *a) {
-        roster_connect(a->request.roster);
+        roster_connect(a->actor.roster);
         schedule(a);
 }
 
@@ -312,11 +309,10 @@ struct sim_archivist *sim_archivist_free(struct sim_archivist *a) {
         trace->counts[SIM_COUNT_BUCKET_DELETES] += sim_bucket_counts(a->bucket)->n_deletes;
 
         sim_reader_kill(&a->reader);
-        sim_process_kill(a->request.process, /* is_silent= */ false);
+        sim_actor_kill(&a->actor);
         call_done(&a->request.call);
         slice_done(&a->request.batch);
-        roster_free(a->request.roster);
-        sim_process_free(a->request.process);
+        sim_actor_done(&a->actor);
         sim_cold_check_free(a->check);
         sim_bucket_free(a->bucket);
         free(a);

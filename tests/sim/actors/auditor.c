@@ -75,7 +75,6 @@ static void check_subscriptions(struct sim_auditor *a) {
 
 static void on_timer(struct io_timer *t, void *userdata) {
         struct sim_auditor *a = userdata;
-        struct io *io = sim_process_io(a->process);
         int n;
 
         check_subscriptions(a);
@@ -90,8 +89,9 @@ static void on_timer(struct io_timer *t, void *userdata) {
                 a->has_failed = true;
         }
         a->is_done = a->has_failed || (n == 0 && consumer_is_at_end(a->consumer));
-        if (!a->is_done && io_timer_set(io, t, io_now(io) + PAUSE_USEC) < 0)
-                abort();
+        (void) t;
+        if (!a->is_done)
+                sim_actor_wake_in(&a->actor, PAUSE_USEC);
 }
 
 static void subscribe(struct sim_auditor *a) {
@@ -112,10 +112,10 @@ void sim_auditor_start(struct sim_auditor *a) {
         config.stop_at_end = true;
         config.wait_for_topic = false;
         config.read_from = CONSUMER_READ_LEADER;
-        sim_start_process(a->all, "auditor", /* server= */ 0, &a->process, &a->roster);
-        if (consumer_new(a->roster, &config, &a->consumer) < 0)
+        sim_actor_start(&a->actor, a->all, "auditor", /* server= */ 0, on_timer, a);
+        if (consumer_new(a->actor.roster, &config, &a->consumer) < 0)
                 abort();
-        roster_connect(a->roster);
+        roster_connect(a->actor.roster);
         for (unsigned i = 0; i < a->n_groups; i++)
                 for (unsigned k = 0; k < a->all->n_topics; k++) {
                         char group[32], topic[32];
@@ -131,16 +131,14 @@ void sim_auditor_start(struct sim_auditor *a) {
                         sim_output_name(a->names[a->n_names], group, k);
                         subscribe(a);
                 }
-        a->timer = (struct io_timer){ .on_timer = on_timer, .userdata = a };
-        on_timer(&a->timer, a);
+        on_timer(&a->actor.timer, a);
 }
 
 void sim_auditor_kill(struct sim_auditor *a) {
-        if (!a->process)
+        if (!a->actor.process)
                 return;
 
-        sim_process_kill(a->process, /* is_silent= */ false);
+        sim_actor_kill(&a->actor);
         a->consumer = consumer_free(a->consumer);
-        a->roster = roster_free(a->roster);
-        a->process = sim_process_free(a->process);
+        sim_actor_done(&a->actor);
 }

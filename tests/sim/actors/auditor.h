@@ -16,10 +16,8 @@ struct sim_auditor {
         struct sim_groups *groups;
         unsigned n_groups;
 
-        struct sim_process *process;
-        struct roster *roster;
+        struct sim_actor actor;
         struct consumer *consumer;
-        struct io_timer timer;
         char names[SIM_AUDITOR_TOPICS_MAX][80];
         unsigned n_names;
         bool is_done;

@@ -35,54 +35,6 @@ unsigned sim_topic_number(const char *name) {
         return (unsigned) atoi(name + strlen(TOPIC_PREFIX));
 }
 
-/* Return: how many. */
-static size_t list_addresses(const struct sim_clients *all,
-                             unsigned server,
-                             struct address addresses[static SIM_SERVERS_MAX],
-                             char hosts[static SIM_SERVERS_MAX][16]) {
-        size_t n = server > 0 ? 1 : all->n_servers;
-
-        for (size_t i = 0; i < n; i++) {
-                (void) snprintf(hosts[i],
-                                sizeof(hosts[i]),
-                                "node%u",
-                                server > 0 ? server : (unsigned) i + 1);
-                addresses[i] = (struct address){ .host = hosts[i], .port = SIM_SERVER_PORT };
-        }
-        return n;
-}
-
-void sim_start_process(struct sim_clients *all,
-                       const char *name,
-                       unsigned server,
-                       struct sim_process **ret,
-                       struct roster **ret_roster) {
-        struct address addresses[SIM_SERVERS_MAX];
-        char hosts[SIM_SERVERS_MAX][16];
-        size_t n = list_addresses(all, server, addresses, hosts);
-
-        (void) sim_process_new(all->world, name, /* disk= */ NULL, NULL, NULL, ret);
-        if (roster_new(sim_process_io(*ret), addresses, n, ret_roster) < 0)
-                abort();
-}
-
-void sim_start_session(struct sim_clients *all,
-                       struct sim_process *process,
-                       unsigned server,
-                       struct session **ret) {
-        struct address addresses[SIM_SERVERS_MAX];
-        char hosts[SIM_SERVERS_MAX][16];
-        size_t n = list_addresses(all, server, addresses, hosts);
-
-        if (session_new(sim_process_io(process), addresses, n, ret) < 0)
-                abort();
-}
-
-static void set_timer(struct sim_process *p, struct io_timer *t, usec_t in_usec) {
-        if (io_timer_set(sim_process_io(p), t, io_now(sim_process_io(p)) + in_usec) < 0)
-                abort();
-}
-
 bool sim_clients_are_ahead(const struct sim_clients *all) {
         return all->n_requests >
                REQUESTS_AHEAD + sim_world_now(all->world) * all->requests_per_sec / USEC_PER_SEC;
@@ -133,7 +85,7 @@ static void on_delivery(const struct producer_delivery *d, void *userdata) {
  * passes over what has expired by his own clock, which is right: so nothing does by that. But brokers'
  * clocks jump by hours. */
 static void change_times(struct sim_sender *s) {
-        const int64_t now_ms = io_wall_ms(sim_process_io(s->process));
+        const int64_t now_ms = io_wall_ms(sim_process_io(s->actor.process));
 
         s->times = (struct sim_times){};
         switch (random_below(&s->random, 6)) {
@@ -170,7 +122,7 @@ static int send_one(struct sim_sender *s) {
                 .partition = PRODUCER_PARTITION_ANY,
                 .value = s->value,
                 .value_size = size,
-                .timestamp_ms = io_wall_ms(sim_process_io(s->process)),
+                .timestamp_ms = io_wall_ms(sim_process_io(s->actor.process)),
                 .not_before_ms = s->times.not_before_ms,
                 .expires_at_ms = s->times.expires_at_ms,
                 .tag = sim_messages_make(
@@ -206,11 +158,11 @@ static void on_sender_timer(struct io_timer *t, void *userdata) {
                         producer_flush(s->producer);
         }
 
-        set_timer(s->process, &s->timer, random_between(&s->random, 1, s->pause_max_usec));
+        sim_actor_wake_in(&s->actor, random_between(&s->random, 1, s->pause_max_usec));
 }
 
 void sim_sender_start(struct sim_sender *s) {
-        assert(!s->process);
+        assert(!s->actor.process);
 
         s->number = s->all->next_producer++;
         (void) snprintf(s->name, sizeof(s->name), "sender-%u", s->number);
@@ -220,25 +172,23 @@ void sim_sender_start(struct sim_sender *s) {
         s->config.has_tags = true;
         s->config.on_delivery = on_delivery;
         s->config.userdata = s;
-        sim_start_process(s->all, s->name, /* server= */ 0, &s->process, &s->roster);
+        sim_actor_start(&s->actor, s->all, s->name, /* server= */ 0, on_sender_timer, s);
         if (s->number % 2 > 0)
-                sim_process_set_machine(s->process, SIM_MACHINE_MORE_CLIENTS);
-        if (producer_new(s->roster, &s->config, &s->producer) < 0)
+                sim_process_set_machine(s->actor.process, SIM_MACHINE_MORE_CLIENTS);
+        if (producer_new(s->actor.roster, &s->config, &s->producer) < 0)
                 abort();
 
-        s->timer = (struct io_timer){ .on_timer = on_sender_timer, .userdata = s };
-        roster_connect(s->roster);
-        set_timer(s->process, &s->timer, 1);
+        roster_connect(s->actor.roster);
+        sim_actor_wake_in(&s->actor, 1);
 }
 
 void sim_sender_kill(struct sim_sender *s) {
-        if (!s->process)
+        if (!s->actor.process)
                 return;
 
-        sim_process_kill(s->process, /* is_silent= */ false);
+        sim_actor_kill(&s->actor);
         s->producer = producer_free(s->producer);
-        s->roster = roster_free(s->roster);
-        s->process = sim_process_free(s->process);
+        sim_actor_done(&s->actor);
         free(s->value);
         s->value = NULL;
 }
@@ -248,7 +198,7 @@ void sim_sender_stop(struct sim_sender *s) {
 }
 
 bool sim_sender_knows_more(const struct sim_sender *s) {
-        if (s->process)
+        if (s->actor.process)
                 LIST_FOREACH(&s->producer->lanes, lane, struct lane, all)
                         if (lane->n_ended > 0)
                                 return true;
@@ -256,7 +206,7 @@ bool sim_sender_knows_more(const struct sim_sender *s) {
 }
 
 bool sim_sender_is_done(const struct sim_sender *s) {
-        return !s->process || (s->is_stopping && producer_n_pending(s->producer) == 0);
+        return !s->actor.process || (s->is_stopping && producer_n_pending(s->producer) == 0);
 }
 
 /* ---- Readers ---- */
@@ -417,13 +367,15 @@ static void check_subscriptions(struct sim_reader *r) {
         }
 }
 
+static void on_reader_timer(struct io_timer *t, void *userdata);
+
 static void begin(struct sim_reader *r) {
-        sim_start_process(r->all, r->name, r->server, &r->process, &r->roster);
+        sim_actor_start(&r->actor, r->all, r->name, r->server, on_reader_timer, r);
         if (r->group % 2 > 0)
-                sim_process_set_machine(r->process, SIM_MACHINE_MORE_CLIENTS);
-        if (consumer_new(r->roster, &r->config, &r->consumer) < 0)
+                sim_process_set_machine(r->actor.process, SIM_MACHINE_MORE_CLIENTS);
+        if (consumer_new(r->actor.roster, &r->config, &r->consumer) < 0)
                 abort();
-        roster_connect(r->roster);
+        roster_connect(r->actor.roster);
         subscribe(r);
 }
 
@@ -450,30 +402,28 @@ static void on_reader_timer(struct io_timer *t, void *userdata) {
         else if (r->group > 0 && random_chance(&r->random, 1, 20))
                 begin_commit(r);
 
-        set_timer(r->process, &r->timer, random_between(&r->random, 1, r->pause_max_usec));
+        sim_actor_wake_in(&r->actor, random_between(&r->random, 1, r->pause_max_usec));
 }
 
 void sim_reader_start(struct sim_reader *r) {
-        assert(!r->process);
+        assert(!r->actor.process);
 
         (void) snprintf(r->group_name, sizeof(r->group_name), "group-%u", r->group);
         r->config.group = r->group > 0 ? r->group_name : NULL;
         r->has_failed = false;
         r->is_at_end = false;
         r->is_committing = false;
-        r->timer = (struct io_timer){ .on_timer = on_reader_timer, .userdata = r };
         begin(r);
-        set_timer(r->process, &r->timer, 1);
+        sim_actor_wake_in(&r->actor, 1);
 }
 
 void sim_reader_kill(struct sim_reader *r) {
-        if (!r->process)
+        if (!r->actor.process)
                 return;
 
-        sim_process_kill(r->process, /* is_silent= */ false);
+        sim_actor_kill(&r->actor);
         r->consumer = consumer_free(r->consumer);
-        r->roster = roster_free(r->roster);
-        r->process = sim_process_free(r->process);
+        sim_actor_done(&r->actor);
         free(r->places);
         r->places = NULL;
         r->n_places = 0;
@@ -482,5 +432,5 @@ void sim_reader_kill(struct sim_reader *r) {
 }
 
 bool sim_reader_is_done(const struct sim_reader *r) {
-        return r->process && r->is_at_end;
+        return r->actor.process && r->is_at_end;
 }

@@ -11,6 +11,7 @@
 #include "client/call.h"
 #include "client/consumer.h"
 #include "client/producer.h"
+#include "tests/sim/actors/actor.h"
 #include "tests/sim/checkers/check-cluster.h"
 #include "tests/sim/checkers/check-messages.h"
 #include "tests/sim/checkers/check-positions.h"
@@ -37,19 +38,6 @@ struct sim_clients {
 
 void sim_topic_name(char dest[static 32], unsigned topic);
 unsigned sim_topic_number(const char *name);
-/* A process without a disk, and a roster with the addresses of all brokers, or of one. @server: its
- * number; 0: all */
-void sim_start_process(struct sim_clients *all,
-                       const char *name,
-                       unsigned server,
-                       struct sim_process **ret,
-                       struct roster **ret_roster);
-
-/* Another session of a process. */
-void sim_start_session(struct sim_clients *all,
-                       struct sim_process *process,
-                       unsigned server,
-                       struct session **ret);
 
 /* Whether a run has had more requests than it is to have by now: then who can waits. What a run costs is
  * what is asked in it, and none needs ten times what another does. */
@@ -72,10 +60,8 @@ struct sim_sender {
 
         char name[32];
         unsigned number; /* as producer */
-        struct sim_process *process;
-        struct roster *roster;
+        struct sim_actor actor;
         struct producer *producer;
-        struct io_timer timer;
         bool is_stopping;
         uint8_t *value;
         struct sim_times times; /* of what is sent now */
@@ -100,10 +86,8 @@ struct sim_reader {
         unsigned take_max;
 
         char name[32], group_name[32];
-        struct sim_process *process;
-        struct roster *roster;
+        struct sim_actor actor;
         struct consumer *consumer;
-        struct io_timer timer;
         bool is_committing;
         bool is_at_end;  /* with config.stop_at_end: all has been taken */
         bool has_failed; /* begins again at the next tick */

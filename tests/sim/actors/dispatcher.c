@@ -42,9 +42,7 @@ struct control {
 struct sim_dispatcher {
         struct sim_clients *all;
         struct random random;
-        struct sim_process *process;
-        struct roster *roster;
-        struct io_timer timer;
+        struct sim_actor actor;
         enum stage stage;
         bool is_calm;
         uint64_t partition_id, shard;
@@ -102,7 +100,7 @@ static void send_job(struct sim_dispatcher *d, struct send *s) {
         else if (kind == 2 || kind == 3)
                 m.not_before_ms = wall_ms(d) + (int64_t) random_between(&d->random, 1, SHORT_MS);
 
-        if (once_new(d->roster,
+        if (once_new(d->actor.roster,
                      &(struct once_config){
                              .key = name,
                              .is_id = true,
@@ -193,7 +191,7 @@ static void start(struct control *c,
                   const void *message,
                   const ProtobufCMessageDescriptor *descriptor) {
         if (call_start(&c->call,
-                       c->d->roster,
+                       c->d->actor.roster,
                        shard,
                        type,
                        message,
@@ -378,11 +376,7 @@ static void control(struct control *c) {
 }
 
 static void set_timer(struct sim_dispatcher *d) {
-        struct io *io = sim_process_io(d->process);
-
-        if (io_timer_set(
-                    io, &d->timer, io_now(io) + random_between(&d->random, 1, PAUSE_USEC_MAX)) < 0)
-                abort();
+        sim_actor_pause(&d->actor, &d->random, PAUSE_USEC_MAX);
 }
 
 static void on_timer(_unused_ struct io_timer *t, void *userdata) {
@@ -411,7 +405,7 @@ struct sim_dispatcher *sim_dispatcher_start(struct sim_clients *all, uint64_t se
         random_init(&d->random, seed);
         d->rates[0] = (uint32_t) random_between(&d->random, 8, 30);
         d->rates[1] = random_chance(&d->random, 1, 4) ? 50 : 0;
-        sim_start_process(all, "dispatcher", /* server= */ 0, &d->process, &d->roster);
+        sim_actor_start(&d->actor, all, "dispatcher", /* server= */ 0, on_timer, d);
         for (struct control *c = d->controls; c < d->controls + N_CONTROLS; c++) {
                 c->d = d;
                 call_init(&c->call, on_response, c);
@@ -420,15 +414,14 @@ struct sim_dispatcher *sim_dispatcher_start(struct sim_clients *all, uint64_t se
                 d->workers[i] = (struct sim_job_worker){ .all = all, .group = i % SIM_JOB_GROUPS };
                 random_init(&d->workers[i].random, random_u64(&d->random));
         }
-        d->timer = (struct io_timer){ .on_timer = on_timer, .userdata = d };
-        roster_connect(d->roster);
+        roster_connect(d->actor.roster);
         set_timer(d);
         return d;
 }
 
 void sim_dispatcher_look(struct sim_dispatcher *d) {
         for (struct sim_job_worker *w = d->workers; w < d->workers + N_WORKERS; w++)
-                if (d->stage >= WORK && (!w->process || w->wants_restart)) {
+                if (d->stage >= WORK && (!w->actor.process || w->wants_restart)) {
                         sim_job_worker_kill(w);
                         w->check = d->check;
                         sim_job_worker_start(w);
@@ -453,13 +446,12 @@ struct sim_dispatcher *sim_dispatcher_free(struct sim_dispatcher *d) {
 
         for (unsigned i = 0; i < N_WORKERS; i++)
                 sim_job_worker_kill(d->workers + i);
-        sim_process_kill(d->process, /* is_silent= */ false);
+        sim_actor_kill(&d->actor);
         for (unsigned i = 0; i < N_CONTROLS; i++)
                 call_done(&d->controls[i].call);
         for (unsigned i = 0; i < N_SENDS; i++)
                 once_free(d->sends[i].once);
-        roster_free(d->roster);
-        sim_process_free(d->process);
+        sim_actor_done(&d->actor);
         sim_jobs_free(d->check);
         free(d);
         return NULL;

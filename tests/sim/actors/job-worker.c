@@ -47,11 +47,7 @@ static void finish(struct sim_job_worker *w, const struct sharer_run *token) {
 }
 
 static void set_timer(struct sim_job_worker *w) {
-        struct io *io = sim_process_io(w->process);
-
-        if (io_timer_set(
-                    io, &w->timer, io_now(io) + random_between(&w->random, 1, PAUSE_USEC_MAX)) < 0)
-                abort();
+        sim_actor_pause(&w->actor, &w->random, PAUSE_USEC_MAX);
 }
 
 static void on_timer(_unused_ struct io_timer *t, void *userdata) {
@@ -91,25 +87,23 @@ void sim_job_worker_start(struct sim_job_worker *w) {
         config.group = sim_job_groups[w->group];
         config.window = (uint32_t) random_between(&w->random, 1, 8);
         config.wait_for_topic = true;
-        sim_start_process(w->all, config.group, /* server= */ 0, &w->process, &w->roster);
-        if (sharer_new(w->roster, &config, &w->sharer) < 0)
+        sim_actor_start(&w->actor, w->all, config.group, /* server= */ 0, on_timer, w);
+        if (sharer_new(w->actor.roster, &config, &w->sharer) < 0)
                 abort();
-        roster_connect(w->roster);
+        roster_connect(w->actor.roster);
         if (sharer_subscribe(w->sharer, SIM_JOB_TOPIC, CONSUMER_FROM_BEGINNING, 0) < 0)
                 abort();
         sharer_subscription_tell(w->sharer, SIM_JOB_TOPIC);
         w->n_held = 0;
         w->wants_restart = false;
-        w->timer = (struct io_timer){ .on_timer = on_timer, .userdata = w };
         set_timer(w);
 }
 
 void sim_job_worker_kill(struct sim_job_worker *w) {
-        if (!w->process)
+        if (!w->actor.process)
                 return;
 
-        sim_process_kill(w->process, /* is_silent= */ false);
+        sim_actor_kill(&w->actor);
         w->sharer = sharer_free(w->sharer);
-        w->roster = roster_free(w->roster);
-        w->process = sim_process_free(w->process);
+        sim_actor_done(&w->actor);
 }

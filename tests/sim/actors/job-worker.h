@@ -16,10 +16,8 @@ struct sim_job_worker {
         bool is_calm; /* it acknowledges everything at once */
 
         uint64_t last_offset; /* that it has received */
-        struct sim_process *process;
-        struct roster *roster;
+        struct sim_actor actor;
         struct sharer *sharer;
-        struct io_timer timer;
         struct sharer_run held[SIM_JOB_WORKER_HELD_MAX];
         size_t n_held;
         bool wants_restart;

@@ -52,9 +52,7 @@ struct kept_lane {
 struct sim_keeper {
         struct sim_clients *all;
         struct random random;
-        struct sim_process *process;
-        struct roster *roster;
-        struct io_timer timer;
+        struct sim_actor actor;
         struct call call;
         bool is_created, has_audit;
         int64_t calm_ms;  /* 0: there are still faults */
@@ -75,15 +73,8 @@ struct sim_keeper {
         } table;
 };
 
-static usec_t now_of(const struct sim_keeper *k) {
-        return io_now(sim_process_io(k->process));
-}
-
 static void schedule(struct sim_keeper *k) {
-        if (io_timer_set(sim_process_io(k->process),
-                         &k->timer,
-                         now_of(k) + random_between(&k->random, 1, PAUSE_USEC_MAX)) < 0)
-                abort();
+        sim_actor_pause(&k->actor, &k->random, PAUSE_USEC_MAX);
 }
 
 static void on_response(
@@ -100,7 +91,7 @@ static void start(struct sim_keeper *k,
         if (type == FRAME_PRODUCE)
                 k->call.sent_body = k->batch;
         if (call_start_with(&k->call,
-                            k->roster,
+                            k->actor.roster,
                             is_metadata                              ? ROSTER_SHARD_METADATA
                             : type == FRAME_FETCH && !k->from_leader ? ROSTER_ANY
                                                                      : k->lane->shard,
@@ -108,7 +99,7 @@ static void start(struct sim_keeper *k,
                             message,
                             (struct slice){ .data = (const void *) &k->table, .size = table_bytes },
                             descriptor,
-                            now_of(k) + CALL_USEC) < 0)
+                            sim_actor_now(&k->actor) + CALL_USEC) < 0)
                 abort();
 }
 
@@ -197,7 +188,7 @@ static void on_fetched(struct sim_keeper *k, const Drmq__Proto__FetchResponse *m
         size_t at = 0;
 
         if (p && p->error)
-                sim_on_partition_error(k->roster, &k->call, p->error->code);
+                sim_on_partition_error(k->actor.roster, &k->call, p->error->code);
         if (!p || (p->error && p->error->code != DRMQ_ERROR_OFFSET_OUT_OF_RANGE))
                 return;
         if (k->from_leader && p->first_offset < l->first)
@@ -485,7 +476,8 @@ static void act(struct sim_keeper *k) {
         else if (what == 3 && lane == LANE_PURGE)
                 purge(k);
         else if (what == 3 && lane >= LANE_ACKED &&
-                 (lane == LANE_ACKED || now_of(k) > AUDIT_LATE_USEC || k->calm_ms > 0))
+                 (lane == LANE_ACKED || sim_actor_now(&k->actor) > AUDIT_LATE_USEC ||
+                  k->calm_ms > 0))
                 commit(k);
         else if (what < 6 && lane >= LANE_ACKED)
                 join(k);
@@ -516,10 +508,9 @@ struct sim_keeper *sim_keeper_start(struct sim_clients *all, uint64_t seed) {
 
         k->all = all;
         random_init(&k->random, seed);
-        sim_start_process(all, "keeper", /* server= */ 0, &k->process, &k->roster);
-        k->timer = (struct io_timer){ .on_timer = on_timer, .userdata = k };
+        sim_actor_start(&k->actor, all, "keeper", /* server= */ 0, on_timer, k);
         call_init(&k->call, on_response, k);
-        roster_connect(k->roster);
+        roster_connect(k->actor.roster);
         schedule(k);
         return k;
 }
@@ -539,11 +530,10 @@ struct sim_keeper *sim_keeper_free(struct sim_keeper *k) {
         if (!k)
                 return NULL;
 
-        sim_process_kill(k->process, /* is_silent= */ false);
+        sim_actor_kill(&k->actor);
         call_done(&k->call);
         slice_done(&k->batch);
-        roster_free(k->roster);
-        sim_process_free(k->process);
+        sim_actor_done(&k->actor);
         free(k);
         return NULL;
 }

@@ -14,12 +14,7 @@ static unsigned n_messages_of(unsigned key) {
 }
 
 static void schedule(struct sim_keyed_client *c) {
-        struct io *io = sim_process_io(c->process);
-
-        if (io_timer_set(io,
-                         &c->timer,
-                         io_now(io) + random_between(&c->keyed->random, 1, PAUSE_USEC_MAX)) < 0)
-                abort();
+        sim_actor_pause(&c->actor, &c->keyed->random, PAUSE_USEC_MAX);
 }
 
 static void start_key(struct sim_keyed_client *c, unsigned key, bool is_changed) {
@@ -44,17 +39,17 @@ static void start_key(struct sim_keyed_client *c, unsigned key, bool is_changed)
                         .key_size = has_key ? (size_t) n : 0,
                         .value = texts[i],
                         .value_size = (size_t) n,
-                        .timestamp_ms = io_wall_ms(sim_process_io(c->process)),
+                        .timestamp_ms = io_wall_ms(sim_process_io(c->actor.process)),
                 };
         }
         c->key = key;
         c->is_changed = is_changed;
-        if (once_new(c->roster,
+        if (once_new(c->actor.roster,
                      &(struct once_config){
                              .key = name,
                              .messages = messages,
                              .n_messages = n_messages_of(key),
-                             .deadline_usec = io_now(sim_process_io(c->process)) + timeout_usec,
+                             .deadline_usec = sim_actor_now(&c->actor) + timeout_usec,
                      },
                      &c->once) < 0)
                 abort();
@@ -79,12 +74,12 @@ static void add_partitions(struct sim_keyed_client *c) {
         m.name = (char *) TOPIC;
         m.partitions = MIN(2 + c->keyed->n_keys / 4, SIM_KEYED_PARTITIONS_MAX);
         if (call_start(&c->alter,
-                       c->roster,
+                       c->actor.roster,
                        ROSTER_SHARD_METADATA,
                        FRAME_TOPIC_ALTER,
                        &m,
                        &drmq__proto__topic_alter_response__descriptor,
-                       io_now(sim_process_io(c->process)) + USEC_PER_SEC) < 0)
+                       sim_actor_now(&c->actor) + USEC_PER_SEC) < 0)
                 abort();
 }
 
@@ -172,9 +167,8 @@ void sim_keyed_start(struct sim_keyed *k) {
                 struct sim_keyed_client *c = k->clients + i;
 
                 c->keyed = k;
-                c->timer = (struct io_timer){ .on_timer = on_timer, .userdata = c };
                 call_init(&c->alter, on_altered, c);
-                sim_start_process(k->all, names[i], /* server= */ 0, &c->process, &c->roster);
+                sim_actor_start(&c->actor, k->all, names[i], /* server= */ 0, on_timer, c);
                 schedule(c);
         }
 }
@@ -196,10 +190,9 @@ void sim_keyed_kill(struct sim_keyed *k) {
         k->is_running = false;
         for (struct sim_keyed_client *c = k->clients; c < k->clients + ELEMENTSOF(k->clients);
              c++) {
-                sim_process_kill(c->process, /* is_silent= */ false);
+                sim_actor_kill(&c->actor);
                 call_done(&c->alter);
                 c->once = once_free(c->once);
-                c->roster = roster_free(c->roster);
-                c->process = sim_process_free(c->process);
+                sim_actor_done(&c->actor);
         }
 }

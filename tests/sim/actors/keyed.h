@@ -20,9 +20,7 @@
 
 struct sim_keyed_client {
         struct sim_keyed *keyed;
-        struct sim_process *process;
-        struct roster *roster;
-        struct io_timer timer;
+        struct sim_actor actor;
         struct call alter;
         struct once *once;
         unsigned key;

@@ -28,9 +28,7 @@ enum stage { CREATE, LOOK_UP, INTRUDE, FORCE, FENCE, OPEN, WRITE, FETCH, DONE };
 
 struct actor {
         struct sim_mirrors *all;
-        struct sim_process *process;
-        struct roster *roster;
-        struct io_timer timer;
+        struct sim_actor actor;
         struct call call;
         struct byte_writer body; /* of the next request */
         struct slice sent;
@@ -96,15 +94,9 @@ static uint32_t write_batch(struct byte_writer *w, uint64_t first, unsigned n, b
 /* ---- Actors ---- */
 
 static void pause_a_while(struct actor *a) {
-        struct io *io = sim_process_io(a->process);
         const bool is_intruding = a == &a->all->promoter && a->all->stage == INTRUDE;
 
-        if (io_timer_set(io,
-                         &a->timer,
-                         io_now(io) + random_between(&a->all->random,
-                                                     1,
-                                                     PAUSE_USEC_MAX * (is_intruding ? 10 : 1))) < 0)
-                abort();
+        sim_actor_pause(&a->actor, &a->all->random, PAUSE_USEC_MAX * (is_intruding ? 10 : 1));
 }
 
 static void start(struct actor *a,
@@ -124,13 +116,13 @@ static void start(struct actor *a,
         byte_writer_done(&a->body);
         a->round = a->all->round;
         if (call_start_with(&a->call,
-                            a->roster,
+                            a->actor.roster,
                             shard,
                             type,
                             message,
                             (struct slice){ .data = table, .size = table_bytes },
                             descriptor,
-                            io_now(sim_process_io(a->process)) + CALL_USEC) < 0)
+                            sim_actor_now(&a->actor) + CALL_USEC) < 0)
                 abort();
 }
 
@@ -246,7 +238,8 @@ static bool on_fetched(struct sim_mirrors *m, const Drmq__Proto__FetchResponse *
         const uint8_t *p = c->body.data;
 
         if (response->n_partition == 1 && response->partition[0]->error)
-                sim_on_partition_error(m->promoter.roster, c, response->partition[0]->error->code);
+                sim_on_partition_error(
+                        m->promoter.actor.roster, c, response->partition[0]->error->code);
         if (response->n_partition != 1 || response->partition[0]->error)
                 return false;
         for (size_t i = 0; i < c->table.size / sizeof(*rows); i++) {
@@ -278,7 +271,7 @@ static bool on_produced(struct sim_mirrors *m, int r) {
         const bool is_stored = r >= 0 && code == DRMQ_ERROR_NONE;
 
         if (r >= 0 && !is_stored)
-                sim_on_partition_error(m->promoter.roster, c, code);
+                sim_on_partition_error(m->promoter.actor.roster, c, code);
         if (m->stage == INTRUDE ? is_stored : code == DRMQ_ERROR_MIRRORED)
                 sim_violation(m->all->verdict,
                               "promoted",
@@ -461,19 +454,21 @@ static void actor_start(struct actor *a, struct sim_mirrors *m, const char *name
         const bool is_promoter = a == &m->promoter;
 
         a->all = m;
-        sim_start_process(m->all, name, /* server= */ 0, &a->process, &a->roster);
-        a->timer = (struct io_timer){ .on_timer = is_promoter ? promoter_on_timer : mirror_on_timer,
-                                      .userdata = a };
+        sim_actor_start(&a->actor,
+                        m->all,
+                        name,
+                        /* server= */ 0,
+                        is_promoter ? promoter_on_timer : mirror_on_timer,
+                        a);
         call_init(&a->call, is_promoter ? promoter_on_response : mirror_on_response, a);
-        roster_connect(a->roster);
+        roster_connect(a->actor.roster);
         pause_a_while(a);
 }
 
 static void actor_done(struct actor *a) {
-        sim_process_kill(a->process, /* is_silent= */ false);
+        sim_actor_kill(&a->actor);
         call_done(&a->call);
-        roster_free(a->roster);
-        sim_process_free(a->process);
+        sim_actor_done(&a->actor);
         slice_done(&a->sent);
 }
 

@@ -38,12 +38,9 @@ static bool is_spreading(const struct sim_operator *o) {
 }
 
 static void schedule(struct sim_operator *o) {
-        struct io *io = sim_process_io(o->process);
         const usec_t pause_max_usec = is_spreading(o) ? SPREAD_PAUSE_USEC : o->pause_max_usec;
 
-        if (io_timer_set(
-                    io, &o->timer, io_now(io) + random_between(&o->random, 1, pause_max_usec)) < 0)
-                abort();
+        sim_actor_pause(&o->actor, &o->random, pause_max_usec);
 }
 
 static void on_changed(
@@ -114,12 +111,12 @@ static void start_call_to(struct sim_operator *o,
         o->change = change;
         call_init(&o->call, on_changed, o);
         if (call_start(&o->call,
-                       o->roster,
+                       o->actor.roster,
                        target,
                        type,
                        message,
                        descriptor,
-                       io_now(sim_process_io(o->process)) + CALL_USEC) < 0)
+                       sim_actor_now(&o->actor) + CALL_USEC) < 0)
                 abort();
 }
 
@@ -277,11 +274,10 @@ static void on_timer(struct io_timer *t, void *userdata) {
 }
 
 void sim_operator_start(struct sim_operator *o) {
-        assert(!o->process);
+        assert(!o->actor.process);
 
-        sim_start_process(o->all, "operator", /* server= */ 0, &o->process, &o->roster);
-        o->timer = (struct io_timer){ .on_timer = on_timer, .userdata = o };
-        roster_connect(o->roster);
+        sim_actor_start(&o->actor, o->all, "operator", /* server= */ 0, on_timer, o);
+        roster_connect(o->actor.roster);
         schedule(o);
 }
 
@@ -297,17 +293,16 @@ bool sim_operator_is_done(const struct sim_operator *o) {
         for (unsigned i = 0; i < o->all->n_servers; i++)
                 if (o->servers[i].is_removed || o->servers[i].is_lost)
                         return false;
-        return !o->process ||
+        return !o->actor.process ||
                (o->is_stopping && !call_is_pending(&o->call) && o->drained == 0 && o->removed == 0);
 }
 
 void sim_operator_kill(struct sim_operator *o) {
-        if (!o->process)
+        if (!o->actor.process)
                 return;
 
-        sim_process_kill(o->process, /* is_silent= */ false);
+        sim_actor_kill(&o->actor);
         if (call_is_pending(&o->call))
                 call_cancel(&o->call);
-        o->roster = roster_free(o->roster);
-        o->process = sim_process_free(o->process);
+        sim_actor_done(&o->actor);
 }

@@ -35,9 +35,7 @@ struct sim_operator {
         usec_t pause_max_usec;
         bool spreads; /* it first makes several shards with three replicas, for the balancer to move */
 
-        struct sim_process *process;
-        struct roster *roster;
-        struct io_timer timer;
+        struct sim_actor actor;
         struct call call;
         enum sim_change change; /* under way */
         unsigned node;          /* that it is about */

@@ -21,11 +21,8 @@ static bool misbehaves(struct sim_owner *o, unsigned one_in) {
 
 static void schedule(struct sim_owner *o) {
         const usec_t max = misbehaves(o, 25) ? 3 * SESSION_MS * USEC_PER_MSEC : PAUSE_MAX_USEC;
-        struct io *io = sim_process_io(o->process);
 
-        if (io_timer_set(io, &o->timer, io_now(io) + random_between(&o->owners->random, 1, max)) <
-            0)
-                abort();
+        sim_actor_pause(&o->actor, &o->owners->random, max);
 }
 
 static void start_call(struct sim_owner *o,
@@ -37,12 +34,12 @@ static void start_call(struct sim_owner *o,
         o->sent_usec = now_of(o);
         call_init(&o->call, on_done, o);
         if (call_start(&o->call,
-                       o->roster,
+                       o->actor.roster,
                        shard,
                        type,
                        message,
                        descriptor,
-                       io_now(sim_process_io(o->process)) + CALL_USEC) < 0)
+                       sim_actor_now(&o->actor) + CALL_USEC) < 0)
                 abort();
 }
 
@@ -253,22 +250,20 @@ void sim_owners_start(struct sim_owners *os) {
 
                 o->owners = os;
                 (void) snprintf(o->name, sizeof(o->name), "owner-%u", i);
-                sim_start_process(os->all, o->name, /* server= */ 0, &o->process, &o->roster);
-                o->timer = (struct io_timer){ .on_timer = on_timer, .userdata = o };
-                roster_connect(o->roster);
+                sim_actor_start(&o->actor, os->all, o->name, /* server= */ 0, on_timer, o);
+                roster_connect(o->actor.roster);
                 schedule(o);
         }
 }
 
 void sim_owners_kill(struct sim_owners *os) {
         for (struct sim_owner *o = os->members; o < os->members + SIM_OWNERS; o++) {
-                if (!o->process)
+                if (!o->actor.process)
                         continue;
-                sim_process_kill(o->process, /* is_silent= */ false);
+                sim_actor_kill(&o->actor);
                 if (call_is_pending(&o->call))
                         call_cancel(&o->call);
-                o->roster = roster_free(o->roster);
-                o->process = sim_process_free(o->process);
+                sim_actor_done(&o->actor);
         }
 }
 

@@ -24,9 +24,7 @@ struct sim_owned {
 struct sim_owner {
         struct sim_owners *owners;
         char name[32];
-        struct sim_process *process;
-        struct roster *roster;
-        struct io_timer timer;
+        struct sim_actor actor;
         struct call call;
         bool acknowledges;
         usec_t sent_usec, valid_usec;

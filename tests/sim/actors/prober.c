@@ -17,12 +17,7 @@
 #define RECORD_BYTES_MAX ((size_t) 64 << 20)
 
 static void schedule(struct sim_prober *p) {
-        struct io *io = sim_process_io(p->process);
-
-        if (io_timer_set(io,
-                         &p->timer,
-                         io_now(io) + random_between(&p->random, 1, p->pause_max_usec)) < 0)
-                abort();
+        sim_actor_pause(&p->actor, &p->random, p->pause_max_usec);
 }
 
 static void start_call(struct sim_prober *p,
@@ -32,12 +27,12 @@ static void start_call(struct sim_prober *p,
                        const ProtobufCMessageDescriptor *descriptor) {
         call_init(&p->call, on_done, p);
         if (call_start(&p->call,
-                       p->roster,
+                       p->actor.roster,
                        ROSTER_HERE,
                        type,
                        message,
                        descriptor,
-                       io_now(sim_process_io(p->process)) + CALL_USEC) < 0)
+                       sim_actor_now(&p->actor) + CALL_USEC) < 0)
                 abort();
 }
 
@@ -258,23 +253,22 @@ static void on_timer(struct io_timer *t, void *userdata) {
 }
 
 void sim_prober_start(struct sim_prober *p) {
-        assert(!p->process);
+        assert(!p->actor.process);
 
-        sim_start_process(p->all, p->name, /* server= */ 0, &p->process, &p->roster);
+        sim_actor_start(&p->actor, p->all, p->name, /* server= */ 0, on_timer, p);
         for (unsigned i = 0; i < p->all->n_servers; i++) {
                 p->probes[i] = (struct sim_probe){ .prober = p };
-                sim_start_session(p->all, p->process, i + 1, &p->probes[i].session);
+                sim_actor_open_session(&p->actor, p->all, i + 1, &p->probes[i].session);
         }
-        p->timer = (struct io_timer){ .on_timer = on_timer, .userdata = p };
-        roster_connect(p->roster);
+        roster_connect(p->actor.roster);
         schedule(p);
 }
 
 void sim_prober_kill(struct sim_prober *p) {
-        if (!p->process)
+        if (!p->actor.process)
                 return;
 
-        sim_process_kill(p->process, /* is_silent= */ false);
+        sim_actor_kill(&p->actor);
         if (call_is_pending(&p->call)) {
                 call_cancel(&p->call);
                 if (p->call.type == FRAME_OFFSETS)
@@ -286,6 +280,5 @@ void sim_prober_kill(struct sim_prober *p) {
                 give_up(q);
                 q->session = session_free(q->session);
         }
-        p->roster = roster_free(p->roster);
-        p->process = sim_process_free(p->process);
+        sim_actor_done(&p->actor);
 }

@@ -33,9 +33,7 @@ struct sim_prober {
         usec_t pause_max_usec;
 
         char name[32];
-        struct sim_process *process;
-        struct roster *roster;
-        struct io_timer timer;
+        struct sim_actor actor;
         struct call call; /* for metadata and ends */
         struct sim_probe probes[SIM_SERVERS_MAX];
         struct {

@@ -42,9 +42,7 @@ enum stage { CREATE, LOOK_UP, ADD, RUN, PAUSE, SYNC, FETCH, COMPARE, DONE };
 struct sim_timekeeper {
         struct sim_clients *all;
         struct random random;
-        struct sim_process *process;
-        struct roster *roster;
-        struct io_timer timer;
+        struct sim_actor actor;
         struct call call;
         enum stage stage;
         unsigned index; /* of the schedule that is added or paused */
@@ -119,7 +117,7 @@ static bool on_fetched(struct sim_timekeeper *k, const Drmq__Proto__FetchRespons
         const uint8_t *p = k->call.body.data;
 
         if (m->n_partition == 1 && m->partition[0]->error)
-                sim_on_partition_error(k->roster, &k->call, m->partition[0]->error->code);
+                sim_on_partition_error(k->actor.roster, &k->call, m->partition[0]->error->code);
         if (m->n_partition != 1 || m->partition[0]->error)
                 return false;
         for (size_t i = 0; i < k->call.table.size / sizeof(*rows); i++) {
@@ -158,11 +156,9 @@ static void compare(struct sim_timekeeper *k, const Drmq__Proto__SchedulesRespon
 /* ---- Requests ---- */
 
 static void pause_a_while(struct sim_timekeeper *k) {
-        struct io *io = sim_process_io(k->process);
         const usec_t usec = k->stage == RUN ? 10 * PAUSE_USEC_MAX : PAUSE_USEC_MAX / 10;
 
-        if (io_timer_set(io, &k->timer, io_now(io) + random_between(&k->random, 1, usec)) < 0)
-                abort();
+        sim_actor_pause(&k->actor, &k->random, usec);
 }
 
 /* Returns whether the stage is complete. */
@@ -223,13 +219,13 @@ static void start(struct sim_timekeeper *k,
 
         call_init(&k->call, on_response, k);
         if (call_start_with(&k->call,
-                            k->roster,
+                            k->actor.roster,
                             shard,
                             type,
                             message,
                             table,
                             descriptor,
-                            io_now(sim_process_io(k->process)) + CALL_USEC) < 0)
+                            sim_actor_now(&k->actor) + CALL_USEC) < 0)
                 abort();
 }
 
@@ -321,10 +317,9 @@ struct sim_timekeeper *sim_timekeeper_start(struct sim_clients *all, uint64_t se
 
         k->all = all;
         random_init(&k->random, seed);
-        sim_start_process(all, "timekeeper", /* server= */ 0, &k->process, &k->roster);
-        k->timer = (struct io_timer){ .on_timer = on_timer, .userdata = k };
+        sim_actor_start(&k->actor, all, "timekeeper", /* server= */ 0, on_timer, k);
         call_init(&k->call, on_response, k);
-        roster_connect(k->roster);
+        roster_connect(k->actor.roster);
         pause_a_while(k);
         return k;
 }
@@ -341,10 +336,9 @@ struct sim_timekeeper *sim_timekeeper_free(struct sim_timekeeper *k) {
         if (!k)
                 return NULL;
 
-        sim_process_kill(k->process, /* is_silent= */ false);
+        sim_actor_kill(&k->actor);
         call_done(&k->call);
-        roster_free(k->roster);
-        sim_process_free(k->process);
+        sim_actor_done(&k->actor);
         free(k);
         return NULL;
 }

@@ -20,13 +20,13 @@ void sim_request_start(struct sim_request *q,
         if (type == FRAME_PRODUCE)
                 q->call.sent_body = q->batch;
         if (call_start_with(&q->call,
-                            q->roster,
+                            q->actor->roster,
                             shard,
                             type,
                             message,
                             (struct slice){ .data = (const void *) &q->table, .size = table_bytes },
                             descriptor,
-                            io_now(sim_process_io(q->process)) + CALL_USEC) < 0)
+                            sim_actor_now(q->actor) + CALL_USEC) < 0)
                 abort();
 }
 
@@ -91,7 +91,7 @@ bool sim_request_on_fetched(struct sim_request *q,
         size_t at = 0;
 
         if (m->n_partition == 1 && m->partition[0]->error)
-                sim_on_partition_error(q->roster, &q->call, m->partition[0]->error->code);
+                sim_on_partition_error(q->actor->roster, &q->call, m->partition[0]->error->code);
         if (m->n_partition != 1 || m->partition[0]->error)
                 return false;
 
@@ -130,7 +130,7 @@ bool sim_request_on_copied_offset(struct sim_request *q,
         const Drmq__Proto__PositionFetchResponse *m = (const void *) answer;
 
         if (m->position[0]->error) {
-                sim_on_partition_error(q->roster, &q->call, m->position[0]->error->code);
+                sim_on_partition_error(q->actor->roster, &q->call, m->position[0]->error->code);
                 return false;
         }
         *ret = m->position[0]->is_set ? m->position[0]->offset : 0;

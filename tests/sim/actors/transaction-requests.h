@@ -20,8 +20,7 @@ struct sim_transaction_topics {
 /* A call, with the memory that it borrows. */
 struct sim_request {
         struct call call;
-        struct sim_process *process;
-        struct roster *roster;
+        struct sim_actor *actor;
         struct slice batch;
         union {
                 struct produce_slice produce;

@@ -43,10 +43,8 @@ enum stage {
 };
 
 struct output_member {
-        struct sim_process *process;
-        struct roster *roster;
+        struct sim_actor actor;
         struct sharer *sharer;
-        struct io_timer timer;
         struct sim_transactions *owner;
         bool has_failed;
 };
@@ -55,7 +53,7 @@ struct sim_transactions {
         struct sim_transaction_topics topics;
         const struct sim_server *servers;
         struct random random;
-        struct io_timer timer;
+        struct sim_actor actor;
         struct sim_request request;
         enum stage stage;
         bool is_stopping;
@@ -65,13 +63,6 @@ struct sim_transactions {
         struct sim_transactor *transactors[TRANSACTORS];
         struct output_member members[MEMBERS];
 };
-
-static void schedule(struct sim_transactions *x, struct sim_process *p, struct io_timer *timer) {
-        struct io *io = sim_process_io(p);
-
-        if (io_timer_set(io, timer, io_now(io) + random_between(&x->random, 1, PAUSE_USEC_MAX)) < 0)
-                abort();
-}
 
 /* ---- The lease group ---- */
 
@@ -89,16 +80,16 @@ static void on_member_timer(struct io_timer *timer, void *userdata) {
         }
         m->has_failed |= n < 0;
         sharer_push(m->sharer);
-        schedule(m->owner, m->process, timer);
+        (void) timer;
+        sim_actor_pause(&m->actor, &m->owner->random, PAUSE_USEC_MAX);
 }
 
 static void member_kill(struct output_member *m) {
-        if (!m->process)
+        if (!m->actor.process)
                 return;
-        sim_process_kill(m->process, /* is_silent= */ false);
+        sim_actor_kill(&m->actor);
         sharer_free(m->sharer);
-        roster_free(m->roster);
-        m->process = sim_process_free(m->process);
+        sim_actor_done(&m->actor);
 }
 
 static void member_start(struct sim_transactions *x, struct output_member *m) {
@@ -110,18 +101,16 @@ static void member_start(struct sim_transactions *x, struct output_member *m) {
         config.backoff_min_ms = 50;
         config.backoff_max_ms = 1000;
         config.auto_ack = config.wait_for_topic = true;
-        *m = (struct output_member){
-                .owner = x,
-                .timer = { .on_timer = on_member_timer, .userdata = m },
-        };
-        sim_start_process(x->topics.all, "output-worker", /* server= */ 0, &m->process, &m->roster);
-        if (sharer_new(m->roster, &config, &m->sharer) < 0)
+        *m = (struct output_member){ .owner = x };
+        sim_actor_start(
+                &m->actor, x->topics.all, "output-worker", /* server= */ 0, on_member_timer, m);
+        if (sharer_new(m->actor.roster, &config, &m->sharer) < 0)
                 abort();
-        roster_connect(m->roster);
+        roster_connect(m->actor.roster);
         if (sharer_subscribe(m->sharer, topic_names[0], CONSUMER_FROM_BEGINNING, 0) < 0)
                 abort();
         sharer_subscription_tell(m->sharer, topic_names[0]);
-        schedule(x, m->process, &m->timer);
+        sim_actor_pause(&m->actor, &x->random, PAUSE_USEC_MAX);
 }
 
 static void restart_members(struct sim_transactions *x) {
@@ -348,7 +337,8 @@ static void on_timer(struct io_timer *timer, void *userdata) {
                 restart_members(x);
         if (!call_is_pending(&x->request.call))
                 advance(x);
-        schedule(x, x->request.process, timer);
+        (void) timer;
+        sim_actor_pause(&x->actor, &x->random, PAUSE_USEC_MAX);
 }
 
 struct sim_transactions *
@@ -358,13 +348,12 @@ sim_transactions_start(struct sim_clients *all, const struct sim_server *servers
         x->topics.all = all;
         x->topics.ledger = sim_ledger_new(all->verdict);
         x->servers = servers;
-        x->timer = (struct io_timer){ .on_timer = on_timer, .userdata = x };
         random_init(&x->random, seed);
-        sim_start_process(
-                all, "transactions", /* server= */ 0, &x->request.process, &x->request.roster);
+        sim_actor_start(&x->actor, all, "transactions", /* server= */ 0, on_timer, x);
+        x->request.actor = &x->actor;
         call_init(&x->request.call, on_response, x);
-        roster_connect(x->request.roster);
-        schedule(x, x->request.process, &x->timer);
+        roster_connect(x->actor.roster);
+        sim_actor_pause(&x->actor, &x->random, PAUSE_USEC_MAX);
         return x;
 }
 
@@ -404,10 +393,9 @@ struct sim_transactions *sim_transactions_free(struct sim_transactions *x) {
                 sim_transactor_free(x->transactors[i]);
         for (size_t i = 0; i < MEMBERS; i++)
                 member_kill(x->members + i);
-        sim_process_kill(x->request.process, /* is_silent= */ false);
+        sim_actor_kill(&x->actor);
         call_done(&x->request.call);
-        roster_free(x->request.roster);
-        sim_process_free(x->request.process);
+        sim_actor_done(&x->actor);
         sim_ledger_free(x->topics.ledger);
         free(x);
         return NULL;

@@ -42,7 +42,7 @@ struct sim_transactor {
         struct sim_transaction_topics *topics;
         struct sim_transactor_config config;
         struct random random;
-        struct io_timer timer;
+        struct sim_actor actor;
         struct sim_request main;
         struct sim_request side; /* for racing and late requests, which nothing waits for */
         enum step step;
@@ -68,11 +68,7 @@ static void count(const struct sim_transactor *t, enum sim_count c) {
 }
 
 static void schedule(struct sim_transactor *t, usec_t pause_max_usec) {
-        struct io *io = sim_process_io(t->main.process);
-
-        if (io_timer_set(
-                    io, &t->timer, io_now(io) + random_between(&t->random, 1, pause_max_usec)) < 0)
-                abort();
+        sim_actor_pause(&t->actor, &t->random, pause_max_usec);
 }
 
 /* ---- Requests ---- */
@@ -284,7 +280,7 @@ static void on_produced(struct sim_transactor *t) {
         const struct produce_result *result = (const void *) t->main.call.table.data;
         const uint32_t code = le32_get(result->error);
 
-        sim_on_partition_error(t->main.roster, &t->main.call, code);
+        sim_on_partition_error(t->actor.roster, &t->main.call, code);
         if (code != DRMQ_ERROR_NONE && code != DRMQ_ERROR_DUPLICATE) {
                 if (drmq_error_is_retriable(code) && random_chance(&t->random, 7, 8))
                         return;
@@ -488,14 +484,12 @@ struct sim_transactor *sim_transactor_start(struct sim_transaction_topics *topic
         t->topics = topics;
         t->config = *config;
         t->producer = (struct producer_epoch){ -1, -1 };
-        t->timer = (struct io_timer){ .on_timer = on_timer, .userdata = t };
         random_init(&t->random, seed);
-        sim_start_process(
-                topics->all, config->name, /* server= */ 0, &t->main.process, &t->main.roster);
-        t->side = t->main;
+        sim_actor_start(&t->actor, topics->all, config->name, /* server= */ 0, on_timer, t);
+        t->main.actor = t->side.actor = &t->actor;
         call_init(&t->main.call, on_response, t);
         call_init(&t->side.call, on_side_response, t);
-        roster_connect(t->main.roster);
+        roster_connect(t->actor.roster);
         schedule(t, PAUSE_USEC_MAX);
         return t;
 }
@@ -512,13 +506,12 @@ struct sim_transactor *sim_transactor_free(struct sim_transactor *t) {
         if (!t)
                 return NULL;
 
-        sim_process_kill(t->main.process, /* is_silent= */ false);
+        sim_actor_kill(&t->actor);
         call_done(&t->main.call);
         call_done(&t->side.call);
         slice_done(&t->main.batch);
         slice_done(&t->side.batch);
-        roster_free(t->main.roster);
-        sim_process_free(t->main.process);
+        sim_actor_done(&t->actor);
         free(t);
         return NULL;
 }

@@ -32,9 +32,7 @@ struct update {
 struct sim_updater {
         struct sim_clients *all;
         struct random random;
-        struct sim_process *process;
-        struct roster *roster;
-        struct io_timer timer;
+        struct sim_actor actor;
         struct call call;
         bool is_created, is_calm, is_done;
         uint64_t partition_id, shard;
@@ -57,11 +55,7 @@ struct sim_updater {
 };
 
 static void schedule(struct sim_updater *u) {
-        struct io *io = sim_process_io(u->process);
-
-        if (io_timer_set(
-                    io, &u->timer, io_now(io) + random_between(&u->random, 1, PAUSE_USEC_MAX)) < 0)
-                abort();
+        sim_actor_pause(&u->actor, &u->random, PAUSE_USEC_MAX);
 }
 
 static void on_response(
@@ -77,13 +71,13 @@ static void start(struct sim_updater *u,
         if (type == FRAME_PRODUCE)
                 u->call.sent_body = u->batch;
         if (call_start_with(&u->call,
-                            u->roster,
+                            u->actor.roster,
                             shard,
                             type,
                             message,
                             (struct slice){ .data = (const void *) &u->table, .size = table_bytes },
                             descriptor,
-                            io_now(sim_process_io(u->process)) + CALL_USEC) < 0)
+                            sim_actor_now(&u->actor) + CALL_USEC) < 0)
                 abort();
 }
 
@@ -161,7 +155,7 @@ static void on_fetched(struct sim_updater *u, const Drmq__Proto__FetchResponse *
         size_t at = 0;
 
         if (m->n_partition == 1 && m->partition[0]->error)
-                sim_on_partition_error(u->roster, &u->call, m->partition[0]->error->code);
+                sim_on_partition_error(u->actor.roster, &u->call, m->partition[0]->error->code);
         if (m->n_partition != 1 || m->partition[0]->error)
                 return;
 
@@ -283,7 +277,7 @@ static void on_produced(struct sim_updater *u) {
 
         if (u->call.table.size != sizeof(*result))
                 return;
-        sim_on_partition_error(u->roster, &u->call, le32_get(result->error));
+        sim_on_partition_error(u->actor.roster, &u->call, le32_get(result->error));
         /* A jump of the clock has made the brokers forget the producer. */
         if (le32_get(result->error) == DRMQ_ERROR_OUT_OF_SEQUENCE) {
                 u->seal.producer_id++;
@@ -367,10 +361,9 @@ struct sim_updater *sim_updater_start(struct sim_clients *all, uint64_t seed) {
         u->all = all;
         u->seal = (struct batch_seal){ .producer_id = 1 };
         random_init(&u->random, seed);
-        sim_start_process(all, "updater", /* server= */ 0, &u->process, &u->roster);
-        u->timer = (struct io_timer){ .on_timer = on_timer, .userdata = u };
+        sim_actor_start(&u->actor, all, "updater", /* server= */ 0, on_timer, u);
         call_init(&u->call, on_response, u);
-        roster_connect(u->roster);
+        roster_connect(u->actor.roster);
         schedule(u);
         return u;
 }
@@ -387,11 +380,10 @@ struct sim_updater *sim_updater_free(struct sim_updater *u) {
         if (!u)
                 return NULL;
 
-        sim_process_kill(u->process, /* is_silent= */ false);
+        sim_actor_kill(&u->actor);
         call_done(&u->call);
         slice_done(&u->batch);
-        roster_free(u->roster);
-        sim_process_free(u->process);
+        sim_actor_done(&u->actor);
         free(u);
         return NULL;
 }

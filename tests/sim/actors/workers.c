@@ -40,13 +40,6 @@ void sim_output_name(char dest[static 80], const char *group, unsigned topic) {
         (void) snprintf(dest, 80, "out.%s.%s", group, name);
 }
 
-static void set_timer(struct sim_worker *w, usec_t in_usec) {
-        struct io *io = sim_process_io(w->process);
-
-        if (io_timer_set(io, &w->timer, io_now(io) + in_usec) < 0)
-                abort();
-}
-
 /* ---- By the sharer ---- */
 
 static void keep_ack(struct sim_worker *w, const struct sim_delivered *d) {
@@ -178,7 +171,7 @@ static bool say(struct sim_worker *w, const struct sim_held *h) {
 /* Was there time left for each? Where a connection broke, or may have, that its member is gone is perhaps
  * on its way into the log. */
 static void note_call(struct sim_worker *w) {
-        const usec_t now = io_now(sim_process_io(w->process));
+        const usec_t now = sim_actor_now(&w->actor);
         const struct session *s = w->call.session;
 
         if (!s || s != w->call_session || session_n_connections(s) != w->call_connection) {
@@ -196,7 +189,7 @@ static void note_call(struct sim_worker *w) {
 }
 
 static void look_at_network(struct sim_worker *w) {
-        const usec_t now = io_now(sim_process_io(w->process));
+        const usec_t now = sim_actor_now(&w->actor);
         const uint64_t n = w->n_troubles(w->userdata);
 
         if (n == UINT64_MAX || n != w->n_troubled)
@@ -213,7 +206,7 @@ static void send_said(struct sim_worker *w) {
                 return;
         call_init(&w->call, on_answered, w);
         if (call_start_with(&w->call,
-                            w->roster,
+                            w->actor.roster,
                             w->call_shard,
                             FRAME_GROUP_SETTLE,
                             &m,
@@ -234,12 +227,12 @@ static void hang(struct sim_worker *w, const struct sim_held *h) {
         *late = *h;
         tell_sharer(w, h, -ESTALE);
         late->is_lost = true;
-        late->wake_usec = io_now(sim_process_io(w->process)) +
+        late->wake_usec = sim_actor_now(&w->actor) +
                           random_between(&w->random, lease_usec / 4, 3 * lease_usec);
 }
 
 static void wake_up(struct sim_worker *w) {
-        const usec_t now = io_now(sim_process_io(w->process));
+        const usec_t now = sim_actor_now(&w->actor);
 
         for (size_t i = 0; i < w->n_hangs;)
                 if (w->hangs[i].wake_usec <= now && say(w, w->hangs + i))
@@ -264,7 +257,7 @@ static void begin_with(struct sim_worker *w, const struct sim_held *h) {
         config.timeout_usec = WITH_USEC;
         config.on_delivery = on_delivery;
         config.userdata = w;
-        if (!w->producer && producer_new(w->roster, &config, &w->producer) < 0)
+        if (!w->producer && producer_new(w->actor.roster, &config, &w->producer) < 0)
                 abort();
         w->with = *h;
         w->with_state = SIM_WITH_APPENDING;
@@ -359,7 +352,7 @@ static void on_changed(
         else if (r >= 0) {
                 /* The request to pause may have been made twice, and come late. */
                 w->has_gone_on = true;
-                w->paused_until_usec = io_now(sim_process_io(w->process)) + REST_USEC;
+                w->paused_until_usec = sim_actor_now(&w->actor) + REST_USEC;
         }
 }
 
@@ -376,7 +369,7 @@ static void change(struct sim_worker *w, Drmq__Proto__GroupChange what) {
         m.call = random_u64(&w->random) | 1;
         call_init(&w->change, on_changed, w);
         if (call_start(&w->change,
-                       w->roster,
+                       w->actor.roster,
                        w->paused_shard,
                        FRAME_GROUP_CHANGE,
                        &m,
@@ -386,7 +379,7 @@ static void change(struct sim_worker *w, Drmq__Proto__GroupChange what) {
 }
 
 static void pause_or_go_on(struct sim_worker *w) {
-        const usec_t now = io_now(sim_process_io(w->process));
+        const usec_t now = sim_actor_now(&w->actor);
         uint32_t number;
 
         if (call_is_pending(&w->change))
@@ -498,11 +491,11 @@ static void on_timer(struct io_timer *t, void *userdata) {
                 pause_max_usec *= n > 0 ? 1 : IDLE_FACTOR;
         else if (sim_clients_are_ahead(w->all))
                 pause_max_usec = AHEAD_USEC_MAX;
-        set_timer(w, random_between(&w->random, 1, pause_max_usec));
+        sim_actor_pause(&w->actor, &w->random, pause_max_usec);
 }
 
 void sim_worker_start(struct sim_worker *w) {
-        assert(!w->process);
+        assert(!w->actor.process);
 
         w->life = sim_groups_next_life(w->groups);
         w->n_acks = 0;
@@ -511,10 +504,10 @@ void sim_worker_start(struct sim_worker *w) {
         sim_worker_group_name(w->group_name, w->group);
         w->config.group = w->group_name;
         w->config.wait_for_topic = true;
-        sim_start_process(w->all, w->name, /* server= */ 0, &w->process, &w->roster);
-        if (sharer_new(w->roster, &w->config, &w->sharer) < 0)
+        sim_actor_start(&w->actor, w->all, w->name, /* server= */ 0, on_timer, w);
+        if (sharer_new(w->actor.roster, &w->config, &w->sharer) < 0)
                 abort();
-        roster_connect(w->roster);
+        roster_connect(w->actor.roster);
         for (unsigned i = 0; i < w->all->n_topics; i++) {
                 char name[32];
 
@@ -524,24 +517,22 @@ void sim_worker_start(struct sim_worker *w) {
                 sharer_subscription_tell(w->sharer, name);
         }
         w->call_session = NULL;
-        w->calm_usec = io_now(sim_process_io(w->process));
+        w->calm_usec = sim_actor_now(&w->actor);
         w->paused_until_usec = w->calm_usec + REST_USEC;
         w->has_gone_on = true; /* what was asked for before has been done by then, or never is */
-        w->timer = (struct io_timer){ .on_timer = on_timer, .userdata = w };
-        set_timer(w, 1);
+        sim_actor_wake_in(&w->actor, 1);
 }
 
 void sim_worker_kill(struct sim_worker *w) {
-        if (!w->process)
+        if (!w->actor.process)
                 return;
 
-        sim_process_kill(w->process, /* is_silent= */ false);
+        sim_actor_kill(&w->actor);
         call_cancel(&w->call);
         call_cancel(&w->change);
         w->producer = producer_free(w->producer);
         w->sharer = sharer_free(w->sharer);
-        w->roster = roster_free(w->roster);
-        w->process = sim_process_free(w->process);
+        sim_actor_done(&w->actor);
         free(w->acks);
         w->acks = NULL;
         w->n_acks = w->n_acks_allocated = 0;

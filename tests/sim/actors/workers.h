@@ -56,10 +56,8 @@ struct sim_worker {
 
         char name[32], group_name[32];
         unsigned life; /* another one each time it begins */
-        struct sim_process *process;
-        struct roster *roster;
+        struct sim_actor actor;
         struct sharer *sharer;
-        struct io_timer timer;
         struct sim_ack *acks;
         size_t n_acks, n_acks_allocated;
         uint64_t n_stale, n_acked; /* when the acks that are kept began */
