@@ -41,7 +41,9 @@ static void warn_ahead(const struct shard *s, int64_t lead_ms) {
 
 int64_t shard_append_time_ms(struct shard *s) {
         const struct proposal *last = list_last(&s->unappended, struct proposal, link);
-        const int64_t wall_ms = shard_now_ms(s), log_ms = shard_log_last_time_ms(s->log);
+        const int64_t wall_ms = shard_now_ms(s);
+        /* A log that was opened without entries has no time, but its checkpoint has. */
+        const int64_t log_ms = MAX(shard_log_last_time_ms(s->log), s->state->time_ms);
         const int64_t last_ms = last ? MAX(log_ms, last->entry.append_time_ms) : log_ms;
         const usec_t now = io_now(s->io);
         const int64_t time_ms = has_line(s) ? MAX(wall_ms, s->ahead_ms + line_age_ms(s, now) / 2)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The cleaner in a whole broker: what it frees and when, and a crash or a full disk at each of its steps. */
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/shard/cleaner/cleaner-internal.h"
 #include "drmqd/core/shard/cleaner/cleaner-plan.h"
 #include "drmqd/core/shard/shard.h"
 #include "tests/lib/broker-fixture.h"
@@ -107,6 +108,35 @@ static void flush(struct node *n) {
         cleaner_flush(shard_of(n)->cleaner);
         broker_fixture_run(&n->f, 2 * USEC_PER_SEC);
         ASSERT_GT(shard_log_first_index(shard_of(n)->log), index);
+}
+
+/* Once every segment is cleaned, only the checkpoint has the last append time. */
+TEST(append_times_do_not_decrease_after_a_restart_with_an_empty_log) {
+        struct node n;
+        int64_t ahead_ms;
+        uint64_t index;
+
+        begin(&n, 1);
+        sim_process_shift_wall(n.f.process, 3600000);
+        produce(&n, n.purged, 'p', 10);
+        purge(&n, n.purged, 10);
+        /* Like an idle follower, clean without logging an entry for a second checkpoint. */
+        shard_of(&n)->cleaner->lone_index = UINT64_MAX;
+        flush(&n);
+        flush(&n);
+        ASSERT_GT(shard_log_first_index(shard_of(&n)->log), shard_of(&n)->state->index);
+        ahead_ms = shard_of(&n)->state->time_ms;
+        index = shard_of(&n)->state->index;
+        broker_client_end(&n.c);
+        broker_fixture_end(&n.f, /* power_cut= */ false);
+
+        start(&n);
+        ASSERT_LT(shard_now_ms(shard_of(&n)), ahead_ms);
+        broker_fixture_run(&n.f, USEC_PER_SEC);
+        /* One entry corrects the timer clock. */
+        ASSERT_LT(shard_of(&n)->state->index, index + 10);
+        ASSERT_GE(shard_log_last_time_ms(shard_of(&n)->log), ahead_ms);
+        end(&n);
 }
 
 /* The number of messages from @offset on. Each must be intact and consist of @letter. */
