@@ -484,11 +484,12 @@ check-security: deps-more deps-kafka all build/kafka-node/installed
 release: deps-more
 	$(quiet)for r in $(RELEASES); do tests/upgrade/build-release.sh $$r build/release/$$r || exit; done
 # SUITE@COMMIT runs a suite against one release: `make check-upgrade TESTS=tests/upgrade/data.bats@14f2cf83`.
-# The first release has no gateway and none of the features in features.bats.
-upgrade_suites = $(addsuffix @$(1),$(filter-out $(2:%=tests/upgrade/%.bats),$(wildcard tests/upgrade/*.bats)))
+# without_COMMIT lists the suites for features that a release lacks.
+without_f0783d1 := features gateway level-8
+without_14f2cf83 := level-8
+upgrade_suites = $(filter-out $(patsubst %,tests/upgrade/%.bats,first-release $(without_$(1))),$(wildcard tests/upgrade/*.bats))
 check-upgrade: deps-kafka all release
-	$(call run_tests,$(sort $(call upgrade_suites,f0783d1,features gateway) \
-	  $(foreach r,$(filter-out f0783d1,$(RELEASES)),$(call upgrade_suites,$(r),first-release))))
+	$(call run_tests,$(sort tests/upgrade/first-release.bats@f0783d1 $(foreach r,$(RELEASES),$(addsuffix @$(r),$(call upgrade_suites,$(r))))))
 
 # Each suite runs in its own container; see tests/systemd/README.md.
 DRMQ_INSTALL ?= deb

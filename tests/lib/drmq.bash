@@ -39,6 +39,7 @@ start_drmqd_as() {
                         cat "$dir/log" >&2
                         return 1
                 fi
+                pause
         done
         sed -n 's/.*Listening on \(127\.0\.0\.1:[0-9]*\).*/\1/p' "$dir/log" | tail -n 1 >"$dir/address"
 }
@@ -135,6 +136,14 @@ prints() {
                 diff <(echo "$1") <(echo "$output") >&2
                 return 1
         }
+}
+
+# prints_nothing COMMAND...: the command succeeds, and its standard output is empty.
+prints_nothing() {
+        local printed
+
+        printed=$(set -o pipefail && "$@") || return
+        [ -z "$printed" ] || { echo "$*: printed: ${printed:0:200}" >&2 && return 1; }
 }
 
 # The messages of a topic as they are, one a line.

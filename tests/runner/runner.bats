@@ -11,7 +11,7 @@ setup() {
         cd "$BATS_TEST_TMPDIR"
         unset DRMQ_MAY_SKIP DRMQ_BUILD DRMQ_FILE_TIMEOUT
         # The mock bats files are shell scripts.
-        mock bin/bats 'exec bash "$2"'
+        mock bin/bats 'exec bash "${!#}"'
         PATH=$PWD/bin:$PATH
 }
 

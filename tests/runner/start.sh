@@ -18,8 +18,8 @@ case $name in
                 "tests/systemd/$name" 'Assertion .* failed|status=[0-9]+/(SEGV|BUS)' 2>&1 | cat
         ;;
 *.bats@*)
-        # An upgrade suite, and the commit of the release that it tests.
-        DRMQ_RELEASE=$PWD/build/release/${name#*@} exec bats --tap "${test%@*}"
+        # An upgrade suite, and the commit of the release that it tests. The tag not:COMMIT excludes a case.
+        DRMQ_RELEASE=$PWD/build/release/${name#*@} exec bats --tap --filter-tags "!not:${name#*@}" "${test%@*}"
         ;;
 *.sh)
         exec bash "$test"

@@ -141,13 +141,17 @@ status_of() {
         [ "$(old drmq-recv single -g own -n 3 | sort | xargs)" = "early redriven retried" ]
         [ "$(old drmq-recv single -g other -n 4 | xargs)" = "retried deleted redriven redriven" ]
         [ "$(old drmq-recv single --from 5 -n 1)" = redriven ]
+}
 
+# bats test_tags=not:f55be4d1
+@test "the released daemon rejects the control of single jobs" {
         use_node old
         run_timeout drmqctl jobs cancel numbers 0
         expect 1
         says 'upgrade drmqd'
 }
 
+# bats test_tags=not:f55be4d1
 @test "the released daemon has no dead letters for ordered groups, so a rejected message stays" {
         use_node old
         drmq-send rejected bad
@@ -167,6 +171,7 @@ status_of() {
         [ "$(head -n 1 received)" = 150 ]
         sort -n received | cmp - <(seq 3000)
         old timeout 60 drmq-recv urgent -g keyed -n 3000 | sort -n | cmp - <(seq 3000)
-        [ -z "$(drmq-recv urgent -g plain --peek -e)$(drmq-recv urgent -g keyed --peek -e)" ]
+        prints_nothing drmq-recv urgent -g plain --peek -e
+        prints_nothing drmq-recv urgent -g keyed --peek -e
         drmqctl topics delete urgent --yes
 }

@@ -127,14 +127,16 @@ opens_with_features() {
         [ "$(kafka_offset "$node")" = '42 a note' ]
 }
 
-@test "a limited token needs the current level, and never becomes an unlimited one in the release" {
+# bats test_tags=not:f55be4d1
+@test "a limited token needs level 8, and never becomes an unlimited one in the release" {
         old start_drmqd_as "$node"
         drmqctl users add ann --admin --no-password
         run ! drmqctl tokens create ann --read orders
         stop_drmqd "$node"
         start_drmqd_as "$node" --set cluster.feature_level="$release_level"
         run ! drmqctl tokens create ann --read orders
-        [[ $output == *'needs feature level 8'* && -z $(drmqctl tokens list) ]]
+        [[ $output == *'needs feature level 8'* ]]
+        prints_nothing drmqctl tokens list
         stop_drmqd "$node"
 
         tar -xzf "$BATS_TEST_DIRNAME/../golden/limited-tokens/killed.tar.gz"

@@ -132,6 +132,7 @@ verb_options() {
         problem 403
 }
 
+# bats test_tags=not:f55be4d1
 @test "the current gateway rejects SQS requests for the released daemon, and says why" {
         local queue='"QueueUrl":"http://localhost/000000000000/jobs"' request
 

@@ -18,7 +18,7 @@ teardown() {
 
 # read_with_release OPTION...: prints the messages that the released drmq-recv gets from topic t, on one line.
 read_with_release() {
-        timeout 30 "$DRMQ_RELEASE/build/bin/drmq-recv" t "$@" >out
+        timeout 30 "$DRMQ_RELEASE/build/bin/drmq-recv" t "$@" >out || return
         xargs <out
 }
 
@@ -46,10 +46,11 @@ read_with_release() {
         [ "$(read_with_release -e)" = 'before behind one two' ]
         for kind in "${kinds[@]}"; do
                 [ "$(read_with_release -g "g${kind//=/}" "$kind" -n 3)" = 'behind one two' ]
-                [ -z "$(read_with_release -g "g${kind//=/}" "$kind" --idle 300ms)" ]
+                prints_nothing read_with_release -g "g${kind//=/}" "$kind" --idle 300ms
         done
 }
 
+# bats test_tags=not:f55be4d1
 @test "the released daemon rejects transactions, and stores nothing" {
         old start_drmqd_as "n$BATS_TEST_NUMBER"
         use_node "n$BATS_TEST_NUMBER"
