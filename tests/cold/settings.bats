@@ -25,7 +25,7 @@ is_rejected() { # PATTERN
         run_timeout drmqctl topics create events --local-retention 1d
         expect 1
         says "$1"
-        [ -z "$(drmqctl topics list)" ]
+        prints_nothing drmqctl topics list
 }
 
 restart_with() { # NODE [OPTION]...

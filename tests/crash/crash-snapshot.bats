@@ -40,7 +40,7 @@ teardown() {
         says 'No space left'
         [ ! -e "$mnt/a" ]
         [ ! -e "$mnt/a.partial" ]
-        [ -z "$(drmq-snapshot list)" ]
+        prints_nothing drmq-snapshot list
 
         drmq-snapshot create --to a
         run_timeout drmq-snapshot restore a --data-dir "$mnt/r"

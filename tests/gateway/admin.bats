@@ -38,7 +38,7 @@ teardown_file() { stop_gateway && stop_drmqd; }
 
         http POST /users/anna/rules/revoke -d "$rule"
         replies 204
-        [ -z "$(drmqctl acl list)" ]
+        prints_nothing drmqctl acl list
         http DELETE /users/anna
         http GET /topics/orders -H "Authorization: Bearer $token"
         problem 401

@@ -96,7 +96,7 @@ stored() { drmq-recv "$topic" -e | sort -n; }
         start_gateway_as old
         send k '{"value":"1"}'
         problem 403 'feature level 6'
-        [ -z "$(stored)" ]
+        prints_nothing stored
         drmq-send "$topic" 2
         http POST "/consumer-groups/g/topics/$topic/receive" -d '{"wait_ms":30000}'
         problem 403 'feature level 6'

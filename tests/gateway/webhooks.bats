@@ -297,7 +297,10 @@ END
                 # On a slow machine the token may expire before the stream begins.
                 wait_until grep -qE '^id:|"status":401' events
                 case $end in
-                revocation) http DELETE "/tokens/${token:5:16}" -u 'viewer:the secret of viewer' && replies 204 ;;
+                revocation)
+                        http DELETE "/tokens/${token:5:16}" -u 'viewer:the secret of viewer'
+                        replies 204
+                        ;;
                 right) drmqctl acl revoke viewer read --topic "$topic" ;;
                 esac
                 wait "$reader"

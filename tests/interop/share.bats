@@ -13,7 +13,7 @@ python_consumer=("$python" "$here/python/share_consumer.py" workers jobs)
 
 received() { cat ./*.out | cut -d' ' -f1; }
 has_received() { [ "$(received | sort -u | wc -l)" -ge "$1" ]; }
-is_finished() { [ -z "$(drmq-recv jobs -g workers --peek -e)" ]; }
+is_finished() { prints_nothing drmq-recv jobs -g workers --peek -e; }
 
 gets_each_message_once() { # COMMAND...
         drmqctl shards add --replicas 1

@@ -102,7 +102,7 @@ stored_bytes() { drmqctl metrics | sed -n "s/^drmq_bytes_produced_total{topic=\"
 }
 
 @test "readers pass expired and purged messages, and reach the end" {
-        [ -z "$(consume "$topic")" ]
+        prints_nothing consume "$topic"
         echo purged | drmq-send "$topic" --partition 0
         seq 3 | drmq-send "$topic" --partition 0 --ttl 1ms
         echo kept | drmq-send "$topic" --partition 0
@@ -130,7 +130,7 @@ stored_bytes() { drmqctl metrics | sed -n "s/^drmq_bytes_produced_total{topic=\"
         drmqctl topics alter stale --cleanup acked
         seq 7 | drmq-send stale --partition 0
 
-        is_deleted() { [ -z "$(drmq-recv stale --partition 2 -e)" ]; }
+        is_deleted() { prints_nothing drmq-recv stale --partition 2 -e; }
         wait_until is_deleted
         drmq-recv stale --partition 0 -e | cmp - <(seq 7)
         [ "$(drmq-recv stale --partition 1 -e)" = unread ]

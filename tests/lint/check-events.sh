@@ -28,9 +28,8 @@ sed -n 's/^#define DRMQ_MESSAGE_\w* "\([0-9a-f]*\)"$/\1/p' lib/base/messages.h >
 
 grep -cv '^[0-9a-f]\{32\}$' "$expected" | grep -vx 0 | rule "each id has 32 hex digits"
 sort "$expected" | uniq -d | rule "no two ids are the same"
-sed -n 's/^#define \(DRMQ_MESSAGE_\w*\).*/\1/p' lib/base/messages.h | while read -r id; do
-        files 'lib/*.c' 'drmqd/*.c' | xargs grep -qw -- "$id" || echo "$id"
-done | rule "each id of messages.h is used"
+sed -n 's/^#define \(DRMQ_MESSAGE_\w*\).*/\1/p' lib/base/messages.h |
+        grep -vxFf <(files 'lib/*.c' 'drmqd/*.c' | xargs grep -ohw 'DRMQ_MESSAGE_\w*') | rule "each id of messages.h is used"
 sed -n 's/^-- //p' systemd/drmq.catalog | compare lib/base/messages.h systemd/drmq.catalog |
         rule "the catalog has an entry for each id, in their order"
 sed -n 's/^\.It \([0-9a-f]\{32\}\)$/\1/p' man/drmqd.8 | compare lib/base/messages.h man/drmqd.8 |
@@ -47,10 +46,9 @@ perl -00 -ne '
 awk 'length > 80 && !/^#/' systemd/drmq.catalog | rule "the catalog fits a terminal"
 
 # The daemon's command line is answered before there is a node.
-files 'lib/*.c' 'drmqd/*.c' | grep -vE '^(lib/cli/|lib/base/(logging|trace)\.c|drmqd/main\.c)' | while read -r file; do
-        calls "$file" | grep -E 'LOG_(EMERG|ALERT|CRIT|ERR|WARNING|NOTICE)\b|: log_(warning|error|notice|oom)' |
-                grep -vE 'LOG_\w+, (DRMQ_MESSAGE_\w+|id),' || true
-done | rule "each event from notice up has an id"
+files 'lib/*.c' 'drmqd/*.c' | grep -vE '^(lib/cli/|lib/base/(logging|trace)\.c|drmqd/main\.c)' | mapfile -t sources
+calls "${sources[@]}" | grep -E 'LOG_(EMERG|ALERT|CRIT|ERR|WARNING|NOTICE)\b|: log_(warning|error|notice|oom)' |
+        grep -vE 'LOG_\w+, (DRMQ_MESSAGE_\w+|id),' | rule "each event from notice up has an id"
 
 sed -n 's/^#define FIELD_.*//; s/^.*\.name = "\(DRMQ_[A-Z]*\)".*/\1/p' lib/base/text/field.h >"$expected"
 sed -n 's/^\.It Va \(DRMQ_[A-Z]*\)$/\1/p' man/drmqd.8 | compare lib/base/text/field.h man/drmqd.8 |

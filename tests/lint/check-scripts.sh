@@ -12,10 +12,6 @@ mapfile -t suites < <(files '*.bats' '*.bash')
 { [ ${#suites[@]} -eq 0 ] || shellcheck --format=gcc --severity=warning --exclude=SC2154,SC2034,SC2164 "${suites[@]}" || true; } |
         rule "shellcheck finds nothing in bats suites and what they load"
 
-# The shell goes on where what stands before && fails.
-{ [ ${#suites[@]} -eq 0 ] || grep -nE '^\s+(expect|says|silent|prints)( .*)? && ' "${suites[@]}" || true; } |
-        rule "a test ends where what it expects is not so"
-
 for script in "${scripts[@]}"; do
         [ -x "$script" ] || echo "$script is not executable"
 done | rule "scripts are executable"

@@ -18,7 +18,7 @@ search '\b(F[I]XME|X[X]X|H[A]CK)\b|[n]ot (yet )?implemented|[u]nimplemented' | r
 } | rule "no test waits for a fixed time"
 
 files '*.[ch]' | while read -r file; do
-        [ "$(head -n 1 "$file")" = '/* SPDX-License-Identifier: Apache-2.0 */' ] || echo "$file"
+        read -r line <"$file" && [ "$line" = '/* SPDX-License-Identifier: Apache-2.0 */' ] || echo "$file"
 done | rule "each C file begins with the licence line"
 
 files '*.c' '*.h' '*.bats' '*.sh' '*.bash' Makefile | xargs -r -d '\n' grep -nE '[[:blank:]]+$' -- |

@@ -10,6 +10,11 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 n_rules=0
 n_broken=0
 
+# A command that fails inside a pipeline, for example on a file that has moved, finds nothing. finish() reports its error.
+errors=$(mktemp)
+exec 2> >(exec tee "$errors" >&2)
+errors_pid=$!
+
 # A tool that is missing must not look like a rule that is kept.
 need() {
         command -v "$1" >/dev/null || {
@@ -48,10 +53,10 @@ files() {
 }
 
 finish() {
-        if [ "$n_rules" -eq 0 ]; then
-                echo "1..0 # SKIP nothing to look at yet"
-                return
-        fi
+        exec 2>&1
+        wait "$errors_pid"
+        grep -E "No such file|not found|Can't open|syntax error|Traceback|^(sed|awk): " "$errors" | rule "every check could run"
+        rm "$errors"
         echo "1..$n_rules"
         [ "$n_broken" -eq 0 ]
 }

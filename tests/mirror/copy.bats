@@ -47,7 +47,7 @@ teardown() {
         a drmqctl topics purge "$topic" --yes
         mirror -e
         expect 0
-        [ -z "$(listing b)" ]
+        prints_nothing listing b
 }
 
 @test "only committed transactions are copied" {

@@ -18,8 +18,10 @@ setup() { cd "$BATS_TEST_TMPDIR"; }
 teardown() {
         stop_followers
         cluster_load_kill
-        side a && cluster_teardown
-        side b && cluster_teardown
+        side a
+        cluster_teardown
+        side b
+        cluster_teardown
 }
 
 target_end() { b drmqctl topics describe "$topic" --json | jq '.partitions[0].next_offset'; }

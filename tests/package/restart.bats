@@ -57,7 +57,7 @@ called() { # LINE...
                 DPKG_ROOT=$BATS_TEST_TMPDIR/root sh "$BATS_TEST_DIRNAME/../../debian/drmq.postinst" configure 2>&1
         }
 
-        [ -z "$(postinst)" ]
+        prints_nothing postinst
         for file in /usr/local/bin/drmqd /usr/local/lib/systemd/system/drmqd@.service; do
                 install -D /dev/null "$BATS_TEST_TMPDIR/root$file"
                 [[ $(postinst) == *"$file"*'make uninstall'* ]]

@@ -111,7 +111,7 @@ kafka_transactions() {
 @test "a credential is rejected while the cluster is held at feature level 7" {
         start_node --set cluster.feature_level=7
         set_credential ann 1 secret '.ErrorCode == 35 and (.ErrorMessage | test("feature level 8"))'
-        [ -z "$(drmqctl users list)" ]
+        prints_nothing drmqctl users list
 }
 
 @test "any node of a cluster takes changes, and reports on the quorum, elections and moves" {

@@ -304,7 +304,8 @@ END
         local permitted=$output
         run as anonymous drmqctl status
         stop_drmqd copy
-        [ "$permitted" = first ] && [ "$status" -eq 6 ]
+        [ "$permitted" = first ]
+        [ "$status" -eq 6 ]
         drmqctl log dump "$(drmqd_dir)/data" --shard 0 | grep -q 'set user billing'
 }
 

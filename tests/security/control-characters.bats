@@ -43,8 +43,12 @@ is_harmless() {
                 drmqctl dlq show worker t ${form:+"$form"} | is_harmless
         done
         {
-                drmqctl groups describe named && drmqctl groups list && drmqctl connections
-                drmqctl top -n 1 && drmqctl metrics
+                drmqctl groups describe named
+                drmqctl groups list
+                drmqctl connections
+                drmqctl top -n 1
+                drmqctl metrics
                 cat "$(drmqd_dir)/log" "$BATS_FILE_TMPDIR/gateway/log"
-        } | is_harmless
+        } >"$BATS_TEST_TMPDIR/printed"
+        is_harmless <"$BATS_TEST_TMPDIR/printed"
 }

@@ -93,7 +93,7 @@ kc_with() {
                 drmqctl connections leaver --json | jq -es 'any(.protocol == "kafka" and .encrypted and .client == "till-7" and
                         .login == "SCRAM-SHA-512" and (.address | startswith("127.0.0.1:")) and .node == 1)'
         }
-        is_gone() { [ -z "$(drmqctl connections leaver --json)" ]; }
+        is_gone() { prints_nothing drmqctl connections leaver --json; }
 
         add_user leaver
         drmqctl acl allow leaver read --topic orders

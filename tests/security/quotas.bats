@@ -35,7 +35,7 @@ has_waited() {
         [ "$(as bob drmqctl metrics | grep -c 'user="ann"')" = 0 ]
         denied ann 'User ann may not' drmqctl quota remove ann
         drmqctl quota remove ann
-        [ -z "$(drmqctl quota list --json)" ]
+        prints_nothing drmqctl quota list --json
 
         for options in "" "--produce fast" "--requests 0" "--connections 5/s"; do
                 # shellcheck disable=SC2086 # several words

@@ -37,7 +37,8 @@ lose_entry() {
 
 # Each of these replaces $data with its repaired form.
 salvage() {
-        rm -rf old && mv "$data" old
+        rm -rf old
+        mv "$data" old
         run_timeout drmqctl log salvage old --to "$data"
 }
 accept_loss() { run_timeout drmqctl log accept-loss "$data" --yes; }
@@ -49,7 +50,10 @@ restore() {
 }
 
 access_state() {
-        drmqctl users list --json && drmqctl acl list --json && drmqctl tokens list --json && drmqctl quota list --json
+        drmqctl users list --json
+        drmqctl acl list --json
+        drmqctl tokens list --json
+        drmqctl quota list --json
         drmqctl config show --json | jq -c 'select(.source == "cluster")'
 }
 
@@ -95,7 +99,8 @@ access_state() {
         cp -a "$data" damaged
 
         for repair in salvage accept_loss recover; do
-                rm -r "$data" && cp -a damaged "$data"
+                rm -r "$data"
+                cp -a damaged "$data"
                 $repair
                 if [ "$repair" = salvage ]; then expect 7; else expect 0; fi
                 says 'starts closed to anonymous clients and to all users.*config set auth.anonymous'
@@ -123,7 +128,8 @@ access_state() {
         cp -a "$data" intact
 
         while read -r repair damage; do
-                rm -r "$data" && cp -a intact "$data"
+                rm -r "$data"
+                cp -a intact "$data"
                 eval "$damage"
                 $repair
                 says 'starts closed to anonymous clients\.'
@@ -180,7 +186,8 @@ END
 
         mkdir -p "$(drmqd_dir "$node")"
         for repair in recover salvage; do
-                rm -rf "$data" && cp -a "$(cluster_data 3)" "$data"
+                rm -rf "$data"
+                cp -a "$(cluster_data 3)" "$data"
                 $repair
                 expect 0
                 says 'may have missed changes.*starts closed'

@@ -48,7 +48,8 @@ is_readable_on_links() {
         cluster_until 20 grep -rqa "confidential $1" "$(cluster_data "$follower")"
         kill "$tracer"
         wait "$tracer" || true
-        grep -q recvfrom trace && if grep -q "confidential $1" trace; then echo yes; else echo no; fi >readable
+        grep -q recvfrom trace
+        if grep -q "confidential $1" trace; then echo yes; else echo no; fi >readable
 }
 
 knows_all() { # ADDRESS

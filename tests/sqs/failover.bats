@@ -7,7 +7,9 @@
 load sqs
 
 setup_file() {
-        cluster_setup && cluster_start 3 && start_gateway
+        cluster_setup
+        cluster_start 3
+        start_gateway
         export cluster
 }
 teardown_file() { stop_gateway && cluster_teardown; }

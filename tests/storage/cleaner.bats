@@ -190,7 +190,7 @@ received() { # NODE
         drmqctl topics create kept --retention forever
         fill
         lines flood 1 60000 | drmq-send flood
-        is_trimmed() { [ -z "$(all_of secret)" ]; }
+        is_trimmed() { prints_nothing all_of secret; }
         wait_until is_trimmed
         drmqctl clean --wait
         is_gone 1

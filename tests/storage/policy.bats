@@ -151,7 +151,7 @@ flood() { seq -f %01000.0f 3000 | drmq-send "$@"; }
         for t in kept plain "$topic"; do drmq-send "$t" m; done
         wait_until shows .messages 0
         wait_until shows .messages 0 plain
-        [ -z "$(all_of plain)" ]
+        prints_nothing all_of plain
         [ "$(all_of kept)" = m ]
 }
 

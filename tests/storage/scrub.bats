@@ -40,7 +40,7 @@ fill_store() {
         wait_until is_empty other
         drmqctl clean --wait >/dev/null
 }
-is_empty() { [ -z "$(all_of "$1")" ]; }
+is_empty() { prints_nothing all_of "$1"; }
 
 shard() { echo "$(cluster_data "$1")/shard-1"; }
 

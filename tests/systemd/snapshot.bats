@@ -37,7 +37,7 @@ n_backups() { # [DIRECTORY]
         has_property drmq-snapshot@node1.timer TimersCalendar '*OnCalendar=\*-\*-\* 00:00:00*'
         wait_until logged "$unit" "Archive: $backups/backup-"
         [ "$(stat -c '%U %a' "$backups"/*)" = 'drmq 600' ]
-        [ -z "$(drmq-snapshot list)" ]
+        prints_nothing drmq-snapshot list
 
         systemctl stop drmqd@node1
         rm -r /var/lib/drmq/node1

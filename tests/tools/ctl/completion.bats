@@ -68,7 +68,8 @@ has() { # LINES... — are what there is on standard input
         bash_completes 'drmqd --set limits.i' | has limits.idle=
         # what has any value offers none
         bash_completes 'drmq-send -k ' | has ''
-        cd "$BATS_TEST_TMPDIR" && touch 'snapshot.tar.zst'
+        cd "$BATS_TEST_TMPDIR"
+        touch 'snapshot.tar.zst'
         bash_completes 'drmq-snapshot verify sn' | has snapshot.tar.zst
 }
 

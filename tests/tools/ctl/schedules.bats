@@ -60,7 +60,7 @@ has_metric() { drmqctl metrics | grep -qx "$1"; }
         expect 1
         says 'already exists'
         drmqctl topics delete "$topic" --yes
-        [ -z "$(drmqctl schedules list)" ]
+        prints_nothing drmqctl schedules list
 }
 
 @test "an error names the field, and creates no topic" {
@@ -121,7 +121,7 @@ END
         denied eve 'may not write' drmqctl schedules add mine "$topic" --every 1h
         as ann drmqctl schedules add mine "$topic" --every 1h --value secret
 
-        [ -z "$(as eve drmqctl schedules list)" ]
+        prints_nothing as eve drmqctl schedules list
         [ "$(as bob drmqctl schedules list --json | jq -c '[.owner, .value]')" = '["ann",null]' ]
         denied bob 'belongs to ann' drmqctl schedules remove mine
         as ann drmqctl schedules pause mine

@@ -62,7 +62,7 @@ raw() {
         drmqctl metrics >"$BATS_TEST_TMPDIR/good"
         refuses() { # WHAT SED-SCRIPT
                 sed "$2" "$BATS_TEST_TMPDIR/good" >"$BATS_TEST_TMPDIR/bad"
-                ! cmp -s "$BATS_TEST_TMPDIR/good" "$BATS_TEST_TMPDIR/bad"
+                run -1 cmp -s "$BATS_TEST_TMPDIR/good" "$BATS_TEST_TMPDIR/bad"
                 run "$BATS_TEST_DIRNAME/../../lib/check-metrics.pl" <"$BATS_TEST_TMPDIR/bad"
                 [ "$status" = 1 ]
                 grep -q "$1" <<<"$output"

@@ -29,7 +29,7 @@ sum_of_directory() { # DIR TOPIC
 # Nothing that could be taken for an archive, and no snapshot held.
 nothing_left() {
         [ ! -e a ]
-        [ -z "$(drmq-snapshot list)" ]
+        prints_nothing drmq-snapshot list
 }
 
 @test "what was acknowledged before a snapshot is in it, whatever comes meanwhile" {
@@ -50,7 +50,7 @@ nothing_left() {
         [ "$(drmq-recv "$topic" -e | sha256sum)" = "$sum" ]
         [ "$(sum_of_directory r1 "$topic")" = "$sum" ]
         [ "$(sum_of_directory r3 "$topic")" = "$sum" ]
-        [ -z "$(drmq-snapshot list)" ]
+        prints_nothing drmq-snapshot list
         [ "$(stat -c %a a1)" = 600 ]
         [ ! -e a1.partial ]
 
@@ -85,7 +85,7 @@ nothing_left() {
         drmqctl status --json | jq -e ".snapshots == 1 and .snapshot_bytes == 0" >/dev/null
 
         drmq-snapshot delete mine
-        [ -z "$(drmq-snapshot list)" ]
+        prints_nothing drmq-snapshot list
         [ ! -e "$folder" ]
         run_timeout drmq-snapshot delete mine
         expect 1
@@ -206,7 +206,7 @@ nothing_left() {
         expect 1
         says 'already exists'
         [ "$(cat a)" = precious ]
-        [ -z "$(drmq-snapshot list)" ]
+        prints_nothing drmq-snapshot list
 
         drmq-snapshot create --to b
         mkdir full empty
@@ -525,7 +525,8 @@ nothing_left() {
         seq 30000 | drmq-send "$topic"
         drmq-snapshot create --to - | drmq-snapshot restore - --data-dir r
         [ "$(sum_of_directory r "$topic")" = "$(seq 30000 | sha256sum)" ]
-        drmq-snapshot create --to p && drmq-snapshot verify p --progress 2>err
+        drmq-snapshot create --to p
+        drmq-snapshot verify p --progress 2>err
         tail -n 1 err | grep -q "^$(drmq-snapshot inspect p --json | jq .n_files) files, "
         drmq-snapshot create --to - | tar --zstd -t | tail -n 1 | grep -qx manifest
         # Another process that has the descriptor may have made it non-blocking; its reader comes late.
@@ -535,7 +536,7 @@ nothing_left() {
         drmq-snapshot verify q
         run_timeout bash -c 'drmq-snapshot create --to - | head -c 10 >/dev/null; exit ${PIPESTATUS[0]}'
         expect 1
-        [ -z "$(drmq-snapshot list)" ]
+        prints_nothing drmq-snapshot list
         run_timeout bash -c 'drmq-snapshot create --to - | head -c 100000 | drmq-snapshot restore - --data-dir r2'
         expect 1
         [ ! -e r2 ]
@@ -549,11 +550,11 @@ nothing_left() {
         says '/nowhere/a'
         run_timeout drmq-snapshot create --to /dev/full
         expect 1
-        [ -z "$(drmq-snapshot list)" ]
+        prints_nothing drmq-snapshot list
         run_timeout bash -c 'drmq-snapshot create --to - >/dev/full'
         expect 1
         says 'No space'
-        [ -z "$(drmq-snapshot list)" ]
+        prints_nothing drmq-snapshot list
         drmq-snapshot create --to a
         run_timeout drmq-snapshot restore a --data-dir /nowhere/r
         expect 1

@@ -103,7 +103,7 @@ ended='0first 0plain 0second 1first 1second'
         cp -a "$data" before
         serve
         seq 20 | sed 's/.*/&:split/' | drmq-send t -K : --atomic
-        [ -z "$(drmqctl transactions list)" ]
+        prints_nothing drmqctl transactions list
         stop_drmqd "$node"
 
         drmq-snapshot create --dir "$data" --to whole.tar.zst

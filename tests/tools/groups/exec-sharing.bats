@@ -30,7 +30,7 @@ send_spread() { # N PARTITIONS
 all_start() {
         wait_until has_lines "$dir/started" "$1"
         cut -d' ' -f1 "$dir/started" | sort -n | cmp - <(seq "$1")
-        [ -z "$(dead value)" ]
+        prints_nothing dead value
 }
 
 @test "four workers start four jobs of one partition, each on its first delivery" {

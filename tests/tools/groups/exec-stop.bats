@@ -29,7 +29,7 @@ is_redelivered() {
         run_timeout drmq-recv "$topic" -g g -e
         expect 0
         prints x
-        [ -z "$(dead value)" ]
+        prints_nothing dead value
 }
 
 @test "a stop signal to the worker or its process group lets the command finish" {

@@ -100,7 +100,7 @@ rest_of() {
         kill -TERM $!
         wait $!
         [ ! -s "$BATS_TEST_TMPDIR/a.err" ]
-        [ -z "$(rest_of)" ]
+        prints_nothing rest_of
 }
 
 @test "a reader that stops reading does not hold up the second SIGTERM" {
@@ -246,7 +246,7 @@ rest_of() {
         timeout 30 drmq-recv "$topic" -g late --from -3 -n 3 | cmp - <(seq 8 10)
         timeout 30 drmq-recv "$topic" -g exact --from 5 -n 1 | cmp - <(seq 6 6)
         timeout 30 drmq-recv "$topic" -g exact --from beginning -n 1 | cmp - <(seq 7 7)
-        [ -z "$(rest_of now --from end)" ]
+        prints_nothing rest_of now --from end
         drmq-send "$topic" 11
         [ "$(rest_of now)" = 11 ]
 }
@@ -258,7 +258,7 @@ rest_of() {
         jq -e '.value == "x" and .delivery == 1 and (.lease | test("^[0-9]+(-[0-9]+){4}$"))' <<<"$output"
         run_timeout drmq-recv "$topic" -g g --json -n 1
         jq -e '.value == "x" and .delivery == 2 and (has("lease") | not)' <<<"$output"
-        [ -z "$(rest_of)" ]
+        prints_nothing rest_of
 }
 
 @test "-f: %d the delivery, %l the lease; nothing for who reads alone" {
@@ -340,21 +340,21 @@ peek() {
         drmqctl groups ack "$(lease_of '2 2')"
         kill $!
         wait $!
-        [ -z "$(rest_of)" ]
+        prints_nothing rest_of
 }
 
 @test "drmqctl groups ack and nack take the lease when its member has ended" {
         seq 3 | drmq-send "$topic"
         mapfile -t leases < <(timeout 30 drmq-recv "$topic" -g g --no-commit -n 3 -f '%l\n')
         [ "${#leases[@]}" = 3 ]
-        [ -z "$(rest_of)" ]
+        prints_nothing rest_of
         drmqctl groups describe g --json |
                 jq -e ".member_list[] | select(.topic == \"$topic\") | .leased == 3 and (.connected | not) and .name != null"
         drmqctl groups ack "${leases[0]}" "${leases[1]}"
         drmqctl groups nack "${leases[2]}" --delay 1ms
         run_timeout drmq-recv "$topic" -g g -n 1
         prints 3
-        [ -z "$(rest_of)" ]
+        prints_nothing rest_of
 }
 
 @test "--delay: a group gets it when it is due, and others before; --ttl: what is too old never" {

@@ -377,7 +377,7 @@ give_up() {
         [ "$(drmqctl dlq list "$group" "$topic" --json | jq .messages)" = 0 ]
         all_of "$topic" --from 40 | sort -n | cmp - <(seq 40)
         all_of "$topic" --from 40 --json | jq -se 'all(.[]; .headers == {"a": "b"})'
-        [ -z "$(drmqctl dlq show "$group" "$topic")" ]
+        prints_nothing drmqctl dlq show "$group" "$topic"
 }
 
 @test "dlq redrive: also of the longest names that a group and its topic can have" {
@@ -394,7 +394,7 @@ give_up() {
         run_timeout drmqctl dlq purge "$group" "$topic" </dev/null
         expect 2
         drmqctl dlq purge "$group" "$topic" --yes
-        [ -z "$(drmqctl dlq list "$group")" ]
+        prints_nothing drmqctl dlq list "$group"
         [ "$(drmqctl groups why "$group" "$topic" 1 --json | jq -r .state)" = "done" ] # nobody can say how
         drmqctl dlq purge "$group" "$topic" --yes # nothing is there
 

@@ -300,7 +300,7 @@ kill_all() { # N
         drmqctl topics create "$topic" --cleanup acked
         drmq-send "$topic" retried dead
         kill_all 2
-        is_empty() { drmqctl clean --wait && [ -z "$(drmq-recv "$topic" -e)" ]; }
+        is_empty() { drmqctl clean --wait && prints_nothing drmq-recv "$topic" -e; }
         wait_until is_empty
         drmq-send "$topic" cancelled
         drmq-send "$topic" --delay 1h early

@@ -111,7 +111,7 @@ has_messages() { [ "$(stored)" -gt "${1:-1}" ]; }
         done
         bench queue -n 7 --consumers 2
         result_has '.messages == 7'
-        [ -z "$(drmqctl groups list)" ]
+        prints_nothing drmqctl groups list
 }
 
 @test "latency counts only its own messages, alone and in a group" {
@@ -122,7 +122,7 @@ has_messages() { [ "$(stored)" -gt "${1:-1}" ]; }
                 bench latency -n 40 $options
                 result_has '.messages == 40 and .bytes == 4000 and .p50_usec > 0'
         done
-        [ -z "$(drmqctl groups list)" ]
+        prints_nothing drmqctl groups list
 }
 
 @test "failover counts the acknowledgements within the deadline" {

@@ -53,7 +53,8 @@ functions() { # of the header
 
 @test "a producer and a consumer, as libdrmq(3) has them" {
         from_page libdrmq 1
-        ./program "$topic" && ./program "$topic"
+        ./program "$topic"
+        ./program "$topic"
         from_page libdrmq 2
         run_timeout ./program "$topic"
         expect 0

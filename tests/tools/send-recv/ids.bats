@@ -133,7 +133,7 @@ window_is() { drmqctl dedup --json 2>/dev/null | jq -e "$1" >/dev/null; }
         says 'ids are not available until'
         run_timeout drmqctl config set limits.dedup_ids 10
         says 'feature level 8'
-        [ -z "$(drmq-recv "$topic" -e)" ]
+        prints_nothing drmq-recv "$topic" -e
 
         # Release 0.3.0 sent such input.
         for atomic in '' --atomic; do

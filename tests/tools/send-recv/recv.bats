@@ -42,7 +42,7 @@ follow() {
         drmq-send "$topic" new
         [ "$(all_of "$topic" --from "$now")" = new ]
         [ "$(all_of "$topic" --from -1h | wc -l)" = 2 ]
-        [ -z "$(all_of "$topic" --from 2100-01-01)" ]
+        prints_nothing all_of "$topic" --from 2100-01-01
 }
 
 @test "--from -N is so many of each partition" {
@@ -202,7 +202,7 @@ follow() {
         seq 10 | drmq-send "$topic"
         follow --single -g me --commit-interval 50ms
         wait_until has_lines "$out" 10
-        is_committed() { [ -z "$(drmq-recv "$topic" --single -g me -e)" ]; }
+        is_committed() { prints_nothing drmq-recv "$topic" --single -g me -e; }
         wait_until is_committed
 
         drmq-send "$topic" 11

@@ -271,7 +271,7 @@ teardown_file() { stop_drmqd; }
         exec 5>&-
         [ "$status" -ne 0 ]
         grep -q 'Nothing was sent' "$BATS_TEST_TMPDIR/err"
-        [ -z "$(all_of "$topic")" ]
+        prints_nothing all_of "$topic"
 }
 
 @test "a reader of --offsets that goes ends it quietly" {

@@ -114,7 +114,7 @@ send_atomic() { printf '%s\n' '{"value": "a", "ttl_ms": 3600000}' '{"value": "b"
         [[ $output == *'may not '*' transactional id "drmq-'* ]]
 
         open_transaction "$topic"
-        [ -z "$(as_app drmqctl transactions list)" ]
+        prints_nothing as_app drmqctl transactions list
         [[ $(as_app drmqctl topics describe "$topic" --json | jq -r .transaction) == "(hidden) holds back "* ]]
         run as_app drmqctl transactions abort "$(open_id)"
         [[ $output == *"may not"* ]]
@@ -129,7 +129,7 @@ send_atomic() { printf '%s\n' '{"value": "a", "ttl_ms": 3600000}' '{"value": "b"
 
         # Other users of the tools have the same rule.
         open_transaction "$topic"
-        [ -z "$(as_app drmqctl transactions list)" ]
+        prints_nothing as_app drmqctl transactions list
         end_transaction
 }
 
@@ -160,6 +160,6 @@ send_atomic() { printf '%s\n' '{"value": "a", "ttl_ms": 3600000}' '{"value": "b"
 @test "unused ids expire" {
         [ -n "$(drmqctl transactions list)" ]
         set_limit transactions.id_expiry 1s
-        has_no_ids() { [ -z "$(drmqctl transactions list)" ]; }
+        has_no_ids() { prints_nothing drmqctl transactions list; }
         wait_until has_no_ids
 }

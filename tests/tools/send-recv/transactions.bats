@@ -130,8 +130,8 @@ teardown() { end_transaction KILL; }
         open_transaction "$topic"
         end_transaction TERM
         for kind in --single --ordered --take=1; do
-                [ -z "$(all_of "$topic" -g "$topic${kind//=/}" --peek)" ]
-                [ -z "$(all_of "$topic" -g "$topic${kind//=/}" "$kind")" ]
+                prints_nothing all_of "$topic" -g "$topic${kind//=/}" --peek
+                prints_nothing all_of "$topic" -g "$topic${kind//=/}" "$kind"
         done
         [ "$(drmqctl groups list --json | jq --arg t "$topic" 'select(.topic == $t) | .lag' | xargs)" = '0 0 0' ]
 }
