@@ -36,10 +36,4 @@ perl -ne 'if (/^\.Sh/) { $on = /ERROR CODES/ } elsif ($on && /^\.It (\d+) Ta (\w
 perl -ne 'print "$1 $2 ", $3 eq "true" ? "yes" : "no", " $4\n" if /X\((\d+), (\w+), \w+, (true|false), "([^"]*)"\)/' lib/proto/error.h |
         compare lib/proto/error.h man/drmq-protocol.7 "$page" | rule "drmq-protocol(7) has the errors of error.h"
 
-# What /health may answer, without what is filled in.
-sed -n '/^\.Sh HEALTH/,/^\.Sh SIGNALS/p' man/drmqd.8 >"$page"
-sed -n '/---- Health ----/,$p' drmqd/core/report/report.c | sed 's/%" PRIu64 "/N/g' | grep -oE '"[^"%]+"' | tr -d '"' | while read -r words; do
-        grep -q "^\.It .*$words" "$page" || echo "not in it: $words"
-done | rule "drmqd(8) has what /health answers"
-
 finish

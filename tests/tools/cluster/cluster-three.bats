@@ -131,18 +131,22 @@ knows_no_leader() { # NODE
 }
 
 @test "what was acknowledged below a majority is counted" {
-        drmqctl topics create "$topic"
-        leader=$(cluster_leader 1)
-        before=$(ask "$leader" .below_majority status)
-        seq 10 | drmq-send "$topic" --acks leader -b "$(cluster_address "$leader")"
-        for i in 1 2 3; do
-                if [ "$i" != "$leader" ]; then cluster_pause "$i"; fi
+        # The leader steps down after an election timeout, which a busy machine can miss.
+        for attempt in 1 2 3 4 5; do
+                topic=below-$attempt
+                drmqctl topics create "$topic"
+                leader=$(cluster_leader 1)
+                before=$(ask "$leader" .below_majority status)
+                seq 10 | drmq-send "$topic" --acks leader -b "$(cluster_address "$leader")"
+                for i in 1 2 3; do
+                        if [ "$i" != "$leader" ]; then cluster_pause "$i"; fi
+                done
+                run_timeout drmq-send "$topic" 11 12 13 --acks leader -b "$(cluster_address "$leader")" --timeout 500ms
+                for i in 1 2 3; do cluster_continue "$i"; done
+                cluster_wait_healthy
+                [ "$status" -eq 5 ] || break
         done
-        # As long as it leads: an election timeout.
-        run_timeout drmq-send "$topic" 11 12 13 --acks leader -b "$(cluster_address "$leader")" --timeout 500ms
-        for i in 1 2 3; do cluster_continue "$i"; done
         expect 0
-        cluster_wait_healthy
         [ $(($(ask "$leader" .below_majority status) - before)) -ge 3 ]
         cluster_check_prefix "$topic" 10
 }

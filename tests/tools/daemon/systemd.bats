@@ -97,13 +97,12 @@ instance_units() {
         grep -qE '^drmq:[^:]*:[0-9]+:[0-9]+:Message queue:/var/lib/drmq:/(usr/)?sbin/nologin$' "$dir/root/etc/passwd"
         grep -q '^drmq:' "$dir/root/etc/group"
 
+        [ "$(id -u)" -eq 0 ] || skip "only root can give a directory to another user"
         systemd-tmpfiles --root="$dir/root" --create drmq.conf
         [ "$(stat -c '%a' "$dir/root/run/drmq")" = 755 ]
         [ -d "$dir/root/etc/drmq" ]
-        if [ "$(id -u)" -eq 0 ]; then
-                uid=$(sed -n 's/^drmq:[^:]*:\([0-9]*\):.*/\1/p' "$dir/root/etc/passwd")
-                [ "$(stat -c '%u' "$dir/root/run/drmq")" = "$uid" ]
-        fi
+        uid=$(sed -n 's/^drmq:[^:]*:\([0-9]*\):.*/\1/p' "$dir/root/etc/passwd")
+        [ "$(stat -c '%u' "$dir/root/run/drmq")" = "$uid" ]
 }
 
 @test "the journal takes the catalog" {

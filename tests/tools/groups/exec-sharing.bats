@@ -30,7 +30,8 @@ send_spread() { # N PARTITIONS
 all_start() {
         wait_until has_lines "$dir/started" "$1"
         cut -d' ' -f1 "$dir/started" | sort -n | cmp - <(seq "$1")
-        prints_nothing dead value
+        drmqctl dlq list g --json >"$BATS_TEST_TMPDIR/letters"
+        prints_nothing jq "select(.messages > 0 and (.topic | test(\"^$topic(-|$)\")))" "$BATS_TEST_TMPDIR/letters"
 }
 
 @test "four workers start four jobs of one partition, each on its first delivery" {

@@ -260,6 +260,7 @@ teardown_file() { stop_drmqd; }
 }
 
 @test "SIGTERM: of what is atomic nothing is sent" {
+        drmqctl topics create "$topic"
         mkfifo "$BATS_TEST_TMPDIR/in"
         drmq-send "$topic" --atomic <"$BATS_TEST_TMPDIR/in" 2>"$BATS_TEST_TMPDIR/err" &
         sender=$!
