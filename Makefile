@@ -309,7 +309,7 @@ $(B)/tests/unit/raft/test-raft-random: $(B)/obj/tests/unit/raft/test-raft-random
 	$(call say,LINK)$(link)
 
 # A part of a tool, whose nodes the test makes up.
-$(B)/tests/unit/tools/test-gather $(B)/tests/unit/tools/test-members: $(B)/obj/drmqctl/gather.o $(B)/obj/drmqctl/members.o
+$(B)/tests/unit/tools/test-gather: $(B)/obj/drmqctl/gather.o $(B)/obj/drmqctl/members.o
 $(B)/tests/unit/tools/test-bench: $(call objects,drmq-bench/audit.c drmq-bench/samples.c)
 $(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/subscription.o
 $(B)/tests/unit/tools/test-live $(B)/tests/fuzz/replay-live-meter: $(B)/obj/drmq-gateway/live/live-meter.o
@@ -469,7 +469,7 @@ define newline
 endef
 
 .PHONY: check-cluster
-check-cluster: deps-more deps-kafka all
+check-cluster: deps-more deps-kafka all $(planted_daemon)
 	$(call run_tests,$(sort $(wildcard tests/cluster/*.bats)))
 
 .PHONY: check-mirror

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Restarts the running nodes after an upgrade, one at a time, and then the running workers. Before the next node restarts,
-# the cluster must be as healthy as it was before. If it is not, the remaining units keep running the previous version.
+# replication must be as healthy as it was before. If it is not, the remaining units keep running the previous version.
 # deb-systemd-invoke obeys policy-rc.d.
 set -eu
 
@@ -12,11 +12,13 @@ running() { # PATTERN
         systemctl list-units --state=active --plain --no-legend --full "$1" | cut -d ' ' -f 1
 }
 
-# Prints 0 for healthy, 1 for degraded, and 2 for no quorum or unreachable.
+# Prints 0 if replication is healthy, 1 if it is degraded, and 2 for no quorum or unreachable. Other problems do not
+# count: one that only the new version reports must not stop the upgrade, and a lasting one must not hide a replica's lag.
 health() { # UNIT
         name=${1#drmqd@}
         status=0
-        timeout 10 drmqctl -b "/run/drmq/${name%.service}.sock" status >/dev/null 2>&1 || status=$?
+        json=$(timeout 10 drmqctl -b "/run/drmq/${name%.service}.sock" status --json 2>/dev/null) || status=$?
+        case $json in *'"replication_ok":true'*) status=0 ;; esac
         echo $((status > 1 ? 2 : status))
 }
 

@@ -2,6 +2,7 @@
 
 #include "drmq-send/atomic.h"
 
+#include "api/denial.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/text/parse.h"
@@ -56,7 +57,7 @@ int atomic_retry(struct sender *s, const struct drmq_outgoing *m, int r) {
                 a->obstacle = mem_asprintf("%s. It cannot be sent as a transaction either: %s%s",
                                            reason,
                                            drmq_client_error(s->client),
-                                           strstr(drmq_client_error(s->client), "max_timeout")
+                                           client_exceeds_transaction_timeout(s->client)
                                                    ? ". Lower --transaction-timeout"
                                                    : "");
         return r;

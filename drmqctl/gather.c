@@ -24,9 +24,6 @@ struct gathering *gathering_free(struct gathering *g) {
         }
         for (size_t i = 0; i < g->n_clients; i++)
                 drmq_client_free(g->clients[i]);
-        for (size_t i = 0; i < g->n_shortfalls; i++)
-                mem_free(g->shortfalls[i]);
-        mem_free((void *) g->shortfalls);
         mem_free(g->clients);
         mem_free(g->nodes);
         mem_free(g->shards);
@@ -44,7 +41,6 @@ const struct gathered_node *gathering_node(const struct gathering *g, uint64_t n
 
 static int take_nodes(struct gathering *g, const struct drmq_cluster_info *info) {
         g->node_id = info->node_id;
-        g->ignores_peers = info->ignores_peers;
         g->nodes = new0(struct gathered_node, info->n_nodes + 1);
         g->clients = new0(drmq_client *, info->n_nodes + 1);
         if (!g->nodes || !g->clients)
@@ -64,35 +60,11 @@ static int take_nodes(struct gathering *g, const struct drmq_cluster_info *info)
                         .is_metadata_only =
                                 info->labels && streq(info->labels[g->n_nodes].roles, "metadata"),
                         .has_rack = info->labels && info->labels[g->n_nodes].rack[0],
-                        .is_expected =
-                                !n->is_up && n->incarnation == 0 && streq(n->state, "active"),
                 };
                 if (!g->nodes[g->n_nodes].address || !g->nodes[g->n_nodes].state) {
                         g->n_nodes++; /* for gathering_free() */
                         return log_oom();
                 }
-        }
-        return 0;
-}
-
-static int ask_shortfalls(struct gathering *g, drmq_client *c, const uint64_t *only_shard) {
-        const struct drmq_shortfall *all;
-        size_t n;
-        int r;
-
-        r = drmq_shortfalls(c, /* without_node_id= */ 0, &all, &n);
-        if (r < 0)
-                return connect_error(c, r, "Cannot list shards");
-        g->shortfalls = new (char *, n + 1);
-        if (!g->shortfalls)
-                return log_oom();
-
-        for (size_t i = 0; i < n; i++) {
-                if (only_shard && all[i].shard != *only_shard)
-                        continue;
-                g->shortfalls[g->n_shortfalls] = mem_strdup(all[i].text);
-                if (!g->shortfalls[g->n_shortfalls++])
-                        return log_oom();
         }
         return 0;
 }
@@ -203,8 +175,6 @@ int gathering_new(drmq_client *c, const uint64_t *only_shard, struct gathering *
         if (r < 0)
                 return connect_error(c, r, "Cannot list nodes");
         r = take_nodes(g, info);
-        if (r >= 0)
-                r = ask_shortfalls(g, c, only_shard);
         if (r < 0)
                 return r;
 

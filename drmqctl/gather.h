@@ -17,7 +17,6 @@ struct gathered_node {
         char *address, *state;
         bool is_up;
         bool is_data_only, is_metadata_only, has_rack;
-        bool is_expected; /* nobody has come under its number yet, or its place is free again */
 };
 
 struct gathered_shard {
@@ -29,14 +28,11 @@ struct gathered_shard {
 };
 
 struct gathering {
-        uint64_t node_id;   /* who was asked first */
-        bool ignores_peers; /* that node is a one-node cluster but was given --peers or --join */
+        uint64_t node_id; /* who was asked first */
         struct gathered_node *nodes;
         size_t n_nodes;
         struct gathered_shard *shards;
         size_t n_shards;
-        char **shortfalls; /* as drmq_shortfalls() words them */
-        size_t n_shortfalls;
         bool has_silent;    /* one that is up did not answer: the others have less time */
         bool is_first_only; /* there is no quorum, by the first node: the others were not asked */
         drmq_client **clients; /* of nodes, one each at most: hold what shards points to */

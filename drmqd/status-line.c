@@ -4,19 +4,23 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/problems.h"
 #include "base/text/format.h"
 #include "loop/notify.h"
 
 #define INTERVAL_USEC (500 * USEC_PER_MSEC)
 
-static void format_line(const struct broker_summary *s, char dest[static STATUS_LINE_MAX]) {
+static void format_line(const struct broker *b,
+                        const struct broker_summary *s,
+                        char dest[static STATUS_LINE_MAX]) {
         static const char *const prefixes[] = {
-                [BROKER_HEALTHY] = "",
-                [BROKER_DEGRADED] = "Degraded: ",
-                [BROKER_NO_QUORUM] = "No quorum: ",
-                [BROKER_UNAVAILABLE] = "Not fully available: ",
+                [SEVERITY_NONE] = "",
+                [SEVERITY_DEGRADED] = "Degraded: ",
+                [SEVERITY_UNAVAILABLE] = "No quorum: ",
+                [SEVERITY_CRITICAL] = "Not fully available: ",
         };
-        char size[FORMAT_MAX];
+        _cleanup_(problem_list_done) struct problem_list problems = {};
+        char size[FORMAT_MAX], why[STATUS_LINE_MAX - 200];
 
         if (s->is_unborn) {
                 (void) snprintf(dest,
@@ -24,13 +28,15 @@ static void format_line(const struct broker_summary *s, char dest[static STATUS_
                                 "Waiting for other nodes: not part of a cluster yet");
                 return;
         }
+        broker_list_problems(b, &problems);
+        (void) problem_list_format(&problems, why, sizeof(why));
         (void) snprintf(dest,
                         STATUS_LINE_MAX,
                         "%s%s%sRole: %s, term: %" PRIu64 ", topics: %" PRIu64
                         ", log: %s, connections: %" PRIu64,
-                        prefixes[s->condition],
-                        s->problem,
-                        s->problem[0] ? ". " : "",
+                        prefixes[problems.severity],
+                        why,
+                        why[0] ? ". " : "",
                         s->role,
                         s->term,
                         s->n_topics,
@@ -47,7 +53,7 @@ static void update(struct status_line *l) {
 
         broker_summary(l->broker, &summary);
         l->has_connections = summary.n_connections > 0;
-        format_line(&summary, text);
+        format_line(l->broker, &summary, text);
         if (streq(text, l->sent))
                 return;
 

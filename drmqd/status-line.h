@@ -9,7 +9,7 @@
 
 #include "drmqd/core/broker.h"
 
-#define STATUS_LINE_MAX 320u
+#define STATUS_LINE_MAX 640u
 
 struct status_line {
         struct io *io;

@@ -113,9 +113,10 @@ spec:
             periodSeconds: 30
             timeoutSeconds: 8
             failureThreshold: 6
+          # Unlike /health, this keeps a node with a full disk in service, so that consumers can drain it.
           readinessProbe:
             httpGet:
-              path: /health
+              path: /ready
               port: drmq
             periodSeconds: 5
             timeoutSeconds: 4

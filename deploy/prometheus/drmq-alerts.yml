@@ -41,6 +41,19 @@ groups:
             Run "curl http://{{ $labels.instance }}/health" for the cause, and "drmqctl status" for the state of the
             cluster.
 
+      # The excluded codes have rules of their own, or are expected during maintenance. DrmqNodeUnhealthy covers the other severities.
+      - alert: DrmqProblem
+        expr: |-
+          max by (cluster, code) (drmq_problems{job="drmq",severity="degraded",code!~"data-corrupt|replicas-differ|purge-overdue|node-down|node-draining|replica-behind|placement-unmet|schedules-stuck|mirrors-failing|cold-failing|cold-unreadable"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#problem-codes
+          summary: >-
+            Cluster {{ $labels.cluster }} has the problem {{ $labels.code }}.
+          description: >-
+            Run "drmqctl status" for the details and the next step.
+
       - alert: DrmqNodeRestarting
         expr: changes(process_start_time_seconds{job="drmq"}[30m]) >= 3
         labels: {severity: warning}

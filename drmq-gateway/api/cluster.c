@@ -4,34 +4,18 @@
 
 #include <inttypes.h>
 
+#include "api/denial.h"
+#include "api/problems.h"
 #include "base/text/format.h"
 
 #include "drmq-gateway/server/areas.h"
+#include "drmq-gateway/server/problems.h"
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/api/balance.h"
 #include "drmq-gateway/api/replicas.h"
 
-static bool is_missing(const struct drmq_cluster_node *node) {
-        return !node->is_up && !streq(node->state, "removed");
-}
-
-static const char *
-condition(json_t *shards, json_t *shortfalls, const struct drmq_cluster_info *cluster) {
-        bool is_degraded = json_array_size(shortfalls) > 0;
-
-        for (size_t i = 0; i < json_array_size(shards); i++) {
-                json_t *s = json_array_get(shards, i);
-
-                if (json_is_null(json_object_get(s, "leader")))
-                        return "unavailable";
-                if (json_array_size(json_object_get(s, "in_sync")) <
-                            json_array_size(json_object_get(s, "replicas")) ||
-                    json_array_size(json_object_get(s, "impaired")) > 0)
-                        is_degraded = true;
-        }
-        for (size_t i = 0; i < cluster->n_nodes; i++)
-                is_degraded = is_degraded || is_missing(&cluster->nodes[i]);
-        return is_degraded ? "degraded" : "healthy";
+static const char *condition(enum problem_severity worst) {
+        return problem_severity_name(worst == SEVERITY_CRITICAL ? SEVERITY_DEGRADED : worst);
 }
 
 static int add_shortfalls(drmq_client *c, json_t *list) {
@@ -52,6 +36,7 @@ static int add_shortfalls(drmq_client *c, json_t *list) {
 }
 
 static int get_status(struct http_request *q, drmq_client *c) {
+        _cleanup_(problem_list_done) struct problem_list problems = {};
         const struct drmq_cluster_info *cluster;
         json_auto_t *shards = NULL;
         json_auto_t *shortfalls = json_array();
@@ -59,7 +44,9 @@ static int get_status(struct http_request *q, drmq_client *c) {
         json_t *nodes;
         int r;
 
-        r = replicas_load(q, c, &shards);
+        r = client_cluster_problems(c, &problems);
+        if (r >= 0)
+                r = replicas_load(q, c, &shards);
         if (r >= 0)
                 r = add_shortfalls(c, shortfalls);
         if (r >= 0)
@@ -85,9 +72,11 @@ static int get_status(struct http_request *q, drmq_client *c) {
                                                        n->version));
         return http_reply_json(q,
                                200,
-                               json_pack("{ss ss sI si so sO sO}",
+                               json_pack("{ss so ss sI si so sO sO}",
                                          "status",
-                                         condition(shards, shortfalls, cluster),
+                                         condition(problems.severity),
+                                         "problems",
+                                         problems_to_json(&problems),
                                          "cluster_id",
                                          format_id128(id, cluster->cluster_id),
                                          "reported_by",
@@ -128,7 +117,7 @@ static int check_health(struct http_request *q, drmq_client *c) {
 
         /* A gateway without a login of its own is denied. The denial says if a shard of that node has
          * no leader, but the other shards remain unchecked. */
-        if (r == -EPERM && strstr(drmq_client_error(c), " has no leader"))
+        if (r == -EPERM && client_denial_lacks_leader(c))
                 return http_fail(q, 503, "A shard has no leader.");
         if (r == -EPERM)
                 return http_reply_json(
@@ -149,6 +138,23 @@ static int check_health(struct http_request *q, drmq_client *c) {
 
 static int get_health(struct http_request *q) {
         return backend_probe_as_gateway(q, check_health);
+}
+
+/* Without the leader of a data shard, the gateway still serves the other shards. */
+static int check_ready(struct http_request *q, drmq_client *c) {
+        const struct drmq_shard_view *shards;
+        size_t n;
+        const int r = drmq_shards(c, &shards, &n, NULL);
+
+        if (r < 0 && r != -EPERM)
+                return http_fail(q, 503, "No broker is available: %s", drmq_client_error(c));
+        if (r < 0 ? client_lacks_quorum(c) : n == 0 || shards[0].leader == 0)
+                return http_fail(q, 503, "Shard 0 has no leader.");
+        return http_reply_json(q, 200, json_pack("{ss}", "status", "ok"));
+}
+
+static int get_ready(struct http_request *q) {
+        return backend_probe_as_gateway(q, check_ready);
 }
 
 /* The nodes of the list @from that are not in the list @without. */
@@ -258,6 +264,7 @@ static const struct route routes[] = {
         { "GET", "/cluster/status", .work = get_status },
         { "GET", "/health", .handle = get_health, .is_open = true },
         { "OPTIONS", "/health", .handle = get_health, .is_open = true },
+        { "GET", "/ready", .handle = get_ready, .is_open = true },
         { "GET", "/admin/assignment-plan", .work = get_plan },
         {},
 };

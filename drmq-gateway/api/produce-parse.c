@@ -307,14 +307,14 @@ static int parse_json(struct parser *s) {
         int r;
 
         s->stream.depth_max = HTTP_JSON_DEPTH_MAX;
-        s->stream.not_object = "expected an object such as {\"value\":\"hello\"}. " RAW_HINT;
+        s->stream.not_object = "expected an object such as {\"value\":\"hello\"}";
         s->message.headers_max = PRODUCE_HEADERS_MAX;
         while ((r = json_stream_next(&s->stream, &in, &object.p, &object.n)) > 0) {
                 p->is_bulk = p->is_bulk || p->n_messages > 0 || s->stream.element > 0;
                 if (parse_object(s, object) < 0)
                         return -EINVAL;
         }
-        if (r < 0 && p->n_messages == 0 && !strstr(s->stream.error, RAW_HINT)) {
+        if (r < 0 && p->n_messages == 0) {
                 char why[400];
 
                 (void) snprintf(why, sizeof(why), "%.256s. " RAW_HINT, s->stream.error);

@@ -327,6 +327,7 @@ static void run_request(struct job *j, drmq_client *c) {
         int r;
 
         r = q->work(q, c);
+        q->lacks_quorum = r < 0 && client_lacks_quorum(c);
         if (q->status == 0)
                 (void) http_fail_errno(q, r < 0 ? r : -EIO, drmq_client_error(c));
         q->throttled_usec = now_monotonic_usec();

@@ -6,6 +6,7 @@
 #include <netdb.h>
 #include <stdio.h>
 
+#include "api/denial.h"
 #include "auth/token.h"
 #include "base/alloc.h"
 #include "base/logging.h"
@@ -35,7 +36,7 @@ struct login_attempt {
         struct list waiting;
         char host[HOST_BYTES];
         int result;
-        bool is_limited;
+        bool is_limited, lacks_quorum;
         char text[512]; /* the user's name, or the error message */
 };
 
@@ -147,6 +148,7 @@ static void try_login(struct job *j, drmq_client *c) {
         const struct drmq_caller_info *caller;
 
         l->result = drmq_caller(c, &caller);
+        l->lacks_quorum = l->result < 0 && client_lacks_quorum(c);
         l->is_limited = l->result >= 0 && caller->token_right != 0;
         (void) snprintf(l->text,
                         sizeof(l->text),
@@ -176,8 +178,10 @@ static void on_login_done(struct job *j, _unused_ bool has_run) {
                         (void) http_fail(q, 503, "The gateway is stopping.");
                 else if (b->is_verified || (!is_rejected && q->route->works_without_brokers))
                         (void) q->after_login(q);
-                else
+                else {
+                        q->lacks_quorum = l->lacks_quorum;
                         (void) http_fail_errno(q, l->result, l->text);
+                }
         backend_unref(b);
         mem_free(l);
 }

@@ -275,7 +275,7 @@ static void update(struct live_collector *c, bool is_tick) {
         if (is_starting(c, cluster))
                 json_decref(cluster);
         else {
-                (void) json_object_set_new(cluster, "health", live_health(cluster));
+                live_add_health(cluster, &reports);
                 publish_cluster(c, cluster, is_tick);
         }
         if (is_tick)

@@ -26,5 +26,5 @@ json_t *live_percentiles(const struct live_meter *m, enum live_latency which);
 /* Inserts @event into @events by time, unless another node has reported it. Returns whether it did. */
 bool live_merge_event(json_t *events, json_t *event);
 
-/* live-health.c: returns a new {state, text} for a "cluster" message. */
-json_t *live_health(const json_t *cluster);
+/* live-health.c: adds "health" and "problems" to the message of live_merge_cluster(). */
+void live_add_health(json_t *cluster, const struct live_reports *reports);

@@ -55,6 +55,7 @@ void live_report_done(struct live_report *report) {
         json_decref(report->view);
         json_decref(report->status);
         json_decref(report->events);
+        problem_list_done(&report->problems);
         live_meter_done(&report->rates);
         *report = (struct live_report){};
 }
@@ -70,6 +71,9 @@ static void report_move(struct live_report *to, struct live_report *from) {
         to->is_denied = from->is_denied;
         memcpy(to->error, from->error, sizeof(to->error));
         replace(&to->view, &from->view);
+        problem_list_done(&to->problems);
+        to->problems = from->problems;
+        from->problems = (struct problem_list){};
         if (from->status || from->time_usec == 0) {
                 replace(&to->status, &from->status);
                 live_meter_done(&to->rates);
@@ -315,6 +319,8 @@ static int read_report(struct live_probe *p, struct live_report *report) {
                 r = read_shards(p, report);
         if (r >= 0)
                 r = read_nodes(p, report);
+        if (r >= 0)
+                r = client_node_problems(p->client, &report->problems);
         if (r >= 0)
                 report->time_usec = time_usec;
         return r;

@@ -10,6 +10,7 @@
  *      there and are never used by both.
  */
 
+#include "api/problems.h"
 #include "drmq-gateway/backend/credential.h"
 #include "drmq-gateway/live/live-meter.h"
 
@@ -19,6 +20,7 @@ struct live_report {
         json_t *view;     /* {id, cluster_id, nodes, shards} */
         json_t *status;   /* the node's own figures; may be NULL */
         json_t *events;   /* new events; the caller empties the array */
+        struct problem_list problems;
         struct live_meter rates;
         bool has_rates;
         char error[256]; /* why the last attempt failed */

@@ -96,6 +96,7 @@ struct http_request {
         const struct route *route;
         char *param_text, *own_path;
         bool has_url_token, is_problem_event;
+        bool lacks_quorum; /* according to the client of a job that has failed */
         const char *params[HTTP_PARAMS_MAX];
         const char *allowed_origin;
         json_t *json;

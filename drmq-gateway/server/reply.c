@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "api/denial.h"
 #include "auth/token.h"
 #include "base/alloc.h"
 
@@ -86,7 +87,8 @@ static bool status_is_retriable(unsigned status) {
 }
 
 json_t *http_problem(unsigned status, const char *detail) {
-        /* A broker tells an anonymous client how the command-line tools log in. */
+        /* A broker tells an anonymous client how the command-line tools log in. Its error code is also
+         * used where a login would not help, so only this sentence, which must not change, identifies the case. */
         const char *advice = status == 403 ? strstr(detail, ". Log in with DRMQ_USER") : NULL;
         char text[DETAIL_MAX];
 
@@ -236,10 +238,9 @@ unsigned http_status_of_errno(int error) {
         }
 }
 
-/* No errno tells this apart from other outages, so the messages of libdrmq and of the nodes have to. */
-static bool says_no_quorum(const char *text) {
-        return strstr(text, "the cluster may have no quorum") ||
-               strstr(text, "Shard 0 has no reachable leader");
+static bool lacks_quorum(struct http_request *q) {
+        return q->lacks_quorum ||
+               (!q->is_in_pool && q->client && client_lacks_quorum(http_client(q)));
 }
 
 int http_fail_errno(struct http_request *q, int error, const char *text) {
@@ -248,7 +249,7 @@ int http_fail_errno(struct http_request *q, int error, const char *text) {
         if (!text || !*text)
                 text = strerrordesc_np(-error) ?: "unknown error";
         problem = http_problem(http_status_of_errno(error), text);
-        if (http_status_of_errno(error) == 503 && says_no_quorum(text))
+        if (http_status_of_errno(error) == 503 && lacks_quorum(q))
                 (void) json_object_set_new(problem, "no_quorum", json_true());
         (void) http_reply_problem(q, problem);
         return error;

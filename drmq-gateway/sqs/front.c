@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 
+#include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/server/server.h"
 #include "drmq-gateway/sqs/sqs.h"
@@ -133,11 +134,12 @@ int sqs_fail(struct http_request *q, const char *code, const char *format, ...) 
 }
 
 static void reply_problem(struct http_request *q, unsigned status, const char *detail) {
-        const char *advice = status == 401 ? strstr(detail, "Log in with HTTP Basic") : NULL;
         const char *code = sqs_code_of_status(status);
         char text[1200];
 
-        if (advice) {
+        if (status == 401 && q->backend && q->backend->credential.kind == CREDENTIAL_ANONYMOUS) {
+                /* The advice for HTTP clients is replaced by that for SDKs. */
+                const char *advice = strstr(detail, "Log in with HTTP Basic") ?: detail;
                 /* The caller is anonymous, so a session token was taken for a placeholder. */
                 const bool has_token = *(http_header(q, "X-Amz-Security-Token") ?: "");
 

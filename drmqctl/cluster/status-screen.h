@@ -7,6 +7,7 @@
  * the end. Scripts get the complete record of status.c instead.
  */
 
+#include "base/problems.h"
 #include "drmqctl/members.h"
 
 /* The buffer size for the list of problems, which then takes at most four lines. */
@@ -14,6 +15,7 @@
 
 struct status_screen {
         const char *state;
+        const struct problem *worst; /* NULL if there is none */
         const char *durability;
         const struct drmq_node_info *node;
         const struct output *nodes;

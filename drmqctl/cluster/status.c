@@ -2,7 +2,6 @@
 
 /* drmqctl status: how the node is that answers, and its cluster. */
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -13,16 +12,12 @@
 #include "cli/exit-code.h"
 #include "drmqctl/gather.h"
 #include "drmqctl/members.h"
+#include "drmqctl/cluster/problems.h"
 #include "drmqctl/cluster/status-screen.h"
 #include "drmqctl/view.h"
 
 /* The limit of the list of problems in a pipe and in JSON. */
 #define PROBLEMS_MAX ((size_t) 64 << 10)
-/* A cluster that is settling gets one second, so that a routine leader change does not show as degraded. */
-#define SETTLE_TRIES 20u
-#define SETTLE_PAUSE_USEC (50 * USEC_PER_MSEC)
-/* A leader that has just lost its majority still seems healthy, but answers no request that needs one. */
-#define LEADERS_WAIT_USEC (5 * USEC_PER_SEC)
 
 static const struct output_column shard_columns[] = {
         { "SHARD", "shard", OUTPUT_NUMBER },
@@ -81,24 +76,12 @@ static const struct output_column node_columns[] = {
         { "Open to the network", "open", OUTPUT_YES_NO },
         { NULL, "no_quorum_usec", OUTPUT_DURATION },
         { NULL, "below_majority", OUTPUT_NUMBER },
+        { NULL, "replication_ok", OUTPUT_YES_NO },
+        { NULL, "problems", OUTPUT_LIST },
         { "Shards", "shards", OUTPUT_LIST },
         { "Nodes", "nodes", OUTPUT_LIST },
         { "Replicas", "replicas", OUTPUT_LIST },
 };
-
-/* What is wrong with a replica, in words; NULL: nothing, or what the judgement of the cluster
- * tells. */
-static const char *trouble(const struct drmq_shard_info *s) {
-        if (s->n_damaged_regions > 0)
-                return "has corrupt data";
-        if (s->differs)
-                return "differs from another replica";
-        if (s->is_short_of_space)
-                return "rejects messages because disk space is low";
-        if (!s->is_writable && streq(s->role, "leader"))
-                return "rejects messages";
-        return NULL;
-}
 
 /* What a power cut takes of what was acknowledged. */
 static const char *describe_sync(const char *sync, char *dest, size_t n_dest) {
@@ -120,7 +103,7 @@ static const char *describe_sync(const char *sync, char *dest, size_t n_dest) {
 
 /* What is told of the cluster: made before the node is asked for itself, over the one connection. */
 struct summary {
-        struct findings findings; /* owns its buffer */
+        struct problem_list problems;
         uint64_t no_quorum_usec, n_below_majority;
         struct output *nodes, *members;
         struct shard_summary *shards;
@@ -128,116 +111,10 @@ struct summary {
 };
 
 static void summary_done(struct summary *s) {
-        s->findings.dest = mem_free(s->findings.dest);
+        problem_list_done(&s->problems);
         s->nodes = output_free(s->nodes);
         s->members = output_free(s->members);
         s->shards = mem_free(s->shards);
-}
-
-static void find_node_trouble(const struct drmq_node_info *n, struct findings *f) {
-        for (size_t i = 0; i < n->n_shards; i++) {
-                const char *what = trouble(&n->shards[i]);
-
-                if (what)
-                        findings_add(f,
-                                     CLUSTER_DEGRADED,
-                                     "shard %" PRIu64 " %s",
-                                     n->shards[i].shard,
-                                     what);
-        }
-        if (n->security_problem[0])
-                findings_add(f, CLUSTER_DEGRADED, "%s", n->security_problem);
-}
-
-/* An older node cannot report this, and the next request shows any other failure. */
-static void find_corrupt_nodes(drmq_client *client, struct findings *f) {
-        const struct drmq_scrub_info *info;
-
-        if (drmq_scrub(client, /* start= */ false, &info) < 0)
-                return;
-        for (size_t i = 0; i < info->n_corrupt_nodes; i++)
-                findings_add(f,
-                             CLUSTER_DEGRADED,
-                             "node %" PRIu64 " has corrupt data",
-                             info->corrupt_nodes[i]);
-}
-
-static int find_stuck_schedules(drmq_client *client, struct findings *f) {
-        const struct drmq_schedule_info *infos;
-        size_t n, n_stuck = 0;
-        const int r = drmq_schedules_list(client, /* name= */ NULL, &infos, &n);
-
-        for (size_t i = 0; r >= 0 && i < n; i++)
-                n_stuck += infos[i].state == DRMQ_SCHEDULE_BLOCKED ||
-                           infos[i].state == DRMQ_SCHEDULE_SUSPENDED;
-        if (n_stuck > 0)
-                findings_add(f,
-                             CLUSTER_DEGRADED,
-                             "%zu schedule%s cannot fire (see drmqctl schedules list)",
-                             n_stuck,
-                             n_stuck == 1 ? "" : "s");
-        return r;
-}
-
-static int find_failing_mirrors(drmq_client *client, struct findings *f) {
-        const struct drmq_mirror *all;
-        size_t n, n_failing = 0;
-        const int r = drmq_mirrors_list(client, &all, &n);
-
-        for (size_t i = 0; r >= 0 && i < n; i++)
-                n_failing += all[i].problem[0] != '\0';
-        if (n_failing > 0)
-                findings_add(f,
-                             CLUSTER_DEGRADED,
-                             "%zu mirror%s not being copied (see drmqctl mirrors list)",
-                             n_failing,
-                             n_failing == 1 ? " is" : "s are");
-        return r;
-}
-
-/* Takes the result of a listing, and returns whether the leaders have answered. An older cluster, or a user
- * without the right, is not a problem. A leader that only this client cannot reach does not degrade the cluster. */
-static bool check_listing(drmq_client *client, int r, const char *what, struct findings *f) {
-        const int code = exit_code_of(r);
-
-        if (code == EXIT_TIMED_OUT || code == EXIT_UNREACHABLE) {
-                log_warning("Cannot check the schedules and mirrors: %s",
-                            drmq_client_error(client));
-                return false;
-        }
-        if (code == EXIT_FAILED && r != -EOPNOTSUPP)
-                findings_add(f,
-                             CLUSTER_DEGRADED,
-                             "the %s cannot be listed (%s)",
-                             what,
-                             drmq_client_error(client));
-        return true;
-}
-
-/* Only the leaders know these problems, so they are asked only in a cluster that is otherwise healthy. */
-static void ask_leaders(const struct view *v, struct findings *f) {
-        drmq_client *c = v->client;
-
-        if (f->health != CLUSTER_HEALTHY)
-                return;
-        (void) drmq_client_set_timeout(c, MIN(v->timeout_usec, LEADERS_WAIT_USEC));
-        if (check_listing(c, find_stuck_schedules(c, f), "schedules", f))
-                (void) check_listing(c, find_failing_mirrors(c, f), "mirrors", f);
-        (void) drmq_client_set_timeout(c, v->timeout_usec);
-}
-
-/* Returns "healthy", "degraded: node 3 is down, …" or "no quorum: …" as a new string, or NULL. */
-static char *describe_state(const struct findings *f, bool is_screen) {
-        static const char *const names[] = {
-                [CLUSTER_HEALTHY] = "healthy",
-                [CLUSTER_DEGRADED] = "degraded: ",
-                [CLUSTER_NO_QUORUM] = "no quorum: ",
-        };
-
-        return mem_asprintf("%s%s%s",
-                            names[f->health],
-                            f->dest,
-                            is_screen && f->n_omitted > 0 ? " (see --json)" : "");
 }
 
 static struct output *shard_rows(const struct drmq_node_info *n) {
@@ -360,36 +237,25 @@ add_node(struct output *o, const struct drmq_node_info *n, struct summary *s, co
         output_number(o, n->is_open);
         output_number(o, s->no_quorum_usec);
         output_number(o, s->n_below_majority);
+        output_number(o,
+                      !(s->problems.flags & PROBLEM_AFFECTS_REPLICATION) &&
+                              s->problems.n_omitted == 0);
+        output_list(o, problems_rows(&s->problems));
         output_list(o, shard_rows(n));
         output_list(o, TAKE_PTR(s->nodes));
         output_list(o, TAKE_PTR(s->members));
 }
 
-static int gather_settled(drmq_client *c, struct gathering **ret) {
-        for (unsigned i = 0;; i++) {
-                int r = gathering_new(c, /* only_shard= */ NULL, ret);
-
-                if (r < 0 || i == SETTLE_TRIES || (*ret)->has_silent || !members_are_settling(*ret))
-                        return r;
-                *ret = gathering_free(*ret);
-                (void) usleep(SETTLE_PAUSE_USEC);
-        }
-}
-
-static int summarise(const struct view *v, size_t n_problems_max, struct summary *ret) {
+static int summarise(const struct view *v, struct summary *ret) {
         _cleanup_(gathering_freep) struct gathering *g = NULL;
-        char *problems;
         int r;
 
-        r = gather_settled(v->client, &g);
+        r = client_cluster_problems(v->client, &ret->problems);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot get the status");
+        r = gathering_new(v->client, /* only_shard= */ NULL, &g);
         if (r < 0)
                 return r;
-
-        problems = new (char, n_problems_max);
-        if (!problems)
-                return log_oom();
-        findings_init(&ret->findings, problems, n_problems_max);
-        members_find(g, g->node_id, &ret->findings);
 
         ret->shards = new (struct shard_summary, g->n_shards + 1);
         if (!ret->shards)
@@ -420,6 +286,7 @@ static int show_screen(const struct drmq_node_info *n, const struct summary *s, 
 
         return status_screen_show(&(const struct status_screen){
                 .state = state,
+                .worst = s->problems.all,
                 .durability = describe_sync(n->sync, durable, sizeof(durable)),
                 .node = n,
                 .nodes = s->nodes,
@@ -440,28 +307,25 @@ int status_show(char **args, size_t n_args, void *userdata) {
         (void) args;
         (void) n_args;
 
-        r = summarise(v, is_screen ? STATUS_SCREEN_PROBLEMS_MAX : PROBLEMS_MAX, &s);
+        r = summarise(v, &s);
         if (r < 0)
                 return r;
-        find_corrupt_nodes(v->client, &s.findings);
-        ask_leaders(v, &s.findings);
         r = drmq_status(v->client, &n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot get the status");
 
-        find_node_trouble(n, &s.findings);
-        state = describe_state(&s.findings, is_screen);
+        state = new (char, PROBLEMS_MAX);
         if (!state)
                 return log_oom();
+        if (!problems_state(
+                    &s.problems, state, is_screen ? STATUS_SCREEN_PROBLEMS_MAX : PROBLEMS_MAX) &&
+            is_screen)
+                (void) snprintf(
+                        state + strlen(state), PROBLEMS_MAX - strlen(state), " (see --json)");
         r = is_screen ? show_screen(n, &s, state) : show_record(v, n, &s, state);
         if (r < 0)
                 return r;
-        switch (s.findings.health) {
-        case CLUSTER_NO_QUORUM:
+        if (s.problems.severity == SEVERITY_UNAVAILABLE)
                 return EXIT_UNREACHABLE;
-        case CLUSTER_DEGRADED:
-                return EXIT_FAILED;
-        default:
-                return EXIT_DONE;
-        }
+        return s.problems.severity == SEVERITY_NONE ? EXIT_DONE : EXIT_FAILED;
 }

@@ -21,6 +21,7 @@
 #include "drmqctl/gather.h"
 #include "drmqctl/members.h"
 #include "drmqctl/cluster/meter.h"
+#include "drmqctl/cluster/problems.h"
 #include "drmqctl/cluster/top-screen.h"
 #include "drmqctl/view.h"
 
@@ -123,13 +124,6 @@ static int source_update(struct source *s, const struct gathered_node *n) {
 /* @ret: returns new: the rows of all replicas. */
 static int look_at_cluster(struct top *t, struct output **ret) {
         _cleanup_(gathering_freep) struct gathering *g = NULL;
-        static const char *const names[] = {
-                [CLUSTER_HEALTHY] = "healthy",
-                [CLUSTER_DEGRADED] = "degraded: ",
-                [CLUSTER_NO_QUORUM] = "no quorum: ",
-        };
-        char why[STATE_MAX - 16];
-        enum cluster_health health;
         int r;
 
         r = gathering_new(t->view->client, /* only_shard= */ NULL, &g);
@@ -151,9 +145,6 @@ static int look_at_cluster(struct top *t, struct output **ret) {
                         s->n_leads += g->shards[k].leader_node_id == s->node_id;
         }
 
-        health = members_judge(g, /* but= */ 0, why, sizeof(why));
-        (void) snprintf(t->state, sizeof(t->state), "%s%s", names[health], why);
-        t->has_quorum = health != CLUSTER_NO_QUORUM;
         *ret = members_rows(g);
         return *ret ? 0 : log_oom();
 }
@@ -496,8 +487,8 @@ static int look_at_groups(struct top *t, struct group_sums *sums) {
                 r = sum_shared(survey, sums);
                 if (r >= 0)
                         r = sum_single(survey, sums);
-        } else if (!t->has_quorum && error_is_unavailable(r))
-                r = 0;
+        } else if (!t->has_quorum && r != -ECANCELED)
+                r = 0; /* the state names the cause */
         else
                 r = connect_error(c, r, "Cannot list groups");
         (void) drmq_client_set_timeout(c, t->timeout_usec);
@@ -575,6 +566,7 @@ static int look(struct top *t, size_t n_lines, struct output **ret) {
                 { "Time", "time", OUTPUT_TIME },
                 { "State", "state", OUTPUT_TEXT },
                 { NULL, "groups_complete", OUTPUT_YES_NO },
+                { NULL, "problems", OUTPUT_LIST },
                 { "Nodes", "nodes", OUTPUT_LIST },
                 { "Replicas", "replicas", OUTPUT_LIST },
                 { "Topics", "topics", OUTPUT_LIST },
@@ -583,12 +575,18 @@ static int look(struct top *t, size_t n_lines, struct output **ret) {
         _cleanup_(output_freep) struct output *replicas = NULL;
         _cleanup_(mem_freep) struct topic_traffic *topics = NULL;
         _cleanup_(group_sums_done) struct group_sums groups = {};
+        _cleanup_(problem_list_done) struct problem_list problems = {};
         ssize_t n_topics;
         int64_t time_ms;
         struct room wanted, room;
         struct output *o;
         int r;
 
+        r = client_cluster_problems(t->view->client, &problems);
+        if (r < 0)
+                return connect_error(t->view->client, r, "Cannot get the status");
+        (void) problems_state(&problems, t->state, sizeof(t->state));
+        t->has_quorum = problems.severity != SEVERITY_UNAVAILABLE;
         r = look_at_cluster(t, &replicas);
         if (r < 0)
                 return r;
@@ -623,6 +621,7 @@ static int look(struct top *t, size_t n_lines, struct output **ret) {
         output_time(o, time_ms);
         output_text(o, t->state);
         output_number(o, t->has_all_groups);
+        output_list(o, problems_rows(&problems));
         output_list(o, node_rows(t, room.n_nodes));
         output_list(o, TAKE_PTR(replicas));
         output_list(o, topic_rows(t, topics, room.n_topics));

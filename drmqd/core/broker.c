@@ -992,6 +992,10 @@ bool broker_has_others(const struct broker *b) {
         return false;
 }
 
+void broker_list_problems(const struct broker *b, struct problem_list *l) {
+        broker_problems(b, l);
+}
+
 void broker_summary(const struct broker *b, struct broker_summary *ret) {
         const struct shard *data;
 
@@ -1011,7 +1015,6 @@ void broker_summary(const struct broker *b, struct broker_summary *ret) {
                 .is_unborn = cluster_is_unborn(b),
                 .ignores_peers = broker_ignores_peers(b),
         };
-        ret->condition = broker_condition(b, ret->problem, sizeof(ret->problem));
         for (size_t i = 0; i < b->n_shards; i++) {
                 struct shard_log_stats stats;
 

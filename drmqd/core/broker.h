@@ -80,7 +80,9 @@ struct broker_summary {
         bool is_writable;   /* no shard's end is damaged, with nobody to ask */
         bool is_unborn;     /* it belongs to no cluster yet, and waits for others */
         bool ignores_peers; /* other nodes are configured, but the directory is a one-node cluster */
-        enum broker_condition condition;
-        char problem[BROKER_PROBLEM_MAX]; /* empty if the node is healthy */
 };
 void broker_summary(const struct broker *b, struct broker_summary *ret);
+
+struct problem_list;
+/* Adds the problems that this node knows of to @l. */
+void broker_list_problems(const struct broker *b, struct problem_list *l);

@@ -57,9 +57,13 @@ struct drmq_client {
                 answer_body; /* borrow, while the on_answer() of client_call() runs */
         bool is_in_doubt;    /* then too: an attempt before may have been carried out */
         char text[CALL_TEXT_MAX];
+        /* Those of the call whose error is in text. client_say() resets them. */
+        uint32_t error_code;
+        Drmq__Proto__Leaders leaders;
 };
 
 void client_say(drmq_client *c, const char *format, ...) _printf_(2, 3);
+void client_say_of_call(drmq_client *c, const struct call *call, const char *text);
 /* What they say. Return: -ENOMEM; -EPROTO. */
 int client_no_memory(drmq_client *c);
 int client_no_sense(drmq_client *c);

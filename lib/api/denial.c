@@ -7,3 +7,19 @@
 bool client_is_denied(const drmq_client *c) {
         return roster_is_denied(c->roster);
 }
+
+bool client_lacks_quorum(const drmq_client *c) {
+        return c->leaders == DRMQ__PROTO__LEADERS__LEADERS_LACK_METADATA ||
+               (!roster_is_up(c->roster) && session_awaits_quorum(roster_main(c->roster)));
+}
+
+bool client_denial_lacks_leader(const drmq_client *c) {
+        /* Nodes before version 0.5.0 report this only in the text. */
+        if (c->leaders == DRMQ__PROTO__LEADERS__LEADERS_UNSTATED)
+                return strstr(c->text, " has no leader");
+        return c->leaders != DRMQ__PROTO__LEADERS__LEADERS_KNOWN;
+}
+
+bool client_exceeds_transaction_timeout(const drmq_client *c) {
+        return c->error_code == DRMQ_ERROR_TRANSACTION_TIMEOUT;
+}

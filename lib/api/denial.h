@@ -8,3 +8,11 @@
 /* Whether the last attempt to connect ended with a rejected login, or with a node that does not admit the
  * client. It does no I/O. */
 bool client_is_denied(const drmq_client *c);
+
+/* Causes of the last error that its errno does not show. */
+
+/* The nodes that responded know no leader of shard 0. */
+bool client_lacks_quorum(const drmq_client *c);
+/* The node that denied drmq_shards() knows no leader for one of its shards. */
+bool client_denial_lacks_leader(const drmq_client *c);
+bool client_exceeds_transaction_timeout(const drmq_client *c);

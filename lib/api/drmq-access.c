@@ -11,7 +11,7 @@
 #define LIST(name) DRMQ__PROTO__ACCESS_LIST__ACCESS_##name
 
 static int explain(drmq_client *c, int r) {
-        if (r == -EOPNOTSUPP && strstr(c->text, "requests of type"))
+        if (r == -EOPNOTSUPP && c->error_code == DRMQ_ERROR_UNKNOWN_TYPE)
                 client_say(c, "the node does not support users and permissions; upgrade it");
         return r;
 }

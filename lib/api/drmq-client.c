@@ -124,6 +124,14 @@ void client_say(drmq_client *c, const char *format, ...) {
         va_start(ap, format);
         (void) vsnprintf(c->text, sizeof(c->text), format, ap);
         va_end(ap);
+        c->error_code = DRMQ_ERROR_NONE;
+        c->leaders = DRMQ__PROTO__LEADERS__LEADERS_UNSTATED;
+}
+
+void client_say_of_call(drmq_client *c, const struct call *call, const char *text) {
+        client_say(c, "%s", text);
+        c->error_code = call->code;
+        c->leaders = call->leaders;
 }
 
 int client_no_memory(drmq_client *c) {
@@ -608,7 +616,7 @@ static void on_call_done(
         struct client_call *cc = userdata;
 
         if (r < 0)
-                client_say(cc->client, "%s", text);
+                client_say_of_call(cc->client, c, text);
         cc->client->answer_table = c->table;
         cc->client->answer_body = c->body;
         cc->client->is_in_doubt = c->in_doubt;

@@ -72,7 +72,7 @@ static void on_response(struct call *call,
         if (e->code == DRMQ_ERROR_UNKNOWN_TYPE)
                 client_say(c, "the broker does not support transactions; upgrade drmqd");
         else if (r < 0)
-                client_say(c, "%s", text);
+                client_say_of_call(c, call, text);
         else if (m->shard == 0 || m->shard >= ROSTER_ANY || m->producer_id < 0 || m->epoch < 0 ||
                  m->epoch > INT16_MAX)
                 e->result = client_no_sense(c);

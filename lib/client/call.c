@@ -147,6 +147,19 @@ void answer_on_refused(const struct frame *f,
         roster_on_refused(c, shard, s, m ? ((struct answer *) m)->error : NULL);
 }
 
+static Drmq__Proto__Leaders leaders_of(const struct frame *f) {
+        _cleanup_(message_freep) void *m = NULL;
+        const Drmq__Proto__Error *e;
+
+        if (f->type != FRAME_ERROR ||
+            message_unpack(&drmq__proto__error_response__descriptor, f->header, &m) < 0)
+                return DRMQ__PROTO__LEADERS__LEADERS_UNSTATED;
+        e = ((struct answer *) m)->error;
+        return e->code == DRMQ_ERROR_NOT_LEADER && e->shard == 0 && e->leader_node_id == 0
+                       ? DRMQ__PROTO__LEADERS__LEADERS_LACK_METADATA
+                       : e->leaders;
+}
+
 static void call_end(struct call *c, int r, const char *text, const ProtobufCMessage *answer) {
         call_cancel(c);
         c->on_done(c, r, text, answer, c->userdata); /* I2 */
@@ -279,6 +292,7 @@ on_request_done(struct session_request *q, int r, const struct frame *answer, vo
                          NULL);
                 return;
         }
+        c->leaders = leaders_of(answer);
         row = code == DRMQ_ERROR_NONE && c->target < ROSTER_ANY ? answer_row_error(c->type, m)
                                                                 : NULL;
         if (row) {
@@ -436,6 +450,7 @@ int call_start_with(struct call *c,
         c->type = type;
         c->answer_descriptor = answer_descriptor;
         c->code = DRMQ_ERROR_NONE;
+        c->leaders = DRMQ__PROTO__LEADERS__LEADERS_UNSTATED;
         c->header_bytes = w.size;
         c->sent_table = table;
         c->header = TAKE_PTR(w.data);

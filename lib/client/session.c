@@ -197,6 +197,13 @@ int session_describe(const struct session *s, char *dest, size_t n_dest) {
         return bootstrap_describe(&s->bootstrap, dest, n_dest);
 }
 
+bool session_awaits_quorum(const struct session *s) {
+        for (size_t i = 0; i < s->bootstrap.n; i++)
+                if (s->bootstrap.errors[i] == -EAGAIN)
+                        return true;
+        return false;
+}
+
 usec_t session_heard_usec(const struct session *s) {
         return s->heard_usec;
 }

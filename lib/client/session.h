@@ -118,6 +118,8 @@ void session_set_throttle(struct session *s, struct throttle *throttle);
  * pause. @error: a negative errno, or 0 once the node has let the client in. */
 void session_set_denial(struct session *s, int error, const char *text);
 bool session_is_denied(const struct session *s);
+/* Whether a node could not verify the login at the last attempt, because it knows no leader of shard 0. */
+bool session_awaits_quorum(const struct session *s);
 /* Whether it is connected to a Unix socket. */
 bool session_is_local(const struct session *s);
 /* Before session_connect(): each of those is one attempt. */

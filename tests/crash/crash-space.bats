@@ -143,7 +143,7 @@ n_log_bytes() {
                 wait_acked 3000
                 # once to the reserve, once to the last byte
                 fill $((i % 2 * 8 * 1024 * 1024))
-                until_status "^State.*degraded.*space"
+                until_status "^State.*degraded.*rejects writes.*disk"
                 n=$(acked)
 
                 # what is there is read; while there is a reserve, positions move and topics go
@@ -258,7 +258,7 @@ n_log_bytes() {
         done
         fill $((20 << 20))
         yes "$(seq -f 'SECRET-%0500.0f' 1)" | drmq-send flood --timeout 1s || true
-        until_status "^State.*degraded.*space"
+        until_status "^State.*degraded.*rejects writes.*disk"
 
         drmqctl topics purge flood --yes
         drmq-send "$topic" 1001 --timeout 60s

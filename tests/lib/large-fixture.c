@@ -24,17 +24,17 @@ void large_fixture_run(struct large_fixture *f, usec_t usec) {
 
 void large_fixture_wait_healthy(struct large_fixture *f) {
         const usec_t until = sim_world_now(f->world) + WAIT_USEC;
-        char why[BROKER_PROBLEM_MAX];
+        char why[256];
 
         for (unsigned i = 0; i < f->n_servers;) {
                 const struct broker *b = f->servers[i].broker;
 
-                if (!b || broker_condition(b, why, sizeof(why)) == BROKER_HEALTHY) {
+                if (!b || (broker_health(b, why, sizeof(why)) && streq(why, "ok"))) {
                         i++;
                         continue;
                 }
                 if (sim_world_now(f->world) >= until)
-                        ASSERT_STREQ(why, "");
+                        ASSERT_STREQ(why, "ok");
                 large_fixture_run(f, 5 * STEP_USEC);
                 i = 0;
         }

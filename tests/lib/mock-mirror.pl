@@ -8,7 +8,7 @@
 #     config=MS sets Kafka's lock duration for the group named TOPIC; without MS, removes it
 #     exit=LAG  reports that lag, as a mirror that exits
 #     run=LAG   reports that lag until the topic is promoted
-#     fail=CODE relays one client from the socket ./relay, and answers its requests for mirrors with that error
+#     fail      reports that the source is unreachable
 use strict;
 use warnings;
 use IO::Socket::UNIX;
@@ -108,30 +108,6 @@ sub report {
         return decode(call(REPORT, string(1, $report . ($check ? chr(7 << 3 | 1) . $check : '')))->{2});
 }
 
-sub relay {
-        my ($code) = @_;
-        my $listener = IO::Socket::UNIX->new(Local => 'relay.new', Listen => 1) or die "Cannot listen: $!\n";
-
-        rename 'relay.new', 'relay';
-        my $client = $listener->accept;
-        read($client, my $greeting, 8);
-        print $client "DRMQ\x01\x01\x00\x00";
-        while (read $client, my $request, 32) {
-                my ($length, $type, $id) = unpack 'V x8 v x2 Q<', $request;
-
-                read $client, $request, $length - 32, 32;
-                if ($type == MIRRORS) {
-                        print $client frame(0, 1, $id, string(1, number(1, $code) . string(2, 'mock failure')));
-                        next;
-                }
-                print $socket $request;
-                my $prelude = take(32);
-                print $client $prelude, take(unpack('V', $prelude) - 32);
-        }
-        unlink 'relay';
-        return;
-}
-
 alarm 120;
 print $socket "DRMQ\x01\x01\x00\x00";
 take(8);
@@ -142,7 +118,7 @@ for (@steps) {
         create_topics(map { "$topic-$_" } 1 .. $n) if $step eq 'empty';
         report($n, 1) if $step eq 'exit';
         call(CONFIG, string(1, $topic) . string(2, string(1, 'share.record.lock.duration.ms') . string(2, $n))) if $step eq 'config';
-        relay($n) if $step eq 'fail';
+        call(REPORT, string(1, string(1, $topic) . number(2, 1) . string(6, 'no source'))) if $step eq 'fail';
         next if $step ne 'run';
         for (my $mirror = report($n, 0); $mirror->{2} == MIRRORING; $mirror = report($n, 0, $mirror->{10})) {
                 select undef, undef, undef, 0.2;

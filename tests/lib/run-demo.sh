@@ -73,7 +73,7 @@ pid=$!
 echo "$pid" >"$run/drmqd.pid"
 
 deadline=$((SECONDS + 30))
-until "$bin/drmqctl" status --timeout 1s >/dev/null 2>&1; do
+until [[ $("$bin/drmqctl" status --json --timeout 1s 2>/dev/null) == *'"replication_ok":true'* ]]; do
         if [ ! -e "/proc/$pid" ] || [ "$SECONDS" -ge "$deadline" ]; then
                 echo "The node did not start. Its log is $run/drmqd.log:" >&2
                 cat "$run/drmqd.log" >&2

@@ -45,6 +45,13 @@ called() { # LINE...
                 'b.sock 1' 'restart drmqd@b.service' 'b.sock 1' 'restart drmq-worker@w.service'
 }
 
+@test "a problem that does not affect replication neither stops the upgrade nor hides a lagging replica" {
+        # The list now has the values of replication_ok.
+        mock drmqctl 'ok=$(head -n 1 statuses); sed -i 1d statuses; echo "$ok" >>calls; echo "{\"replication_ok\":$ok}"; exit 1'
+        upgrade true false true true true
+        called true 'restart drmqd@a.service' false true true 'restart drmqd@b.service' true 'restart drmq-worker@w.service'
+}
+
 @test "if a node does not come back, the other units keep running" {
         touch drmqd@a.service.fails
         upgrade 0

@@ -33,6 +33,7 @@ rows() {
         cat <<'EOF'
 GET /health open 200
 OPTIONS /health open 200
+GET /ready open 200
 GET /openapi.json open 200
 POST /session open 204 {"user":"app","password":"the secret of app"}
 GET /session 200 200

@@ -151,7 +151,7 @@ is_intact() { # NODE LAST
         cluster_wait_leader 1
         run_timeout drmqctl status
         expect 1
-        grep -q 'shard 1 has corrupt data' <<<"$output"
+        grep -q 'shard 1 has corrupt regions' <<<"$output"
 
         drmqctl topics purge kept --yes
         wait_until drmqctl clean --wait
@@ -226,7 +226,7 @@ is_intact() { # NODE LAST
         run_timeout drmq-recv kept -e
         [ "$status" -ne 0 ]
         says corrupt
-        is_reported() { drmqctl -b "$(cluster_address 1)" status | grep -q 'node 2 has corrupt data'; }
+        is_reported() { drmqctl -b "$(cluster_address 1)" status | grep -q 'node 2 reports that shard 1 has corrupt'; }
         run_timeout drmqctl scrub start --wait --json
         expect 1
         jq -es 'all(.corruption | length == 1 and .[0].lost)' <<<"$output"

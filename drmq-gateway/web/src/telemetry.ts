@@ -94,11 +94,21 @@ export interface ClusterEvent {
   observer: number;
 }
 
+export interface ClusterProblem {
+  code: string;
+  severity: "degraded" | "critical" | "unavailable";
+  node: number | null;
+  shard: number | null;
+  text: string;
+  action: string;
+}
+
 export interface Cluster {
   type: "cluster";
   time_ms: number;
   cluster_id: string;
   health: { state: "healthy" | "degraded" | "no-quorum"; text: string };
+  problems: ClusterProblem[];
   topics: number;
   partitions: number;
   nodes: ClusterNode[];

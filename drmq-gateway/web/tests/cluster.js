@@ -54,7 +54,7 @@ await scenario("", async (page) => {
 
   const [second, third] = (await shell("cluster_live")).split("\n");
   await shell(`cluster_kill ${second}`);
-  await shows(health, /Unavailable\s+2 of 2 shards have no leader/);
+  await shows(health, /Unavailable\s+Shard 0 has no leader, shard 1 has no leader/);
   await page.locator(".crown.vacant").first().waitFor();
   await page.locator(`[data-node="${third}"] [data-role="candidate"]`).first().waitFor();
 

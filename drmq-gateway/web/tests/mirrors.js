@@ -31,7 +31,7 @@ await scenario("", async (page) => {
   await page.getByRole("link", { name: "Overview" }).click();
   await shows(attention, /nothing is stuck/);
   await shell("mv bucket away; touch bucket; drmq-send orders 12; drmqctl cold flush");
-  await shows(attention, /Cold storage is failing: \S/);
+  await shows(attention, /cold-failing shard \d cannot use the bucket.*drmqctl cold status/);
   await shell("drmqctl schedules add large orders --every 1s --value $(printf %02000d 0); drmqctl topics alter orders --max-message-bytes 1K");
   await shows(attention, /large cannot fire: \S/);
   await fitsPhone(page, "attention");

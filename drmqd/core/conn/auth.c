@@ -189,21 +189,10 @@ void auth_on_ping(struct broker *b, uint64_t node_id, bool has_certificate_probl
                 b->auth->bad_certificate_node_id = 0;
 }
 
-bool auth_find_problem(const struct broker *b, char *dest, size_t n) {
+uint64_t auth_bad_certificate_node(const struct broker *b) {
         const uint64_t other = b->auth->bad_certificate_node_id;
-        const char *own = auth_review(b) == REVIEW_USERS ? "logins are suspended after a repair"
-                                                         : auth_certificate_problem(b);
 
-        if (own)
-                (void) snprintf(dest, n, "%s", own);
-        else if (other != 0 && peers_is_up(b->peers, other))
-                (void) snprintf(dest,
-                                n,
-                                "node %" PRIu64 " has an expired or rejected TLS certificate",
-                                other);
-        else
-                return false;
-        return true;
+        return other != 0 && peers_is_up(b->peers, other) ? other : 0;
 }
 
 int auth_ticket_password(const struct broker *b,

@@ -92,8 +92,8 @@ bool auth_lacks_first_admin(const struct broker *b);
 /* Why this node's TLS certificate needs attention, or NULL. */
 const char *auth_certificate_problem(const struct broker *b);
 void auth_on_ping(struct broker *b, uint64_t node_id, bool has_certificate_problem);
-/* Whether logins or certificates degrade the cluster. If so, writes the reason, which anyone may read. */
-bool auth_find_problem(const struct broker *b, char *dest, size_t n);
+/* Returns another node that has reported a problem with its certificate, or 0. */
+uint64_t auth_bad_certificate_node(const struct broker *b);
 
 /* The password of the ticket with this SCRAM user name. Return: 0; -ENOMEM. */
 int auth_ticket_password(const struct broker *b,

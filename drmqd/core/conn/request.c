@@ -297,13 +297,23 @@ void request_answer(struct request *r,
         request_free(r);
 }
 
+void request_fail_with(struct request *r, Drmq__Proto__Error *error) {
+        Drmq__Proto__ErrorResponse answer = DRMQ__PROTO__ERROR_RESPONSE__INIT;
+
+        if (!r->is_probe)
+                metrics_count_error(&r->broker->metrics, error->code);
+        answer.error = error;
+        if (request_is_wanted(r) && r->send(r, FRAME_ERROR, &answer, NULL, 0, NULL, 0) < 0)
+                request_hang_up(r);
+        request_free(r);
+}
+
 /* @shard: NULL: of none. */
 __attribute__((format(printf, 4, 0))) static void request_fail_va(struct request *r,
                                                                   const uint64_t *shard,
                                                                   enum drmq_error code,
                                                                   const char *format,
                                                                   va_list ap) {
-        Drmq__Proto__ErrorResponse answer = DRMQ__PROTO__ERROR_RESPONSE__INIT;
         Drmq__Proto__Error error;
         char text[512];
 
@@ -313,12 +323,7 @@ __attribute__((format(printf, 4, 0))) static void request_fail_va(struct request
         error_init(&error, r->broker, code, text);
         if (shard)
                 error_set_leader(&error, r, *shard);
-        if (!r->is_probe)
-                metrics_count_error(&r->broker->metrics, code);
-        answer.error = &error;
-        if (request_is_wanted(r) && r->send(r, FRAME_ERROR, &answer, NULL, 0, NULL, 0) < 0)
-                request_hang_up(r);
-        request_free(r);
+        request_fail_with(r, &error);
 }
 
 void request_fail(struct request *r, enum drmq_error code, const char *format, ...) {

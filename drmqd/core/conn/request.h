@@ -25,7 +25,8 @@ struct request;
 #define REQUEST_HEALTH ((uint16_t) _FRAME_TYPE_MAX)
 
 struct health_response {
-        bool is_well;
+        bool is_well;     /* for /health */
+        bool is_ready;    /* for /ready */
         const char *text; /* one line */
 };
 
@@ -146,6 +147,8 @@ void request_fail_of(struct request *r,
                      enum drmq_error code,
                      const char *format,
                      ...) __attribute__((format(printf, 4, 5)));
+/* Like request_fail(), for an error with further fields. See error_init(). */
+void request_fail_with(struct request *r, Drmq__Proto__Error *error);
 /* From now on the request takes so much of the budget: its frame is gone, or what stands for it is
  * larger. */
 void request_recharge(struct request *r, size_t n_bytes);

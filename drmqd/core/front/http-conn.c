@@ -20,6 +20,7 @@
 
 struct http_conn {
         enum http_method method;
+        bool asks_readiness;
         bool is_answered; /* further input is discarded */
         size_t n_rest;    /* of what an HTTP client sent, with its request */
 };
@@ -86,6 +87,7 @@ static int conn_http_on_response(struct request *r,
         const Drmq__Proto__MetricsResponse *metrics = message;
         const Drmq__Proto__ErrorResponse *failure = message;
         const struct health_response *health = message;
+        const struct http_conn *h = r->conn->front;
         int k;
 
         (void) table;
@@ -95,7 +97,10 @@ static int conn_http_on_response(struct request *r,
 
         switch (type) {
         case REQUEST_HEALTH:
-                return conn_http_send_line(r->conn, health->is_well ? 200 : 503, health->text);
+                return conn_http_send_line(
+                        r->conn,
+                        (h->asks_readiness ? health->is_ready : health->is_well) ? 200 : 503,
+                        health->text);
         case FRAME_METRICS:
                 k = conn_http_send(r->conn, 200, metrics->text, strlen(metrics->text));
                 return k == -ENOBUFS
@@ -162,6 +167,8 @@ static int conn_http_metrics(struct conn *c, const struct http_request *q) {
 }
 
 static int conn_http_answer(struct conn *c, const struct http_request *q) {
+        struct http_conn *h = c->front;
+
         c->broker->metrics.n_http_requests++;
         if (q->status != 0)
                 return conn_http_send_line(c, q->status, http_reason(q->status));
@@ -170,10 +177,11 @@ static int conn_http_answer(struct conn *c, const struct http_request *q) {
                 return conn_http_send(c, 200, "", 0);
         if (http_path_is(q, "/metrics"))
                 return conn_http_metrics(c, q);
-        if (http_path_is(q, "/health"))
+        h->asks_readiness = http_path_is(q, "/ready");
+        if (h->asks_readiness || http_path_is(q, "/health"))
                 return conn_http_request(c, REQUEST_HEALTH);
         return conn_http_send_line(
-                c, 404, "not found; the available paths are /metrics and /health");
+                c, 404, "not found; the available paths are /metrics, /health and /ready");
 }
 
 /* Return: as conn_protocol.next(). */

@@ -216,12 +216,21 @@ static bool needs_message(const struct check *k, const struct request_type *row)
 }
 
 /* /health tells this to anyone. A gateway that has no login needs it for its own health check. */
-static void add_lack_of_leader(const struct broker *b, char text[static PERMIT_TEXT_MAX]) {
-        char why[BROKER_PROBLEM_MAX];
+static void deny_shards(struct request *r, char text[static PERMIT_TEXT_MAX]) {
+        const struct shard *s = broker_leaderless_shard(r->broker);
         const size_t n = strlen(text);
+        Drmq__Proto__Error error;
 
-        if (broker_condition(b, why, sizeof(why)) == BROKER_NO_QUORUM)
-                (void) snprintf(text + n, PERMIT_TEXT_MAX - n, ". Also, %.64s", why);
+        if (s) /* gateways before version 0.5.0 search for this */
+                (void) snprintf(text + n,
+                                PERMIT_TEXT_MAX - n,
+                                ". Also, shard %" PRIu64 " has no leader",
+                                s->number);
+        error_init(&error, r->broker, DRMQ_ERROR_NOT_PERMITTED, text);
+        error.leaders = !s                            ? DRMQ__PROTO__LEADERS__LEADERS_KNOWN
+                        : s->number == SHARD_METADATA ? DRMQ__PROTO__LEADERS__LEADERS_LACK_METADATA
+                                                      : DRMQ__PROTO__LEADERS__LEADERS_LACK_DATA;
+        request_fail_with(r, &error);
 }
 
 bool request_permit(struct request *r, void (*resume)(struct request *r)) {
@@ -262,9 +271,10 @@ bool request_permit(struct request *r, void (*resume)(struct request *r)) {
         if (k.error == DRMQ_ERROR_UNKNOWN_PARTITION && r->awaited & AWAITED_IN_VAIN)
                 k.error = DRMQ_ERROR_NOT_LEADER;
         explain(&k, row, text);
-        if (r->type == FRAME_SHARDS)
-                add_lack_of_leader(r->broker, text);
-        request_fail_of(r, k.shard, k.error, "%s", text);
+        if (r->type == FRAME_SHARDS && k.error == DRMQ_ERROR_NOT_PERMITTED)
+                deny_shards(r, text);
+        else
+                request_fail_of(r, k.shard, k.error, "%s", text);
         return false;
 }
 

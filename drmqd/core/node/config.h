@@ -181,16 +181,6 @@ struct broker_usage {
         uint64_t n_offloaded, n_ever_offloaded; /* connections on I/O threads */
 };
 
-enum broker_condition {
-        BROKER_HEALTHY,
-        BROKER_DEGRADED,    /* it serves clients, but needs attention or lacks redundancy */
-        BROKER_NO_QUORUM,   /* it knows no leader for one of its shards */
-        BROKER_UNAVAILABLE, /* it is starting or stopping, or a shard rejects writes */
-};
-
-/* The size of a buffer for the text that explains a condition. */
-#define BROKER_PROBLEM_MAX 128u
-
 struct broker_events {
         void (*on_ready)(void *userdata);
         void (*on_stopped)(void *userdata);

@@ -2,33 +2,23 @@
 #include "drmqd/core/report/health.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 
+#include "base/alloc.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/report-cold.h"
 #include "drmqd/core/report/report-transactions.h"
+#include "drmqd/core/report/report.h"
 #include "drmqd/core/service/mirrors/mirrors.h"
 #include "raft/membership.h"
 #include "state/cluster/shortfall.h"
 
-struct reason {
-        char *dest;
-        size_t n_dest;
-};
-
-/* Always returns true, so that a check can end with "return explain(...)". */
-static _printf_(2, 3) bool explain(const struct reason *why, const char *format, ...) {
-        va_list ap;
-
-        va_start(ap, format);
-        (void) vsnprintf(why->dest, why->n_dest, format, ap);
-        va_end(ap);
-        return true;
-}
+/* NOLINTNEXTLINE(misc-redundant-expression) */
+static_assert(PROBLEM_LAG_USEC_MAX == CLUSTER_LAG_USEC_MAX, "the client's copy");
+static_assert(CENSUS_METADATA_VOTERS_MAX == CLUSTER_METADATA_VOTERS_MAX, "the client's copy");
 
 bool broker_ignores_peers(const struct broker *b) {
         const struct cluster *c = &broker_metadata_state(b)->cluster;
@@ -53,194 +43,11 @@ bool broker_ignores_peers(const struct broker *b) {
         return false;
 }
 
-/* ---- Problems that keep the node from serving ---- */
-
-static bool has_no_leader(const struct shard *s) {
-        return s->raft && !s->has_failed &&
-               (raft_leader(s->raft) == 0 ||
-                (raft_role(s->raft) == RAFT_LEADER && !shard_is_writable(s)));
-}
-
-/* Why a shard does not serve in full; NULL: it does. */
-static const char *shard_trouble(const struct shard *s) {
-        struct shard_log_stats stats;
-
-        if (s->has_failed)
-                return "has failed";
-        if (!s->raft)
-                return "rejects writes: the end of its log is corrupt";
-        if (has_no_leader(s))
-                return "has no leader";
-        shard_log_stats(s->log, &stats);
-        if (shard_lacks_room(s))
-                return "rejects writes: the disks of too many other nodes are nearly full";
-        if (stats.is_short_of_space)
-                return "rejects writes: the disk is full";
-        return stats.is_below_reserve ? "rejects writes: free disk space is down to the reserve"
-                                      : NULL;
-}
-
-/* ---- Problems that only degrade it. Each function returns whether it found one. ---- */
-
-static bool find_bad_data(const struct broker *b, const struct reason *why) {
-        for (size_t i = 0; i < b->n_shards; i++)
-                if (b->shards[i]->report.n_damaged_regions > 0 ||
-                    scrubber_n_corrupt(b->scrubber, b->shards[i]->number) > 0)
-                        return explain(
-                                why, "shard %" PRIu64 " has corrupt regions", b->shards[i]->number);
-        for (size_t i = 0; i < b->n_shards; i++)
-                if (shard_differs(b->shards[i]))
-                        return explain(why,
-                                       "shard %" PRIu64 " differs from another replica",
-                                       b->shards[i]->number);
-        for (size_t i = 0; i < b->n_shards; i++) {
-                struct cleaner_status cleaner;
-
-                cleaner_status(b->shards[i]->cleaner, &cleaner);
-                if (cleaner.is_overdue)
-                        return explain(why,
-                                       "shard %" PRIu64
-                                       " has kept purged messages for longer than log.clean_within",
-                                       b->shards[i]->number);
-        }
-        return false;
-}
-
-static bool find_absent_node(const struct broker *b, const struct reason *why) {
-        if (broker_ignores_peers(b))
-                return explain(why, "this one-node cluster ignores --peers and --join");
-
-        MAP_FOREACH(&broker_metadata_state(b)->cluster.nodes, i) {
-                const struct cluster_node *n = CONTAINER_OF(i, struct cluster_node, by_id);
-
-                if (n->state != NODE_REMOVED && !peers_is_up(b->peers, n->id))
-                        return explain(why,
-                                       "node %" PRIu64 " %s",
-                                       n->id,
-                                       n->incarnation == 0 ? "has not joined yet" : "is down");
-        }
-        return false;
-}
+/* ---- Replicas ---- */
 
 static bool is_member(const struct shard *s) {
-        return s && membership_find(raft_membership(s->raft), s->node_id, s->incarnation);
-}
-
-/* Finds a shard that this node should hold but has not been added to yet. */
-static bool find_missing_replica(const struct broker *b, const struct reason *why) {
-        if (!is_member(broker_metadata(b)))
-                return explain(why, "this node is catching up on shard %u", SHARD_METADATA);
-
-        MAP_FOREACH(&broker_metadata_state(b)->cluster.shards, i) {
-                const struct cluster_shard *c = CONTAINER_OF(i, struct cluster_shard, by_number);
-
-                if (cluster_shard_has(c, b->shard_config.node_id) &&
-                    !is_member(broker_find_shard(b, c->number)))
-                        return explain(
-                                why, "this node is catching up on shard %" PRIu64, c->number);
-        }
-        return false;
-}
-
-/* A node that lost its disk stays a voter under its old incarnation until the new one has caught up. */
-static bool is_replaced(const struct cluster *c, const struct raft_member *m) {
-        const struct cluster_node *n = cluster_node(c, m->node_id);
-
-        return n && n->incarnation != 0 && n->incarnation != m->incarnation;
-}
-
-static unsigned voters_due(const struct cluster *c, uint64_t number) {
-        const struct cluster_shard *placement = cluster_shard(c, number);
-        unsigned n = 0, n_max = CLUSTER_METADATA_VOTERS_MAX;
-
-        if (number != SHARD_METADATA)
-                return placement ? placement->n_nodes : 0;
-
-        MAP_FOREACH(&c->nodes, i) {
-                const struct cluster_node *node = CONTAINER_OF(i, struct cluster_node, by_id);
-
-                n += node->state == NODE_ACTIVE && node->incarnation != 0 &&
-                     node_labels_have_role(&node->labels, NODE_ROLE_METADATA);
-                if (node->state != NODE_REMOVED && node->labels.rack[0])
-                        n_max = 3; /* more could put half of the voters in one rack */
-        }
-        return MIN(n, n_max);
-}
-
-static bool
-find_missing_voter(const struct cluster *c, const struct shard *s, const struct reason *why) {
-        const struct raft_membership *m = raft_membership(s->raft);
-        const unsigned n_due = voters_due(c, s->number);
-        unsigned n_voters = 0;
-
-        for (unsigned i = 0; i < m->n; i++)
-                n_voters += (m->members[i].flags & RAFT_VOTER) && !is_replaced(c, m->members + i);
-        if (n_voters < n_due)
-                return explain(
-                        why, "shard %" PRIu64 " has %u of %u voters", s->number, n_voters, n_due);
-        if (membership_is_joint(m) || raft_committed_membership(s->raft)->index != m->index)
-                return explain(why, "shard %" PRIu64 " is changing its members", s->number);
-        return false;
-}
-
-static bool
-find_lagging_member(const struct broker *b, const struct shard *s, const struct reason *why) {
-        if (!shard_is_leader(s))
-                return false;
-
-        for (unsigned i = 0; i < raft_n_members(s->raft); i++) {
-                struct raft_member_status m;
-                struct vitals_lag lag;
-
-                raft_member_status(s->raft, i, &m);
-                if (m.member.node_id == s->node_id)
-                        continue;
-                vitals_lag(&s->vitals,
-                           io_now(b->io),
-                           m.match_index,
-                           shard_log_last_index(s->log),
-                           /* n_bytes= */ 0,
-                           &lag);
-                if (!m.is_active || m.state == RAFT_SNAPSHOT || lag.usec > CLUSTER_LAG_USEC_MAX)
-                        return explain(why,
-                                       "node %" PRIu64 " is %s shard %" PRIu64,
-                                       m.member.node_id,
-                                       m.is_active ? "catching up on" : "not replicating",
-                                       s->number);
-        }
-        return false;
-}
-
-static bool find_shortfall(const struct broker *b, const struct reason *why) {
-        struct shortfall_search search = { .metadata = broker_metadata_state(b) };
-        char text[SHORTFALL_TEXT_MAX];
-        struct shortfall s;
-
-        return shortfall_next(&search, &s) && explain(why, "%s", shortfall_format(&s, text));
-}
-
-static bool find_stuck_schedules(const struct broker *b, const struct reason *why) {
-        const uint64_t n = b->metrics.n_schedules[SCHEDULE_BLOCKED] +
-                           b->metrics.n_schedules[SCHEDULE_SUSPENDED];
-
-        return n > 0 && explain(why, "%" PRIu64 " schedule%s cannot fire", n, n == 1 ? "" : "s");
-}
-
-/* It names no topic, because /health needs no login. */
-static bool find_failing_mirrors(const struct broker *b, const struct reason *why) {
-        struct mirror_status status;
-        uint64_t n = 0;
-
-        for (const struct topic *t = NULL; (t = mirror_next_status(b, t, &status));)
-                n += status.problem[0] != '\0';
-        return n > 0 &&
-               explain(why, "%" PRIu64 " mirror%s not being copied", n, n == 1 ? " is" : "s are");
-}
-
-static bool find_overdue_transaction(const struct broker *b, const struct reason *why) {
-        return transactions_count_overdue(b) > 0 &&
-               explain(why,
-                       "a transaction is past its timeout, and waits for a shard that has no leader");
+        return s &&
+               (!s->raft || membership_find(raft_membership(s->raft), s->node_id, s->incarnation));
 }
 
 /* A replica that is moving to or from this node hears no leader for a moment. */
@@ -248,75 +55,315 @@ static bool is_in_transit(const struct broker *b, const struct shard *s) {
         const struct cluster_shard *c =
                 cluster_shard(&broker_metadata_state(b)->cluster, s->number);
 
-        return s->number != SHARD_METADATA && c && has_no_leader(s) &&
+        return s->number != SHARD_METADATA && c &&
                !(is_member(s) && cluster_shard_has(c, s->node_id)) &&
                vitals_no_quorum_usec(&s->vitals, io_now(b->io)) < CLUSTER_LAG_USEC_MAX;
 }
 
-/* Requires that no shard has trouble, so that each has its Raft instance. */
-static bool find_degradation(const struct broker *b, const struct reason *why) {
-        if (find_bad_data(b, why) || find_absent_node(b, why) || find_missing_replica(b, why))
-                return true;
-
-        for (size_t i = 0; i < b->n_shards; i++)
-                if (find_missing_voter(&broker_metadata_state(b)->cluster, b->shards[i], why) ||
-                    find_lagging_member(b, b->shards[i], why))
-                        return true;
-        return find_shortfall(b, why) || find_stuck_schedules(b, why) ||
-               find_overdue_transaction(b, why) || find_failing_mirrors(b, why) ||
-               cold_find_problem(b, why->dest, why->n_dest);
+static bool has_no_leader(const struct broker *b, const struct shard *s) {
+        return s->raft && !s->has_failed &&
+               (raft_leader(s->raft) == 0 ||
+                (raft_role(s->raft) == RAFT_LEADER && !shard_is_writable(s))) &&
+               !is_in_transit(b, s);
 }
 
-enum broker_condition broker_condition(const struct broker *b, char *dest, size_t n_dest) {
-        const struct reason why = { dest, n_dest };
+const struct shard *broker_leaderless_shard(const struct broker *b) {
+        for (size_t i = 0; i < b->n_shards; i++)
+                if (has_no_leader(b, b->shards[i]))
+                        return b->shards[i];
+        return NULL;
+}
 
-        assert(b);
-        assert(dest && n_dest > 0);
+static void
+add_own(struct problem_list *l, enum problem_id id, const struct shard *s, const char *what) {
+        problem_add(l, id, s->node_id, s->number, "shard %" PRIu64 " %s", s->number, what);
+}
 
-        dest[0] = '\0';
-        if (b->stage != BROKER_SERVING) {
-                explain(&why,
-                        "the node %s",
-                        b->stage == BROKER_STARTING ? "is starting"
-                        : b->stage == BROKER_FAILED ? "has failed"
-                                                    : "is stopping");
-                return BROKER_UNAVAILABLE;
+static void check_storage(const struct broker *b, const struct shard *s, struct problem_list *l) {
+        struct cleaner_status cleaner;
+        struct shard_log_stats stats;
+
+        if (s->has_failed || !s->raft) {
+                add_own(l,
+                        PROBLEM_LOG_UNWRITABLE,
+                        s,
+                        s->has_failed ? "has failed"
+                                      : "rejects writes: the end of its log is corrupt");
+                return;
         }
+        shard_log_stats(s->log, &stats);
+        if (stats.is_short_of_space)
+                add_own(l, PROBLEM_DISK_FULL, s, "rejects writes: the disk is full");
+        else if (stats.is_below_reserve)
+                add_own(l,
+                        PROBLEM_DISK_FULL,
+                        s,
+                        "rejects writes: free disk space is down to the reserve");
+        else if (shard_lacks_room(s))
+                add_own(l,
+                        PROBLEM_DISK_FULL,
+                        s,
+                        "rejects writes: the disks of too many other nodes are nearly full");
+
+        if (s->report.n_damaged_regions > 0 || (shard_is_damaged(s) && !s->heals) ||
+            scrubber_n_corrupt(b->scrubber, s->number) > 0)
+                add_own(l, PROBLEM_DATA_CORRUPT, s, "has corrupt regions");
+        if (shard_differs(s))
+                add_own(l, PROBLEM_REPLICAS_DIFFER, s, "differs from another replica");
+        cleaner_status(s->cleaner, &cleaner);
+        if (cleaner.is_overdue)
+                add_own(l,
+                        PROBLEM_PURGE_OVERDUE,
+                        s,
+                        "has kept purged messages for longer than log.clean_within");
+}
+
+static void check_own_replica(const struct broker *b, uint64_t shard, struct problem_list *l) {
+        const uint64_t self = b->shard_config.node_id;
+
+        if (!is_member(broker_find_shard(b, shard)))
+                problem_add(l,
+                            PROBLEM_REPLICA_BEHIND,
+                            self,
+                            shard,
+                            "node %" PRIu64 " is catching up on shard %" PRIu64,
+                            self,
+                            shard);
+}
+
+/* Finds the shards that this node should hold but has not been added to yet. */
+static void check_missing_replicas(const struct broker *b, struct problem_list *l) {
+        check_own_replica(b, SHARD_METADATA, l);
+        MAP_FOREACH(&broker_metadata_state(b)->cluster.shards, i) {
+                const struct cluster_shard *c = CONTAINER_OF(i, struct cluster_shard, by_number);
+
+                if (cluster_shard_has(c, b->shard_config.node_id))
+                        check_own_replica(b, c->number, l);
+        }
+}
+
+static void check_replication(const struct broker *b, bool is_merged, struct problem_list *l) {
+        const struct map *all = &broker_metadata_state(b)->cluster.nodes;
+        _cleanup_(mem_freep) struct census_node *nodes = new (struct census_node, all->n_nodes + 1);
+        struct census census = { .nodes = nodes };
+
+        for (size_t i = 0; !is_merged && i < b->n_shards; i++)
+                if (has_no_leader(b, b->shards[i]))
+                        problem_add_no_leader(l, b->shards[i]->number);
+        if (!nodes) {
+                problem_list_omit(l, 1);
+                return;
+        }
+        MAP_FOREACH(all, i) {
+                const struct cluster_node *n = CONTAINER_OF(i, struct cluster_node, by_id);
+
+                nodes[census.n++] = (struct census_node){
+                        .id = n->id,
+                        .incarnation = n->incarnation,
+                        .state = node_state_name(n->state),
+                        .is_up = peers_is_up(b->peers, n->id),
+                        .has_rack = n->labels.rack[0],
+                        .has_metadata_role = node_labels_have_role(&n->labels, NODE_ROLE_METADATA),
+                        .has_data_role = node_labels_have_role(&n->labels, NODE_ROLE_DATA),
+                };
+        }
+        problems_of_nodes(l, &census);
+        /* A node that this leader cannot reach may be up for the others, so problem_list_merge() decides. */
+        for (size_t i = 0; is_merged && i < census.n; i++)
+                nodes[i].is_up = true;
+
         for (size_t i = 0; i < b->n_shards; i++) {
                 const struct shard *s = b->shards[i];
-                const char *trouble = is_in_transit(b, s) ? NULL : shard_trouble(s);
 
-                if (trouble) {
-                        explain(&why, "shard %" PRIu64 " %s", s->number, trouble);
-                        return has_no_leader(s) ? BROKER_NO_QUORUM : BROKER_UNAVAILABLE;
-                }
+                if (s->raft && (!is_merged || raft_role(s->raft) == RAFT_LEADER))
+                        shard_find_member_problems(b, s, &census, l);
         }
-        return find_degradation(b, &why) || auth_find_problem(b, dest, n_dest) ? BROKER_DEGRADED
-                                                                               : BROKER_HEALTHY;
 }
+
+/* ---- Features ---- */
+
+static void check_placement(const struct broker *b, struct problem_list *l) {
+        struct shortfall_search search = { .metadata = broker_metadata_state(b) };
+        char text[SHORTFALL_TEXT_MAX];
+
+        if (broker_ignores_peers(b))
+                problem_add(l,
+                            PROBLEM_PEERS_IGNORED,
+                            0,
+                            PROBLEM_NO_SHARD,
+                            "this one-node cluster ignores --peers and --join");
+        for (struct shortfall s; shortfall_next(&search, &s);)
+                problem_add(
+                        l, PROBLEM_PLACEMENT_UNMET, 0, s.shard, "%s", shortfall_format(&s, text));
+}
+
+static void check_schedules(const struct broker *b, struct problem_list *l) {
+        const uint64_t n = b->metrics.n_schedules[SCHEDULE_BLOCKED] +
+                           b->metrics.n_schedules[SCHEDULE_SUSPENDED];
+
+        if (n > 0)
+                problem_add(l,
+                            PROBLEM_SCHEDULES_STUCK,
+                            b->shard_config.node_id,
+                            PROBLEM_NO_SHARD,
+                            "%" PRIu64 " schedule%s cannot fire",
+                            n,
+                            n == 1 ? "" : "s");
+}
+
+static void check_mirrors(const struct broker *b, struct problem_list *l) {
+        struct mirror_status status;
+        uint64_t n = 0;
+
+        for (const struct topic *t = NULL; (t = mirror_next_status(b, t, &status));)
+                n += status.problem[0] != '\0';
+        if (n > 0)
+                problem_add(l,
+                            PROBLEM_MIRRORS_FAILING,
+                            0,
+                            PROBLEM_NO_SHARD,
+                            "%" PRIu64 " mirror%s not being copied",
+                            n,
+                            n == 1 ? " is" : "s are");
+}
+
+/* A full window rejects nothing. It forgets its oldest ids, so a late retry is stored twice. */
+static void check_dedup(const struct broker *b, struct problem_list *l) {
+        for (size_t i = 0; i < b->n_shards; i++) {
+                const struct shard *s = b->shards[i];
+                const struct keys *ks = &s->state->keys;
+                const struct key *oldest = list_first(&ks->by_age, struct key, by_age);
+
+                if (!shard_is_leader(s) || !oldest || ks->n_evicted == 0 ||
+                    keys_oldest_ms(ks, io_wall_ms(b->io)) >= ks->window.age_ms)
+                        continue;
+                if (ks->by_hash.n_nodes >= ks->window.n_max ||
+                    ks->n_results + oldest->n_results >
+                            MAX(ks->window.n_max, (uint64_t) KEY_RESULTS_MAX))
+                        problem_add(l,
+                                    PROBLEM_DEDUP_LIMIT,
+                                    0,
+                                    s->number,
+                                    "shard %" PRIu64
+                                    " forgets de-duplication ids early because of limits.dedup_ids",
+                                    s->number);
+        }
+}
+
+void broker_security_problems(const struct broker *b, struct problem_list *l) {
+        const char *own = auth_certificate_problem(b);
+        struct problem other = { problem_types[PROBLEM_CERTIFICATE],
+                                 auth_bad_certificate_node(b),
+                                 PROBLEM_NO_SHARD,
+                                 "" };
+
+        if (auth_review(b) == REVIEW_USERS)
+                problem_add(l,
+                            PROBLEM_LOGINS_SUSPENDED,
+                            0,
+                            PROBLEM_NO_SHARD,
+                            "logins are suspended after a repair");
+        if (own)
+                problem_add(l,
+                            PROBLEM_CERTIFICATE,
+                            b->shard_config.node_id,
+                            PROBLEM_NO_SHARD,
+                            "%s",
+                            own);
+        if (other.node_id == 0)
+                return;
+
+        /* A client may be unable to ask that node itself. */
+        other.type.flags = PROBLEM_IS_SHARED;
+        (void) snprintf(other.text,
+                        sizeof(other.text),
+                        "node %" PRIu64 " has an expired or rejected TLS certificate",
+                        other.node_id);
+        problem_list_insert(l, &other);
+}
+
+static void (*const checks[])(const struct broker *b, struct problem_list *l) = {
+        check_placement,
+        check_schedules,
+        check_mirrors,
+        check_dedup,
+        transactions_find_problems,
+        cold_find_problems,
+        broker_security_problems,
+};
+
+static void find_problems(const struct broker *b, bool is_merged, struct problem_list *l) {
+        if (b->stage != BROKER_SERVING) {
+                problem_add(l,
+                            PROBLEM_NOT_SERVING,
+                            b->shard_config.node_id,
+                            PROBLEM_NO_SHARD,
+                            "the node %s",
+                            b->stage == BROKER_STARTING ? "is starting"
+                            : b->stage == BROKER_FAILED ? "has failed"
+                                                        : "is stopping");
+                return;
+        }
+        for (size_t i = 0; i < b->n_shards; i++)
+                check_storage(b, b->shards[i], l);
+        check_replication(b, is_merged, l);
+        if (!is_merged)
+                check_missing_replicas(b, l);
+        for (size_t i = 0; i < ELEMENTSOF(checks); i++)
+                checks[i](b, l);
+}
+
+void broker_problems(const struct broker *b, struct problem_list *l) {
+        find_problems(b, /* is_merged= */ false, l);
+}
+
+void broker_problems_to_merge(const struct broker *b, struct problem_list *l) {
+        find_problems(b, /* is_merged= */ true, l);
+}
+
+/* ---- Reports ---- */
 
 bool broker_health(const struct broker *b, char *dest, size_t n_dest) {
-        char why[BROKER_PROBLEM_MAX];
-        const enum broker_condition condition = broker_condition(b, why, sizeof(why));
+        _cleanup_(problem_list_done) struct problem_list l = {};
+        size_t n;
 
-        assert(dest);
-
-        (void) snprintf(dest,
-                        n_dest,
-                        "%s%s",
-                        condition == BROKER_HEALTHY    ? "ok"
-                        : condition == BROKER_DEGRADED ? "ok, but "
-                                                       : "",
-                        why);
-        return condition <= BROKER_DEGRADED;
+        broker_problems(b, &l);
+        n = (size_t) snprintf(dest,
+                              n_dest,
+                              "%s",
+                              l.severity == SEVERITY_NONE       ? "ok"
+                              : l.severity == SEVERITY_DEGRADED ? "ok, but "
+                                                                : "");
+        (void) problem_list_format(&l, dest + n, n_dest - n);
+        return l.severity <= SEVERITY_DEGRADED;
 }
 
+/* A node with a full disk, or without the leader of a data shard, still serves reads and the other shards. */
 void handle_health(struct request *r) {
-        char text[256];
+        const struct broker *b = r->broker;
+        char text[500];
         const struct health_response answer = {
-                .is_well = broker_health(r->broker, text, sizeof(text)),
+                .is_well = broker_health(b, text, sizeof(text)),
+                .is_ready = b->stage == BROKER_SERVING && !has_no_leader(b, broker_metadata(b)),
                 .text = text,
         };
 
         request_answer(r, &answer, NULL, 0, NULL, 0);
+}
+
+void report_problems(struct exposition *e, const struct broker *b) {
+        _cleanup_(problem_list_done) struct problem_list l = {};
+
+        broker_problems(b, &l);
+        exposition_family(e, "drmq_healthy", "gauge", "1 if /health returns 200, otherwise 0.");
+        exposition_number(e, NULL, 0, l.severity <= SEVERITY_DEGRADED);
+        exposition_family(e, "drmq_problems", "gauge", "Problems that this node reports, by code.");
+        for (enum problem_id id = 0; id < _PROBLEM_MAX; id++) {
+                const struct label labels[] = {
+                        { "code", problem_types[id].code },
+                        { "severity", problem_severity_name(problem_types[id].severity) },
+                };
+
+                exposition_number(e, labels, ELEMENTSOF(labels), problem_list_count(&l, id));
+        }
 }

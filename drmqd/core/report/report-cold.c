@@ -86,44 +86,45 @@ void report_cold(struct exposition *e, const struct broker *b) {
 }
 
 /* Health is public, so it names neither the bucket nor its errors. */
-static bool
-find_shard_problem(const struct shard *s, usec_t lag_usec_max, char *dest, size_t n_dest) {
+static void check_uploads(const struct shard *s, usec_t lag_usec_max, struct problem_list *l) {
         struct tiering_status t;
         char lag[FORMAT_MAX];
+        const char *what;
 
         tiering_status(s->tiering, &t);
         (void) format_duration(lag, t.lag_ms / 1000 * USEC_PER_SEC);
         if (t.error[0])
-                (void) snprintf(dest,
-                                n_dest,
-                                "shard %" PRIu64 " cannot use the bucket; its upload lag is %s",
-                                s->number,
-                                lag);
+                what = "cannot use the bucket; its upload lag is ";
         else if (t.lag_ms > lag_usec_max / USEC_PER_MSEC)
-                (void) snprintf(
-                        dest, n_dest, "shard %" PRIu64 " has an upload lag of %s", s->number, lag);
-        else if (t.is_overdue)
-                (void) snprintf(dest,
-                                n_dest,
-                                "shard %" PRIu64 " still has purged messages in the bucket",
-                                s->number);
-        else
-                return false;
-        return true;
+                what = "has an upload lag of ";
+        else if (t.is_overdue) {
+                what = "still has purged messages in the bucket";
+                lag[0] = '\0';
+        } else
+                return;
+        problem_add(l,
+                    PROBLEM_COLD_FAILING,
+                    0,
+                    s->number,
+                    "shard %" PRIu64 " %s%s",
+                    s->number,
+                    what,
+                    lag);
 }
 
-bool cold_find_problem(const struct broker *b, char *dest, size_t n_dest) {
+void cold_find_problems(const struct broker *b, struct problem_list *l) {
         const usec_t lag_usec_max = MAX(3600 * USEC_PER_SEC, 3 * b->tiering.upload_usec);
         char problem[COLD_PROBLEM_MAX];
 
         if (!broker_metadata_state(b)->cold.is_used)
-                return false;
+                return;
         for (size_t i = 0; i < b->n_shards; i++)
-                if (shard_is_leader(b->shards[i]) &&
-                    find_shard_problem(b->shards[i], lag_usec_max, dest, n_dest))
-                        return true;
-        if (!cold_node_problem(b, problem))
-                return false;
-        (void) snprintf(dest, n_dest, "this node cannot read cold data");
-        return true;
+                if (shard_is_leader(b->shards[i]))
+                        check_uploads(b->shards[i], lag_usec_max, l);
+        if (cold_node_problem(b, problem))
+                problem_add(l,
+                            PROBLEM_COLD_UNREADABLE,
+                            b->shard_config.node_id,
+                            PROBLEM_NO_SHARD,
+                            "this node cannot read cold data");
 }

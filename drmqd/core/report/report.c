@@ -745,7 +745,7 @@ static void report_node(struct report *r) {
         const struct node_identity *id = datadir_identity(b->datadir);
         const struct state *metadata = broker_metadata_state(b);
         uint64_t free_bytes = 0, total_bytes = 0, n_snapshots, snapshot_bytes;
-        char node_id[NUMBER_MAX], why[256], cluster[FORMAT_MAX], incarnation[FORMAT_MAX];
+        char node_id[NUMBER_MAX], cluster[FORMAT_MAX], incarnation[FORMAT_MAX];
         char interval[FORMAT_MAX];
         const struct label build = { "version", b->version };
         const struct label node[] = {
@@ -771,11 +771,7 @@ static void report_node(struct report *r) {
                           GAUGE,
                           "Always 1. The label holds the sync mode (log.sync).");
         exposition_number(&r->e, &sync, 1, 1);
-        single(r,
-               "drmq_healthy",
-               GAUGE,
-               "1 if /health returns 200, otherwise 0.",
-               broker_health(b, why, sizeof(why)));
+        report_problems(&r->e, b);
         exposition_family(&r->e, "drmq_uptime_seconds", GAUGE, "Time since the process started.");
         exposition_seconds(&r->e, NULL, 0, usec_sub(io_now(b->io), b->started_usec));
         exposition_family(

@@ -15,6 +15,10 @@ int broker_report(struct broker *b, struct byte_writer *w);
 void handle_nodes(struct request *r);
 /* shards.c */
 void handle_shards(struct request *r);
+void shard_find_member_problems(const struct broker *b,
+                                const struct shard *s,
+                                const struct census *census,
+                                struct problem_list *l);
 
 /* status.c */
 /* How messages are synced before they are acknowledged: "group", "never", or after which time. */

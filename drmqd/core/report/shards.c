@@ -161,6 +161,19 @@ static int fill_view(const struct broker *b, uint64_t number, struct shard_view 
         return s ? fill_replica(b, s, v) : 0;
 }
 
+void shard_find_member_problems(const struct broker *b,
+                                const struct shard *s,
+                                const struct census *census,
+                                struct problem_list *l) {
+        struct shard_view v = {};
+
+        if (fill_view(b, s->number, &v) < 0)
+                problem_list_omit(l, 1);
+        else
+                problems_of_members(l, census, &v.m);
+        view_done(&v);
+}
+
 void handle_shards(struct request *r) {
         struct broker *b = r->broker;
         const struct cluster *c = &broker_metadata_state(b)->cluster;
@@ -170,6 +183,7 @@ void handle_shards(struct request *r) {
         _cleanup_(mem_freep) Drmq__Proto__ShardView **pointers =
                 new (Drmq__Proto__ShardView *, n_max);
         _cleanup_(message_freep) Drmq__Proto__ShardsRequest *q = NULL;
+        _cleanup_(problem_list_done) struct problem_list problems = {};
         int k;
 
         if (!request_unpack(r, &drmq__proto__shards_request__descriptor, (void **) &q))
@@ -180,6 +194,11 @@ void handle_shards(struct request *r) {
                 pointers[answer.n_shard] = &views[answer.n_shard].m;
                 answer.n_shard++;
         }
+        if (q->problems) {
+                broker_problems_to_merge(b, &problems);
+                answer.problems = problems_encode(&problems);
+                k = answer.problems ? k : -ENOMEM;
+        }
         answer.node_id = datadir_identity(b->datadir)->node_id;
         answer.shard = pointers;
         if (k < 0)
@@ -189,4 +208,5 @@ void handle_shards(struct request *r) {
         for (size_t i = 0; i < answer.n_shard; i++)
                 view_done(views + i);
         shortfalls_free(&answer);
+        mem_free(answer.problems);
 }

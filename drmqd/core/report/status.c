@@ -68,7 +68,8 @@ void handle_status(struct request *r) {
         _cleanup_(mem_freep) Drmq__Proto__ShardStatus **pointers = NULL;
         _cleanup_(mem_freep) Drmq__Proto__DedupWindow *windows = NULL;
         struct broker_usage usage = {};
-        char sync[FORMAT_MAX], problem[BROKER_PROBLEM_MAX];
+        _cleanup_(problem_list_done) struct problem_list security = {};
+        char sync[FORMAT_MAX];
 
         shards = new (Drmq__Proto__ShardStatus, b->n_shards + 1);
         pointers = new (Drmq__Proto__ShardStatus *, b->n_shards + 1);
@@ -113,8 +114,9 @@ void handle_status(struct request *r) {
         answer.pid = b->pid;
         answer.anonymous = (char *) anonymous_access_name(auth_anonymous(b));
         answer.is_open = auth_is_open(b);
-        if (auth_find_problem(b, problem, sizeof(problem)))
-                answer.security_problem = problem;
+        broker_security_problems(b, &security);
+        if (security.n > 0)
+                answer.security_problem = security.all[0].text;
         answer.n_snapshots = (uint32_t) snapshots_held(b, &answer.snapshot_bytes);
         answer.shard = pointers;
         answer.n_shard = b->n_shards;

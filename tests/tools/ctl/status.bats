@@ -74,7 +74,7 @@ is_healthy_somewhere() {
 
         cluster_kill 2
         cluster_kill 3
-        cluster_until 10 eval 'show_screen 1 && grep -q "State: no quorum: .*node 3 is down" "$screen"'
+        cluster_until 10 eval 'show_screen 1 | tr -s " \n" " " | grep "State: no quorum: .*node 3 is down"'
         screen_fits
 }
 
@@ -99,7 +99,8 @@ is_healthy_somewhere() {
                 cluster_node_start 1 "$option"
                 cluster_until 10 grep -qE -- "${option%%=*} .* is ignored: .* one-node cluster.*drmqctl node add" "$cluster/1/log"
                 [ "$(cluster_status 1)" = 1 ]
-                grep -q 'degraded: --peers or --join is ignored .*drmqctl node add' "$cluster/1/status"
+                grep -q 'degraded: this one-node cluster ignores --peers' "$cluster/1/status"
+                show_screen 1 | grep 'Next: Add nodes with .drmqctl node add'
                 [ "$(health 1)" = "ok, but this one-node cluster ignores --peers and --join 200" ]
         done
 
@@ -134,7 +135,7 @@ status_line_matches() { # REGEX
         cluster_kill 3
         cluster_until 10 status_line_matches 'Degraded: node 3 is down\. Role: '
         cluster_kill 2
-        cluster_until 10 status_line_matches 'No quorum: shard 0 has no leader\. Role: (follower|.*candidate)'
+        cluster_until 10 status_line_matches 'No quorum: shard 0 has no leader, .*node 3 is down\. Role: (follower|.*candidate)'
         cluster_until 10 grep -q 'Shard 1 has no quorum.* 1 of 3 voters reachable; missing: node 2, node 3$' "$managed/stderr"
 
         cluster_node_start 2

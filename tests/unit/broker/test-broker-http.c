@@ -106,7 +106,7 @@ TEST(two_pages_are_there_and_no_more) {
         expect(&f,
                "GET / HTTP/1.1\r\n\r\n",
                404,
-               "not found; the available paths are /metrics and /health\n");
+               "not found; the available paths are /metrics, /health and /ready\n");
         expect(&f, "GET /metrics/ HTTP/1.1\r\n\r\n", 404, NULL);
         expect(&f, "POST /metrics HTTP/1.1\r\nContent-Length: 2\r\n\r\nhi", 405, NULL);
         expect(&f, "DELETE /metrics HTTP/1.1\r\n\r\n", 405, NULL);

@@ -135,7 +135,13 @@ TEST(loss_and_recovery_of_quorum_are_logged_once_on_leaders_and_followers) {
                 cluster_fixture_run(&f, 6 * USEC_PER_SEC);
                 ASSERT_EQ(j->n_lost, N_SHARDS);
                 cluster_fixture_run(&f, 50 * USEC_PER_SEC);
-                assert_health(left, /* is_200= */ false, "shard 0 has no leader");
+                (void) snprintf(
+                        text,
+                        sizeof(text),
+                        "shard 0 has no leader, shard 1 has no leader, node %u is down, node %u is down",
+                        first->number,
+                        second->number);
+                assert_health(left, /* is_200= */ false, text);
                 ASSERT_EQ(j->n_lost, N_SHARDS);
                 ASSERT_EQ(j->n_restored, 0);
                 ASSERT_NOT_NULL(strstr(

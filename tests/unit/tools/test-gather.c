@@ -89,15 +89,6 @@ int drmq_shards(drmq_client *c,
         return 0;
 }
 
-int drmq_shortfalls(_unused_ drmq_client *c,
-                    _unused_ uint64_t without_node_id,
-                    const struct drmq_shortfall **ret,
-                    size_t *ret_n) {
-        *ret = NULL;
-        *ret_n = 0;
-        return 0;
-}
-
 /* Shards 0, 1, …, of which nobody has a replica yet. */
 static void begin(size_t with_nodes, size_t with_shards) {
         n_nodes = with_nodes;
@@ -193,7 +184,6 @@ TEST(one_shard_without_a_leader_here_says_nothing_of_another_one) {
         static const uint64_t unled = 1, led = 2;
         struct gathering *g;
         drmq_client *c;
-        char why[256];
 
         begin(2, 3);
         says(1, 0, "follower", 2, 5);
@@ -204,8 +194,7 @@ TEST(one_shard_without_a_leader_here_says_nothing_of_another_one) {
         g = gather();
         ASSERT_TRUE(g->is_first_only);
         ASSERT_EQ(nodes[2].n_asked, 0);
-        ASSERT_EQ(members_judge(g, g->node_id, why, sizeof(why)), CLUSTER_NO_QUORUM);
-        ASSERT_STREQ(why, "shard 1 has no leader");
+        ASSERT_EQ(g->shards[unled].leader_node_id, 0);
         gathering_free(g);
 
         ASSERT_OK(connect_other("1", &c));
@@ -219,85 +208,13 @@ TEST(one_shard_without_a_leader_here_says_nothing_of_another_one) {
 /* A dead name server takes a second until the next one is asked. */
 TEST(a_leader_that_takes_its_time_is_no_trouble_of_the_cluster) {
         struct gathering *g;
-        char why[256];
 
         begin(2, 1);
         says(1, 0, "follower", 2, 5);
         says(2, 0, "leader", 2, 5);
         nodes[2].takes_usec = 1500 * USEC_PER_MSEC;
         g = gather();
-        ASSERT_EQ(members_judge(g, g->node_id, why, sizeof(why)), CLUSTER_HEALTHY);
-        ASSERT_STREQ(why, "");
-        gathering_free(g);
-}
-
-TEST(of_who_lags_is_told_how_and_how_far) {
-        static struct drmq_member_info members[] = {
-                { .node_id = 1, .is_voter = true, .is_active = true, .state = "replicate" },
-                { .node_id = 2, .is_voter = true },
-        };
-        static const struct {
-                bool is_active;
-                const char *state;
-                uint64_t lag_usec;
-                const char *why;
-        } cases[] = {
-                { true, "replicate", 4 * USEC_PER_SEC, "" },
-                { true, "replicate", 6 * USEC_PER_SEC, "node 2 is 6s (2K) behind in shard 0" },
-                { true, "snapshot", 0, "node 2 is catching up on shard 0" },
-                { false, "replicate", 0, "node 2 is not replicating shard 0" },
-        };
-
-        begin(2, 1);
-        says(1, 0, "leader", 1, 5);
-        says(2, 0, "follower", 1, 5);
-        nodes[1].views[0].members = members;
-        nodes[1].views[0].n_members = ELEMENTSOF(members);
-        for (size_t i = 0; i < ELEMENTSOF(cases); i++) {
-                enum cluster_health health;
-                struct gathering *g;
-                char why[256];
-
-                members[1].is_active = cases[i].is_active;
-                members[1].state = cases[i].state;
-                members[1].lag_usec = cases[i].lag_usec;
-                members[1].lag_bytes = 2048;
-                g = gather();
-                health = members_judge(g, g->node_id, why, sizeof(why));
-                ASSERT_STREQ(why, cases[i].why);
-                ASSERT_EQ(health, cases[i].why[0] ? CLUSTER_DEGRADED : CLUSTER_HEALTHY);
-                gathering_free(g);
-        }
-}
-
-/* Node 1 has everything, and is well; who answers says itself what is wrong with it. */
-TEST(what_another_node_has_no_room_for_or_has_damaged_is_told) {
-        static struct drmq_member_info members[] = {
-                { .node_id = 1, .is_voter = true, .is_active = true, .state = "leader" },
-                { .node_id = 2, .is_voter = true, .is_active = true, .state = "replicate" },
-        };
-        struct gathering *g;
-        char why[256];
-
-        begin(2, 2);
-        for (size_t k = 0; k < 2; k++) {
-                says(1, k, "leader", 1, 5);
-                nodes[1].views[k].members = members;
-                nodes[1].views[k].n_members = ELEMENTSOF(members);
-        }
-        members[0].is_short_of_space = members[0].is_damaged = true;
-        g = gather();
-        ASSERT_EQ(members_judge(g, g->node_id, why, sizeof(why)), CLUSTER_HEALTHY);
-
-        ASSERT_EQ(members_judge(g, /* but= */ 0, why, sizeof(why)), CLUSTER_DEGRADED);
-
-        members[1].is_short_of_space = true;
-        ASSERT_EQ(members_judge(g, g->node_id, why, sizeof(why)), CLUSTER_DEGRADED);
-        ASSERT_STREQ(why, "node 2 rejects messages because disk space is low");
-        members[1].is_short_of_space = false;
-        members[1].is_damaged = true;
-        ASSERT_EQ(members_judge(g, g->node_id, why, sizeof(why)), CLUSTER_DEGRADED);
-        ASSERT_STREQ(why, "node 2 has corrupt data in shard 0, node 2 has corrupt data in shard 1");
+        ASSERT_TRUE(g->shards[0].leader == nodes[2].views);
         gathering_free(g);
 }
 

@@ -100,8 +100,16 @@ struct view {
 
 static struct live_report report_of(int id, const struct view *v) {
         json_t *nodes = json_array(), *replicas = json_array();
+        struct problem_list problems = {};
 
         for (int i = 1; i <= 3; i++) {
+                if (i != id && !strchr(v->links, '0' + i))
+                        problem_add(&problems,
+                                    PROBLEM_NODE_DOWN,
+                                    (uint64_t) i,
+                                    PROBLEM_NO_SHARD,
+                                    "node %d is down",
+                                    i);
                 json_array_append_new(
                         nodes,
                         json_pack("{sisb}", "id", i, "linked", strchr(v->links, '0' + i) != NULL));
@@ -111,6 +119,7 @@ static struct live_report report_of(int id, const struct view *v) {
         return (struct live_report){
                 .time_usec = v->time_usec,
                 .status = json_object(),
+                .problems = problems,
                 .view = json_pack("{sisos[{sisssisiso}]}",
                                   "id",
                                   id,
@@ -141,14 +150,14 @@ TEST(reports_that_disagree_are_merged) {
                   1, "healthy", "All 3 nodes are up, every shard has a leader, and all replicas are in sync." },
                 /* The last report of a killed leader is still fresh. */
                 { { { 1, "23", "leader", 1, 2 }, { 2, "3", "pre-candidate", 0, 2 }, { 3, "2", "follower", 0, 2 } },
-                  0, "no-quorum", "Shard 0 has no leader and node 1 is down." },
+                  0, "no-quorum", "Shard 0 has no leader, node 1 is down." },
                 /* A leader that is cut off does not know yet that it was replaced. */
                 { { { 3, "", "leader", 1, 2 }, { 1, "3", "leader", 2, 3 }, { 2, "2", "follower", 2, 3 } },
-                  2, "degraded", "Node 1 is cut off from the others." },
+                  2, "degraded", "Node 1 is down." },
                 { { { 1, "23", "leader", 1, 2 }, { 2, "13", "follower", 1, 2 }, {} },
-                  1, "degraded", "Node 3 is not responding to the gateway." },
+                  1, "degraded", "Node 3 is unreachable from here." },
                 { { {}, { 1, "", "pre-candidate", 0, 2 }, {} },
-                  0, "no-quorum", "Shard 0 has no leader, node 1 is down, and node 3 is down." },
+                  0, "no-quorum", "Shard 0 has no leader, node 1 is down, node 3 is down." },
         };
         /* clang-format on */
 
@@ -165,11 +174,11 @@ TEST(reports_that_disagree_are_merged) {
                         }
                 live_reports_prune(&reports);
                 cluster = live_merge_cluster(&reports);
-                health = live_health(cluster);
+                live_add_health(cluster, &reports);
+                health = json_object_get(cluster, "health");
                 ASSERT_STREQ(live_string(health, "text"), cases[i].text);
                 ASSERT_STREQ(live_string(health, "state"), cases[i].state);
                 ASSERT_EQ(live_number(live_find(cluster, "shards", 0), "leader"), cases[i].leader);
-                json_decref(health);
                 json_decref(cluster);
                 for (int k = 0; k < 3; k++)
                         live_report_done(&storage[k]);

@@ -1,14 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 import { useState } from "react";
-import { getCold, listMirrors, listSchedules, listTransactions } from "../admin-api";
+import { listMirrors, listSchedules, listTransactions } from "../admin-api";
 import { listGroups, summarizeDeadLetters, type GroupRow } from "../api";
 import { Card } from "../components/Card";
 import { Icon } from "../components/Icon";
 import { currentSample, useFeed } from "../feed";
 import { usePoll } from "../hooks";
-import { useSession } from "../session";
 import { trafficIn } from "../topics/traffic";
-import { backlogOf, coldFindings, deadLetterFindings, diskFindings, groupFinding, mirrorFinding, scheduleFinding, transactionFinding, TREND_MS, type Reading } from "./findings";
+import { backlogOf, deadLetterFindings, diskFindings, groupFinding, mirrorFinding, problemFinding, scheduleFinding, transactionFinding, TREND_MS, type Reading } from "./findings";
 
 const SHOWN = 6;
 /** The group that redrives dead letters. Its backlog is those letters. */
@@ -42,21 +41,19 @@ export function Attention() {
   const feed = useFeed();
   // Without a leader of shard 0, these requests would only keep the gateway's threads waiting.
   const canAsk = !!feed.cluster?.shards[0]?.leader;
-  const role = useSession().session?.role;
   const groups = useCheck(canAsk, loadGroups, 2000);
   const dead = useCheck(canAsk, summarizeDeadLetters);
   const mirrors = useCheck(canAsk, listMirrors);
-  const cold = useCheck(canAsk && (role === "admin" || role === "monitor"), getCold);
   const transactions = useCheck(canAsk, listTransactions);
   const schedules = useCheck(canAsk, listSchedules);
-  const checks = [groups, dead, mirrors, cold, transactions, schedules];
+  const checks = [groups, dead, mirrors, transactions, schedules];
   const [showsAll, setShowsAll] = useState(false);
 
   const traffic = trafficIn(currentSample(feed));
   const rows = (groups.data?.groups ?? []).filter((row) => row.group !== REDRIVE_GROUP).sort((a, b) => (b.lag ?? 0) - (a.lag ?? 0));
   const findings = [
+    ...(feed.cluster?.problems ?? []).map(problemFinding),
     ...diskFindings(feed.cluster),
-    ...coldFindings(cold.data),
     ...(transactions.data ?? []).flatMap((transaction) => transactionFinding(transaction) ?? []),
     ...rows.flatMap((row) => groupFinding(row, readings.get(keyOf(row)) ?? [], traffic(row.topic)?.messages_in ?? 0) ?? []),
     ...deadLetterFindings(dead.data, rows, feed.now),

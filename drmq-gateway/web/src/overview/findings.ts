@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// Decides what needs attention.
-import { mirrorProblem, type Cold, type Mirror, type Schedule, type Transaction } from "../admin-api";
+// Shows the cluster's problems, and finds the groups, topics and transactions that need attention.
+import { mirrorProblem, type Mirror, type Schedule, type Transaction } from "../admin-api";
 import type { DeadLetterSummary, GroupRow } from "../api";
 import { ago, bytes, count, plural, roughly } from "../format";
 import { link } from "../hooks";
 import { deadLetterTopic } from "../permissions";
-import type { Cluster } from "../telemetry";
+import type { Cluster, ClusterProblem } from "../telemetry";
 
 export interface Finding {
   tone: "bad" | "warn";
@@ -24,9 +24,8 @@ const READINGS_MIN = 4;
 const GROWTH_MIN = 5;
 const DISK_FREE_MIN = 0.05;
 export const TRANSACTION_AGE_MS = 60_000;
-// These two are the thresholds of the alert rules.
+// The threshold of the alert rule.
 const MIRROR_LAG_MS = 60_000;
-const UPLOAD_LAG_MS = 3_600_000;
 
 /** The messages that a worker could take now. */
 export const backlogOf = (row: GroupRow) => (row.lag === null ? null : Math.max(row.lag - (row.delayed ?? 0) - (row.leased ?? 0), 0));
@@ -88,11 +87,11 @@ export function mirrorFinding(mirror: Mirror): Finding | undefined {
   return (mirror.lag_ms ?? 0) > MIRROR_LAG_MS ? { ...about, tone: "warn", text: `is ${roughly(mirror.lag_ms)} behind the source of its mirror` } : undefined;
 }
 
-export function coldFindings(cold: Cold | undefined): Finding[] {
-  const about = { subject: "Cold storage", href: link("cold") };
+/** The page for a problem, by the first word of its code. */
+const PAGES = new Map([["cold", "cold"], ["mirrors", "mirrors"], ["schedules", "schedules"], ["transaction", "transactions"]]);
 
-  if (cold?.state === "failing") return [{ ...about, tone: "bad", text: `is failing: ${cold.failure ?? "see the journal"}` }];
-  return cold && cold.upload_lag_ms > UPLOAD_LAG_MS ? [{ ...about, tone: "warn", text: `is ${roughly(cold.upload_lag_ms)} behind, with ${bytes(cold.pending_bytes)} to upload` }] : [];
+export function problemFinding({ code, text, action }: ClusterProblem): Finding {
+  return { tone: "bad", subject: code, text: `${text}. ${action}`, href: link(PAGES.get(code.split("-")[0] ?? "") ?? "cluster") };
 }
 
 export function transactionFinding({ id, age_ms, num_partitions }: Transaction): Finding | undefined {

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* When drmqctl status and top call a cluster healthy, and how they list its problems. */
+/* When the replicas of a shard are healthy, and how problems are listed, sent and merged. */
 
-#include "drmqctl/members.h"
+#include "proto/problems.h"
 
+#include "base/alloc.h"
 #include "tests/lib/test.h"
 
 #define NODES_MAX 7u
@@ -24,7 +25,7 @@ struct example {
         uint32_t n_replicas;
         const char *last_state; /* of the last node; default "active" */
         bool is_uncommitted;
-        struct drmq_member_info members[NODES_MAX];
+        Drmq__Proto__ShardMember members[NODES_MAX];
         const char *problems;
         bool is_settling;
 };
@@ -37,6 +38,8 @@ static const struct example examples[] = {
           2,
           .members = { VOTER(1), VOTER(2, .lag_usec = 4900000, .lag_entries = 1000000) },
           "" },
+{ 1, 2, 2, .members = { VOTER(1), VOTER(2, .lag_usec = 6000000, .lag_bytes = 2048) }, "node 2 is 6s (2K) behind in shard 1" },
+{ 1, 2, 2, .members = { VOTER(1), MEMBER(2, .incarnation = CURRENT, .is_voter = true) }, "node 2 is not replicating shard 1" },
         /* A wiped node: not added yet, a learner, in the joint membership, and before the commit */
         { 1, 3, 3, .members = { VOTER(1), VOTER(2), WIPED(3) }, "shard 1 has 2 of 3 voters" },
         { 1,
@@ -92,40 +95,43 @@ static const struct example examples[] = {
         { 0, 3, 0, "draining", .members = { VOTER(1), VOTER(2), VOTER(3) }, "node 3 is draining" },
 };
 
+static void assert_list(const struct problem_list *l, const char *expected) {
+        char text[256];
+
+        ASSERT_TRUE(problem_list_format(l, text, sizeof(text)));
+        ASSERT_STREQ(text, expected);
+}
+
 static void check(const struct example *e) {
-        struct gathered_node nodes[NODES_MAX];
-        struct drmq_shard_view view = {
+        _cleanup_(problem_list_done) struct problem_list l = {};
+        Drmq__Proto__ShardMember *members[NODES_MAX];
+        struct census_node nodes[NODES_MAX];
+        const struct census census = { nodes, e->n_nodes };
+        Drmq__Proto__ShardView view = {
                 .shard = e->shard,
                 .role = "leader",
                 .n_replicas = e->n_replicas,
                 .is_changing = e->is_uncommitted,
-                .members = e->members,
+                .member = members,
         };
-        struct gathered_shard shard = { .view = &view, .leader = &view, .leader_node_id = 1 };
-        const struct gathering g = {
-                .nodes = nodes,
-                .n_nodes = e->n_nodes,
-                .shards = &shard,
-                .n_shards = 1,
-        };
-        enum cluster_health health;
-        char problems[256];
 
         for (size_t i = 0; i < e->n_nodes; i++)
-                nodes[i] = (struct gathered_node){
-                        .node_id = i + 1,
+                nodes[i] = (struct census_node){
+                        .id = i + 1,
                         .incarnation = CURRENT,
-                        .state = (char *) (i + 1 == e->n_nodes && e->last_state ? e->last_state
-                                                                                : "active"),
+                        .state = i + 1 == e->n_nodes && e->last_state ? e->last_state : "active",
                         .is_up = true,
+                        .has_metadata_role = true,
+                        .has_data_role = true,
                 };
-        while (e->members[view.n_members].node_id > 0)
-                view.n_members++;
+        for (; e->members[view.n_member].node_id > 0; view.n_member++)
+                members[view.n_member] = (Drmq__Proto__ShardMember *) e->members + view.n_member;
 
-        health = members_judge(&g, /* but= */ 0, problems, sizeof(problems));
-        ASSERT_STREQ(problems, e->problems);
-        ASSERT_EQ(health, e->problems[0] ? CLUSTER_DEGRADED : CLUSTER_HEALTHY);
-        ASSERT_EQ(members_are_settling(&g), e->is_settling);
+        problems_of_nodes(&l, &census);
+        problems_of_members(&l, &census, &view);
+        assert_list(&l, e->problems);
+        ASSERT_EQ(l.severity, e->problems[0] ? SEVERITY_DEGRADED : SEVERITY_NONE);
+        ASSERT_EQ(shard_view_is_settling(&view), e->is_settling);
 }
 
 TEST(healthy_means_that_all_voters_have_caught_up) {
@@ -133,18 +139,46 @@ TEST(healthy_means_that_all_voters_have_caught_up) {
                 check(examples + i);
 }
 
-TEST(problems_that_do_not_fit_are_counted) {
-        struct findings f;
+TEST(problems_that_do_not_fit_are_counted_and_hide_no_other_code) {
+        _cleanup_(problem_list_done) struct problem_list l = {};
         char text[64];
 
-        findings_init(&f, text, sizeof(text));
-        for (unsigned i = 1; i <= 9; i++)
-                findings_add(&f, CLUSTER_DEGRADED, "node %u is down", i);
-        findings_add(&f, CLUSTER_NO_QUORUM, "x");
-        ASSERT_STREQ(text, "node 1 is down, node 2 is down, and 8 more");
-        ASSERT_EQ(f.health, CLUSTER_NO_QUORUM);
+        for (unsigned i = 0; i < 300; i++)
+                problem_add(&l, PROBLEM_NODE_DOWN, i * 7 % 300 + 1, PROBLEM_NO_SHARD, "node %u is down", i * 7 % 300 + 1);
+        problem_add_no_leader(&l, 1);
+        problem_add_no_leader(&l, 1);
+        ASSERT_EQ(l.n, 101);
+        ASSERT_EQ(l.severity, SEVERITY_UNAVAILABLE);
+        ASSERT_FALSE(problem_list_format(&l, text, sizeof(text)));
+        ASSERT_STREQ(text, "shard 1 has no leader, node 1 is down, and 299 more");
+        ASSERT_FALSE(problem_list_format(&l, text, 30));
+        ASSERT_STREQ(text, "problems: 301");
+}
 
-        findings_init(&f, text, sizeof(text));
-        findings_add(&f, CLUSTER_DEGRADED, "%100s", "a long one");
-        ASSERT_STREQ(text, "problems: 1");
+TEST(a_merged_list_has_one_view_of_the_nodes_and_the_local_problems_of_all) {
+        _cleanup_(problem_list_done) struct problem_list l = {}, first = {}, second = {};
+
+        problem_add(&first, PROBLEM_NODE_DOWN, 3, PROBLEM_NO_SHARD, "3 is down");
+        problem_add(&first, PROBLEM_DATA_CORRUPT, 1, 1, "corrupt");
+        problem_add(&second, PROBLEM_NODE_DOWN, 4, PROBLEM_NO_SHARD, "4 is down");
+        problem_add(&second, PROBLEM_REPLICA_BEHIND, 3, 1, "3 lags");
+        problem_add(&second, PROBLEM_REPLICA_BEHIND, 4, 1, "4 lags");
+        problem_add(&second, PROBLEM_DISK_FULL, 2, 1, "it is full");
+        problem_list_merge(&l, &first, /* is_first= */ true, /* here= */ 1);
+        problem_list_merge(&l, &second, /* is_first= */ false, /* here= */ 1);
+        assert_list(&l, "node 2 reports that it is full, corrupt, 3 is down, 4 lags");
+}
+
+TEST(a_code_of_a_later_version_is_shown_as_printable_text) {
+        _cleanup_(problem_list_done) struct problem_list sent = {}, received = {};
+        _cleanup_(mem_freep) Drmq__Proto__ProblemList *m = NULL;
+
+        problem_list_insert(&sent, &(struct problem){ { "later", SEVERITY_DEGRADED, 0, "Wait." }, 2, 1, "a\033[2J\xff" });
+        m = problems_encode(&sent);
+        m->problem[0]->severity = 77;
+        problems_decode(m, &received);
+        assert_list(&received, "a?[2J?");
+        ASSERT_STREQ(received.all[0].type.code, "later");
+        ASSERT_STREQ(received.all[0].type.action, "Wait.");
+        ASSERT_EQ(received.severity, SEVERITY_DEGRADED);
 }

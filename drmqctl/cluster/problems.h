@@ -1,0 +1,12 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The problems of a cluster as status and top show them. */
+
+#include "api/problems.h"
+#include "cli/output.h"
+
+/* Writes "healthy", "degraded: node 3 is down" or "no quorum: ...". Returns whether all problems have fit. */
+bool problems_state(const struct problem_list *l, char *dest, size_t n_dest);
+/* Returns new rows, or NULL. */
+struct output *problems_rows(const struct problem_list *l);

@@ -1,0 +1,422 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "api/problems.h"
+
+#include <inttypes.h>
+
+#include "api/api.h"
+#include "base/alloc.h"
+#include "proto/problems.h"
+
+/* A node may be busy, or its name may take a second to look up. */
+#define NODE_USEC (2 * USEC_PER_SEC)
+/* For a node that has refused a connection, and for all nodes if a lack of quorum is to be reported. */
+#define SHORT_USEC (500 * USEC_PER_MSEC)
+/* A cluster that is settling gets this long, so that a routine leader change does not show as a problem. */
+#define SETTLE_USEC USEC_PER_SEC
+#define PAUSE_USEC (50 * USEC_PER_MSEC)
+
+struct report {
+        struct session_request request;
+        bool is_awaited;
+        Drmq__Proto__ShardsResponse *response;
+};
+
+struct inquiry {
+        drmq_client *client;
+        Drmq__Proto__ShardsResponse *first;
+        Drmq__Proto__NodesResponse *nodes;
+        struct census census;
+        struct report *reports; /* of the other nodes, in the order of the census */
+        bool lacks_quorum;      /* according to the first node */
+        bool is_settling, has_old_node;
+};
+
+static void inquiry_done(struct inquiry *x) {
+        for (size_t i = 0; i < x->census.n; i++) {
+                session_cancel(&x->reports[i].request);
+                message_free(x->reports[i].response);
+        }
+        mem_free(x->reports);
+        mem_free(x->census.nodes);
+        message_free(x->nodes);
+        message_free(x->first);
+}
+
+/* ---- Requests ---- */
+
+static int keep_response(int r, const ProtobufCMessage *m, void *userdata) {
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+
+        if (r >= 0)
+                r = message_pack(m, &w);
+        return r < 0 ? r
+                     : message_unpack(m->descriptor,
+                                      (struct slice){ .data = w.data, .size = w.size },
+                                      userdata);
+}
+
+static const Drmq__Proto__ShardsRequest shards_request = {
+        .base = PROTOBUF_C_MESSAGE_INIT(&drmq__proto__shards_request__descriptor),
+        .problems = true,
+};
+
+/* A new, empty replica of a data shard knows no leader until the leader adds it. */
+static bool has_replica(const Drmq__Proto__ShardView *view) {
+        return view->role[0] && (view->shard == 0 || view->term > 0);
+}
+
+static int ask_first(struct inquiry *x) {
+        const Drmq__Proto__NodesRequest q = DRMQ__PROTO__NODES_REQUEST__INIT;
+        int r;
+
+        r = client_call(x->client,
+                        FRAME_SHARDS,
+                        &shards_request,
+                        &drmq__proto__shards_response__descriptor,
+                        keep_response,
+                        (void *) &x->first);
+        if (r >= 0)
+                r = client_call(x->client,
+                                FRAME_NODES,
+                                &q,
+                                &drmq__proto__nodes_response__descriptor,
+                                keep_response,
+                                (void *) &x->nodes);
+        if (r < 0)
+                return r;
+
+        x->census.nodes = new (struct census_node, x->nodes->n_node + 1);
+        x->reports = new0(struct report, x->nodes->n_node + 1);
+        if (!x->census.nodes || !x->reports)
+                return client_no_memory(x->client);
+        for (; x->census.n < x->nodes->n_node; x->census.n++) {
+                const Drmq__Proto__ClusterNode *n = x->nodes->node[x->census.n];
+
+                x->census.nodes[x->census.n] = (struct census_node){
+                        .id = n->id,
+                        .incarnation = n->incarnation,
+                        .state = n->state,
+                        .is_up = n->is_up,
+                        .has_rack = n->rack[0],
+                        .has_metadata_role = n->only_role != 2,
+                        .has_data_role = n->only_role != 1,
+                };
+                x->reports[x->census.n].is_awaited = n->is_up && n->id != x->first->node_id &&
+                                                     n->state[0] && !streq(n->state, "removed");
+        }
+        for (size_t i = 0; i < x->first->n_shard; i++)
+                x->lacks_quorum |=
+                        has_replica(x->first->shard[i]) && x->first->shard[i]->leader_node_id == 0;
+        return 0;
+}
+
+/* After a broken connection, the request is sent again. After an error response, it is not. */
+static void on_response(struct session_request *q, int r, const struct frame *f, void *userdata) {
+        struct report *report = userdata;
+        char text[CALL_TEXT_MAX];
+        uint32_t code;
+
+        if (r < 0)
+                return;
+        q->on_done = NULL;
+        r = answer_unpack(f,
+                          FRAME_SHARDS,
+                          &drmq__proto__shards_response__descriptor,
+                          (ProtobufCMessage **) &report->response,
+                          &code,
+                          text);
+        if (r >= 0 && code != DRMQ_ERROR_NONE)
+                report->response = message_free(report->response);
+}
+
+/* Returns whether a response may still come. */
+static bool send_requests(struct inquiry *x, const struct byte_writer *header, bool is_patient) {
+        bool is_pending = false;
+
+        for (size_t i = 0; i < x->census.n; i++) {
+                struct session_request *q = &x->reports[i].request;
+                bool is_failing = false;
+                struct session *s;
+
+                if (!q->on_done)
+                        continue;
+                s = roster_node_session(x->client->roster, x->census.nodes[i].id, &is_failing);
+                if (s && !session_request_is_pending(q))
+                        (void) session_send(s,
+                                            q,
+                                            FRAME_SHARDS,
+                                            0,
+                                            header->data,
+                                            header->size,
+                                            NULL,
+                                            0,
+                                            NULL,
+                                            0);
+                is_pending |= is_patient || (!x->lacks_quorum && (s || !is_failing));
+        }
+        return is_pending;
+}
+
+static int ask_others(struct inquiry *x) {
+        const Drmq__Proto__MetadataRequest q = DRMQ__PROTO__METADATA_REQUEST__INIT;
+        _cleanup_(byte_writer_done) struct byte_writer header = {};
+        drmq_client *c = x->client;
+        const usec_t timeout_usec = c->timeout_usec;
+        bool has_others = false;
+        usec_t begin;
+        int r;
+
+        for (struct report *p = x->reports; p < x->reports + x->census.n; p++)
+                if (p->is_awaited) {
+                        p->request =
+                                (struct session_request){ .on_done = on_response, .userdata = p };
+                        has_others = true;
+                }
+        if (!has_others)
+                return 0;
+        if (message_pack(&shards_request, &header) < 0)
+                return client_no_memory(c);
+
+        /* The metadata has the addresses, and the ticket of a client on the Unix socket. */
+        c->timeout_usec = x->lacks_quorum ? SHORT_USEC : NODE_USEC;
+        r = client_call_to(c,
+                           ROSTER_HERE,
+                           FRAME_METADATA,
+                           &q,
+                           &drmq__proto__metadata_response__descriptor,
+                           NULL,
+                           NULL);
+        c->timeout_usec = timeout_usec;
+        if (r == -ECANCELED)
+                return r;
+
+        begin = now_monotonic_usec();
+        for (usec_t now = begin;
+             now < begin + NODE_USEC && send_requests(x, &header, now < begin + SHORT_USEC);
+             now = now_monotonic_usec()) {
+                r = client_run(c, now + PAUSE_USEC);
+                if (r < 0 && r != -ETIMEDOUT)
+                        return r;
+        }
+        return 0;
+}
+
+/* ---- Nodes before version 0.5.0 send no list ---- */
+
+static void add_old(struct problem_list *l, enum problem_id id, uint64_t node_id, uint64_t shard) {
+        problem_add(l,
+                    id,
+                    node_id,
+                    shard,
+                    "shard %" PRIu64 " %s",
+                    shard,
+                    id == PROBLEM_DISK_FULL      ? "rejects writes: disk space is low"
+                    : id == PROBLEM_DATA_CORRUPT ? "has corrupt regions"
+                                                 : "differs from another replica");
+}
+
+static void
+add_old_views(struct inquiry *x, const Drmq__Proto__ShardsResponse *m, struct problem_list *l) {
+        for (size_t i = 0; i < m->n_shortfall; i++)
+                problem_add(l,
+                            PROBLEM_PLACEMENT_UNMET,
+                            0,
+                            m->shortfall[i]->shard,
+                            "%s",
+                            m->shortfall[i]->text);
+        for (size_t i = 0; i < m->n_shard; i++)
+                if (streq(m->shard[i]->role, "leader"))
+                        problems_of_members(l, &x->census, m->shard[i]);
+}
+
+/* A leader of any version knows this of its followers. Their own lists take precedence. */
+static void add_old_members(const Drmq__Proto__ShardView *view, struct problem_list *l) {
+        for (size_t i = 0; i < view->n_member; i++) {
+                if (view->member[i]->is_short_of_space)
+                        add_old(l, PROBLEM_DISK_FULL, view->member[i]->node_id, view->shard);
+                if (view->member[i]->is_damaged)
+                        add_old(l, PROBLEM_DATA_CORRUPT, view->member[i]->node_id, view->shard);
+        }
+}
+
+static int add_old_status(struct inquiry *x, struct problem_list *l) {
+        const struct drmq_node_info *n;
+        const int r = drmq_status(x->client, &n);
+
+        if (r < 0)
+                return r;
+        problems_of_nodes(l, &x->census);
+        if (x->nodes->ignores_peers)
+                problem_add(l,
+                            PROBLEM_PEERS_IGNORED,
+                            0,
+                            PROBLEM_NO_SHARD,
+                            "this one-node cluster ignores --peers and --join");
+        if (n->security_problem[0]) /* such a node sends only the text */
+                problem_add(l,
+                            strstr(n->security_problem, "TLS") ? PROBLEM_CERTIFICATE
+                                                               : PROBLEM_LOGINS_SUSPENDED,
+                            n->node_id,
+                            PROBLEM_NO_SHARD,
+                            "%s",
+                            n->security_problem);
+        for (const struct drmq_shard_info *s = n->shards; s < n->shards + n->n_shards; s++) {
+                if (s->is_short_of_space)
+                        add_old(l, PROBLEM_DISK_FULL, n->node_id, s->shard);
+                if (s->n_damaged_regions > 0)
+                        add_old(l, PROBLEM_DATA_CORRUPT, n->node_id, s->shard);
+                if (s->differs)
+                        add_old(l, PROBLEM_REPLICAS_DIFFER, n->node_id, s->shard);
+        }
+        return 0;
+}
+
+/* These requests need leaders, so they are made only in a cluster that is otherwise healthy. They fail in a
+ * release without the feature, and for a user without the right. */
+static void add_old_listings(drmq_client *c, struct problem_list *l) {
+        const usec_t timeout_usec = c->timeout_usec;
+        const struct drmq_schedule_info *schedules;
+        const struct drmq_scrub_info *scrub;
+        const struct drmq_mirror *mirrors;
+        size_t n;
+
+        c->timeout_usec = MIN(timeout_usec, NODE_USEC);
+        if (drmq_scrub(c, /* start= */ false, &scrub) >= 0)
+                for (size_t i = 0; i < scrub->n_corrupt_nodes; i++)
+                        problem_add(l,
+                                    PROBLEM_DATA_CORRUPT,
+                                    scrub->corrupt_nodes[i],
+                                    PROBLEM_NO_SHARD,
+                                    "it has corrupt data");
+        if (drmq_schedules_list(c, /* name= */ NULL, &schedules, &n) >= 0)
+                for (size_t i = 0; i < n; i++)
+                        if (schedules[i].state == DRMQ_SCHEDULE_BLOCKED ||
+                            schedules[i].state == DRMQ_SCHEDULE_SUSPENDED)
+                                problem_add(l,
+                                            PROBLEM_SCHEDULES_STUCK,
+                                            0,
+                                            PROBLEM_NO_SHARD,
+                                            "a schedule cannot fire");
+        if (drmq_mirrors_list(c, &mirrors, &n) >= 0)
+                for (size_t i = 0; i < n; i++)
+                        if (mirrors[i].problem[0])
+                                problem_add(l,
+                                            PROBLEM_MIRRORS_FAILING,
+                                            0,
+                                            PROBLEM_NO_SHARD,
+                                            "a mirror is not being copied");
+        c->timeout_usec = timeout_usec;
+}
+
+/* ---- Merging ---- */
+
+static int
+list_of(struct inquiry *x, const Drmq__Proto__ShardsResponse *m, struct problem_list *l) {
+        if (m->problems) {
+                problems_decode(m->problems, l);
+                return 0;
+        }
+        x->has_old_node = true;
+        add_old_views(x, m, l);
+        return m == x->first ? add_old_status(x, l) : 0;
+}
+
+static int
+merge_response(struct inquiry *x, const Drmq__Proto__ShardsResponse *m, struct problem_list *l) {
+        _cleanup_(problem_list_done) struct problem_list own = {};
+        const int r = list_of(x, m, &own);
+
+        problem_list_merge(l, &own, m == x->first, x->first->node_id);
+        return r;
+}
+
+static const Drmq__Proto__ShardView *view_in(const Drmq__Proto__ShardsResponse *m, uint64_t shard) {
+        for (size_t i = 0; m && i < m->n_shard; i++)
+                if (m->shard[i]->shard == shard)
+                        return m->shard[i];
+        return NULL;
+}
+
+/* Whether the node may lead a shard without our having heard it. Such a node is reported anyway. */
+static bool is_unheard(const struct inquiry *x, uint64_t node_id) {
+        const struct census_node *n = census_find(&x->census, node_id);
+
+        return n && node_id != x->first->node_id && !streq(n->state, "removed") &&
+               !x->reports[n - x->census.nodes].response;
+}
+
+static void
+check_leader(struct inquiry *x, const Drmq__Proto__ShardView *first, struct problem_list *l) {
+        bool is_led = false, is_named = false;
+
+        if (has_replica(first) && first->leader_node_id == 0) {
+                problem_add_no_leader(l, first->shard);
+                return;
+        }
+        for (size_t i = 0; i <= x->census.n; i++) {
+                const Drmq__Proto__ShardView *v =
+                        i < x->census.n ? view_in(x->reports[i].response, first->shard) : first;
+
+                if (!v || v->leader_node_id == 0)
+                        continue;
+                is_named = true;
+                is_led |= streq(v->role, "leader") || is_unheard(x, v->leader_node_id);
+                x->is_settling |= streq(v->role, "leader") && shard_view_is_settling(v);
+                if (x->has_old_node)
+                        add_old_members(v, l);
+        }
+        /* The leadership has moved between two responses. */
+        x->is_settling |= is_named && !is_led;
+        if (!is_led)
+                problem_add_no_leader(l, first->shard);
+}
+
+static int inquire(struct inquiry *x, struct problem_list *l) {
+        _cleanup_(problem_list_done) struct problem_list derived = {};
+        int r;
+
+        r = ask_first(x) ?: ask_others(x) ?: merge_response(x, x->first, l);
+        if (r < 0)
+                return r;
+        for (size_t i = 0; i < x->census.n; i++) {
+                struct report *p = x->reports + i;
+
+                session_cancel(&p->request);
+                if (p->response && p->response->node_id != x->census.nodes[i].id)
+                        p->response = message_free(p->response);
+                if (p->response)
+                        (void) merge_response(x, p->response, l);
+                else if (p->is_awaited && !x->lacks_quorum)
+                        problem_add_unreachable(l, x->census.nodes[i].id);
+        }
+        for (size_t i = 0; i < x->first->n_shard; i++)
+                check_leader(x, x->first->shard[i], &derived);
+        if (x->has_old_node && l->n + derived.n == 0)
+                add_old_listings(x->client, &derived);
+        problem_list_merge(l, &derived, /* is_first= */ true, x->first->node_id);
+        return 0;
+}
+
+int client_cluster_problems(drmq_client *c, struct problem_list *l) {
+        const usec_t until = now_monotonic_usec() + SETTLE_USEC;
+
+        for (;;) {
+                _cleanup_(inquiry_done) struct inquiry x = { .client = c };
+                int r = inquire(&x, l);
+                const usec_t now = now_monotonic_usec();
+
+                if (r < 0 || !x.is_settling || x.lacks_quorum || now >= until)
+                        return r;
+                problem_list_done(l);
+                while (r >= 0)
+                        r = client_run(c, now + PAUSE_USEC);
+                if (r != -ETIMEDOUT)
+                        return r;
+        }
+}
+
+int client_node_problems(drmq_client *c, struct problem_list *l) {
+        _cleanup_(inquiry_done) struct inquiry x = { .client = c };
+
+        return ask_first(&x) ?: list_of(&x, x.first, l);
+}

@@ -1,0 +1,222 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/problems.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "base/map.h"
+
+/* The first limit keeps a problem of every shard from crowding out the other codes. */
+#define PER_CODE_MAX 100u
+#define LIST_MAX 5000u
+/* Room for ", and 12345 more". */
+#define ENDING_MAX 24u
+
+#define SHARED PROBLEM_IS_SHARED
+#define LOCAL PROBLEM_IS_LOCAL
+#define REPLICATION PROBLEM_AFFECTS_REPLICATION
+
+/* clang-format off */
+const struct problem_type problem_types[_PROBLEM_MAX] = {
+        [PROBLEM_NO_LEADER] = { "no-leader", SEVERITY_UNAVAILABLE, SHARED | REPLICATION,
+                "Run \"drmqctl nodes\", and bring back a majority of the shard's nodes." },
+        [PROBLEM_NOT_SERVING] = { "not-serving", SEVERITY_CRITICAL, LOCAL | REPLICATION,
+                "If this lasts, read the node's journal." },
+        [PROBLEM_LOG_UNWRITABLE] = { "log-unwritable", SEVERITY_CRITICAL, LOCAL | REPLICATION,
+                "Check the disk. Replace the node, restore a backup or run \"drmqctl log salvage\"." },
+        [PROBLEM_DISK_FULL] = { "disk-full", SEVERITY_CRITICAL, LOCAL | REPLICATION,
+                "Enlarge the file system, or free space with \"drmqctl topics purge\"." },
+        [PROBLEM_DATA_CORRUPT] = { "data-corrupt", SEVERITY_DEGRADED, LOCAL | REPLICATION,
+                "Check the disk, and run \"drmqctl scrub status\"." },
+        [PROBLEM_REPLICAS_DIFFER] = { "replicas-differ", SEVERITY_DEGRADED, LOCAL | REPLICATION,
+                "The journal names the other node. Copy both data directories, and report a bug." },
+        [PROBLEM_PURGE_OVERDUE] = { "purge-overdue", SEVERITY_DEGRADED, LOCAL,
+                "Run \"drmqctl clean status\" for the cause." },
+        [PROBLEM_PEERS_IGNORED] = { "peers-ignored", SEVERITY_DEGRADED, SHARED,
+                "Add nodes with \"drmqctl node add\", use an empty data directory, or remove the option." },
+        [PROBLEM_NODE_DOWN] = { "node-down", SEVERITY_DEGRADED, SHARED | REPLICATION,
+                "Start the node, repair its network, or run \"drmqctl node remove\"." },
+        [PROBLEM_NODE_EXPECTED] = { "node-expected", SEVERITY_DEGRADED, SHARED | REPLICATION,
+                "Start the node, or run \"drmqctl node remove\"." },
+        [PROBLEM_NODE_DRAINING] = { "node-draining", SEVERITY_DEGRADED, SHARED,
+                "Wait until the node has left, or finish its maintenance. See \"drmqctl nodes\"." },
+        [PROBLEM_REPLICA_BEHIND] = { "replica-behind", SEVERITY_DEGRADED, REPLICATION,
+                "If the lag in \"drmqctl shards\" does not shrink, check the node's disk and network." },
+        [PROBLEM_VOTERS_MISSING] = { "voters-missing", SEVERITY_DEGRADED, REPLICATION,
+                "Stop no node until \"drmqctl shards\" shows that the new replicas vote." },
+        [PROBLEM_PLACEMENT_UNMET] = { "placement-unmet", SEVERITY_DEGRADED, SHARED,
+                "Add a data node in a suitable rack, and check that \"drmqctl balance\" is not paused." },
+        [PROBLEM_SCHEDULES_STUCK] = { "schedules-stuck", SEVERITY_DEGRADED, LOCAL,
+                "Run \"drmqctl schedules list\" for the cause." },
+        [PROBLEM_TRANSACTION_OVERDUE] = { "transaction-overdue", SEVERITY_DEGRADED, 0,
+                "Bring back the nodes of the shard that has no leader. The transaction then ends by itself." },
+        [PROBLEM_TRANSACTION_IDS_LIMIT] = { "transaction-ids-limit", SEVERITY_DEGRADED, 0,
+                "Raise transactions.max_ids, or make the producers reuse their transactional ids." },
+        [PROBLEM_ABORTED_LIMIT] = { "transaction-aborted-limit", SEVERITY_DEGRADED, 0,
+                "Raise transactions.max_aborted, or purge the topics that hold aborted messages." },
+        [PROBLEM_DEDUP_LIMIT] = { "dedup-limit", SEVERITY_DEGRADED, 0,
+                "Raise limits.dedup_ids, or lower limits.dedup_age to the time that retries need." },
+        [PROBLEM_MIRRORS_FAILING] = { "mirrors-failing", SEVERITY_DEGRADED, 0,
+                "Run \"drmqctl mirrors list\" for the cause." },
+        [PROBLEM_COLD_FAILING] = { "cold-failing", SEVERITY_DEGRADED, 0,
+                "Run \"drmqctl cold status\" for the cause. Meanwhile, messages stay on the local disks." },
+        [PROBLEM_COLD_UNREADABLE] = { "cold-unreadable", SEVERITY_DEGRADED, LOCAL,
+                "Run \"drmqctl cold status\" for the cause. Meanwhile, readers of cold messages wait." },
+        [PROBLEM_LOGINS_SUSPENDED] = { "logins-suspended", SEVERITY_DEGRADED, SHARED,
+                "Review the users on a node's Unix socket, and confirm them by setting auth.anonymous." },
+        [PROBLEM_CERTIFICATE] = { "certificate-invalid", SEVERITY_DEGRADED, LOCAL,
+                "Replace the node's TLS certificate and key. Its journal has the details." },
+        [PROBLEM_NODE_UNREACHABLE] = { "node-unreachable", SEVERITY_DEGRADED, REPLICATION,
+                "Check that this client can connect and log in to the address in \"drmqctl nodes\"." },
+};
+/* clang-format on */
+
+const char *problem_severity_name(enum problem_severity severity) {
+        static const char *const names[] = { "healthy", "degraded", "critical", "unavailable" };
+
+        return names[severity];
+}
+
+void problem_list_done(struct problem_list *l) {
+        mem_free(l->all);
+        *l = (struct problem_list){};
+}
+
+/* An unknown code ranks last. */
+static size_t rank_of(const struct problem *p) {
+        size_t i = 0;
+
+        while (i < _PROBLEM_MAX && !streq(problem_types[i].code, p->type.code))
+                i++;
+        return i;
+}
+
+static int compare(const struct problem *a, const struct problem *b) {
+        const int by_code = strcmp(a->type.code, b->type.code);
+
+        if (by_code == 0)
+                return CMP(a->node_id, b->node_id) ?: CMP(a->shard, b->shard);
+        return CMP(b->type.severity, a->type.severity) ?: CMP(rank_of(a), rank_of(b)) ?: by_code;
+}
+
+static size_t count_code(const struct problem_list *l, const char *code) {
+        size_t n = 0;
+
+        for (size_t i = 0; i < l->n; i++)
+                n += streq(l->all[i].type.code, code);
+        return n;
+}
+
+size_t problem_list_count(const struct problem_list *l, enum problem_id id) {
+        return count_code(l, problem_types[id].code);
+}
+
+void problem_list_insert(struct problem_list *l, const struct problem *p) {
+        size_t at = 0;
+
+        l->severity = MAX(l->severity, p->type.severity);
+        l->flags |= p->type.flags;
+        for (size_t end = l->n; at < end;) {
+                const size_t middle = (at + end) / 2;
+                const int order = compare(l->all + middle, p);
+
+                if (order == 0)
+                        return; /* I2 */
+                if (order < 0)
+                        at = middle + 1;
+                else
+                        end = middle;
+        }
+        if (l->n == LIST_MAX || count_code(l, p->type.code) >= PER_CODE_MAX ||
+            !grow(l->all, l->n_allocated, l->n + 1)) {
+                l->n_omitted++;
+                return;
+        }
+        memmove(l->all + at + 1, l->all + at, (l->n++ - at) * sizeof(*p));
+        l->all[at] = *p;
+}
+
+void problem_list_omit(struct problem_list *l, size_t n) {
+        l->n_omitted += n;
+        if (n > 0)
+                l->severity = l->severity ?: SEVERITY_DEGRADED;
+}
+
+void problem_add(struct problem_list *l,
+                 enum problem_id id,
+                 uint64_t node_id,
+                 uint64_t shard,
+                 const char *format,
+                 ...) {
+        struct problem p = { .type = problem_types[id], .node_id = node_id, .shard = shard };
+        va_list ap;
+
+        va_start(ap, format);
+        (void) vsnprintf(p.text, sizeof(p.text), format, ap);
+        va_end(ap);
+        problem_list_insert(l, &p);
+}
+
+void problem_add_no_leader(struct problem_list *l, uint64_t shard) {
+        problem_add(l, PROBLEM_NO_LEADER, 0, shard, "shard %" PRIu64 " has no leader", shard);
+}
+
+void problem_add_unreachable(struct problem_list *l, uint64_t node_id) {
+        problem_add(l,
+                    PROBLEM_NODE_UNREACHABLE,
+                    node_id,
+                    PROBLEM_NO_SHARD,
+                    "node %" PRIu64 " is unreachable from here",
+                    node_id);
+}
+
+/* A node that is down is reported once, not for each of its replicas. */
+static bool is_implied(const struct problem_list *l, const struct problem *p) {
+        if (rank_of(p) != PROBLEM_REPLICA_BEHIND)
+                return false;
+        for (size_t i = 0; i < l->n; i++)
+                if (l->all[i].node_id == p->node_id &&
+                    (rank_of(l->all + i) == PROBLEM_NODE_DOWN ||
+                     rank_of(l->all + i) == PROBLEM_NODE_EXPECTED))
+                        return true;
+        return false;
+}
+
+void problem_list_merge(struct problem_list *l,
+                        const struct problem_list *from,
+                        bool is_first,
+                        uint64_t here) {
+        problem_list_omit(l, from->n_omitted);
+        for (size_t i = 0; i < from->n; i++) {
+                struct problem p = from->all[i];
+
+                if ((p.type.flags & SHARED && !is_first) || is_implied(l, &p))
+                        continue;
+                if (p.type.flags & LOCAL && p.node_id != 0 && p.node_id != here)
+                        (void) snprintf(p.text,
+                                        sizeof(p.text),
+                                        "node %" PRIu64 " reports that %.150s",
+                                        p.node_id,
+                                        from->all[i].text);
+                p.type.flags &= ~(unsigned) LOCAL;
+                problem_list_insert(l, &p);
+        }
+}
+
+bool problem_list_format(const struct problem_list *l, char *dest, size_t n_dest) {
+        size_t i, at = 0, n_left;
+
+        assert(n_dest > ENDING_MAX);
+
+        dest[0] = '\0';
+        for (i = 0; i < l->n && at + strlen(l->all[i].text) + 2 + ENDING_MAX <= n_dest; i++)
+                at += (size_t) snprintf(
+                        dest + at, n_dest - at, "%s%s", i > 0 ? ", " : "", l->all[i].text);
+        n_left = l->n - i + l->n_omitted;
+        if (n_left > 0)
+                (void) snprintf(
+                        dest + at, n_dest - at, i > 0 ? ", and %zu more" : "problems: %zu", n_left);
+        return n_left == 0;
+}

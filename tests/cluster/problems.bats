@@ -1,0 +1,320 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+# shellcheck disable=SC2154 # the loaded files set them
+#
+# Provokes every problem of lib/base/problems.c in real nodes, and looks for it on every surface.
+
+load ../gateway/gateway
+load ../lib/tls
+load ../lib/transactions
+
+setup() {
+        cluster_setup
+        cd "$BATS_TEST_TMPDIR" || return
+        # A mock of systemd, which collects the status lines of all nodes.
+        perl -MIO::Socket::UNIX -e '
+                my $s = IO::Socket::UNIX->new(Type => SOCK_DGRAM, Local => "notify") or die;
+                $| = 1;
+                print "$_\n" while defined $s->recv($_, 4096)' >notified 3>&- &
+        listener=$! viewer=
+        wait_until test -S notify
+        export NOTIFY_SOCKET=$PWD/notify
+        login=()
+}
+
+teardown() {
+        kill "$listener" ${viewer:+"$viewer"} 2>/dev/null || true
+        end_transaction KILL || true
+        stop_gateway gateway KILL
+        cluster_teardown
+}
+
+# Prints "CODE SEVERITY" for each row of the table.
+table() { sed -n 's/.*\] = { "\(.*\)", SEVERITY_\([A-Z]*\),.*/\1 \L\2/p' "$BATS_TEST_DIRNAME/../../lib/base/problems.c"; }
+severity_of() { table | sed -n "s/^$1 //p"; }
+page() { curl -sS --noproxy '*' -m 10 -w ' %{http_code}' "${login[@]}" "http://$(cluster_address "$1")$2" | tr '\n' ' '; }
+page_has() { page "$1" "$2" | grep -E -- "$3" >/dev/null; }
+is_ready() { page_has "$1" /ready ' 200$'; }
+
+# lists CODE TEXT: checks the JSON on stdin.
+lists() {
+        jq -en --arg code "$1" --arg text "$2" --arg severity "$(severity_of "$1")" 'input | .problems | debug |
+                any(.code == $code and .severity == $severity and (.text | test($text)) and .action != "")'
+}
+status_lists() {
+        local status=0 expected=1
+
+        drmqctl status --json >status.json || status=$?
+        if grep -q '"no-leader"' status.json; then expected=5; fi
+        lists "$@" <status.json && [ "$status" = "$expected" ] && jq -e --arg text "$2" '.state | test($text)' status.json
+}
+top_lists() { drmqctl top -n 1 --interval 200ms --json | lists "$@"; }
+route_lists() { http GET /cluster/status && replies 200 '.status != "healthy"' && lists "$@" <"$reply"; }
+feed_lists() { tail -n 20 feed | jq -Rn '[inputs | fromjson? | select(.type == "cluster")] | last | select(.health.state != "healthy")' | lists "$@"; }
+
+in_tools() { # CODE TEXT
+        cluster_until 40 status_lists "$@"
+        cluster_until 20 top_lists "$@"
+}
+in_gateway() { # CODE TEXT
+        if [ -z "$viewer" ]; then
+                NOTIFY_SOCKET='' start_gateway
+                "$BATS_TEST_DIRNAME/../gateway/live-client.pl" "$url" '' >feed 3>&- &
+                viewer=$!
+        fi
+        cluster_until 20 route_lists "$@"
+        cluster_until 20 feed_lists "$@"
+}
+in_node() { # CODE TEXT [NODE [STATUS LINE]]
+        cluster_until 20 page_has "${3:-1}" /health "^(ok, but .*$2.* 200|([^o].*)?$2.* 503)\$"
+        cluster_until 20 page_has "${3:-1}" /metrics "drmq_problems\{code=\"$1\",severity=\"$(severity_of "$1")\"\} [1-9]"
+        cluster_until 20 grep -E "^STATUS=.*${4:-$2}" notified
+}
+everywhere() { # CODE TEXT [NODE]
+        in_tools "$1" "$2"
+        in_gateway "$1" "$2"
+        in_node "$@"
+}
+
+preload() { # NAME: builds that library, and prints its path
+        cc -shared -fPIC -D_GNU_SOURCE -o "$1.so" "$BATS_TEST_DIRNAME/../preload/$1.c" && echo "$PWD/$1.so"
+}
+
+restart() { # NODE [OPTION]...
+        cluster_kill "$1" TERM
+        cluster_node_start "$@"
+}
+
+# overwrite SHARD TEXT: corrupts the last occurrence of the text in the log of node 1.
+overwrite() {
+        perl -e 'open F, "+<", $ARGV[0] or die; local $/; my $at = rindex <F>, $ARGV[1]; die if $at < 0;
+                seek F, $at + 2, 0; print F "#"' "$(cluster_data 1)/shard-$1"/*1.log "$2"
+}
+
+@test "every code has a case here, and a row in the runbooks" {
+        top=$BATS_TEST_DIRNAME/../..
+        [ "$(table | wc -l)" = "$(grep -cE '^ +PROBLEM_[A-Z_]+,' "$top/lib/base/problems.h")" ]
+        diff <(table | cut -d ' ' -f 1 | sort) <(sed -nE 's/^ +(everywhere|in_tools|in_node) ([a-z-]+) .*/\2/p' "$BATS_TEST_FILENAME" | sort -u)
+        diff <(table) <(sed -nE 's/^\| .([a-z-]+). \| (degraded|critical|unavailable) \|.*/\1 \2/p' "$top/docs/runbooks.md")
+}
+
+@test "limits are reported until they are raised" {
+        cluster_start 1
+        drmqctl status --json | jq -e '.problems == [] and .replication_ok'
+        drmqctl config set limits.dedup_ids 10
+        drmqctl config set transactions.max_ids 1
+        drmqctl config set transactions.max_aborted 1
+        for i in {1..12}; do drmq-send orders --id "$i" x; done
+        everywhere dedup-limit 'shard 1 forgets de-duplication ids'
+        open_transaction orders
+        everywhere transaction-ids-limit 'shard 1 rejects new transactional ids'
+        end_transaction TERM
+        everywhere transaction-aborted-limit 'shard 1 rejects new transactions'
+        grep -F '"replication_ok":true' status.json
+        page_has 1 /health ' 200$'
+
+        for key in limits.dedup_ids transactions.max_ids transactions.max_aborted; do drmqctl config set "$key" 100; done
+        cluster_wait_healthy
+}
+
+@test "schedules, mirrors and cold storage, without any name" {
+        mkdir secret-bucket
+        cluster_start 1 --set "cold.url=file://$PWD/secret-bucket" --listen "unix:$PWD/socket"
+        drmqctl topics create secret --local-retention 1d
+        drmq-send secret hello
+        drmqctl cold flush --wait
+        rm secret-bucket/*/*/*.pack
+        drmq-recv secret -e --idle 1s --timeout 1s || true
+        everywhere cold-unreadable 'cannot read cold data'
+        rm -r secret-bucket
+        touch secret-bucket
+        drmq-send secret again
+        drmqctl cold flush
+        everywhere cold-failing 'shard . cannot use the bucket'
+
+        drmqctl schedules add secret secret --every 1s --value "$(printf '%2000s' x)"
+        drmqctl topics alter secret --max-message-bytes 1K
+        everywhere schedules-stuck '1 schedule cannot fire'
+        perl "$BATS_TEST_DIRNAME/../lib/mock-mirror.pl" socket secret-mirror create fail
+        everywhere mirrors-failing '1 mirror is not being copied'
+
+        run -1 grep secret <(jq .problems status.json) <(page 1 /health)
+        is_ready 1
+}
+
+@test "a full disk is seen through another node, and leaves its node ready" {
+        cluster_start 3
+        cluster_ask 1
+        touch full
+        LD_PRELOAD=$(preload bad-disk) restart 3
+        cluster_until 20 is_ready 3
+        seq -f '%01000g' 3000 | drmq-send orders # a node notices when its log has to grow
+        everywhere disk-full 'shard 1 rejects writes' 3
+        jq -e '.problems[0] | .node == 3 and (.text | startswith("node 3 reports that "))' status.json
+        page_has 3 /health ' 503$'
+        is_ready 3
+}
+
+@test "corruption" {
+        cluster_start 1
+        for word in first second third; do drmq-send orders "$word"; done
+        overwrite 1 second
+        run -1 drmqctl scrub start --wait
+        everywhere data-corrupt 'shard 1 has corrupt regions'
+}
+
+@test "a log whose end is corrupt" {
+        cluster_start 1
+        for word in first second third; do drmq-send orders "$word"; done
+        cluster_kill 1
+        overwrite 1 DRGW
+        cluster_node_start 1
+        everywhere log-unwritable 'shard 1 rejects writes: the end of its log is corrupt'
+
+        # Only a data shard is affected.
+        is_ready 1
+        http GET /health
+        replies 503
+        http GET /ready
+        replies 200
+}
+
+@test "replicas that differ" {
+        cluster_start 2 --set log.checkpoint_size=1M
+        CLUSTER_DRMQD=$DRMQ_BUILD/planted/bin/drmqd restart 2 --set log.checkpoint_size=1M --plant forget-producers
+        cluster_wait_healthy
+        seq -f '%01000g' 3000 | drmq-send orders
+        everywhere replicas-differ 'shard 1 differs from another replica'
+}
+
+@test "a cleaner that cannot delete files" {
+        LD_PRELOAD=$(preload bad-disk) cluster_start 1 --set log.clean_within=1s
+        drmq-send gone x
+        seq -f '%01000g' 1000 | drmq-send kept
+        drmqctl topics purge gone --yes
+        drmqctl clean --wait # moves the other topic to the store
+        touch undeletable
+        drmqctl topics purge kept --yes
+        everywhere purge-overdue 'shard 1 has kept purged messages'
+}
+
+@test "a cluster that is incomplete" {
+        cluster_start 1
+        cluster_add_node 2
+        restart 1 --peers "$(cluster_peers_of 1)"
+        everywhere peers-ignored 'ignores --peers'
+        drmqctl node add 2 "$(cluster_address 2)"
+        everywhere node-expected 'node 2 has not joined yet'
+        jq -e '.replication_ok == false' status.json
+}
+
+@test "a node without a cluster answers only probes" {
+        for node in 1 2 3; do cluster_add_node "$node"; done
+        cluster_node_start 1 --peers "$(cluster_peers_of 1)"
+        in_node not-serving 'the node is starting' 1 'Waiting for other nodes'
+        page_has 1 /ready ' 503$'
+        [ "$(cluster_status 1 300ms)" = 5 ]
+}
+
+@test "a node that is slow, drained and removed" {
+        cluster_start 3
+        cluster_ask 1
+        drmqctl topics create orders --replicas 3
+        drmq-send events x
+        LD_PRELOAD=$(preload slow-sync) SLOW_SYNC=$PWD/slow restart 3
+        cluster_wait_healthy
+        for shard in $(drmqctl leader --json | jq .shard); do cluster_until 20 drmqctl transfer-leader "$shard" --to 2; done
+        echo 600000 >slow
+        drmq-send events x
+        everywhere replica-behind 'node 3 is .* shard 1' 2
+
+        cluster_kill 3
+        cluster_node_start 3
+        cluster_wait_healthy
+        drmqctl node drain 3
+        everywhere node-draining 'node 3 is draining'
+        drmqctl node remove 3 --yes
+        everywhere placement-unmet 'has 2 of the 3 replicas'
+        cluster_add_node 4
+        drmqctl node add 4 "$(cluster_address 4)"
+        everywhere voters-missing 'shard . has 2 of 3 voters'
+}
+
+@test "lost nodes, and a transaction that waits for them" {
+        cluster_start 3
+        drmqctl balance pause
+        drmqctl topics create single --replicas 1
+        node=$(drmqctl topics describe single --json | jq '.partitions[0].leader')
+        cluster_ask "$node"
+        cluster_kill $((node % 3 + 1))
+        everywhere node-down "node $((node % 3 + 1)) is down" "$node"
+        cluster_until 20 is_ready "$node"
+
+        open_transaction single --transaction-timeout 4s
+        cluster_kill $(((node + 1) % 3 + 1))
+        everywhere no-leader 'shard 0 has no leader' "$node"
+        page_has "$node" /ready ' 503$'
+        http GET /ready
+        replies 503
+        everywhere transaction-overdue 'a transaction is past its timeout' "$node"
+}
+
+@test "only clients notice a node that they cannot reach" {
+        cluster_start 2
+        mapfile -t ports < <(cluster_ports 3)
+        restart 1 --listen "127.0.0.1:${ports[0]}" --set "node.advertise=$(cluster_address 1)" --set "node.advertise_on=out:${ports[0]}=127.0.0.1:${ports[0]}"
+        restart 2 --listen "127.0.0.1:${ports[1]}" --set "node.advertise=$(cluster_address 2)" --set "node.advertise_on=out:${ports[1]}=127.0.0.1:${ports[2]}"
+        cluster_wait_healthy
+        export DRMQ_BROKERS=127.0.0.1:${ports[0]}
+        in_tools node-unreachable 'node 2 is unreachable'
+        in_gateway node-unreachable 'node 2 is unreachable'
+}
+
+@test "a rejected certificate" {
+        tls_setup
+        cluster_start 1 "${tls_options[@]}"
+        : >"$tls/node.pem"
+        everywhere certificate-invalid 'the new TLS certificate files were rejected'
+}
+
+@test "suspended logins, which admit no caller of the gateway" {
+        echo 0123456789abcdef0123456789abcdef >token
+        chmod 600 token
+        cluster_start 1 --listen "unix:$PWD/socket" --set "auth.metrics_token_file=$PWD/token"
+        export DRMQ_BROKERS=unix:$PWD/socket
+        login=(-H "Authorization: Bearer $(<token)")
+        drmqctl users add anna --no-password
+        drmqctl users add mallory --no-password
+        drmqctl users remove mallory
+        drmq-send orders x
+        cluster_kill 1 TERM
+        rm -f "$(cluster_data 1)"/shard-0/checkpoint-*
+        overwrite 0 mallory
+        drmqctl log accept-loss "$(cluster_data 1)" --yes
+        cluster_node_start 1
+        in_tools logins-suspended 'logins are suspended'
+        in_node logins-suspended 'logins are suspended'
+}
+
+@test "a gateway without a login learns of a lost quorum from the errors that it gets" {
+        responds() { http GET "$1" "${@:4}" && replies "$2" "$3"; }
+
+        (umask 077 && echo 'the secret of this cluster' >secret)
+        cluster_start 2 --set "cluster.secret_file=$PWD/secret"
+        drmqctl users add boss --admin --no-password
+        token=$(drmqctl tokens create boss)
+        drmqctl config set auth.anonymous none
+        cluster_ask 1
+        start_gateway --timeout 2s
+        cluster_until 20 responds /health 200 '.leaders_checked == false'
+        responds /ready 200 '.status == "ok"'
+        cluster_kill 2
+        cluster_until 20 responds /health 503 '.detail == "A shard has no leader."'
+        cluster_until 20 responds /ready 503 '.detail == "Shard 0 has no leader."'
+
+        cluster_kill 1
+        responds /session 503 '.no_quorum == null' -H "Authorization: Bearer $token"
+        cluster_node_start 1
+        cluster_until 20 responds /session 503 .no_quorum -H "Authorization: Bearer $token"
+        cluster_until 20 responds /session 503 .no_quorum
+}
