@@ -6,12 +6,12 @@
  * keep the collector running. Each credential has a feed of its own, which the brokers filter.
  */
 
-#include <openssl/evp.h>
 #include <openssl/sha.h>
 #include <sys/socket.h>
 #include <wslay/wslay.h>
 
 #include "base/alloc.h"
+#include "base/text/base64.h"
 
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/backend/backend.h"
@@ -285,7 +285,8 @@ static int require_upgrade(struct http_request *q) {
  * the feed reports that. */
 static int accept_viewer(struct http_request *q, drmq_client *c) {
         const char *key = http_header(q, "Sec-WebSocket-Key");
-        unsigned char digest[SHA_DIGEST_LENGTH], accept[32];
+        unsigned char digest[SHA_DIGEST_LENGTH];
+        char accept[BASE64_BYTES(sizeof(digest))];
         char text[KEY_LENGTH + sizeof(KEY_SUFFIX)];
         const struct drmq_caller_info *caller;
         struct MHD_Response *response;
@@ -297,12 +298,11 @@ static int accept_viewer(struct http_request *q, drmq_client *c) {
         if (!SHA1((const unsigned char *) text, strlen(text), digest))
                 return http_fail(
                         q, 500, "OpenSSL does not provide SHA-1, which the handshake needs.");
-        (void) EVP_EncodeBlock(accept, digest, sizeof(digest));
+        base64_write(accept, digest, sizeof(digest));
         response = MHD_create_response_for_upgrade(on_upgrade, NULL);
         if (response) {
                 (void) MHD_add_response_header(response, "Upgrade", "websocket");
-                (void) MHD_add_response_header(
-                        response, "Sec-WebSocket-Accept", (const char *) accept);
+                (void) MHD_add_response_header(response, "Sec-WebSocket-Accept", accept);
         }
         return http_reply_response(q, MHD_HTTP_SWITCHING_PROTOCOLS, response);
 }
