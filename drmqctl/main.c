@@ -35,46 +35,6 @@ static const struct option_spec options[] = {
         OPTIONS_COMMON,
 };
 
-/* A refresh costs the nodes some work. */
-#define INTERVAL_MIN_USEC (100 * USEC_PER_MSEC)
-
-static int parse_interval(const struct options *o, _unused_ int key, const char *value) {
-        const int r = options_duration(o, value, &arg_view.interval_usec);
-
-        if (r >= 0 && arg_view.interval_usec < INTERVAL_MIN_USEC)
-                return options_error(o, "Option --interval: '%s' is less than 100ms", value);
-        return r;
-}
-
-static const struct verb_option top_options[] = {
-        { "interval", "TIME", "refresh every TIME (default 1s)", .parse = parse_interval },
-        { "count",
-          "N",
-          "print N reports (default 1) and exit",
-          .id = 'n',
-          .u64 = &arg_view.n_rounds,
-          .min = 1,
-          .max = UINT32_MAX },
-        {},
-};
-
-static const struct verb status_verbs[] = {
-        { "status",
-          "",
-          "show cluster health; exit status 0 healthy, 1 degraded, 5 no quorum",
-          status_show,
-          .example = "status" },
-        { "top",
-          "",
-          "show rates, leaders, lag and leases live",
-          top_show,
-          .example = "top --interval 5s",
-          .details = "The busiest topics and groups come first. On a terminal, the last line "
-                     "says how many rows do not fit; -n 1 prints all rows.",
-          .options = top_options },
-        {},
-};
-
 static const struct verb_group groups[] = {
         { "Work with messages",
           "create, change, inspect and delete topics",
@@ -86,7 +46,7 @@ static const struct verb_group groups[] = {
         { NULL, "send messages at recurring times", { schedules_verbs } },
         { NULL, "inspect transactions and de-duplication", { transactions_verbs, dedup_verbs } },
         { NULL, "send and receive interactively", { shell_verbs } },
-        { "Monitor", "show health, rates and lag", { status_verbs } },
+        { "Monitor", "show health, rates and lag", { status_verbs, top_verbs } },
         { NULL, "follow cluster events; print Prometheus metrics", { watch_verbs, metrics_verbs } },
         { "Manage the cluster",
           "list, add, drain, replace and recover nodes",

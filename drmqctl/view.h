@@ -15,10 +15,8 @@
 struct view {
         drmq_client *client; /* NULL for an offline verb */
         enum output_form form;
-        const char *brokers;    /* --brokers; NULL: not given */
-        usec_t timeout_usec;    /* --timeout */
-        uint64_t n_rounds;      /* --count; 0: not given */
-        uint64_t interval_usec; /* --interval; 0: not given */
+        const char *brokers; /* --brokers; NULL: not given */
+        usec_t timeout_usec; /* --timeout */
 };
 
 /* For the verbs that call view_confirm(). */
@@ -45,9 +43,8 @@ extern const struct verb balance_verbs[], clean_verbs[], cold_verbs[], config_ve
         dedup_verbs[], dlq_verbs[], groups_alter_verbs[], groups_verbs[], jobs_verbs[], log_verbs[],
         metrics_verbs[], mirrors_verbs[], nodes_verbs[], offsets_verbs[], quotas_verbs[],
         recover_verbs[], schedules_verbs[], scrub_verbs[], shards_verbs[], shell_verbs[],
-        topics_verbs[], transactions_verbs[], users_verbs[], watch_verbs[];
-int status_show(char **args, size_t n_args, void *userdata);
-int top_show(char **args, size_t n_args, void *userdata);
+        status_verbs[], top_verbs[], topics_verbs[], transactions_verbs[], users_verbs[],
+        watch_verbs[];
 
 /* Warns of each missing or unreadable pack and each lost manifest in a data directory. Returns their number. */
 unsigned log_warn_of_packs(const char *path);

@@ -295,7 +295,7 @@ static int show_screen(const struct drmq_node_info *n, const struct summary *s, 
         });
 }
 
-int status_show(char **args, size_t n_args, void *userdata) {
+static int status_show(char **args, size_t n_args, void *userdata) {
         _cleanup_(summary_done) struct summary s = {};
         _cleanup_(mem_freep) char *state = NULL;
         const struct view *v = userdata;
@@ -329,3 +329,12 @@ int status_show(char **args, size_t n_args, void *userdata) {
                 return EXIT_UNREACHABLE;
         return s.problems.severity == SEVERITY_NONE ? EXIT_DONE : EXIT_FAILED;
 }
+
+const struct verb status_verbs[] = {
+        { "status",
+          "",
+          "show cluster health; exit status 0 healthy, 1 degraded, 5 no quorum",
+          status_show,
+          .example = "status" },
+        {},
+};

@@ -741,10 +741,12 @@ static void on_log(const struct log_record *record, void *userdata) {
         (void) snprintf(t->trouble, sizeof(t->trouble), "%s", record->text);
 }
 
-int top_show(char **args, size_t n_args, void *userdata) {
+static uint64_t arg_n_rounds, arg_interval_usec; /* 0: not given */
+
+static int top_show(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         struct top t = { .view = v, .timeout_usec = v->timeout_usec };
-        usec_t interval_usec = v->interval_usec > 0 ? v->interval_usec : USEC_PER_SEC;
+        usec_t interval_usec = arg_interval_usec > 0 ? arg_interval_usec : USEC_PER_SEC;
         int r;
 
         (void) args;
@@ -752,11 +754,11 @@ int top_show(char **args, size_t n_args, void *userdata) {
 
         meters_init(&t.groups);
         log_set_sink(on_log, &t);
-        if (v->n_rounds == 0 && v->form != OUTPUT_JSON && isatty(STDIN_FILENO) &&
+        if (arg_n_rounds == 0 && v->form != OUTPUT_JSON && isatty(STDIN_FILENO) &&
             isatty(STDOUT_FILENO))
                 r = show_live(&t, interval_usec);
         else
-                r = print_rounds(&t, MAX(v->n_rounds, (uint64_t) 1), interval_usec);
+                r = print_rounds(&t, MAX(arg_n_rounds, (uint64_t) 1), interval_usec);
         log_set_sink(/* sink= */ NULL, /* userdata= */ NULL);
         if (interrupt_count() > 0)
                 r = 0;
@@ -769,3 +771,38 @@ int top_show(char **args, size_t n_args, void *userdata) {
         mem_free(t.sources);
         return r;
 }
+
+/* A refresh costs the nodes some work. */
+#define INTERVAL_MIN_USEC (100 * USEC_PER_MSEC)
+
+static int parse_interval(const struct options *o, _unused_ int key, const char *value) {
+        const int r = options_duration(o, value, &arg_interval_usec);
+
+        if (r >= 0 && arg_interval_usec < INTERVAL_MIN_USEC)
+                return options_error(o, "Option --interval: '%s' is less than 100ms", value);
+        return r;
+}
+
+static const struct verb_option top_options[] = {
+        { "interval", "TIME", "refresh every TIME (default 1s)", .parse = parse_interval },
+        { "count",
+          "N",
+          "print N reports (default 1) and exit",
+          .id = 'n',
+          .u64 = &arg_n_rounds,
+          .min = 1,
+          .max = UINT32_MAX },
+        {},
+};
+
+const struct verb top_verbs[] = {
+        { "top",
+          "",
+          "show rates, leaders, lag and leases live",
+          top_show,
+          .example = "top --interval 5s",
+          .details = "The busiest topics and groups come first. On a terminal, the last line "
+                     "says how many rows do not fit; -n 1 prints all rows.",
+          .options = top_options },
+        {},
+};
