@@ -135,7 +135,7 @@ send_atomic() { printf '%s\n' '{"value": "a", "ttl_ms": 3600000}' '{"value": "b"
 
 @test "each limit names its setting" {
         run send_atomic "$topic" --transaction-timeout 16min
-        [[ $status -ne 0 && $output == *transactions.max_timeout* ]]
+        [[ $status -ne 0 && $output == *transactions.max_timeout*"Lower --transaction-timeout"* ]]
 
         drmqctl topics create "$topic-2"
         set_limit transactions.max_partitions 1
