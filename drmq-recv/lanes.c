@@ -81,7 +81,19 @@ void lanes_resume(struct lanes *ls) {
         }
 }
 
-/* Starts a lane without a committed offset at --from, and has the next commit record that. */
+/* An ordinary commit would count the skipped messages as finished. If the partition is lost, later ones fail too. */
+static int commit_start(struct lanes *ls, const struct lane *l) {
+        struct drmq_ordered_partition p = l->partition;
+        int r;
+
+        if (l->next <= p.offset)
+                return 0;
+        p.offset = l->next;
+        r = drmq_ordered_start(ls->client, ls->group, ls->member, ls->generation, &p, 1);
+        return r == -ESTALE || r == -ENXIO || r == -ERANGE ? 0 : r;
+}
+
+/* Starts a lane without a committed offset at --from. */
 static int lane_start(struct lanes *ls, struct lane *l) {
         int r;
 
@@ -102,6 +114,9 @@ static int lane_start(struct lanes *ls, struct lane *l) {
                                   (uint64_t) ls->from_value,
                                   ls->timeout_usec);
                 l->next = l->done = lane_position(ls, l);
+                r = commit_start(ls, l);
+                if (r < 0)
+                        return r;
         }
         l->is_started = true;
         lane_seek(ls, l);

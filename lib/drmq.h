@@ -1717,6 +1717,13 @@ int drmq_ordered_commit(drmq_client *c,
                         uint64_t generation,
                         struct drmq_ordered_partition *partitions,
                         size_t n);
+/* Like drmq_ordered_commit(), for a new group that skips the messages before these offsets. */
+int drmq_ordered_start(drmq_client *c,
+                       const char *group,
+                       const char *member,
+                       uint64_t generation,
+                       struct drmq_ordered_partition *partitions,
+                       size_t n);
 /* A message that a member of an ordered group gives up, and the details for its dead letter. */
 struct drmq_ordered_rejection {
         uint64_t offset;

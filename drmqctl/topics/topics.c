@@ -155,13 +155,17 @@ static void output_pin(struct output *o, const struct drmq_topic_usage *u) {
                 output_text(o, p ? "nothing is deleted until a group reads the topic" : NULL);
                 return;
         }
-        (void) snprintf(text,
-                        sizeof(text),
-                        "group %s, partition %td, offset %" PRIu64 " (%s)",
-                        p->pinned_by,
-                        p - u->partitions,
-                        p->pinned_offset,
-                        p->pinned_state);
+        (void) snprintf(
+                text,
+                sizeof(text),
+                "group %s, partition %td, offset %" PRIu64 " (%s%s)",
+                p->pinned_by,
+                p - u->partitions,
+                p->pinned_offset,
+                p->pinned_state,
+                streq(p->pinned_state, "skipped")
+                        ? ": it started later; use another group, groups reset or topics purge"
+                        : "");
         output_text(o, text);
 }
 

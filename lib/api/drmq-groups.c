@@ -855,6 +855,7 @@ commit_on_shard(drmq_client *c, const struct drmq_group_info *infos, size_t n, u
                 drmq__proto__position__init(p);
                 p->partition_id = infos[i].partition_id;
                 p->offset = infos[i].first_offset;
+                p->start = 1; /* a reset gives up what the group has skipped */
                 pointers[m.n_position++] = p;
         }
         m.group = (char *) infos[0].group;

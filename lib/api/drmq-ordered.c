@@ -397,7 +397,7 @@ _public_ int drmq_ordered_peek_offsets(drmq_client *c,
         return fetch_offsets(c, group, partitions, n, /* allow_pending= */ true);
 }
 
-static int commit_batch(struct offsets_batch *b, void *request) {
+static int send_commit(struct offsets_batch *b, void *request, bool is_start) {
         _cleanup_(mem_freep) Drmq__Proto__Position *rows = new0(Drmq__Proto__Position, b->n);
         _cleanup_(mem_freep) Drmq__Proto__Position **pointers = new0(Drmq__Proto__Position *, b->n);
         Drmq__Proto__PositionCommitRequest q = *(Drmq__Proto__PositionCommitRequest *) request;
@@ -408,6 +408,7 @@ static int commit_batch(struct offsets_batch *b, void *request) {
                 drmq__proto__position__init(rows + i);
                 rows[i].partition_id = b->partitions[i]->partition_id;
                 rows[i].offset = b->partitions[i]->offset;
+                rows[i].start = is_start ? rows[i].offset + 1 : 0;
                 pointers[i] = rows + i;
         }
         q.position = pointers;
@@ -422,13 +423,22 @@ static int commit_batch(struct offsets_batch *b, void *request) {
                               /* userdata= */ NULL);
 }
 
-int ordered_commit_in(drmq_client *c,
-                      Drmq__Proto__ProducerTransaction *transaction,
-                      const char *group,
-                      const char *member,
-                      uint64_t generation,
-                      struct drmq_ordered_partition *partitions,
-                      size_t n) {
+static int commit_batch(struct offsets_batch *b, void *request) {
+        return send_commit(b, request, /* is_start= */ false);
+}
+
+static int start_batch(struct offsets_batch *b, void *request) {
+        return send_commit(b, request, /* is_start= */ true);
+}
+
+static int commit(drmq_client *c,
+                  Drmq__Proto__ProducerTransaction *transaction,
+                  const char *group,
+                  const char *member,
+                  uint64_t generation,
+                  struct drmq_ordered_partition *partitions,
+                  size_t n,
+                  int (*each)(struct offsets_batch *b, void *request)) {
         Drmq__Proto__PositionCommitRequest q = DRMQ__PROTO__POSITION_COMMIT_REQUEST__INIT;
         int r;
 
@@ -443,7 +453,17 @@ int ordered_commit_in(drmq_client *c,
         r = check_name(c, "group name", group);
         if (r >= 0 && member)
                 r = check_name(c, "member id", member);
-        return r < 0 ? r : for_each_batch(c, partitions, n, commit_batch, &q);
+        return r < 0 ? r : for_each_batch(c, partitions, n, each, &q);
+}
+
+int ordered_commit_in(drmq_client *c,
+                      Drmq__Proto__ProducerTransaction *transaction,
+                      const char *group,
+                      const char *member,
+                      uint64_t generation,
+                      struct drmq_ordered_partition *partitions,
+                      size_t n) {
+        return commit(c, transaction, group, member, generation, partitions, n, commit_batch);
 }
 
 _public_ int drmq_ordered_commit(drmq_client *c,
@@ -454,6 +474,16 @@ _public_ int drmq_ordered_commit(drmq_client *c,
                                  size_t n) {
         return ordered_commit_in(
                 c, /* transaction= */ NULL, group, member, generation, partitions, n);
+}
+
+_public_ int drmq_ordered_start(drmq_client *c,
+                                const char *group,
+                                const char *member,
+                                uint64_t generation,
+                                struct drmq_ordered_partition *partitions,
+                                size_t n) {
+        return commit(
+                c, /* transaction= */ NULL, group, member, generation, partitions, n, start_batch);
 }
 
 _public_ int drmq_ordered_reject(drmq_client *c,

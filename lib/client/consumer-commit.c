@@ -182,6 +182,7 @@ static int consumer_send_commit(struct consumer *k) {
                 position->partition_id = k->committing[i]->id;
                 position->offset = k->commit_offsets[i];
                 position->is_set = true;
+                position->start = k->committing[i]->start_offset + 1;
                 drmq__proto__position__init(before);
                 before->partition_id = k->committing[i]->id;
                 before->is_set = k->committing[i]->group_offset != UINT64_MAX;
@@ -287,6 +288,9 @@ int consumer_commit_offset(struct consumer *k,
         r = consumer_reserve_commit(k, 1);
         if (r < 0)
                 return r;
+        /* To name an offset and commit it unread, as drmqctl groups commit does, is a reset. */
+        if (s->subscription->from == CONSUMER_FROM_OFFSET && offset == s->start_offset)
+                s->start_offset = 0;
         k->committing[0] = s;
         k->commit_offsets[0] = offset;
         k->n_committing = 1;

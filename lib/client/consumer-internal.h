@@ -81,6 +81,7 @@ struct source {
         uint64_t position;        /* next to be handed out */
         uint64_t position_before; /* the same before the last take */
         uint64_t committed;
+        uint64_t start_offset; /* nothing before it was handed out */
         uint64_t group_offset; /* that the group has committed, as far as known; UINT64_MAX: none */
         uint64_t fetch_offset;
         uint64_t reached_offset; /* by reading: so much was there */

@@ -420,7 +420,7 @@ static void subscription_resolve(struct subscription *s) {
                 source->is_resolved = true;
                 source->has_end = s->consumer->config.stop_at_end;
                 source->end_offset = end;
-                source->position_before = source->committed = first;
+                source->position_before = source->committed = source->start_offset = first;
                 if (s->from == CONSUMER_FROM_POSITION && !s->was_read)
                         source->group_offset = s->bounds[i].position;
                 if (subscription_wants_begin(s, i))

@@ -285,6 +285,8 @@ int consumer_seek(struct consumer *k, const char *topic, uint32_t partition, uin
                 return -ENOENT;
 
         list_remove(&s->in_taken);
+        if (s->position == s->start_offset || offset < s->start_offset)
+                s->start_offset = offset;
         source_start(s, offset);
         s->position_before = offset;
         s->begin_offset = UINT64_MAX;

@@ -2,6 +2,7 @@
 /* Every operation of the log: its code, feature level, effect, fields and text. See state/operation.h. */
 #include "base/text/parse.h"
 #include "state/groups/jobs-moved.h"
+#include "state/groups/starts.h"
 #include "state/operation-text.h"
 #include "state/topics/topic-configs.h"
 
@@ -237,6 +238,8 @@ static const struct operation_type group_rows[] = {
         [GROUP_OP_QUEUE] = { FEATURE_LEVEL_QUEUES, queue_apply_rules, { ULEB(partition_id) }, .has_result = true,
                 .text = "rules of the SQS queue on partition {partition_id}: ", .describe = text_of_queue },
         [GROUP_OP_MIRROR] = { FEATURE_LEVEL_MIRRORS, apply_mirrored, .describe = text_of_mirrored },
+        [GROUP_OP_START] = { FEATURE_LEVEL_STARTS, start_apply, { NAME(group), ULEB(partition_id), ULEB(offset), U8(flag) },
+                .text = "{group} starts at {partition} {offset}", .has_result = true },
 };
 const struct operation_table group_operations = { group_rows, ELEMENTSOF(group_rows) };
 /* clang-format on */

@@ -4,6 +4,7 @@
 #include "state/cluster/balancing.h"
 #include "state/groups/group-keys.h"
 #include "state/groups/position-metadata.h"
+#include "state/groups/starts.h"
 #include "state/state.h"
 #include "state/groups/timer-clock.h"
 #include "state/topics/topic-configs.h"
@@ -58,6 +59,7 @@ static const struct section sections[] = {
         { 33, mirror_gates_are_used, mirror_gates_encode, mirror_gates_decode },
         { 34, cold_is_used, cold_encode, cold_decode },
         { 35, cold_claim_is_used, cold_claim_encode, cold_claim_decode },
+        { 40, starts_are_used, starts_encode, starts_decode },
         { 45, source_times_are_used, source_times_encode, source_times_decode },
         { 0 },
 };

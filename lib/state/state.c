@@ -22,6 +22,7 @@
 #include "base/text/parse.h"
 #include "state/groups/position-metadata.h"
 #include "state/cluster/balancing.h"
+#include "state/groups/starts.h"
 #include "state/topics/producers.h"
 #include "state/observer.h"
 #include "state/operation.h"
@@ -88,6 +89,7 @@ int state_new(struct state **ret) {
         map_init(&s->positions, position_compare);
         list_init(&s->producers_by_age);
         groups_init(&s->groups);
+        starts_init(&s->starts);
         ordered_init(&s->ordered);
         keys_init(&s->keys);
         policies_init(&s->policies);
@@ -244,6 +246,20 @@ void state_forget_producers(struct state *s) {
         while ((p = list_first(&s->producers_by_age, struct producer, by_age)))
                 producer_free(s, p);
         keys_clear(&s->keys);
+}
+
+int state_copy_producers(struct state *to, const struct state *from) {
+        struct producer *p;
+
+        while ((p = list_first(&to->producers_by_age, struct producer, by_age)))
+                producer_free(to, p);
+        LIST_FOREACH(&from->producers_by_age, was, struct producer, by_age) {
+                if (producer_new(to, was->partition_id, was->producer_id, &p) < 0)
+                        return -ENOMEM;
+                p->last_append_ms = was->last_append_ms;
+                p->window = was->window;
+        }
+        return 0;
 }
 
 /* I4: where the log's time is about to jump, they go with it. */
@@ -437,6 +453,7 @@ int state_apply_drop(struct state *s, struct operation *op) {
                 position_free(s, CONTAINER_OF(n, struct position, by_key));
         }
         transactions_on_partition_gone(s, id, p);
+        starts_trim(s, id, UINT64_MAX);
         if (p) {
                 groups_on_partition_gone(&s->groups, p);
                 policies_on_partition_gone(s, p);
@@ -1122,6 +1139,7 @@ struct state *state_free(struct state *s) {
                 position_free(s, CONTAINER_OF(n, struct position, by_key));
         transactions_done(s);
         groups_done(&s->groups);
+        starts_done(&s->starts);
         ordered_done(&s->ordered);
         keys_clear(&s->keys);
         MAP_FOREACH(&s->partitions, n) {

@@ -208,6 +208,7 @@ struct state {
         struct map producers;
         struct list producers_by_age;
         struct map positions;
+        struct map starts; /* state/groups/starts.h */
         size_t position_metadata_bytes;
         size_t n_position_extras;
         size_t n_producers_max;

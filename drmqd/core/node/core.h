@@ -133,13 +133,14 @@ struct broker {
         struct list waiting_jobs;    /* fetches that have their charge, and wait for a job */
         size_t waiting_job_bytes;    /* what they have charged */
         unsigned n_fetch_jobs;
-        struct list all_queries;       /* offsets.c */
-        struct timestamps *timestamps; /* timestamps.c */
-        struct list openings;          /* produce-open.c */
-        struct list rejects;           /* ordered-reject.c */
-        struct list job_calls;         /* job-call.c */
-        struct list cold_calls;        /* cold/control.c */
-        uint64_t producer_counter;     /* producer-ids.c */
+        struct list all_queries;         /* offsets.c */
+        struct timestamps *timestamps;   /* timestamps.c */
+        struct start_notes *start_notes; /* group-starts.c */
+        struct list openings;            /* produce-open.c */
+        struct list rejects;             /* ordered-reject.c */
+        struct list job_calls;           /* job-call.c */
+        struct list cold_calls;          /* cold/control.c */
+        uint64_t producer_counter;       /* producer-ids.c */
 
         struct metrics metrics;
         struct chronicle chronicle;

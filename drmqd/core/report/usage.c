@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "drmqd/core/groups/queue-sync.h"
 #include "drmqd/core/shard/lag.h"
+#include "state/groups/starts.h"
 
 /* Returns what the group is doing with its oldest unfinished message. */
 static const char *oldest_state(const struct group *g) {
@@ -92,6 +93,14 @@ int usage_fill(const struct shard *s, bool with_readers, Drmq__Proto__PartitionS
                 if (x->partition_id != status->partition_id)
                         break;
                 r = add_reader(&l, x->group, MAX(x->offset, status->first_offset), "uncommitted");
+        }
+
+        const struct group_start *start = p ? start_lowest(s->state, p) : NULL;
+
+        if (start) {
+                status->slowest_reader = start->group;
+                status->slowest_offset = p->first_offset;
+                status->slowest_state = (char *) "skipped";
         }
         return r;
 }

@@ -36,6 +36,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/excerpts.h"
 #include "drmqd/core/service/fetch-internal.h"
+#include "drmqd/core/service/groups/group-starts.h"
 #include "drmqd/core/service/service.h"
 #include "proto/table.h"
 
@@ -979,6 +980,7 @@ void fetch_stop(struct broker *b, bool from_leader) {
 }
 
 void fetch_free_all(struct broker *b) {
+        starts_free_notes(b);
         LIST_FOREACH(&b->all_fetches, f, struct fetch, all) {
                 io_cancel(b->io, &f->job);
                 fetch_free(f);
@@ -1106,6 +1108,7 @@ void handle_fetch(struct request *r) {
                 f->items[i].partition_id = le64_get(wants[i].partition_id);
                 f->items[i].offset = le64_get(wants[i].offset);
                 f->items[i].max_bytes = le32_get(wants[i].max_bytes);
+                starts_note_fetch(r, f->items[i].partition_id, f->items[i].offset);
         }
         fetch_begin(f, q->wait_ms);
 }

@@ -8,6 +8,7 @@
 #include "state/groups/group-keys.h"
 #include "state/groups/jobs-moved.h"
 #include "state/groups/position-metadata.h"
+#include "state/groups/starts.h"
 #include "state/operation.h"
 #include "state/groups/timer-clock.h"
 
@@ -1281,6 +1282,8 @@ int group_apply_change(struct state *s, struct operation *op) {
         uint64_t position;
         struct group *g;
 
+        if (op->kind >= GROUP_CHANGE_DELETE)
+                start_forget(s, op->partition_id, op->group);
         if (op->kind == GROUP_CHANGE_START &&
             !state_position(s, op->group, op->partition_id, &position)) {
                 const int r =

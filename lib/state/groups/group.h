@@ -119,6 +119,7 @@ enum group_op {
         GROUP_OP_FAILURES = 29,   /* state/groups/failures.h */
         GROUP_OP_QUEUE = 31,      /* state/groups/queues.h */
         GROUP_OP_MIRROR = 32,     /* state/topics/mirrors.h */
+        GROUP_OP_START = 33,      /* state/groups/starts.h */
 };
 
 /* These are set only by operations that need FEATURE_LEVEL_SHARE_GROUPS. */

@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "state/groups/dead-letter.h"
+#include "state/groups/starts.h"
 #include "state/operation.h"
 #include "state/topics/topic-configs.h"
 
@@ -375,6 +376,7 @@ int partition_trim(struct state *s, struct partition *p, uint64_t offset, uint64
 
         s->policies.n_deletions += first > p->first_offset;
         transactions_on_trim(s, p, first);
+        starts_trim(s, p->id, first);
         p->first_offset = first;
         partition_recount(s, p);
         policies_touch(s, p);
@@ -438,8 +440,11 @@ bool partition_next_acked(const struct state *s,
         struct group *const first_group = groups_first_of(&s->groups, p);
         const uint64_t stable = partition_stable_offset(p);
         uint64_t limit = stable, highest = 0, end;
+        const struct group_start *start = start_lowest(s, p);
         bool has_reader = first_group;
 
+        if (start)
+                offset = MAX(offset, start->offset);
         for (struct map_node *n = state_position_from(s, p->id, "");
              n && CONTAINER_OF(n, struct position, by_key)->partition_id == p->id;
              n = map_next(n)) {

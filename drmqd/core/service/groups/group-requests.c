@@ -13,10 +13,12 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/groups/group-alter.h"
+#include "drmqd/core/service/groups/group-starts.h"
 #include "drmqd/core/service/groups/ordered.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/groups/settle-reports.h"
 #include "proto/table.h"
+#include "state/groups/starts.h"
 
 #define JOIN_PARTITIONS_MAX 65536u
 #define SETTLE_ROWS_MAX 65536u
@@ -439,6 +441,21 @@ static bool join_sort_single(struct request *r, struct group_call *call) {
         return true;
 }
 
+static void join_log_starts(const struct group_call *call) {
+        const Drmq__Proto__GroupJoinRequest *q = call->message;
+
+        for (size_t i = 0; i < call->n; i++) {
+                const uint64_t id = q->partition[i]->partition_id, offset = q->partition[i]->offset;
+
+                if (start_is_due(call->request->broker, call->shard, id, q->group, offset))
+                        start_write(coordinator_write(call->coordinator),
+                                    id,
+                                    q->group,
+                                    offset,
+                                    /* flags= */ 0);
+        }
+}
+
 void handle_group_join(struct request *r) {
         _cleanup_(group_call_freep) struct group_call *call = new0(struct group_call, 1);
         _cleanup_(mem_freep) uint64_t *ids = NULL;
@@ -492,6 +509,7 @@ void handle_group_join(struct request *r) {
                          r->charged_bytes + q->n_partition * (strlen(q->group) + strlen(q->name) +
                                                               JOIN_BYTES));
         call->coordinator = c = call->shard->coordinator;
+        join_log_starts(call);
         coordinator_ask(c, &call->ask, join_on_done);
         for (size_t i = 0; i < call->n; i++)
                 group_write_join(

@@ -16,6 +16,7 @@
 #include "base/bug.h"
 #include "drmqd/core/groups/ordered-coordinator.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/groups/group-starts.h"
 #include "drmqd/core/service/groups/ordered.h"
 #include "drmqd/core/service/service.h"
 #include "state/groups/position-metadata.h"
@@ -201,6 +202,8 @@ static void offsets_answer(const struct offsets_call *call) {
                                      q->group);
                         return;
                 }
+                if (!rows[i].is_set)
+                        starts_note_lookup(call->request->broker, id, q->group);
                 if (!rows[i].is_set && p)
                         rows[i].offset = p->first_offset;
                 pointers[i] = rows + i;

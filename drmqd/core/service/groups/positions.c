@@ -7,6 +7,7 @@
 #include "base/text/parse.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/groups/group-starts.h"
 #include "drmqd/core/service/groups/ordered.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
@@ -304,18 +305,21 @@ commit_check(struct request *r, const Drmq__Proto__PositionCommitRequest *q, str
                 if (k == 0 && call == 0)
                         continue;
                 part = commit_find_part(c, s, call);
+                start_write_for_commit(r, s, q, q->position[i], &part->body);
                 if (k == 0)
                         continue;
                 if (!commit_add(r, part, q, q->position[i]))
                         return false;
                 part->n_new += !is_set;
-                if (part->n_new > 0 &&
-                    s->state->positions.n_nodes + part->n_new > r->broker->positions_max) {
+                /* An aborted transaction leaves a start without an offset. */
+                const size_t n_stored = MAX(s->state->positions.n_nodes, s->state->starts.n_nodes);
+
+                if (part->n_new > 0 && n_stored + part->n_new > r->broker->positions_max) {
                         request_fail(r,
                                      DRMQ_ERROR_TOO_MANY,
                                      "The node has %zu committed offsets; the limit is %" PRIu64
                                      " (limits.positions)",
-                                     s->state->positions.n_nodes,
+                                     n_stored,
                                      r->broker->positions_max);
                         return false;
                 }
@@ -459,6 +463,8 @@ void handle_position_fetch(struct request *r) {
                         positions[i].error = error == DRMQ_ERROR_NOT_LEADER ? &elsewhere : &unknown;
                         metrics_count_error(&r->broker->metrics, error);
                 }
+                if (!positions[i].is_set)
+                        starts_note_lookup(r->broker, q->partition_id[i], q->group);
                 pointers[i] = positions + i;
         }
         answer.position = pointers;

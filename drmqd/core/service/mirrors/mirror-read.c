@@ -10,6 +10,7 @@
 #include "state/groups/group-progress.h"
 #include "state/groups/group-stored.h"
 #include "state/groups/jobs-moved.h"
+#include "state/groups/starts.h"
 
 /* A response is ended after the partition with which it reaches about this size. */
 #define READ_BYTES ((size_t) 1 << 20)
@@ -69,6 +70,7 @@ static bool may_see(const struct reading *x, const char *group) {
 /* Returns NULL if the group is left out. */
 static Drmq__Proto__MirrorGroup *add_group(struct reading *x, char *name, uint64_t offset) {
         Drmq__Proto__MirrorPartition *p = x->partition;
+        const struct group_start *start = start_find(x->state, p->partition_id, name);
         Drmq__Proto__MirrorGroup *m;
 
         if (!may_see(x, name)) {
@@ -84,6 +86,7 @@ static Drmq__Proto__MirrorGroup *add_group(struct reading *x, char *name, uint64
                 return NULL;
         drmq__proto__mirror_group__init(m);
         m->name = name;
+        m->start = start ? start->offset : 0;
         m->has_configs = stored_has_any(broker_metadata_state(x->request->broker), name);
         m->offset = offset;
         return p->group[p->n_group++] = m;

@@ -11,6 +11,7 @@
 #include "proto/table.h"
 #include "state/groups/group-progress.h"
 #include "state/groups/jobs-moved.h"
+#include "state/groups/starts.h"
 
 /* A standalone consumer has no session, so it counts as active for this long after a commit. */
 #define ACTIVE_MS 10000
@@ -223,6 +224,11 @@ sync_group(struct sync *x, struct byte_writer *w, uint64_t id, const Drmq__Proto
                         return RESULT(FULL);
                 mirror_write_group(w, id, &g);
         }
+        /* A deletion above would remove the start, so it is written with every change. */
+        if (has_standby_level(x->request->broker) &&
+            ((verdict == MIRROR_GROUP_CHANGES && m->start > 0) ||
+             start_is_change(x->shard->state, id, m->name, m->start, START_IS_COPY)))
+                start_write(w, id, m->name, m->start, START_IS_COPY);
         partition_bounds(x->request->broker, id, &first, &end);
         return m->offset > end ? RESULT(BEHIND) : RESULT(SET);
 }
