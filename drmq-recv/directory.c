@@ -41,6 +41,7 @@
 /* Where the kernel does not tell of changes (another machine's, say), it is looked this often. */
 #define LOOK_USEC (1 * USEC_PER_SEC)
 #define UNKNOWN UINT64_MAX
+#define APPEND_LEAD_MS_MAX INT64_C(10000)
 
 /* A partition that is read. */
 struct source {
@@ -51,6 +52,7 @@ struct source {
         uint64_t shard;       /* no other has anything to say of it */
         uint64_t from_offset; /* what is before is not wanted; UNKNOWN: nothing is read */
         bool from_time;       /* nor is what was appended before config.from_value */
+        bool has_begun;       /* a wanted batch has been found */
         uint64_t first_end;   /* with --from end: the partition's end at the start */
         uint64_t next_offset; /* what must come next; UNKNOWN */
         char *bad_path;       /* damage since the last good batch; NULL: none */
@@ -447,6 +449,14 @@ static int take_slice(struct directory *d,
         if (has_expired(d, l, slice->expires_at_ms) ||
             next_live(l, s, slice->base_offset) >= s->next_offset)
                 return 1;
+        if (s->from_time && !s->has_begun &&
+            e->append_time_ms > io_wall_ms(d->io) + APPEND_LEAD_MS_MAX) {
+                log_error(
+                        "Cannot search %s by time, because its append times are in the future: a clock is or was wrong. Use an offset",
+                        s->topic);
+                return -ETIME;
+        }
+        s->has_begun = true;
         return print_batch(d, l, s, slice, &v, e->index > offline_log_commit_index(l->log));
 }
 

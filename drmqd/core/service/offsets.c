@@ -116,6 +116,21 @@ static int query_job_run(struct io_job *job) {
                                     : log_read_run(q->read, /* may_block= */ true);
 }
 
+/* If the log is ahead of the clock, an append time does not prove that the batch came after the wanted time. */
+static void query_correct_time(struct query *q, struct shard *s) {
+        Drmq__Proto__OffsetAnswer *a = q->answers + q->at;
+        const int64_t time_ms = shard_wall_time_ms(s, a->append_time_ms);
+
+        if (time_ms == a->append_time_ms ||
+            time_ms + CLOCK_SKEW_MS_MAX >= q->asked->query[q->at]->time_ms) {
+                a->append_time_ms = MAX(time_ms, INT64_C(0));
+                return;
+        }
+        query_refuse(q, DRMQ_ERROR_INVALID_ARGUMENT);
+        a->error->text =
+                (char *) "a search by time is not possible, because the append times are in the future: a clock is or was wrong. Use an offset";
+}
+
 static void query_on_read(struct query *q, int r) {
         Drmq__Proto__OffsetAnswer *a = q->answers + q->at;
         const struct log_read_slice *slices;
@@ -142,6 +157,7 @@ static void query_on_read(struct query *q, int r) {
                         a->offset = MAX(a->offset,
                                         source_offset_at(p, q->asked->query[q->at]->time_ms));
                         a->append_time_ms = source_time_of(p, a->offset, a->append_time_ms);
+                        query_correct_time(q, s);
                         first = partition_next_live(p, a->offset);
                 }
                 if (a->offset < first) { /* it is about to go: nobody can fetch it any more */
@@ -190,6 +206,7 @@ static int query_step(struct query *q) {
         enum drmq_error error;
         struct shard *s;
         uint64_t first, next;
+        int64_t time_ms;
         int r;
 
         drmq__proto__offset_answer__init(a);
@@ -217,10 +234,10 @@ static int query_step(struct query *q) {
                         query_refuse_unreadable(q);
                 break;
         case DRMQ__PROTO__OFFSET_KIND__OFFSET_TIME:
-                if (first == next || (p && p->last_append_ms < asked->time_ms))
+                time_ms = shard_search_time_ms(s, asked->time_ms);
+                if (first == next || (p && p->last_append_ms < time_ms))
                         break;
-                r = shard_log_find_time(
-                        s->log, asked->partition_id, asked->time_ms, next, &q->read);
+                r = shard_log_find_time(s->log, asked->partition_id, time_ms, next, &q->read);
                 if (r >= 0)
                         r = cold_fill(q->broker, s, q->read);
                 if (cold_await(q->broker, &q->cold, r, query_on_cold)) {

@@ -87,3 +87,23 @@ int64_t shard_age_due_ms(struct shard *s, int64_t append_ms, int64_t age_ms) {
                                         2 * MAX(append_ms - s->ahead_ms, INT64_C(0)) + 2);
         return append_ms + age_ms + 1;
 }
+
+static bool is_future(const struct shard *s, int64_t time_ms) {
+        return time_ms > shard_now_ms(s) + CLOCK_SKEW_MS_MAX;
+}
+
+int64_t shard_search_time_ms(struct shard *s, int64_t wall_ms) {
+        /* A time in the future stays as it is, because the clock may be what is wrong. */
+        if (!shard_is_writable(s) || !is_future(s, s->state->time_ms) || wall_ms <= 0 ||
+            is_future(s, wall_ms))
+                return wall_ms;
+        return shard_age_cutoff_ms(s, shard_now_ms(s) - wall_ms);
+}
+
+int64_t shard_wall_time_ms(struct shard *s, int64_t append_ms) {
+        if (!is_future(s, append_ms))
+                return append_ms;
+        if (!shard_is_writable(s) || update_line(s) < 0 || append_ms <= s->ahead_ms)
+                return -1;
+        return shard_age_due_ms(s, append_ms, /* age_ms= */ 0);
+}

@@ -434,6 +434,10 @@ int64_t shard_timer_ms(struct shard *s);
 int64_t shard_age_cutoff_ms(struct shard *s, int64_t age_ms);
 /* The inverse: the wall-clock time at which an entry with @append_ms is more than @age_ms old. */
 int64_t shard_age_due_ms(struct shard *s, int64_t append_ms, int64_t age_ms);
+/* Converts a time of the clock to the append time to search for. They differ only while the log is ahead. */
+int64_t shard_search_time_ms(struct shard *s, int64_t wall_ms);
+/* The inverse. Returns -1 if @append_ms is in the future, and it is not known when that entry was appended. */
+int64_t shard_wall_time_ms(struct shard *s, int64_t append_ms);
 
 /**
  * shard_propose() - order something

@@ -323,7 +323,7 @@ serves_store() { # NODE
         done
 }
 
-@test "in a log that is ahead, dead letters have the right time, and a purge by time reports what it keeps" {
+@test "in a log that is ahead, dead letters have the right time, and a purge by an unknown time fails" {
         mkdir "$(drmqd_dir future)"
         tar -C "$(drmqd_dir future)" -xzf "$golden/clock/stopped.tar.gz"
         start_drmqd_as future
@@ -337,8 +337,56 @@ serves_store() { # NODE
 
         jq -se 'map(.headers["drmq-dead-time-ms"] | tonumber / 1000 <= now) == [true, true]' letters.json
         [ "$status" -eq 1 ]
-        [[ $output == *"kept from offset 1 on"*"in the future"*"Messages purged: 1" ]]
-        [ "$kept" = "ahead after in-2066" ]
+        [[ $output == *"in the future"* ]]
+        [ "$kept" = "before ahead after in-2066" ]
+}
+
+is_after() { [ "$(date +%s%3N)" -gt "$1" ]; }
+
+@test "in a log that is ahead, a search by time gives the right offset or an error" {
+        local data between time
+        data=$(drmqd_dir searched)/data
+        mkdir "$(drmqd_dir searched)"
+        tar -C "$(drmqd_dir searched)" -xzf "$golden/clock/stopped.tar.gz"
+        start_drmqd_as searched
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/searched/socket
+        drmq-send fresh old
+        between=$((($(date +%s%3N) + 1050) / 1000))
+        time=$(date -u -d "@$between" +%FT%TZ)
+        wait_until is_after "${between}050"
+        drmq-send fresh new
+        drmq-send timed new
+        {
+                drmq-recv fresh -e --from -1h
+                drmq-recv fresh -e --from "$time"
+                drmq-recv timed -g g -n 1 --from "$time"
+                drmqctl groups reset g timed --to "$time" --yes >&2
+                drmq-recv timed -g g -n 1
+                drmqctl topics purge fresh --before "$time" --yes >&2
+                drmq-recv fresh -e
+        } >found || true
+        stop_drmqd searched
+        [ "$(xargs <found)" = 'old new new new new new' ]
+
+        # The next run does not know when those messages were appended.
+        start_drmqd_as searched
+        for words in 'drmq-recv fresh -e --from' 'drmqctl groups reset g timed --yes --to' "drmq-recv --dir $data fresh -e --from"; do
+                $words "$time" 2>>errors || echo failed
+        done >found
+        stop_drmqd searched
+        [ "$(xargs <found)" = 'failed failed failed' ]
+        [ "$(grep -c 'in the future' errors)" = 3 ]
+}
+
+@test "a directory with the starts of groups is read" {
+        mkdir "$(drmqd_dir starts)"
+        tar -C "$(drmqd_dir starts)" -xzf "$golden/starts/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir starts)/data" | grep 'ordered starts at jobs/0 3'
+        drmqctl log verify "$(drmqd_dir starts)/data"
+        start_drmqd_as starts
+        run drmqctl -b "unix:$(drmqd_dir starts)/socket" topics describe jobs --json
+        stop_drmqd starts
+        jq -e '.messages == 3 and .partitions[0].pinned_state == "skipped"' <<<"$output"
 }
 
 @test "priorities and a limit per key are read, salvaged, and restored from a backup" {
