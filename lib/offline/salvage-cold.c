@@ -17,6 +17,23 @@ static int copy_partition(struct state *to, const struct partition *from) {
         return transactions_copy_aborted(to, p, from, from->cold.cold_offset);
 }
 
+int salvage_cold_indexes(struct state *to, const struct state *from) {
+        MAP_FOREACH(&to->partitions, n) {
+                struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+                struct partition *was = state_partition(from, p->id);
+
+                if (!was || was->cold.local_offset == 0 || was->first_offset != p->first_offset ||
+                    was->next_offset != p->next_offset)
+                        continue;
+                priorities_free(p);
+                p->priorities = TAKE_PTR(was->priorities);
+                if (to->groups.delays.is_enabled &&
+                    delays_copy(&to->groups.delays, p, &from->groups.delays) < 0)
+                        return -ENOMEM;
+        }
+        return 0;
+}
+
 /* Copies the catalog, the cold offsets and the aborted transactions below them. */
 static int copy_catalog(struct state *to, const struct state *from) {
         int r = 0;

@@ -13,3 +13,6 @@
 int salvage_cold(struct writer_log *l, const struct state *from);
 /* Moves the whole log to the store, without the messages that @s has evicted. Return: 0; a negative errno. */
 int salvage_move_to_store(struct writer_log *l, const struct state *s);
+/* Evicted batches are not replayed, so this takes their priorities and delays from @from. Call it before the groups are
+ * copied, and only if salvage_cold() follows. Return: 0; -ENOMEM. */
+int salvage_cold_indexes(struct state *to, const struct state *from);

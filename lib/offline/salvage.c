@@ -24,8 +24,13 @@
 #include "offline/salvage-log.h"
 #include "offline/store-walk.h"
 #include "offline/walk.h"
+#include "state/cluster/balancing.h"
+#include "state/groups/group-progress.h"
 #include "state/groups/jobs-moved.h"
+#include "state/groups/starts.h"
+#include "state/groups/timer-clock.h"
 #include "state/state.h"
+#include "state/topics/producers.h"
 #include "state/topics/topic-configs.h"
 
 #define POSITIONS_BYTES ((size_t) 1 << 20)
@@ -41,6 +46,7 @@ struct salvage {
         void *userdata;
         struct salvage_sums sums;
         struct datadir *dir;
+        uint64_t feature_level;
         bool has_lost_metadata; /* entries of shard 0 are, or may be, missing */
         struct unapplied unapplied[DATADIR_SHARDS_MAX]; /* in the order of the data shards */
         size_t at; /* the data shard that is being loaded or copied */
@@ -403,6 +409,9 @@ static int append_access(struct salvage *s, struct writer_log *l, const struct s
 
                 cluster_write_setting(&w, setting->key, setting->value);
         }
+        if (topics->cluster.is_balancer_paused)
+                balancing_write_pause(&w, /* is_paused= */ true);
+        s->feature_level = topics->cluster.feature_level;
         s->sums.had_other_nodes = had_other_nodes(topics);
         s->sums.review = s->has_lost_metadata      ? review_write_loss(&w, topics)
                          : s->sums.had_other_nodes ? review_write_stale(&w, topics)
@@ -811,10 +820,10 @@ static int append_gates(struct writer_log *l, const struct state *messages, bool
         return w.size > 0 || w.failed ? append_operations(l, &w) : 0;
 }
 
-static int append_index_priorities(struct writer_log *l) {
+static int append_index(struct writer_log *l, void (*write)(struct byte_writer *w)) {
         struct byte_writer w = {};
 
-        group_write_index_priorities(&w);
+        write(&w);
         return append_operations(l, &w);
 }
 
@@ -950,6 +959,20 @@ static int append_positions(struct writer_log *l, const struct state *messages) 
                 byte_writer_done(&w);
         }
         return 0;
+}
+
+static int append_starts(struct writer_log *l, const struct state *messages) {
+        struct byte_writer w = {};
+        int r = 0;
+
+        for (struct map_node *n = map_first(&messages->starts); r >= 0 && n; n = map_next(n)) {
+                const struct group_start *x = CONTAINER_OF(n, struct group_start, by_key);
+
+                start_write(
+                        &w, x->partition_id, x->group, x->offset, START_IS_COPY | x->is_by_member);
+                r = append_operations(l, &w);
+        }
+        return r;
 }
 
 /* ---- Consumer groups: their history is told anew, by a member that stands in for all ---- */
@@ -1090,18 +1113,77 @@ static int salvage_moved(struct writer_log *l, const struct state *messages) {
                        : append_operations(l, &m.operations);
 }
 
-static int salvage_groups(struct writer_log *l, const struct state *messages) {
-        int r = salvage_cancelled(l, messages, /* are_late= */ false);
+/* Whether copy_group() can express all groups of the shard. If not, salvage_group() keeps what they have finished. */
+static bool has_exact_groups(const struct salvage *s, const struct state *messages) {
+        MAP_FOREACH(&messages->groups.by_id, n) {
+                struct group *g = CONTAINER_OF(n, struct group, by_id);
+                _cleanup_(byte_writer_done) struct byte_writer w = {};
+                struct offsets *early = jobs_marks(g, MARK_EARLY);
+
+                if (!group_progress_encode(g, &w) ||
+                    (early && offsets_count(early, g->first_offset, g->next_offset) >
+                                      GROUP_PROGRESS_EARLY_MAX)) {
+                        if (s->events->on_warning)
+                                s->events->on_warning(
+                                        "A group is too large to copy exactly, so the groups of its shard lose their counters, failed attempts and back-offs");
+                        return false;
+                }
+        }
+        return s->feature_level >= FEATURE_LEVEL_STANDBY;
+}
+
+/* Sets the group as a mirror would. A join without a window then marks it as the cluster's own. */
+static int copy_group(struct writer_log *l, struct group *was) {
+        _cleanup_(byte_writer_done) struct byte_writer progress = {};
+        const uint64_t id = was->partition->id;
+        struct byte_writer w = {};
+
+        (void) group_progress_encode(was, &progress);
+        if (progress.failed)
+                return -ENOMEM;
+        mirror_write_group(&w,
+                           id,
+                           &(struct mirror_group){ .name = was->name,
+                                                   .offset = was->first_offset,
+                                                   .has_leases = true,
+                                                   .progress = progress.data,
+                                                   .progress_bytes = progress.size });
+        if (!(was->flags & GROUP_MIRRORED)) {
+                group_write_join(&w,
+                                 &(struct group_join){ .group = was->name,
+                                                       .partition_id = id,
+                                                       .member = STAND_IN,
+                                                       .name = "salvage" });
+                group_write_leave(&w, l->state->groups.next_id, STAND_IN, LEAVE_CLEAN);
+        }
+        return append_operations(l, &w);
+}
+
+/* Moves the timers to where they were, so that the same messages are due. */
+static int append_clock(struct writer_log *l, const struct state *messages) {
+        struct byte_writer w = {};
+
+        l->time_ms = MAX(l->time_ms, messages->time_ms);
+        timer_clock_write(&w, (uint64_t) messages->groups.lead_ms);
+        return append_operations(l, &w);
+}
+
+static int salvage_groups(struct writer_log *l, const struct state *messages, bool is_exact) {
+        int r = is_exact ? append_clock(l, messages) : 0;
+
+        if (r >= 0)
+                r = salvage_cancelled(l, messages, /* are_late= */ false);
 
         MAP_FOREACH(&messages->groups.by_id, n)
                 if (r >= 0)
-                        r = salvage_group(l, CONTAINER_OF(n, struct group, by_id));
+                        r = (is_exact ? copy_group
+                                      : salvage_group)(l, CONTAINER_OF(n, struct group, by_id));
         if (r >= 0)
                 r = salvage_cancelled(l, messages, /* are_late= */ true);
         if (r >= 0)
                 r = salvage_moved(l, messages);
         MAP_FOREACH(&messages->groups.by_id, n)
-                if (r >= 0)
+                if (r >= 0 && !is_exact)
                         r = salvage_early(l, CONTAINER_OF(n, struct group, by_id));
         /* The limits come last, because they would hold back the stand-in. */
         MAP_FOREACH(&messages->groups.pools.by_name, n) {
@@ -1188,6 +1270,8 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
         _cleanup_(writer_log_done) struct writer_log l = {};
         _cleanup_(course_done) struct course c = {};
         const uint64_t n_lost_before = s->sums.n_lost_places;
+        const bool is_exact = has_exact_groups(s, messages);
+        const bool has_cold = messages->cold.objects.n_nodes > 0;
         int r;
 
         r = writer_log_open(s->io, s->dir, number, &l);
@@ -1201,7 +1285,9 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
                 return r;
 
         c.messages = messages;
-        r = messages->groups.has_priorities ? append_index_priorities(&l) : 0;
+        r = messages->groups.has_priorities ? append_index(&l, group_write_index_priorities) : 0;
+        if (r >= 0 && is_exact && messages->groups.delays.is_enabled)
+                r = append_index(&l, group_write_index_delays);
         if (r >= 0)
                 r = append_gates(&l, messages, /* is_end= */ false);
         if (r >= 0 && c.walk)
@@ -1225,21 +1311,27 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
                         return r;
         }
         r = append_deletions(&l, messages);
+        if (r >= 0 && has_cold)
+                r = salvage_cold_indexes(l.state, messages);
         if (r >= 0)
                 r = append_positions(&l, messages);
         if (r >= 0)
-                r = append_gates(&l, messages, /* is_end= */ true);
+                r = append_starts(&l, messages);
         if (r >= 0)
                 r = append_schedule_statuses(&l, messages);
         if (r >= 0)
-                r = salvage_groups(&l, messages);
+                r = salvage_groups(&l, messages, is_exact);
+        if (r >= 0)
+                r = append_gates(&l, messages, /* is_end= */ true);
         /* The id of a lost message would keep its sender from storing it again. */
         if (s->sums.n_lost_places > n_lost_before)
                 s->sums.n_forgotten_ids += messages->keys.by_hash.n_nodes;
         else if (r >= 0)
                 r = append_keys(&l, &messages->keys);
-        if (r >= 0 && messages->cold.objects.n_nodes > 0)
+        if (r >= 0 && has_cold)
                 r = salvage_cold(&l, messages);
+        if (r >= 0 && has_cold && s->sums.n_lost_places == n_lost_before)
+                r = state_copy_producers(l.state, messages);
         s->sums.n_objects += messages->cold.objects.n_nodes;
         return r < 0 ? r : writer_log_finish(&l);
 }

@@ -125,6 +125,15 @@ int delays_add(struct delays *d, struct partition *p, uint64_t first, uint32_t n
         return 0;
 }
 
+int delays_copy(struct delays *d, struct partition *p, const struct delays *from) {
+        const struct delay_index *x = index_of(map_find(&from->indexes, &p->id));
+        int r = delays_trim(d, p->id, UINT64_MAX);
+
+        for (size_t i = 0; r >= 0 && x && i < x->n; i++)
+                r = delays_add(d, p, x->heap[i].first, x->heap[i].n, x->heap[i].due_ms);
+        return r;
+}
+
 int delays_trim(struct delays *d, uint64_t partition_id, uint64_t below) {
         struct delay_index *x = index_of(map_find(&d->indexes, &partition_id));
         size_t n;

@@ -46,6 +46,8 @@ uint64_t group_n_pending(struct group *g);
 
 /* For group*.c and state.c. Those with a result return 0 or -ENOMEM. */
 int delays_add(struct delays *d, struct partition *p, uint64_t first, uint32_t n, int64_t due_ms);
+/* Replaces the index of @p, which has no groups, by that of the same partition in another state. */
+int delays_copy(struct delays *d, struct partition *p, const struct delays *from);
 /* Removes the offsets of a partition that are lower than @below. */
 int delays_trim(struct delays *d, uint64_t partition_id, uint64_t below);
 /* Removes one pending offset, which the caller then puts elsewhere in each group. Scans the index. */

@@ -6,8 +6,6 @@
 
 #define COPIED_FLAGS                                                                               \
         ((unsigned) (GROUP_NO_BREAKER | GROUP_CONFIGURED_LEASE | GROUP_CONFIGURED_TRIES))
-/* Each offset that leaves the delay index costs a scan. The next operation continues. */
-#define TAKEN_MAX 4096u
 
 /* These numbers are stored. Records are sorted by kind, and then by offset. */
 enum run_kind {
@@ -244,7 +242,7 @@ static struct offsets *pending_of(const struct group *g) {
 static int release(struct group *g, uint64_t at, uint64_t end, unsigned *n_taken) {
         int r = 0;
 
-        for (; r >= 0 && *n_taken < TAKEN_MAX && pending_of(g) &&
+        for (; r >= 0 && *n_taken < GROUP_PROGRESS_EARLY_MAX && pending_of(g) &&
                (at = offsets_next(pending_of(g), at)) < end;
              ++*n_taken) {
                 struct waiting delayed = {

@@ -13,6 +13,8 @@
 
 /* No record begins after this many bytes. */
 #define GROUP_PROGRESS_BYTES ((size_t) 1 << 20)
+/* Each offset that leaves the delay index costs a scan. The next operation continues. */
+#define GROUP_PROGRESS_EARLY_MAX 4096u
 
 struct group;
 

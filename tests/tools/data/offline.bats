@@ -375,6 +375,8 @@ serve() {
         rm -r "$(drmqd_dir "own-$BATS_TEST_NUMBER")/data"
         serve
         [ "$(drmqctl groups describe work --json | jq -s '.[0].lag')" = 30000 ]
+        [ "$(drmqctl jobs list work numbers --state retrying --json | jq .attempts | xargs)" = '1 1 1 1 1' ]
+        for job in 0 1 2 3 4; do drmqctl jobs run work numbers "$job"; done
         run_timeout drmq-recv numbers -g work -n 30000
         expect 0
         cmp <(sort -n <<<"$output") <(seq 5; seq 70006 100000)

@@ -1,0 +1,12 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# The table of docs/kept-state.md.
+
+load ../lib/drmq
+load kafka
+
+@test "a backup, a salvage, the bucket and a standby keep exactly the kinds of state that the table lists" {
+        cd "$BATS_TEST_TMPDIR"
+        py_case kept_state main
+}
