@@ -29,6 +29,7 @@
 #include "drmqd/core/front/request-table.h"
 #include "drmqd/core/groups/ordered-coordinator.h"
 #include "drmqd/core/kafka/groups/classic.h"
+#include "drmqd/core/kafka/groups/share-session.h"
 #include "drmqd/core/kafka/conn.h"
 #include "drmqd/core/kafka/data/rejections.h"
 #include "drmqd/core/groups/settings.h"
@@ -810,6 +811,7 @@ int broker_new(struct io *io,
         b->started_usec = config->started_usec;
         b->stop_timer = (struct io_timer){ .on_timer = broker_on_stop_timer, .userdata = b };
         list_init(&b->conns);
+        share_sessions_init(&b->share_sessions);
         list_init(&b->candidates);
         list_init(&b->dirty_conns);
         list_init(&b->paused_conns);

@@ -13,6 +13,7 @@ teardown() { [ -z "${cluster:-}" ] || cluster_teardown; }
 
 @test "a member is assigned all partitions of its topics as they appear" { py_case share heartbeats; }
 @test "a share session checks its epoch, and forgets partitions" { py_case share sessions; }
+@test "a session continues on a second connection, and ends with the first" { py_case share second_connection; }
 @test "accept, release and reject lead to done, back-off and dead letters" { py_case share outcomes; }
 @test "a member cannot acknowledge what it does not hold" { py_case share foreign_acks; }
 @test "a lease runs out unless it is renewed" { py_case share leases; }

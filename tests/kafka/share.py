@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The cases of share.bats."""
+import concurrent.futures
 import json
 import os
 import signal
@@ -148,6 +149,21 @@ def sessions():
     assert m.request("share_fetch", {9: []}).topics[0].partitions[0].error == 3
     run("drmqctl topics delete sessions --yes")
     assert {p.error for p in m.request("share_fetch").topics[0].partitions} == {100}
+
+
+def second_connection() -> None:
+    make_queue("second", "a b", settings="--tries 5 --lease 10min")
+    m = Member("second")
+    assert len(m.fetch()) == 2
+    first, m.c = m.c, Connection()
+    assert m.ack((0, 0, ACCEPT), (1, 1, RENEW)) == 0
+    assert m.fetch(wait=100) == []
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        waiting = pool.submit(m.request, "share_fetch", {0: [(1, 1, ACCEPT)]}, wait=600000)
+        until(lambda: unfinished("second") == [])
+        first.close()
+        assert acquired(waiting.result()) == []
+    assert m.request("share_ack").error == 122
 
 
 def outcomes():

@@ -95,6 +95,11 @@ static int local_send(struct request *r,
 
         if (!reply)
                 return 0;
+        if (n_body > 0 && r->conn && r->conn != reply->call->conn) {
+                /* The connection that sends the batches holds their part of the fetch budget. */
+                reply->call->conn->fetched_bytes += r->conn->fetched_bytes;
+                r->conn->fetched_bytes = 0;
+        }
         k = message_pack(message, &w);
         if (k >= 0)
                 reply_store(reply,
@@ -139,7 +144,8 @@ static int ask_local(struct reply *reply, const struct kafka_ask *ask) {
         if (k < 0)
                 return k;
         b = buf_new(w.size + ask->table_bytes);
-        if (!b || request_new_internal(reply->call->conn, ask->type, local_send, &r) < 0)
+        if (!b ||
+            request_new_internal(ask->conn ?: reply->call->conn, ask->type, local_send, &r) < 0)
                 return -ENOMEM;
         if (ask->batches && take_batches(reply->call, ask, r) < 0) {
                 request_drop(r);

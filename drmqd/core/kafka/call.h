@@ -73,6 +73,8 @@ struct kafka_ask {
         size_t table_bytes;
         /* The node that is to serve it; 0 for this one. peer_dispatch() must list the type. */
         uint64_t node_id;
+        /* Another connection of the same user on which this node is to run it; NULL: the call's. */
+        struct conn *conn;
         /* Produce only: where each batch is in the Kafka request, which the native request then
          * takes over. The kafka_bytes in call.body become invalid. */
         const uint8_t *const *batches;

@@ -167,6 +167,7 @@ struct broker {
         struct transaction_service *transactions;
         struct classic_coordinator *classic; /* kafka/classic.h */
         struct kafka_rejections *rejections; /* kafka/rejections.h */
+        struct map share_sessions;           /* kafka/groups/share-session.h */
         struct peers *peers;                 /* the other nodes */
         bool was_below_reserve;              /* what they were told last of our disk, … */
         size_t n_damaged_told;               /* … and how many replicas here were damaged then */

@@ -132,6 +132,7 @@ int share_acks_settle(struct kafka_call *call, const struct shard *shard) {
                         call,
                         &(struct kafka_ask){
                                 .type = FRAME_GROUP_SETTLE,
+                                .conn = q->conn->conn,
                                 .message = &native,
                                 .response = &drmq__proto__group_settle_response__descriptor,
                                 .table = s.rows.data,

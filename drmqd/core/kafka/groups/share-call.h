@@ -58,7 +58,7 @@ struct share_call {
         struct share_topic *topics, *forgotten;
         size_t n_topics, n_forgotten;
 
-        struct share_conn *conn;
+        struct share_conn *conn;     /* that has the session; valid within one step */
         struct share_partition *all; /* each once, sorted by key */
         size_t n_all;
         uint64_t *ids; /* scratch space for n_all ids */

@@ -168,7 +168,7 @@ static bool has_joined(const struct kafka_call *call,
         const struct member *m = share_find_member(&q->conn->session, p->shard, p->id);
         const struct group *g = m ? m->group : NULL;
 
-        return m && m->window == p->window && member_is_at(m, call->conn) &&
+        return m && m->window == p->window && member_is_at(m, q->conn->conn) &&
                CONTAINER_OF(m->owner, struct seat, member)->lease_ms == g->settings.lease_ms &&
                (group_rules_of(g)->lease_ms > 0 || g->queue.lease_ms > 0 ||
                 has_setting(g, GROUP_CONFIGURED_LEASE, g->settings.lease_ms, s.lease_ms)) &&
@@ -203,6 +203,7 @@ int share_join(struct kafka_call *call, const struct shard *shard) {
         reply = kafka_ask(call,
                           &(struct kafka_ask){
                                   .type = FRAME_GROUP_JOIN,
+                                  .conn = q->conn->conn,
                                   .message = &native,
                                   .response = &drmq__proto__group_join_response__descriptor,
                           });
@@ -269,6 +270,7 @@ int share_fetch(struct kafka_call *call) {
         q->fetched = kafka_ask(call,
                                &(struct kafka_ask){
                                        .type = FRAME_GROUP_FETCH,
+                                       .conn = q->conn->conn,
                                        .message = &native,
                                        .response = &drmq__proto__group_fetch_response__descriptor,
                                        .table = wants,

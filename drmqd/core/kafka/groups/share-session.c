@@ -61,14 +61,57 @@ uint64_t share_member_id(const char *member_id) {
         return hash >> 1 ?: 1;
 }
 
+static int session_compare(const void *key, const struct map_node *node) {
+        const struct share_session *a = key,
+                                   *b = CONTAINER_OF(node, struct share_session, by_member);
+
+        return CMP(a->member, b->member) ?: strcmp(a->group, b->group);
+}
+
+void share_sessions_init(struct map *sessions) {
+        map_init(sessions, session_compare);
+}
+
+static struct share_conn *find(const struct broker *b, const char *group, const char *member_id) {
+        const struct share_session key = { .group = (char *) group,
+                                           .member = share_member_id(member_id) };
+        struct map_node *n = map_find(&b->share_sessions, &key);
+
+        return n ? CONTAINER_OF(n, struct share_conn, session.by_member) : NULL;
+}
+
+static bool is_same_user(const struct conn *a, const struct conn *b) {
+        return a->principal.kind == b->principal.kind &&
+               streq(a->principal.name, b->principal.name);
+}
+
+struct share_conn *
+share_session_find(const struct kafka_call *call, const char *group, const char *member_id) {
+        struct share_conn *c = find(call->broker, group, member_id);
+
+        return c && !c->conn->is_closing && is_same_user(c->conn, call->conn) ? c : NULL;
+}
+
 int share_session_open(struct share_conn *c,
                        const char *group,
                        const char *member_id,
                        const char *client_id) {
+        struct share_conn *old = find(c->conn->broker, group, member_id);
         struct share_session *s = &c->session;
 
+        if (old == c)
+                return 0;
+        if (old && !is_same_user(old->conn, c->conn))
+                return -EACCES;
         share_session_close(c);
         s->group = mem_strdup(group);
+        if (!s->group)
+                return -ENOMEM;
+        if (old) {
+                s->keys = TAKE_PTR(old->session.keys);
+                s->n_keys = old->session.n_keys;
+                share_session_close(old);
+        }
         s->member = share_member_id(member_id);
         s->epoch = 0;
         /* ShareGroupDescribe splits the name at the space. */
@@ -76,7 +119,8 @@ int share_session_open(struct share_conn *c,
         for (char *p = s->name; *p; p++)
                 if ((uint8_t) *p < ' ' || (uint8_t) *p > '~')
                         *p = '?';
-        return s->group ? 0 : -ENOMEM;
+        return map_insert(
+                &c->conn->broker->share_sessions, s, &s->by_member, /* ret_existing= */ NULL);
 }
 
 void share_session_close(struct share_conn *c) {
@@ -84,6 +128,8 @@ void share_session_close(struct share_conn *c) {
 
         io_timer_cancel(c->conn->broker->io, &s->close_timer);
         (void) share_recharge(c, &c->session_bytes, 0);
+        if (s->group)
+                map_remove(&c->conn->broker->share_sessions, &s->by_member);
         s->group = mem_free(s->group);
         s->keys = mem_free(s->keys);
         s->n_keys = 0;

@@ -3,7 +3,7 @@
 
 /*
  * A Kafka share group (KIP-932) is a DRMQ consumer group, and a share session is one of its members.
- * The session belongs to a connection and only remembers the partitions. Leases, deliveries and
+ * The session only remembers the partitions. Leases, deliveries and
  * failures are those of state/groups/group.h, so native members and share consumers work off one queue.
  *
  * The broker pushes leases to a member up to its window, whereas a Kafka client pulls.
@@ -11,6 +11,8 @@
  *  I1  A session's window is open only during a ShareFetch, and briefly afterwards. Messages that
  *      were not sent by then go to other members and do not count as delivered.
  *  I2  Sessions and subscriptions are charged to limits.poll_bytes.
+ *  I3  A session ends with the connection that opened it. The same user may continue it on any other.
+ *      Its native requests still run on the first, because a member that moves gets its messages again.
  */
 
 #include "drmqd/core/groups/coordinator.h"
@@ -22,7 +24,8 @@
 #define SHARE_GROUP_NAME_ERROR "The name of the share group is not valid: " GROUP_NAME_RULE
 
 struct share_session {
-        char *group; /* NULL: there is no session */
+        struct map_node by_member; /* broker.share_sessions */
+        char *group;               /* NULL: there is no session */
         uint64_t member;
         int32_t epoch; /* of the next request */
         struct share_key {
@@ -56,7 +59,13 @@ enum kafka_error share_group_error(struct kafka_call *call, const char *group);
 /* The native id for a Kafka member id. It is the same on every node, so a member keeps its leases
  * when it follows a new leader. */
 uint64_t share_member_id(const char *member_id);
-/* Returns 0 or -ENOMEM. */
+void share_sessions_init(struct map *sessions);
+/* I3. Returns the state of the connection that has the session; NULL if there is none, or if it is
+ * another user's. */
+struct share_conn *
+share_session_find(const struct kafka_call *call, const char *group, const char *member_id);
+/* Takes over the partitions of the member's earlier session, if it has one. Returns 0, -ENOMEM, or
+ * -EACCES if that is another user's. */
 int share_session_open(struct share_conn *c,
                        const char *group,
                        const char *member_id,

@@ -110,6 +110,18 @@ static bool is_fetching(const struct kafka_call *call) {
         return q->max_records > 0 && q->epoch != EPOCH_CLOSE && !q->is_renewal;
 }
 
+/* Every step does this again, because another connection can end the session. The call then stops fetching. */
+static bool find_session(struct kafka_call *call) {
+        struct share_call *q = call->body;
+
+        q->conn = share_session_find(call, q->group, q->member_id);
+        if (!q->conn) {
+                q->max_records = 0;
+                q->fetched = NULL;
+        }
+        return q->conn;
+}
+
 /* Finds the shard of each partition. Every step does this again, because replicas come and go. */
 static void route(struct kafka_call *call) {
         const struct share_call *q = call->body;
@@ -139,6 +151,7 @@ static int respond(struct kafka_call *call) {
         struct share_topic *t = NULL;
         size_t n = 0;
 
+        (void) find_session(call);
         route(call);
         if (!response.topics || (q->fetched && share_on_fetched(call) < 0) ||
             (is_fetching(call) && share_close_window_soon(q->conn) < 0))
@@ -174,7 +187,7 @@ static int on_committed(struct kafka_call *call) {
                 share_acks_on_settled(p);
                 share_take_join(p);
         }
-        if (!is_fetching(call))
+        if (!find_session(call) || !is_fetching(call))
                 return respond(call);
 
         route(call);
@@ -210,6 +223,7 @@ static void leave(struct kafka_call *call, const struct shard *shard) {
                 (void) kafka_ask(call,
                                  &(struct kafka_ask){
                                          .type = FRAME_GROUP_LEAVE,
+                                         .conn = q->conn->conn,
                                          .message = &native,
                                          .response = &drmq__proto__group_leave_response__descriptor,
                                  });
@@ -221,6 +235,8 @@ static int commit(struct kafka_call *call) {
         const struct broker *b = call->broker;
         int r = 0;
 
+        if (!find_session(call))
+                return fail(call, KAFKA_SHARE_SESSION_NOT_FOUND, /* message= */ NULL);
         route(call);
         SHARE_FOREACH(q, p) {
                 if (p->n_acks > 0 && !p->shard)
@@ -310,7 +326,8 @@ static int gather_partitions(struct kafka_call *call) {
                         };
         merge_partitions(q);
         SHARE_FOREACH(q, p) {
-                p->is_forgotten |= q->epoch == EPOCH_CLOSE;
+                p->is_forgotten |=
+                        q->epoch == EPOCH_CLOSE || (q->epoch == EPOCH_OPEN && !p->is_named);
         }
         return 0;
 }
@@ -336,17 +353,25 @@ static bool keep_partitions(const struct share_call *q) {
 
 static int update_session(struct kafka_call *call) {
         struct share_call *q = call->body;
+        const bool is_new = !q->conn->session.group;
         int r = 0;
 
         if (q->epoch == EPOCH_OPEN)
                 r = share_session_open(q->conn, q->group, q->member_id, call->header.client_id);
+        if (r == -EACCES)
+                return fail(call,
+                            KAFKA_SHARE_SESSION_NOT_FOUND,
+                            "Another user has a session with this member id");
         if (r >= 0)
                 r = gather_partitions(call);
         if (r < 0)
                 return r;
         if (!keep_partitions(q)) {
-                if (q->epoch != EPOCH_OPEN)
-                        return -ENOBUFS; /* closing the connection releases its messages */
+                if (!is_new) {
+                        conn_close(q->conn->conn, CONN_END_MEMORY); /* releases its messages */
+                        conn_touch(q->conn->conn);
+                        return -ENOBUFS;
+                }
                 share_session_close(q->conn);
                 return fail(
                         call,
@@ -363,7 +388,7 @@ static int update_session(struct kafka_call *call) {
 }
 
 /* A connection has one session. The member of an earlier one leaves. */
-static int replace_session(struct kafka_call *call) {
+static int end_other_session(struct kafka_call *call) {
         struct share_call *q = call->body;
         const struct share_session *s = &q->conn->session;
 
@@ -379,6 +404,18 @@ static int replace_session(struct kafka_call *call) {
                 leave(call, call->broker->shards[i]);
         q->n_all = 0;
         share_session_close(q->conn);
+        return 0;
+}
+
+/* A member that opens its session again keeps its leases, as in Kafka. Releasing them would use no try,
+ * so a client that fails in a loop would get the same messages without limit. */
+static int open_session(struct kafka_call *call) {
+        struct share_call *q = call->body;
+
+        q->conn = share_conn_get(call);
+        if (!q->conn || (share_session_find(call, q->group, q->member_id) != q->conn &&
+                         end_other_session(call) < 0))
+                return -ENOMEM;
         /* This node may not have heard yet of the topics that the client was assigned. */
         (void) kafka_refresh(call);
         return kafka_then(call, update_session, KAFKA_REFRESH_USEC);
@@ -394,12 +431,7 @@ static bool has_acks(const struct share_call *q) {
 
 static int handle_share(struct kafka_call *call) {
         struct share_call *q = call->body;
-        const struct share_session *s;
 
-        q->conn = share_conn_get(call);
-        if (!q->conn)
-                return -ENOMEM;
-        s = &q->conn->session;
         q->deadline_usec = io_now(call->broker->io) + (usec_t) MAX(q->wait_ms, 0) * USEC_PER_MSEC;
 
         if (!group_name_is_valid(q->group))
@@ -412,11 +444,11 @@ static int handle_share(struct kafka_call *call) {
                 return has_acks(q) ? fail(call,
                                           KAFKA_INVALID_REQUEST,
                                           "A new session has nothing to acknowledge")
-                                   : replace_session(call);
-        if (q->epoch != EPOCH_OPEN &&
-            (!s->group || !streq(s->group, q->group) || s->member != share_member_id(q->member_id)))
+                                   : open_session(call);
+        if (q->epoch != EPOCH_OPEN && !find_session(call))
                 return fail(call, KAFKA_SHARE_SESSION_NOT_FOUND, /* message= */ NULL);
-        if (q->epoch == EPOCH_OPEN || (q->epoch != EPOCH_CLOSE && q->epoch != s->epoch))
+        if (q->epoch == EPOCH_OPEN ||
+            (q->epoch != EPOCH_CLOSE && q->epoch != q->conn->session.epoch))
                 return fail(call, KAFKA_INVALID_SHARE_SESSION_EPOCH, /* message= */ NULL);
         return update_session(call);
 }
