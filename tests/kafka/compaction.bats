@@ -33,3 +33,15 @@ c = kafka.KafkaConsumer("prices", bootstrap_servers=os.environ["KAFKA"], auto_of
                         max_partition_fetch_bytes=1)
 print(*(next(c).offset for _ in range(6)))')" = '70 170 270 370 470 500' ]
 }
+
+@test "the leader epoch does not go back at messages that the cleaner has removed" {
+        drmqctl topics create gaps
+        for _ in 1 2; do
+                drmq-send gaps kept
+                seq -f '%010000g' 20 | drmq-send gaps --ttl 1ms
+                stop_drmqd
+                start_kafka_node
+        done
+        drmqctl clean --wait
+        py_case messages epochs_never_go_back gaps
+}

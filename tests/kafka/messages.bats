@@ -112,6 +112,7 @@ stored_bytes() { drmqctl metrics | sed -n "s/^drmq_bytes_produced_total{topic=\"
         wait_until is_expired
 
         [ "$(consume "$topic")" = kept ]
+        py_case messages epochs_never_go_back "$topic"
         py_case messages gap_at_the_end "$topic" 5
         [ "$(js kafkajs-to-end.cjs "$topic")" = kept ]
         echo last | drmq-send "$topic" --partition 0

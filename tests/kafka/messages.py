@@ -238,6 +238,21 @@ def queued_behind_a_poll(topic):
         assert all(c.receive(request.RESPONSE_TYPE, 2).topics[0][1][0][1] == 0 for _ in range(300))
 
 
+def epochs_never_go_back(topic: str) -> None:
+    """Fetches from every offset of a partition that has gaps."""
+    c = Connection()
+    for version in 4, 10, 11:
+        epochs = []
+        for offset in range(list_offset(c, topic, -2)[2], list_offset(c, topic, -1)[2]):
+            data = c.call(fetch_request(topic, {0: offset}, version=version)).topics[0][1][0][-1]
+            assert data, (version, offset)
+            while data:
+                base, size, epoch, last = struct.unpack_from(">qii7xi", data)
+                epochs.append((base + last, epoch))
+                data = data[12 + size:]
+        assert min(e for _, e in epochs) > 0 and sorted(epochs) == sorted(epochs, key=lambda e: e[::-1]), epochs
+
+
 def gap_at_the_end(topic, offset):
     """The partition's last three messages, from the offset on, have expired."""
     end, address = int(offset) + 3, os.environ["KAFKA"]

@@ -226,6 +226,7 @@ static void fetch_count(const struct fetch *f, const struct fetch_item *item) {
 static bool fill_deleted(const struct fetch *f,
                          const struct fetch_item *item,
                          struct offset_range range,
+                         uint64_t term, /* 0: unknown */
                          struct buf **fillers,
                          size_t i,
                          struct fetch_slice *ret_row,
@@ -239,11 +240,12 @@ static bool fill_deleted(const struct fetch *f,
 
         p = (*fillers)->data + i * BATCH_HEADER_BYTES;
         filler_make(p, MIN(range.end - range.first, FILLER_MESSAGES_MAX));
-        batch_assign(p, (int64_t) range.first, /* leader_epoch= */ 0);
+        batch_assign(p, (int64_t) range.first, (int32_t) (term & INT32_MAX));
         *ret_body = (struct slice){ .buf = *fillers, .data = p, .size = BATCH_HEADER_BYTES };
         *ret_row = (struct fetch_slice){
                 .partition_id = le64_of(item->partition_id),
                 .base_offset = le64_of(range.first),
+                .term = le64_of(term),
                 .batch_bytes = le32_of(BATCH_HEADER_BYTES),
         };
         return true;
@@ -294,7 +296,14 @@ static size_t fetch_fill_slices(const struct fetch *f,
                 size_t n_slices;
 
                 if (f->items[i].n_dead > 0)
-                        n += fill_deleted(f, f->items + i, range, fillers, n, rows + n, body + n);
+                        n += fill_deleted(f,
+                                          f->items + i,
+                                          range,
+                                          /* term= */ 0,
+                                          fillers,
+                                          n,
+                                          rows + n,
+                                          body + n);
                 if (!f->items[i].read)
                         continue;
                 fetch_count(f, f->items + i);
@@ -303,8 +312,14 @@ static size_t fetch_fill_slices(const struct fetch *f,
                         if (!fetch_is_sent(f->items + i, slices + k))
                                 continue;
                         if (is_deleted(f, f->items + i, slices + k, &range)) {
-                                n += fill_deleted(
-                                        f, f->items + i, range, fillers, n, rows + n, body + n);
+                                n += fill_deleted(f,
+                                                  f->items + i,
+                                                  range,
+                                                  slices[k].term,
+                                                  fillers,
+                                                  n,
+                                                  rows + n,
+                                                  body + n);
                                 continue;
                         }
                         body[n] = slices[k].batch;

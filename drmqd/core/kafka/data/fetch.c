@@ -141,7 +141,24 @@ static void cursor_done(struct cursor *c) {
         mem_free(c->selected);
 }
 
-/* Takes the client past @gap, the last of the batches that were left out. Return: 0; -ENOMEM. */
+/* The leader epoch for a gap after which nothing is readable yet, and whose own epoch was deleted with
+ * its messages. No later batch may have a lower one, so it is -1 before an open transaction. */
+static int32_t last_epoch(const struct kafka_call *call,
+                          const struct fetch_partition *p,
+                          const struct batch_view *gap) {
+        uint64_t first, next;
+        struct shard *s;
+
+        partition_bounds(call->broker, p->id, &first, &next);
+        if ((uint64_t) batch_next_offset(gap) < next ||
+            broker_route(call->broker, p->id, &s) != DRMQ_ERROR_NONE)
+                return -1;
+        return (int32_t) (s->state->term & INT32_MAX);
+}
+
+/* Takes the client past @gap, the last of the batches that were left out. librdkafka orders positions
+ * by leader epoch first, and stops committing if that goes back. If the gap's epoch is unknown (0), the
+ * fetch therefore reads on to the next batch. Return: 0; -ENOMEM. */
 static int pass_gap(const struct kafka_call *call,
                     struct cursor *c,
                     struct fetch_partition *p,
@@ -157,7 +174,8 @@ static int pass_gap(const struct kafka_call *call,
                 next = broker_stable_offset(call->broker, p->id);
         if (version < VERSION_EMPTY_BATCHES && p->records.n > 0)
                 return 0;
-        if (version < VERSION_EMPTY_BATCHES && (uint64_t) batch_next_offset(gap) < next) {
+        if ((version < VERSION_EMPTY_BATCHES || (gap->leader_epoch == 0 && p->records.n == 0)) &&
+            (uint64_t) batch_next_offset(gap) < next) {
                 p->offset = batch_next_offset(gap);
                 c->must_read_on = true;
                 return 0;
@@ -177,6 +195,8 @@ static int pass_gap(const struct kafka_call *call,
                 batch_assign(data, gap->base_offset, gap->leader_epoch);
                 size = BATCH_HEADER_BYTES;
         }
+        ((struct batch_header *) data)->leader_epoch =
+                be32_of((uint32_t) (gap->leader_epoch ?: last_epoch(call, p, gap)));
         ((struct slice *) p->records.slices)[p->records.n++] =
                 (struct slice){ .buf = c->fillers, .data = data, .size = size };
         return 0;
@@ -193,6 +213,7 @@ select_batches(const struct kafka_call *call, struct cursor *c, struct fetch_par
         struct slice *slices = c->selected + c->batch;
         struct batch_view v, gap = {};
         int64_t n_bytes = 0;
+        int32_t epoch = 0;
         bool is_full = false;
 
         p->records.slices = slices;
@@ -204,6 +225,7 @@ select_batches(const struct kafka_call *call, struct cursor *c, struct fetch_par
 
                 if (is_full || batch_view_init(batch->data, batch->size, &v) < 0)
                         continue;
+                epoch = v.leader_epoch = MAX(epoch, v.leader_epoch);
                 if (v.n_records == 0 || (expires_ms > 0 && expires_ms <= now_ms) ||
                     (batch_is_control(&v) && call->header.version < VERSION_MARKERS)) {
                         gap = v;
