@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "base/text/parse.h"
 #include "drmqd/core/node/route.h"
 #include "kafka/pattern.h"
 
@@ -71,8 +72,10 @@ int kafka_subscription_begin(struct kafka_call *call,
                         return -ENOMEM;
         }
         qsort(s->names, n_names, sizeof(char *), name_compare);
+        /* As in Kafka, an invalid name is only a topic that will never exist. */
         for (size_t i = 0; i < n_names; i++)
-                if (i == 0 || !streq(s->names[i], s->names[s->n_names - 1]))
+                if (topic_name_is_valid(s->names[i]) &&
+                    (s->n_names == 0 || !streq(s->names[i], s->names[s->n_names - 1])))
                         s->names[s->n_names++] = s->names[i];
         s->n_topics = s->n_names;
         if (!pattern[0])
