@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/text/parse.h"
+#include "base/text/topic-names.h"
 #include "cli/compacted.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
@@ -274,6 +275,8 @@ static void cannot_create(const struct view *v, const char *name, int r) {
 
         if (r == -EEXIST)
                 log_error("Cannot create %s: it exists already", name);
+        else if (r == -EINVAL && topic_name_is_reserved(name))
+                log_error(TOPIC_NAME_RESERVED_ERROR);
         else if (r == -EINVAL && arg_settings.n == 0)
                 log_error(
                         "Cannot create %s: the node rejected the name or the number of partitions",

@@ -48,3 +48,17 @@ teardown_file() { cluster_teardown; }
         py_case admin fenced_node
         cluster_node_start 3
 }
+
+@test "__consumer_offsets cannot be created" {
+        run_timeout drmqctl topics create __consumer_offsets
+        says 'is reserved'
+        run_timeout drmq-send __consumer_offsets hello
+        says 'is reserved'
+        kc -L -t __consumer_offsets -X allow.auto.create.topics=true | grep 'Unknown topic'
+}
+
+@test "partitions get the replicas that are assigned to them" {
+        cluster_wait_healthy
+        drmqctl balance pause
+        py_case admin assignments
+}

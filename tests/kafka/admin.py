@@ -30,6 +30,9 @@ group_wire.APIS.update({
                     "configs", CONFIG + ["synonyms:[b", "type:b", "doc:S"])])]),
     "extend": (37, 3, [("topics", ["name:S", "count:i", ("assigned", ["nodes:[i"])]), "timeout:i", "validate:b"],
                ["throttle:i", ("topics", ["name:S", "error:h", "message:S"])]),
+    "reassign": (45, 0, ["timeout:i", ("topics", ["name:S", ("partitions", ["index:i", "nodes:[i"])])],
+                 ["throttle:i", "error:h", "message:S",
+                  ("topics", ["name:S", ("partitions", ["index:i", "error:h", "message:S"])])]),
     "alter": (44, 1, [("resources", ["type:b", "name:S", ("configs", ["name:S", "operation:b", "value:S"])]),
                       "validate:b"], ALTERED),
     "cluster": (60, 1, ["operations:b", "type:b"],
@@ -142,6 +145,43 @@ def any_node():
         assert metadata(other, name).error == 3
 
 
+def assignments() -> None:
+    c = Connection(ADDRESSES[1])
+
+    def create(name: str, *rows: list[int], **options: object) -> int:
+        assigned = [dict(index=i, nodes=nodes) for i, nodes in enumerate(rows)]
+        return c.ask("create_topics", topics=[new_topic(name, assigned=assigned[::-1], **options)]).topics[0].error
+
+    def extend(name: str, count: int, *rows: list[int]) -> tuple[int, str]:
+        t = c.ask("extend", topics=[dict(name=name, count=count, assigned=[dict(nodes=n) for n in rows])]).topics[0]
+        return t.error, t.message
+
+    def replicas(name: str) -> list[list[int]]:
+        return [p.a for p in metadata(c, name).partitions]
+
+    # An end-to-end probe, such as kminion's, wants one partition on each node.
+    assert create("probe", [3], [1], configs={"segment.ms": "43200000", "min.insync.replicas": "1"}) == 0
+    assert extend("probe", 4, [2], [3]) == (0, None)
+    assert replicas("probe") == [[3], [1], [2], [3]]
+    for i, (node,) in enumerate(replicas("probe")):
+        leader = Connection(ADDRESSES[node - 1])
+        until(lambda: leader.call(produce_request("probe", {i: batch([b"ping"])})).topics[0][1][0][1] == 0)
+        assert [r.value for r in fetch(leader, "probe", {i: 0})[i].records] == [b"ping"]
+
+    assert create("pairs", [2, 1], [1, 2], [3, 2]) == 0
+    assert replicas("pairs") == [[2, 1], [1, 2], [3, 2]]
+    assert create("uneven", [1, 2], [3]) == create("repeated", [1, 1]) == 39
+
+    drmqctl("topics", "create", "default")
+    assert extend("default", 3, [3, 1, 2]) == (0, None)
+    for error, message in extend("default", 4, [1, 2]), extend("pairs", 4, [1]):
+        assert error == 39 and "drmqctl shards" in message, message
+
+    same, other = c.ask("reassign", topics=[dict(name="pairs", partitions=[
+        dict(index=0, nodes=[2, 1]), dict(index=1, nodes=[1, 3])])]).topics[0].partitions
+    assert (same.error, other.error) == (0, 39) and "drmqctl node drain" in other.message
+
+
 def create_errors():
     c = Connection()
     cases = [
@@ -151,7 +191,8 @@ def create_errors():
         (37, new_topic("many", 10001)),
         (38, new_topic("four", replicas=4)),
         (38, new_topic("zero", replicas=0)),
-        (39, new_topic("placed", assigned=[dict(index=0, nodes=[1])])),
+        (39, new_topic("placed", assigned=[dict(index=0, nodes=[9])])),
+        (17, new_topic("__consumer_offsets")),
         (42, new_topic("twice")),
         (0, new_topic("tuned", configs={"segment.bytes": "1000000", "min.insync.replicas": "2"})),
     ] + [(40, new_topic(f"config-{i}", configs=configs)) for i, configs in enumerate([

@@ -69,6 +69,22 @@ bool class_is_possible(const struct cluster *c,
         return false;
 }
 
+/* A second log on a single node would spread nothing. */
+static unsigned shards_max(struct capacity has) {
+        return has.n_nodes > 1 ? CLASS_SHARDS_PER_NODE * has.n_nodes : 1;
+}
+
+unsigned class_room(const struct cluster *c, struct shard_class k) {
+        unsigned n = shards_max(count_capacity(c, /* with_absent= */ false));
+
+        MAP_FOREACH(&c->shards, i) {
+                const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);
+
+                n -= n > 0 && shard_class_equal(s->class, k) && !plan_is_stillborn(c, s);
+        }
+        return n;
+}
+
 static unsigned count_up(const struct cluster_shard *s, const uint64_t *up, size_t n_up) {
         unsigned n = 0;
 
@@ -85,8 +101,7 @@ enum class_step class_next_step(const struct cluster *c,
                                 int64_t time_ms,
                                 struct cluster_shard *ret) {
         const struct capacity has = count_capacity(c, /* with_absent= */ false);
-        /* A second log on a single node would spread nothing. */
-        const unsigned n_max = has.n_nodes > 1 ? CLASS_SHARDS_PER_NODE * has.n_nodes : 1;
+        const unsigned n_max = shards_max(has);
         unsigned n_made = 0, n_coming = 0, n_usable = 0;
 
         MAP_FOREACH(&c->shards, i) {

@@ -6,7 +6,8 @@
  * (state/cluster/placement.h), which are added as the class gains partitions. These pure functions say whether
  * a class can be provided and which shard to add next; decide.c logs it.
  *
- *  I1  A class has at most one usable shard per partition, and CLASS_SHARDS_PER_NODE per data node.
+ *  I1  A class has at most CLASS_SHARDS_PER_NODE usable shards per data node, and one per partition
+ *      unless they were added for replica assignments (assignment.h).
  *  I2  A shard is only added on nodes that are up, unless the class has no usable shard. Then a
  *      majority of its nodes must be up.
  */
@@ -32,6 +33,9 @@ static inline struct shard_class class_of_index(unsigned index) {
 bool class_is_possible(const struct cluster *c,
                        struct shard_class k,
                        char ret_problem[static CLASS_PROBLEM_MAX]);
+
+/* I1. How many more shards class @k may have. */
+unsigned class_room(const struct cluster *c, struct shard_class k);
 
 enum class_step {
         CLASS_READY,   /* the partitions can be assigned now */

@@ -20,6 +20,7 @@
 #include "base/alloc.h"
 #include "base/messages.h"
 #include "base/text/parse.h"
+#include "drmqd/core/cluster/assignment.h"
 #include "drmqd/core/cluster/admit.h"
 #include "drmqd/core/cluster/classes.h"
 #include "drmqd/core/cluster/balancer.h"
@@ -50,6 +51,7 @@ struct decision {
         /* An on-demand shard is wanted if this is not the default class. */
         struct shard_class class;
         uint64_t n_class_partitions;
+        uint64_t class_nodes[SHARD_REPLICAS_MAX]; /* of a replica assignment; otherwise zero */
 };
 
 static void decisions_go_on(struct broker *b);
@@ -756,7 +758,13 @@ static enum class_step next_class_step(const struct broker *b,
 static void add_class_shard(struct decision *d, struct byte_writer *w) {
         struct cluster_shard s;
 
-        if (next_class_step(d->broker, d->class, d->n_class_partitions, &s) != CLASS_ADD)
+        if (d->class_nodes[0] != 0
+                    ? !assignment_plan_shard(cluster_of(d),
+                                             d->class,
+                                             d->class_nodes,
+                                             shard_append_time_ms(broker_metadata(d->broker)),
+                                             &s)
+                    : next_class_step(d->broker, d->class, d->n_class_partitions, &s) != CLASS_ADD)
                 return;
         s.token = io_random_u64(d->broker->io) | 1;
         cluster_write_shard(w, &s);
@@ -1396,27 +1404,45 @@ void decide_what_follows(struct broker *b) {
                 (void) decision_begin(b, NULL, /* type= */ 0, NULL); /* or the next time */
 }
 
-enum class_step decide_class_shards(struct broker *b, struct shard_class k, uint64_t n_partitions) {
-        struct cluster_shard s;
-        const enum class_step step = next_class_step(b, k, n_partitions, &s);
+static void queue_class_shard(struct broker *b,
+                              struct shard_class k,
+                              uint64_t n_partitions,
+                              const uint64_t *nodes) {
         struct decision *d;
 
-        if (step != CLASS_ADD)
-                return step;
         LIST_FOREACH(&b->decisions, queued, struct decision, link)
                 if (shard_class_equal(queued->class, k))
-                        return step;
+                        return;
 
         d = new0(struct decision, 1);
         if (!d)
-                return step; /* the caller comes again */
+                return; /* the caller comes again */
         list_init(&d->link);
         d->broker = b;
         d->class = k;
         d->n_class_partitions = n_partitions;
+        if (nodes)
+                memcpy(d->class_nodes, nodes, k.n_replicas * sizeof(nodes[0]));
         list_append(&b->decisions, &d->link);
         decisions_go_on(b);
+}
+
+enum class_step decide_class_shards(struct broker *b, struct shard_class k, uint64_t n_partitions) {
+        struct cluster_shard s;
+        const enum class_step step = next_class_step(b, k, n_partitions, &s);
+
+        if (step == CLASS_ADD)
+                queue_class_shard(b, k, n_partitions, /* nodes= */ NULL);
         return step;
+}
+
+void decide_assigned_shard(struct broker *b, struct shard_class k, const uint64_t *nodes) {
+        unsigned n_up = 0;
+
+        for (unsigned i = 0; i < k.n_replicas; i++)
+                n_up += peers_is_up(b->peers, nodes[i]);
+        if (2 * n_up > k.n_replicas)
+                queue_class_shard(b, k, /* n_partitions= */ 0, nodes);
 }
 
 bool decide_level_is_coming(const struct broker *b, uint64_t level) {

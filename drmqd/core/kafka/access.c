@@ -61,6 +61,7 @@ static const struct needs needs[METRICS_KAFKA_KEYS] = {
         [42] = { FOR_USERS, 0, RIGHT_MANAGE, 0 },                  /* DeleteGroups */
         [43] = { FOR_USERS, 0, 0, 0 },                             /* ElectLeaders: checks the role */
         [44] = { FOR_USERS, RIGHT_MANAGE, RIGHT_MANAGE, 0 },       /* IncrementalAlterConfigs */
+        [45] = { FOR_USERS, 0, 0, 0 },                             /* AlterPartitionReassignments: checks the role */
         [46] = { FOR_USERS, 0, 0, 0 },                             /* ListPartitionReassignments: checks the role */
         [47] = { FOR_USERS, RIGHT_DESCRIBE, RIGHT_MANAGE, 0 },     /* OffsetDelete */
         [48] = { FOR_USERS, 0, 0, 0 },                             /* DescribeClientQuotas: checks the role */

@@ -114,6 +114,7 @@ static const struct kafka_api *const areas[] = {
         kafka_quota_apis,
         kafka_topic_partition_apis,
         kafka_replica_apis,
+        kafka_reassign_apis,
         kafka_quorum_apis,
         kafka_transaction_apis,
         kafka_transaction_admin_apis,

@@ -28,6 +28,7 @@ extern const struct kafka_api kafka_credential_apis[];
 extern const struct kafka_api kafka_quota_apis[];
 extern const struct kafka_api kafka_topic_partition_apis[];
 extern const struct kafka_api kafka_replica_apis[];
+extern const struct kafka_api kafka_reassign_apis[];
 extern const struct kafka_api kafka_quorum_apis[];
 extern const struct kafka_api kafka_transaction_apis[];
 extern const struct kafka_api kafka_transaction_admin_apis[];

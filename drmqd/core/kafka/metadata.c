@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/text/parse.h"
+#include "base/text/topic-names.h"
 #include "drmqd/core/kafka/admin/acl.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/leaders.h"
@@ -230,7 +231,7 @@ static int create_missing(struct kafka_call *call) {
                 struct wanted_topic *w = q->topics + i;
                 Drmq__Proto__NewTopic *topic;
 
-                if (is_by_id(w) || !topic_name_is_valid(w->name) ||
+                if (is_by_id(w) || !topic_name_is_creatable(w->name) ||
                     kafka_find_topic(call, w->name, /* id= */ NULL) || !may_create(call, w->name))
                         continue;
                 topic = kafka_new(call, Drmq__Proto__NewTopic, 1);

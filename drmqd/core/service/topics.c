@@ -16,7 +16,9 @@
 #include "base/alloc.h"
 #include "base/messages.h"
 #include "base/text/parse.h"
+#include "base/text/topic-names.h"
 #include "base/text/plural.h"
+#include "drmqd/core/cluster/assignment.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/plan.h"
 #include "drmqd/core/node/core.h"
@@ -71,6 +73,15 @@ struct change {
         struct io_timer timer;
         usec_t deadline_usec, retry_usec;
         uint64_t n_cluster_changes;
+
+        /* Replica assignments in the current attempt. */
+        struct assigned {
+                struct replica_assignment current; /* of the topic that is being written */
+                struct shard_class next_class;
+                const uint64_t *next_nodes; /* of a shard to add; NULL: none */
+                bool lacks_shard;
+                char problem[ASSIGNMENT_PROBLEM_MAX];
+        } assigned;
 };
 
 static void changes_go_on(struct broker *b);
@@ -208,6 +219,12 @@ static const char *error_words(enum drmq_error code) {
                        : drmq_error_text(code);
 }
 
+static const char *topic_error_text(const char *name, enum drmq_error code) {
+        return code == DRMQ_ERROR_INVALID_NAME && topic_name_is_reserved(name)
+                       ? TOPIC_NAME_RESERVED_ERROR
+                       : error_words(code);
+}
+
 /* The class of a new topic that asked for these values, where 0 and false mean the default. */
 static struct shard_class
 class_asked(const struct broker *b, uint32_t n_replicas, bool is_rack_aware) {
@@ -250,8 +267,10 @@ static void metadata_add(struct metadata *m,
                                                                         : DRMQ_ERROR_UNKNOWN_TOPIC;
                 if (code == DRMQ_ERROR_UNKNOWN_TOPIC && creates && !default_class_is_possible(b))
                         code = DRMQ_ERROR_UNPLACEABLE;
+                if (code == DRMQ_ERROR_UNKNOWN_TOPIC && creates && topic_name_is_reserved(name))
+                        code = DRMQ_ERROR_INVALID_NAME;
                 answer->error = m->errors + m->n_errors++;
-                error_init(answer->error, b, code, (char *) error_words(code));
+                error_init(answer->error, b, code, (char *) topic_error_text(name, code));
                 metrics_count_error(&b->metrics, code);
                 return;
         }
@@ -472,6 +491,36 @@ static uint64_t change_next_shard(struct change *c, struct shard_class k) {
         return plan_spread_next_of(c->spread, k);
 }
 
+/* Selects the nodes, if any, for the next write_partitions(). Returns false if they are not possible. */
+static bool change_assign(struct change *c,
+                          const struct topic *t,
+                          const uint64_t *nodes,
+                          size_t n_nodes,
+                          size_t n_partitions) {
+        const struct cluster *cluster = &broker_metadata_state(c->broker)->cluster;
+        const struct replica_assignment a =
+                assignment_make(cluster, t, nodes, n_nodes, n_partitions);
+
+        if (n_nodes == 0)
+                return true;
+        if (!assignment_is_possible(cluster, &a, c->assigned.problem))
+                return false;
+        c->assigned.current = a;
+        if (!c->assigned.next_nodes) {
+                c->assigned.next_nodes = assignment_next_nodes(cluster, &a);
+                c->assigned.next_class = a.class;
+        }
+        return true;
+}
+
+static uint64_t change_assigned_shard(struct change *c, size_t i) {
+        const struct cluster_shard *s = assignment_shard(
+                &broker_metadata_state(c->broker)->cluster, &c->assigned.current, i);
+
+        c->assigned.lacks_shard |= !s || !cluster_shard_is_made(s);
+        return s ? s->number : 0;
+}
+
 /* The shards of new partitions: those of @with, number by number, else spread over those of class @k. */
 static void write_partitions(struct change *c,
                              struct byte_writer *w,
@@ -481,9 +530,9 @@ static void write_partitions(struct change *c,
                              uint32_t first,
                              uint32_t n_partitions,
                              uint64_t first_id) {
-        const bool is_new = first == 0;
+        const bool is_new = first == 0, is_assigned = c->assigned.current.nodes;
 
-        if (plan_spread_is_single(c->spread) && shard_class_is_default(k)) {
+        if (!is_assigned && plan_spread_is_single(c->spread) && shard_class_is_default(k)) {
                 write_op(c, w, is_new ? ADMIN_TOPIC_CREATE : ADMIN_TOPIC_EXTEND, name);
                 byte_writer_uleb(w, n_partitions);
                 byte_writer_uleb(w, first_id);
@@ -494,7 +543,11 @@ static void write_partitions(struct change *c,
         byte_writer_uleb(w, first_id);
         byte_writer_uleb(w, n_partitions - first);
         for (uint32_t i = first; i < n_partitions; i++)
-                byte_writer_uleb(w, with ? plan_shard_with(with, i) : change_next_shard(c, k));
+                byte_writer_uleb(w,
+                                 is_assigned ? change_assigned_shard(c, i - first)
+                                 : with      ? plan_shard_with(with, i)
+                                             : change_next_shard(c, k));
+        c->assigned.current.nodes = NULL;
 }
 
 static void write_create(struct change *c,
@@ -635,13 +688,20 @@ static void change_create(struct change *c, struct byte_writer *w) {
                         n_new += n;
                         continue;
                 }
-                if (with_name[0] && !with)
+                if (topic_name_is_reserved(q->topic[i]->name) && !q->topic[i]->mirror)
+                        c->errors[i] = DRMQ_ERROR_INVALID_NAME;
+                else if (with_name[0] && !with)
                         c->errors[i] = DRMQ_ERROR_UNKNOWN_TOPIC;
                 else if (n_new + n > PARTITIONS_PER_REQUEST_MAX)
                         c->errors[i] = DRMQ_ERROR_TOO_LARGE;
                 else if (!has_room(c->broker, n_new + n))
                         c->errors[i] = DRMQ_ERROR_TOO_MANY;
-                else if (!with && !change_allows_class(c, k))
+                else if (q->topic[i]->n_node_id > 0 ? !change_assign(c,
+                                                                     /* t= */ NULL,
+                                                                     q->topic[i]->node_id,
+                                                                     q->topic[i]->n_node_id,
+                                                                     n)
+                                                    : !with && !change_allows_class(c, k))
                         c->errors[i] = DRMQ_ERROR_UNPLACEABLE;
                 else {
                         write_create(c, w, q->topic[i]->name, with, k, n, &next_id);
@@ -665,7 +725,7 @@ static void change_create_missing(struct change *c, struct byte_writer *w) {
         if (!change_allows_class(c, k))
                 return;
         for (size_t i = 0; i < q->n_topic; i++)
-                if (topic_name_is_valid(q->topic[i]) && !state_topic(state, q->topic[i]) &&
+                if (topic_name_is_creatable(q->topic[i]) && !state_topic(state, q->topic[i]) &&
                     has_room(c->broker, n_new + n)) {
                         write_create(c, w, q->topic[i], /* with= */ NULL, k, n, &next_id);
                         n_new += n;
@@ -696,6 +756,8 @@ static void change_alter(struct change *c, struct byte_writer *w) {
                 c->errors[0] = DRMQ_ERROR_MIRRORED;
         else if (!has_room(c->broker, n - t->n_partitions))
                 c->errors[0] = DRMQ_ERROR_TOO_MANY;
+        else if (!change_assign(c, t, q->node_id, q->n_node_id, n - t->n_partitions))
+                c->errors[0] = DRMQ_ERROR_UNPLACEABLE;
         else
                 topic_draft_write(w, t->name, t, &d);
 
@@ -745,7 +807,8 @@ static void fill_result(struct change *c,
         drmq__proto__topic_result__init(result);
         result->name = (char *) name;
         if (c->errors[i] != DRMQ_ERROR_NONE) {
-                error_init(e, c->broker, c->errors[i], (char *) error_words(c->errors[i]));
+                error_init(
+                        e, c->broker, c->errors[i], (char *) topic_error_text(name, c->errors[i]));
                 metrics_count_error(&c->broker->metrics, c->errors[i]);
                 result->error = e;
         }
@@ -760,8 +823,10 @@ static void explain_unplaceable(const struct change *c,
                 ((const Drmq__Proto__TopicCreateRequest *) c->message)->topic[i];
         const struct shard_class k = class_asked(c->broker, t->replicas, t->is_rack_aware);
 
-        if (!class_is_possible(
-                    &broker_metadata_state(c->broker)->cluster, k, problems[class_index(k)]))
+        if (t->n_node_id > 0)
+                e->text = (char *) c->assigned.problem;
+        else if (!class_is_possible(
+                         &broker_metadata_state(c->broker)->cluster, k, problems[class_index(k)]))
                 e->text = problems[class_index(k)];
 }
 
@@ -812,6 +877,8 @@ static void answer_alter(struct change *c) {
 
         if (c->errors[0] == DRMQ_ERROR_NONE)
                 request_answer(r, &answer, NULL, 0, NULL, 0);
+        else if (c->errors[0] == DRMQ_ERROR_UNPLACEABLE)
+                request_fail(r, c->errors[0], "%s", c->assigned.problem);
         else if (c->invalid_settings || (q->partitions == 0 && q->n_setting > 0))
                 request_fail(r,
                              c->errors[0],
@@ -1184,6 +1251,7 @@ static void change_wait(struct change *c) {
         c->spread = plan_spread_free(c->spread);
         c->n_topics = 0;
         c->lacks_metadata = false;
+        c->assigned = (struct assigned){};
         memset(c->errors, 0, c->n_errors * sizeof(c->errors[0]));
         memset(c->class_partitions, 0, sizeof(c->class_partitions));
 
@@ -1198,9 +1266,13 @@ static void change_wait(struct change *c) {
  * must be discarded; @c is then waiting or has been freed. */
 static bool change_needs_shards(struct change *c) {
         const bool is_late = io_now(c->broker->io) >= c->deadline_usec;
-        bool waits = c->lacks_metadata && !is_late, lacks_shard = false;
+        bool waits = c->lacks_metadata && !is_late, lacks_shard = c->assigned.lacks_shard;
 
         c->n_cluster_changes = count_cluster_changes(c->broker);
+        if (c->assigned.next_nodes && !is_late) {
+                decide_assigned_shard(c->broker, c->assigned.next_class, c->assigned.next_nodes);
+                waits = true;
+        }
         for (unsigned i = 0; i < CLASSES_MAX && (is_late || !c->lacks_metadata); i++) {
                 const struct shard_class k = class_of_index(i);
 
@@ -1383,6 +1455,12 @@ static bool settings_are_valid(struct request *r, const Drmq__Proto__NewTopic *t
 
 /* Fails the request and returns false if the replica count or rack rule of a new topic is not allowed. */
 static bool placement_is_valid(struct request *r, const Drmq__Proto__NewTopic *t) {
+        if (t->n_node_id > 0 && (t->replicas > 0 || t->is_rack_aware || t->with[0])) {
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_ARGUMENT,
+                             "A topic whose nodes are named cannot have another placement rule");
+                return false;
+        }
         if (t->replicas == 0 && !t->is_rack_aware)
                 return true;
 

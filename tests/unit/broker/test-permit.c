@@ -297,6 +297,7 @@ static const struct operation operations[] = {
         { &kafka, 31, ROLE_ADMIN, 0, 0, "i1 b2 s:none b3 h-1 h-1 b1 b1", .version = 1 }, /* DeleteAcls */
         { &kafka, 35, ROLE_MONITOR, 0, 0, "b0 b0", .version = 3 }, /* DescribeLogDirs */
         { &kafka, 43, ROLE_ADMIN, 0, 0, "b0 i-1 i0", .version = 1 }, /* ElectLeaders */
+        { &kafka, 45, ROLE_ADMIN, 0, 0, "i0 b1 b0", .version = 0 }, /* AlterPartitionReassignments */
         { &kafka, 46, ROLE_MONITOR, 0, 0, "i0 b0 b0", .version = 0 }, /* ListPartitionReassignments */
         { &kafka, 48, ROLE_ADMIN, 0, 0, "i0 b0", .version = 0 }, /* DescribeClientQuotas */
         { &kafka, 49, ROLE_ADMIN, 0, 0, "i1 i1 s:user s:new i0 b0", .version = 0 }, /* AlterClientQuotas */

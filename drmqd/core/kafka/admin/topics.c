@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* CreateTopics, DeleteTopics and CreatePartitions. */
 #include "base/text/parse.h"
-#include "drmqd/core/cluster/classes.h"
+#include "base/text/topic-names.h"
+#include "drmqd/core/cluster/assignment.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/admin/topic-configs.h"
 #include "drmqd/core/node/route.h"
 
 struct assignment {
         int32_t index;
+        int32_t *nodes;
+        size_t n_nodes;
 };
 
 /* These two serve the requests and the responses of all three APIs. */
@@ -18,6 +21,8 @@ struct admin_topic {
         int16_t n_replicas;
         struct assignment *assignments;
         size_t n_assignments;
+        uint64_t *node_ids; /* of all assignments, in the order of the partitions */
+        size_t n_node_ids;
         struct kafka_config *configs;
         size_t n_configs;
         struct kafka_topic_change change;
@@ -61,11 +66,6 @@ static int check_request(struct kafka_call *call, struct admin_topics *q) {
 }
 
 static void check_partitions(struct kafka_call *call, struct admin_topic *t, uint32_t n_min) {
-        if (t->n_assignments > 0)
-                kafka_item_fail(call,
-                                &t->item,
-                                KAFKA_INVALID_REPLICA_ASSIGNMENT,
-                                "Replicas cannot be assigned: a partition has those of its shard");
         if (t->n_partitions < (int32_t) n_min ||
             t->n_partitions > (int32_t) PARTITIONS_PER_TOPIC_MAX)
                 kafka_item_fail(call,
@@ -76,9 +76,53 @@ static void check_partitions(struct kafka_call *call, struct admin_topic *t, uin
                                 PARTITIONS_PER_TOPIC_MAX);
 }
 
+/* Validates the assignments for the new partitions of @old, or of a new topic if it is NULL, and sets
+ * node_ids. Returns 0 or -ENOMEM. */
+static int
+take_assignments(struct kafka_call *call, struct admin_topic *t, const struct topic *old) {
+        const struct cluster *c = &broker_metadata_state(call->broker)->cluster;
+        const size_t n = t->n_assignments;
+        char problem[ASSIGNMENT_PROBLEM_MAX];
+        struct replica_assignment a;
+        bool is_regular, *is_seen;
+        size_t width;
+
+        if (n == 0 || t->item.error != KAFKA_NONE)
+                return 0;
+        width = MIN(t->assignments[0].n_nodes, (size_t) SHARD_REPLICAS_MAX);
+        t->n_node_ids = n * width;
+        t->node_ids = kafka_new(call, uint64_t, t->n_node_ids);
+        is_seen = kafka_new(call, bool, n);
+        if (!t->node_ids || !is_seen)
+                return -ENOMEM;
+
+        is_regular = !old || old->n_partitions + n == (size_t) t->n_partitions;
+        for (size_t i = 0; is_regular && i < n; i++) {
+                const size_t at = old ? i : (size_t) t->assignments[i].index;
+
+                is_regular = at < n && !is_seen[at] && t->assignments[i].n_nodes == width;
+                for (size_t k = 0; is_regular && k < width; k++) {
+                        t->node_ids[at * width + k] = (uint64_t) t->assignments[i].nodes[k];
+                        is_seen[at] = true;
+                }
+        }
+        a = assignment_make(c, old, t->node_ids, t->n_node_ids, n);
+        if (!is_regular)
+                kafka_item_fail(
+                        call,
+                        &t->item,
+                        KAFKA_INVALID_REPLICA_ASSIGNMENT,
+                        "Give each new partition one assignment, all with the same number of replicas, up to %u",
+                        SHARD_REPLICAS_MAX);
+        else if (!assignment_is_possible(c, &a, problem))
+                kafka_item_fail(call, &t->item, KAFKA_INVALID_REPLICA_ASSIGNMENT, "%s", problem);
+        t->n_replicas = (int16_t) width;
+        return 0;
+}
+
 /* ---- CreateTopics ---- */
 
-KAFKA_SCHEMA(assignment, KAFKA_FIELD(index), KAFKA_FIXED(KAFKA_INT32, 0, .is_array = true))
+KAFKA_SCHEMA(assignment, KAFKA_FIELD(index), KAFKA_ARRAY(nodes))
 KAFKA_SCHEMA_OF(new_config,
                 kafka_config,
                 KAFKA_FIELD(name),
@@ -189,8 +233,16 @@ static void check_new_topic(struct kafka_call *call, struct admin_topic *t) {
                                 KAFKA_TOPIC_ALREADY_EXISTS,
                                 "Topic \"%s\" already exists",
                                 t->item.name);
+        if (topic_name_is_reserved(t->item.name))
+                kafka_item_fail(call, &t->item, KAFKA_INVALID_TOPIC, TOPIC_NAME_RESERVED_ERROR);
+        if (t->n_assignments > 0 && (t->n_partitions != -1 || t->n_replicas != -1))
+                kafka_item_fail(
+                        call,
+                        &t->item,
+                        KAFKA_INVALID_REQUEST,
+                        "With an assignment, the number of partitions and the replication factor must be -1");
         if (t->n_partitions == -1)
-                t->n_partitions = (int32_t) call->broker->default_partitions;
+                t->n_partitions = (int32_t) (t->n_assignments ?: call->broker->default_partitions);
         check_partitions(call, t, /* n_min= */ 1);
         check_replicas(call, t);
 }
@@ -212,6 +264,10 @@ static int create(struct kafka_call *call) {
                 n->name = (char *) t->item.name;
                 n->partitions = (uint32_t) t->n_partitions;
                 n->replicas = has_classes(call) ? (uint32_t) MAX(t->n_replicas, 0) : 0;
+                if (take_assignments(call, t, /* old= */ NULL) < 0)
+                        return -ENOMEM;
+                n->node_id = t->node_ids;
+                n->n_node_id = t->n_node_ids;
                 if (kafka_change_topic_configs(call,
                                                &t->item,
                                                /* t= */ NULL,
@@ -328,7 +384,7 @@ static int handle_delete(struct kafka_call *call) {
 
 /* ---- CreatePartitions ---- */
 
-KAFKA_SCHEMA_OF(replicas, assignment, KAFKA_FIXED(KAFKA_INT32, 0, .is_array = true))
+KAFKA_SCHEMA_OF(replicas, assignment, KAFKA_ARRAY(nodes))
 KAFKA_SCHEMA_OF(growing_topic,
                 admin_topic,
                 KAFKA_FIELD(item.name),
@@ -367,10 +423,14 @@ static int extend(struct kafka_call *call) {
 
                 if (found)
                         check_partitions(call, t, found->n_partitions + 1);
+                if (take_assignments(call, t, found) < 0)
+                        return -ENOMEM;
                 if (t->item.error != KAFKA_NONE || q->validate_only)
                         continue;
                 native.name = (char *) t->item.name;
                 native.partitions = (uint32_t) t->n_partitions;
+                native.node_id = t->node_ids;
+                native.n_node_id = t->n_node_ids;
                 t->item.reply =
                         kafka_ask_controller(call,
                                              FRAME_TOPIC_ALTER,
