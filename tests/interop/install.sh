@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Puts the programs that compile.sh does not need in build/interop: MirrorMaker, connectors, and the Python and Go clients.
+# Puts the programs that compile.sh does not need in build/interop: MirrorMaker, connectors, a schema registry, and the
+# Python and Go clients.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -10,6 +11,8 @@ tests/lib/fetch-jars.sh tests/interop/jars/old-kafka.pom.xml build/interop/old-k
 tests/lib/fetch-jars.sh tests/interop/jars/oldest-kafka.pom.xml build/interop/oldest-kafka
 tests/lib/fetch-jars.sh tests/interop/jars/debezium.pom.xml build/interop/plugins/debezium
 tests/lib/fetch-jars.sh tests/interop/jars/file.pom.xml build/interop/file
+tests/lib/fetch-jars.sh tests/interop/jars/registry.pom.xml build/interop/registry
+tar -xf build/interop/registry/*.tar.gz -C build/interop/registry
 
 if ! cmp -s {tests,build}/interop/python/requirements.txt; then
         /usr/bin/python3 -m venv --clear build/interop/python
