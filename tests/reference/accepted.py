@@ -32,6 +32,8 @@ ACCEPTED = {
         missing("Fetch", "aborted, level 1", r"Records\[4\]|AbortedTransactions\[4\]"),
         missing("Fetch", "marker in an old version", r"Records\[3\]"),
     ],
+    "Connections of a transaction": [value("AddPartitionsToTxn", "own connection", "PartitionErrorCode", 0, 15)],
+    "Pending offsets": [error("OffsetFetch", "overridden", 88, 0)],
     "Producers of a partition": [
         value("DescribeProducers", ANY, "CoordinatorEpoch", 0, -1),
         value("DescribeProducers", "ended", "ProducerEpoch|LastSequence", "2|-1", "1|0"),
@@ -39,7 +41,7 @@ ACCEPTED = {
         error("WriteTxnMarkers", "commit", 0, 42),
     ],
     "Other APIs": [
-        missing("ApiVersions", "all", r"ApiKeys\[(23|34|3[89]|4[015]|57|64|8[013-9]|9[34])\]"),
+        missing("ApiVersions", "all", r"ApiKeys\[(23|34|3[89]|4[01]|57|64|8[013-9]|9[34])\]"),
         value("ApiVersions", "all", r"ApiKeys\[(1|2|18|35)\]\.MaxVersion", NUMBER, NUMBER),
         missing("ApiVersions", "all", r"Features\[(eligible\.leader\.replicas|kraft|metadata|streams)\.version\]"),
         value("ApiVersions", "all", r"Features\[drmq\.feature\.level\]", "absent", "present"),
@@ -101,8 +103,9 @@ ACCEPTED = {
     "Creating topics": [
         error("Metadata", "automatic creation", 3, 0),
         error("CreateTopics", "dot and underscore collide", 17, 0),
+        error("CreateTopics", "reserved", 36, 17),
     ],
-    "Replicas": [error("CreateTopics", "replica assignment|assignment and count", "0|42", 39)],
+    "Replicas": [],
     "Leader epochs": [
         value("Metadata|DescribeTopicPartitions|ListOffsets|DescribeShareGroupOffsets", ANY, r"\]\.LeaderEpoch", 0, -1),
         value("ShareFetch|ShareAcknowledge", ANY, r"CurrentLeader\.Leader(Id|Epoch)", 0, -1),
@@ -136,6 +139,7 @@ ACCEPTED = {
         config("share.heartbeat.interval.ms", "5000", "3000"),
     ],
     "Group protocols": [
+        value("Sequence", "invalid name", "Subscribed", r"\[' b'\]", r"\[\]"),
         error("JoinGroup", "classic member", 0, 23),
         value("DescribeGroups|ListGroups", "only offsets", "ProtocolType", "''", "'consumer'"),
         error("DescribeGroups", "KIP-848", 69, 0),
@@ -149,6 +153,7 @@ ACCEPTED = {
     "Share groups": [
         config("share.auto.offset.reset", "latest", "earliest"),
         config("share.isolation.level", "read_uncommitted", "read_committed"),
+        error("ShareFetch|ShareAcknowledge", "another user", 0, 122),
         error("ShareGroupHeartbeat", "no group", 69, 0),
         value("ShareGroupHeartbeat", "stable", r"\.Assignment", None, "present"),
         value("ShareGroupDescribe", "stable", "ClientHost", r"'/127\.0\.0\.1'", "''"),

@@ -83,6 +83,7 @@ class Classic:
             response = finish()
             if response["ErrorCode"] in (0, 79):
                 self.values["MemberId"], self.generation = response["MemberId"], response["GenerationId"]
+                self.is_leader = response["Leader"] == response["MemberId"]
         return receive
 
     def join(self, case, **values):

@@ -76,6 +76,24 @@ def grow(s, case, *topics, **values):
            Topics=[dict(Name=name, Count=count, Assignments=None) for name, count in topics])
 
 
+def compare_assignments(s):
+    topic = s.topic("t")
+    for i, rows in enumerate([[(1, [1]), (0, [1])], [(1, [1])], [(0, [1]), (0, [1])], [(0, [9])], [(0, [1, 1])],
+                              [(0, [])], [(0, [1]), (1, [])], [(-1, [1])], [(0, [-1])]]):
+        create(s, f"{rows}", s.name(f"t{i}"), -1, -1,
+               dict(Assignments=[dict(PartitionIndex=p, BrokerIds=nodes) for p, nodes in rows]))
+    metadata(s, "assigned", s.name("t0"))
+    for rows in [[9]], [[1], [1]], [[1, 1]], [[]], [[1]]:
+        s.call("CreatePartitions", f"{rows}", TimeoutMs=30000,
+               Topics=[dict(Name=topic, Count=2, Assignments=[dict(BrokerIds=nodes) for nodes in rows])])
+    metadata(s, "grown", topic)
+    for partition, nodes in (0, [1]), (0, [9]), (0, [1, 1]), (0, []), (0, None), (2, [1]):
+        s.call("AlterPartitionReassignments", f"{partition} to {nodes}", Topics=[
+            dict(Name=name, Partitions=[dict(PartitionIndex=partition, Replicas=nodes)])
+            for name in (topic, s.name("missing"))])
+    create(s, "reserved", "__consumer_offsets")
+
+
 def delete(s, case, *names, **values):
     s.call("DeleteTopics", case, TimeoutMs=30000, **values, TopicNames=names, Topics=[dict(Name=n) for n in names])
 
