@@ -32,6 +32,7 @@ enum {
         ARG_MAX_BODY,
         ARG_MAX_MEMORY,
         ARG_MAX_CONNECTIONS,
+        ARG_ENCRYPTED_DISKS,
         ARG_LIST_ROUTES,
         ARG_OPENAPI,
 };
@@ -68,6 +69,11 @@ static const struct option_spec options[] = {
           "max-connections",
           "N",
           "the most connections at a time (default 4096)",
+          NULL },
+        { ARG_ENCRYPTED_DISKS,
+          "encrypted-disks",
+          NULL,
+          "tell SQS clients that the nodes' disks are encrypted",
           NULL },
         { ARG_LIST_ROUTES, "list-routes", NULL, "print the routes of the API and exit", NULL },
         { ARG_OPENAPI, "openapi", NULL, "print the OpenAPI document and exit", NULL },
@@ -154,6 +160,9 @@ parse_option(const struct options *o, int id, const char *value, struct gateway_
                 return parse_timeout(o, value, &c->timeout_usec);
         case ARG_CLIENT_TIMEOUT:
                 return parse_timeout(o, value, &c->client_timeout_usec);
+        case ARG_ENCRYPTED_DISKS:
+                c->has_encrypted_disks = true;
+                return 0;
         case ARG_MAX_BODY:
                 return options_size(o, value, 1024, 1u << 30, &c->max_body);
         case ARG_MAX_MEMORY:

@@ -22,6 +22,7 @@ struct gateway_config {
         usec_t timeout_usec;        /* for one operation on the brokers */
         usec_t client_timeout_usec; /* for an HTTP client to send a request or read a response */
         uint64_t max_body, max_memory, max_connections;
+        bool has_encrypted_disks; /* the operator says so of the nodes */
 };
 
 struct gateway {

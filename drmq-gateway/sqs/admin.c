@@ -9,6 +9,8 @@
 
 #include "base/alloc.h"
 
+#include "drmq-gateway/server/gateway.h"
+
 #define QUEUE_NAME_MAX 80u
 #define LISTED_MAX 1000u
 #define CREATE_ATTEMPTS 3u
@@ -77,12 +79,25 @@ static int check_dead_target(struct http_request *q, drmq_client *c, const char 
                 problem = "is a topic that SQS did not create";
         else if (queue_name_is_fifo(target) != queue_name_is_fifo(q->topic))
                 problem = "must be a FIFO queue if and only if this one is";
+        else if (!sqs_allows_source(&info, q->topic))
+                problem = "has a RedriveAllowPolicy that does not allow this queue";
         return problem ? sqs_fail(q,
                                   "InvalidParameterValue",
                                   "The dead-letter queue %s %s.",
                                   target,
                                   problem)
                        : 0;
+}
+
+static int check_change(struct http_request *q, drmq_client *c, const struct sqs_change *change) {
+        if (change->needs_encryption && !q->gateway->config.has_encrypted_disks)
+                return sqs_fail(
+                        q,
+                        "InvalidAttributeName",
+                        "SqsManagedSseEnabled=true is not supported here, because DRMQ does not "
+                        "encrypt its data. If the nodes' disks are encrypted, start "
+                        "drmq-gateway with --encrypted-disks.");
+        return check_dead_target(q, c, change->dead_target);
 }
 
 static int count(struct http_request *q,
@@ -123,7 +138,7 @@ static int alter(struct http_request *q,
                 r = count(q, c, info, &counts);
         }
         if (r >= 0)
-                r = check_dead_target(q, c, change->dead_target);
+                r = check_change(q, c, change);
         return r < 0 ? r : sqs_store(c, q->topic, change);
 }
 
@@ -147,7 +162,7 @@ static int reject_name(struct http_request *q) {
 static int create_new(struct http_request *q, drmq_client *c, struct sqs_change *change) {
         int r;
 
-        r = name_is_valid(q->topic) ? check_dead_target(q, c, change->dead_target) : reject_name(q);
+        r = name_is_valid(q->topic) ? check_change(q, c, change) : reject_name(q);
         if (r < 0)
                 return r;
         sqs_change_add(change, QUEUE_STATE "=%d", QUEUE_CREATED);

@@ -10,6 +10,11 @@
 
 #define RETENTION (topic_setting_def(DRMQ_SETTING_RETENTION_MS)->sqs)
 #define REDRIVE "RedrivePolicy"
+#define ALLOW "RedriveAllowPolicy"
+#define ALLOW_KEY QUEUE_PREFIX ALLOW /* its value is compact JSON */
+#define ALLOW_SIZE 4096u
+#define ALLOWED_SOURCES_MAX 10u
+#define KEY_REUSE "KmsDataKeyReusePeriodSeconds"
 #define MODIFIED QUEUE_PREFIX "modified"
 #define MAX_RECEIVES_DEFAULT 10u
 #define MAX_RECEIVES_MAX 1000u
@@ -24,13 +29,14 @@ enum {
         MESSAGE_SIZE,
         WAIT,
         VISIBILITY,
-        CONTENT_IDS,
+        ENCRYPTION,
+        CONTENT_IDS, /* only FIFO queues have this one and the next ones */
         ID_SCOPE,
         THROUGHPUT,
         N_STORED,
 };
 
-/* Each of these is stored as a number. Only FIFO queues have those with words, which stand for 0 and 1. */
+/* Each of these is stored as a number. The words stand for 0 and 1. */
 /* clang-format off */
 static const struct {
         const char *key;
@@ -41,26 +47,22 @@ static const struct {
         [MESSAGE_SIZE] = { QUEUE_PREFIX "MaximumMessageSize", 1024, SQS_MESSAGE_BYTES_MAX, SQS_MESSAGE_BYTES_MAX, { NULL } },
         [WAIT] = { QUEUE_PREFIX "ReceiveMessageWaitTimeSeconds", 0, SQS_WAIT_SEC_MAX, 0, { NULL } },
         [VISIBILITY] = { QUEUE_VISIBILITY, 0, SQS_VISIBILITY_SEC_MAX, QUEUE_VISIBILITY_DEFAULT, { NULL } },
+        [ENCRYPTION] = { QUEUE_PREFIX "SqsManagedSseEnabled", 0, 1, 0, { "false", "true" } },
         [CONTENT_IDS] = { QUEUE_PREFIX "ContentBasedDeduplication", 0, 1, 0, { "false", "true" } },
         [ID_SCOPE] = { QUEUE_PREFIX "DeduplicationScope", 0, 1, 0, { "queue", "messageGroup" } },
         [THROUGHPUT] = { QUEUE_PREFIX "FifoThroughputLimit", 0, 1, 0, { "perQueue", "perMessageGroupId" } },
 };
 
-#define USE_ACL "Grant permissions with drmqctl acl allow."
-#define USE_DISK "Encrypt the nodes' disks instead."
-/* These are accepted only if they ask for nothing. */
+/* These are accepted only if they are empty. */
 static const struct {
-        const char *name, *off, *advice;
+        const char *name, *advice;
 } unsupported[] = {
-        { "Policy", "", USE_ACL },
-        { "RedriveAllowPolicy", "", "A redrive policy needs the right to write to the dead-letter queue." },
-        { "KmsMasterKeyId", "", USE_DISK },
-        { "KmsDataKeyReusePeriodSeconds", "", USE_DISK },
-        { "SqsManagedSseEnabled", "false", USE_DISK },
+        { "Policy", "Grant permissions with drmqctl acl allow." },
+        { "KmsMasterKeyId", "Encrypt the nodes' disks instead." },
 };
 
 static const char *const others[] = {
-        REDRIVE, "FifoQueue", "QueueArn", "CreatedTimestamp", "LastModifiedTimestamp",
+        REDRIVE, ALLOW, KEY_REUSE, "FifoQueue", "QueueArn", "CreatedTimestamp", "LastModifiedTimestamp",
 };
 /* clang-format on */
 
@@ -109,6 +111,34 @@ bool sqs_is_source_of(const struct queue_info *info, const char *target) {
 
         return queue_config_string(info->text, QUEUE_DEAD_TARGET, name, sizeof(name)) &&
                streq(name, target);
+}
+
+/* Returns whether a RedriveAllowPolicy allows the queue @source, or -EINVAL if it is not valid. */
+static int policy_allows(const json_t *policy, const char *source) {
+        const char *permission = sqs_string(policy, "redrivePermission") ?: "";
+        const json_t *arns = json_object_get(policy, "sourceQueueArns");
+        const size_t n = json_array_size(arns);
+        bool is_allowed = streq(permission, "allowAll");
+
+        if (json_object_size(policy) != 1u + json_is_array(arns) || n > ALLOWED_SOURCES_MAX ||
+            (n > 0 ? !streq(permission, "byQueue") : !is_allowed && !streq(permission, "denyAll")))
+                return -EINVAL;
+        for (size_t i = 0; i < n; i++) {
+                const char *name =
+                        sqs_topic_of_arn(json_string_value(json_array_get(arns, i)) ?: "");
+
+                if (!name)
+                        return -EINVAL;
+                is_allowed |= streq(name, source);
+        }
+        return is_allowed;
+}
+
+bool sqs_allows_source(const struct queue_info *info, const char *source) {
+        const char *value = config_text_find(info->text, ALLOW_KEY);
+        json_auto_t *policy = value ? json_loadb(value, strcspn(value, "\n"), 0, NULL) : NULL;
+
+        return !value || policy_allows(policy, source) > 0;
 }
 
 /* ---- Changes ---- */
@@ -191,6 +221,28 @@ static int parse_redrive(const char *value, struct sqs_change *c, struct sqs_err
         return 0;
 }
 
+static int parse_allow(const char *value, struct sqs_change *c, struct sqs_error *error) {
+        json_auto_t *policy = json_loads(value, 0, NULL);
+        char text[ALLOW_SIZE];
+        const size_t n = json_dumpb(
+                policy, text, sizeof(text), JSON_COMPACT | JSON_SORT_KEYS | JSON_ENSURE_ASCII);
+
+        if (!value[0]) {
+                sqs_change_add(c, ALLOW_KEY);
+                return 0;
+        }
+        /* JSON does not escape DEL, which a line cannot hold. */
+        if (policy_allows(policy, "") < 0 || n == 0 || n >= sizeof(text) || memchr(text, 0x7f, n))
+                return sqs_error_set(error,
+                                     "InvalidParameterValue",
+                                     ALLOW
+                                     " must be a JSON object whose redrivePermission is allowAll, "
+                                     "denyAll, or byQueue with 1 to %u sourceQueueArns.",
+                                     ALLOWED_SOURCES_MAX);
+        sqs_change_add(c, ALLOW_KEY "=%.*s", (int) n, text);
+        return 0;
+}
+
 static int parse_other(const char *name,
                        const char *value,
                        bool is_fifo,
@@ -200,6 +252,10 @@ static int parse_other(const char *name,
                 return parse_number(name, value, 60, 14 * 86400, &c->retention_sec, error);
         if (streq(name, REDRIVE))
                 return parse_redrive(value, c, error);
+        if (streq(name, ALLOW))
+                return parse_allow(value, c, error);
+        if (streq(name, KEY_REUSE)) /* SQS, too, ignores it without a KMS key */
+                return value[0] ? parse_number(name, value, 60, 86400, &(uint32_t){ 0 }, error) : 0;
         if (streq(name, "FifoQueue"))
                 return strcasecmp(value, is_fifo ? "true" : "false") == 0
                                ? 0
@@ -208,13 +264,12 @@ static int parse_other(const char *name,
                                                "FifoQueue cannot be changed.");
         for (size_t i = 0; i < ELEMENTSOF(unsupported); i++)
                 if (streq(name, unsupported[i].name))
-                        return strcasecmp(value, unsupported[i].off) == 0
-                                       ? 0
-                                       : sqs_error_set(error,
-                                                       "InvalidAttributeName",
-                                                       "The attribute %s is not supported. %s",
-                                                       name,
-                                                       unsupported[i].advice);
+                        return !value[0] ? 0
+                                         : sqs_error_set(error,
+                                                         "InvalidAttributeName",
+                                                         "The attribute %s is not supported. %s",
+                                                         name,
+                                                         unsupported[i].advice);
         return sqs_error_set(error,
                              "InvalidAttributeName",
                              "%.100s is not an attribute that can be set on a %s queue.",
@@ -238,7 +293,7 @@ int sqs_attributes_parse(json_t *given,
 
                 while (i < N_STORED && !streq(name, name_of(i)))
                         i++;
-                if (i == N_STORED || (stored[i].words[0] && !is_fifo)) {
+                if (i == N_STORED || (i >= CONTENT_IDS && !is_fifo)) {
                         if (parse_other(name, json_string_value(value), is_fifo, c, error) < 0)
                                 return -EINVAL;
                         continue;
@@ -246,6 +301,7 @@ int sqs_attributes_parse(json_t *given,
                 if (parse_stored(i, json_string_value(value), values + i, error) < 0)
                         return -EINVAL;
                 sqs_change_add(c, "%s=%" PRIu32, stored[i].key, values[i]);
+                c->needs_encryption |= i == ENCRYPTION && values[i];
         }
         if (values[THROUGHPUT] && !values[ID_SCOPE])
                 return sqs_error_set(error,
@@ -265,8 +321,10 @@ static bool line_changes(const char *line, const char *key, const char *value) {
 }
 
 const char *sqs_attributes_differ(const struct queue_info *info, const struct sqs_change *c) {
-        static const char *const redrive_keys[] = { QUEUE_DEAD_TARGET, QUEUE_MAX_RECEIVES };
-        char value[TOPIC_NAME_MAX + 1];
+        static const char *const redrive_keys[] = { QUEUE_DEAD_TARGET,
+                                                    QUEUE_MAX_RECEIVES,
+                                                    ALLOW_KEY };
+        char value[ALLOW_SIZE];
 
         for (size_t k = 0; k < json_array_size(c->lines); k++) {
                 const char *line = json_string_value(json_array_get(c->lines, k));
@@ -280,7 +338,7 @@ const char *sqs_attributes_differ(const struct queue_info *info, const struct sq
                         (void) queue_config_string(
                                 info->text, redrive_keys[i], value, sizeof(value));
                         if (line_changes(line, redrive_keys[i], value))
-                                return REDRIVE;
+                                return streq(redrive_keys[i], ALLOW_KEY) ? ALLOW : REDRIVE;
                 }
         }
         return c->retention_sec > 0 && c->retention_sec != retention_sec_of(info) ? RETENTION
@@ -311,13 +369,8 @@ static int put_number(json_t *object, const char *name, uint64_t value) {
 
 json_t *sqs_attributes_json(const struct queue_info *info) {
         const uint64_t created = (uint64_t) info->topic->created_ms / 1000;
-        json_auto_t *all = json_pack("{ss+ ss}",
-                                     "QueueArn",
-                                     SQS_ARN_PREFIX,
-                                     info->topic->name,
-                                     "SqsManagedSseEnabled",
-                                     "false");
-        char target[TOPIC_NAME_MAX + 1];
+        json_auto_t *all = json_pack("{ss+}", "QueueArn", SQS_ARN_PREFIX, info->topic->name);
+        char target[TOPIC_NAME_MAX + 1], allow[ALLOW_SIZE];
         int r;
 
         r = put_number(all, "CreatedTimestamp", created);
@@ -326,7 +379,7 @@ json_t *sqs_attributes_json(const struct queue_info *info) {
         for (size_t i = 0; i < N_STORED; i++)
                 if (!stored[i].words[0])
                         r |= put_number(all, name_of(i), value_of(info->text, i));
-                else if (sqs_is_fifo(info))
+                else if (i < CONTENT_IDS || sqs_is_fifo(info))
                         r |= json_object_set_new(
                                 all,
                                 name_of(i),
@@ -344,6 +397,8 @@ json_t *sqs_attributes_json(const struct queue_info *info) {
                                      "%s\",\"maxReceiveCount\":%" PRIu64 "}",
                                      target,
                                      queue_config_number(info->text, QUEUE_MAX_RECEIVES, 0)));
+        if (queue_config_string(info->text, ALLOW_KEY, allow, sizeof(allow)))
+                r |= json_object_set_new(all, ALLOW, json_string(allow));
         return r == 0 ? TAKE_PTR(all) : NULL;
 }
 

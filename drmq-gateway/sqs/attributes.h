@@ -15,6 +15,7 @@
 struct sqs_change {
         json_t *lines; /* an array of strings */
         bool lacks_memory;
+        bool needs_encryption;                /* it turns SqsManagedSseEnabled on */
         uint32_t retention_sec;               /* 0: no change */
         char dead_target[TOPIC_NAME_MAX + 1]; /* of a new redrive policy */
 };
@@ -46,5 +47,7 @@ json_t *sqs_tags_json(const char *text);
 
 /* Returns the topic that a queue's ARN names, whatever its region and account; NULL if it is not one. */
 const char *sqs_topic_of_arn(const char *arn);
+/* Returns whether the RedriveAllowPolicy of @info lets @source name it in a redrive policy. */
+bool sqs_allows_source(const struct queue_info *info, const char *source);
 /* Returns whether the redrive policy of @info names @target. */
 bool sqs_is_source_of(const struct queue_info *info, const char *target);

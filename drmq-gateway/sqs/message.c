@@ -390,6 +390,11 @@ void sqs_outgoing_done(struct sqs_outgoing *m) {
                 mem_free(m->owned[--m->n_owned]);
 }
 
+void sqs_outgoing_set_trace(struct sqs_outgoing *m, const char *trace) {
+        if (!m->system_md5[0] && is_text(bytes_of(trace)))
+                add_header(m, HEADER_TRACE, bytes_of(trace));
+}
+
 void sqs_outgoing_set_id(struct sqs_outgoing *m, const uint8_t random[static 16]) {
         format_uuid(random, m->id);
         add_header(m, HEADER_ID, bytes_of(m->id));

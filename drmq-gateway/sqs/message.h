@@ -39,6 +39,8 @@ struct sqs_outgoing {
 /* Fills in @m, which is zeroed, from the parameters of SendMessage or of a batch entry. */
 int sqs_outgoing_parse(struct sqs_outgoing *m, json_t *parameters, struct sqs_error *error);
 void sqs_outgoing_done(struct sqs_outgoing *m);
+/* Makes @trace, which may be NULL, the AWSTraceHeader of a message that has none. */
+void sqs_outgoing_set_trace(struct sqs_outgoing *m, const char *trace);
 /* Call one of these. The first gives a message of a standard queue its id. The second adds the de-duplication
  * id of a FIFO message, which is a hash of the body if the request has none. */
 void sqs_outgoing_set_id(struct sqs_outgoing *m, const uint8_t random[static 16]);

@@ -11,6 +11,7 @@
 #include "api/denial.h"
 #include "api/sqs-messages.h"
 #include "base/alloc.h"
+#include "base/queue-config.h"
 
 #include "drmq-gateway/api/lease-token.h"
 #include "drmq-gateway/backend/backend.h"
@@ -23,12 +24,12 @@ struct receive {
         struct http_request *request;
         uint32_t visibility_sec, wait_sec;
         bool is_fifo, is_client_gone;
+        char member[80]; /* of a FIFO queue */
         drmq_operation *operation;
         struct writer response;
         size_t n_written;
 
         /* With an attempt id. */
-        char member[80];
         struct job job;
         int result;
         char *error_text;
@@ -98,12 +99,44 @@ static void reply(void *userdata) {
         (void) sqs_reply_writer(v->request, &v->response);
 }
 
+static bool have_same_key(const drmq_message *a, const drmq_message *b) {
+        size_t n_a, n_b;
+        const void *key_a = drmq_message_key(a, &n_a), *key_b = drmq_message_key(b, &n_b);
+
+        return key_a && key_b && n_a == n_b && memcmp(key_a, key_b, n_a) == 0;
+}
+
+/* Lists the received messages, those of a FIFO queue group by group. Returns their number. */
+static size_t list_messages(const struct receive *v,
+                            const drmq_message **messages,
+                            struct drmq_receipt *receipts) {
+        bool is_listed[SQS_BATCH_MAX] = {};
+        const drmq_message *first, *m;
+        size_t n = 0;
+
+        for (size_t i = 0;
+             i < SQS_BATCH_MAX && (first = drmq_operation_message(v->operation, i, NULL));
+             i++)
+                for (size_t k = i; k < (v->is_fifo ? SQS_BATCH_MAX : i + 1) &&
+                                   (m = drmq_operation_message(v->operation, k, NULL));
+                     k++)
+                        if (!is_listed[k] && (k == i || have_same_key(first, m))) {
+                                is_listed[k] = true;
+                                messages[n] = drmq_operation_message(v->operation, k, receipts + n);
+                                n++;
+                        }
+        return n;
+}
+
 /* Writes as many of the @n messages as --max-memory allows. */
-static void put_messages(struct receive *v, const struct drmq_receipt *receipts, size_t n) {
+static void put_messages(struct receive *v,
+                         const drmq_message *const *messages,
+                         const struct drmq_receipt *receipts,
+                         size_t n) {
         size_t n_charged = 0;
 
         for (size_t i = 0; i < n; i++) {
-                put_message(drmq_operation_message(v->operation, i, NULL), receipts + i, v);
+                put_message(messages[i], receipts + i, v);
                 if (v->response.error < 0 ||
                     !server_charge(v->request, v->response.n - n_charged)) {
                         v->response.n = n_charged;
@@ -135,17 +168,17 @@ static void on_received(void *userdata) {
         drmq_client *c = backend_of(q)->client;
         const int r = drmq_operation_wait(v->operation);
         struct drmq_receipt receipts[SQS_BATCH_MAX];
-        size_t n = 0;
+        const drmq_message *messages[SQS_BATCH_MAX];
+        size_t n;
 
         if (r < 0 && r != -ECANCELED) {
                 (void) http_fail_errno(
                         q, r, r == -ENOMEM ? HTTP_BUFFERS_FULL : drmq_client_error(http_client(q)));
                 return;
         }
-        while (n < ELEMENTSOF(receipts) && drmq_operation_message(v->operation, n, receipts + n))
-                n++;
+        n = list_messages(v, messages, receipts);
         if (!v->is_client_gone)
-                put_messages(v, receipts, n);
+                put_messages(v, messages, receipts, n);
         release(c, receipts + v->n_written, n - v->n_written);
         v->operation = drmq_operation_free(v->operation);
 
@@ -179,7 +212,7 @@ static int start(struct receive *v) {
                          &(struct drmq_receive_request){
                                  .group = q->group,
                                  .topic = q->topic,
-                                 .name = v->member[0] ? v->member : NULL,
+                                 .name = v->is_fifo ? v->member : NULL,
                                  .n_max = sqs_integer(q->json, "MaxNumberOfMessages", 1),
                                  .n_tries = UINT32_MAX, /* a RedrivePolicy overrides it */
                                  .lease_usec = lease_usec_of(v),
@@ -221,13 +254,13 @@ static int replay_or_start(struct receive *v, const char *attempt_id) {
         struct http_request *q = v->request;
         char hash[65];
 
-        if (!v->is_fifo || !sqs_token_is_valid(attempt_id))
+        if (!sqs_token_is_valid(attempt_id))
                 return sqs_fail(
                         q,
                         "InvalidParameterValue",
-                        "ReceiveRequestAttemptId is valid only for a FIFO queue, with 1 to 128 ASCII letters, digits or punctuation marks.");
+                        "ReceiveRequestAttemptId must have 1 to 128 ASCII letters, digits or punctuation marks.");
         sqs_hash(attempt_id, strlen(attempt_id), hash);
-        (void) snprintf(v->member, sizeof(v->member), "attempt-%.32s", hash);
+        (void) snprintf(v->member, sizeof(v->member), QUEUE_MEMBER_PREFIX "attempt-%.32s", hash);
         v->job = (struct job){ .run = run_replay, .done = on_replay_done };
         if (backend_submit(backend_of(q), &v->job) < 0)
                 return http_fail(q, 503, "Too many requests are waiting for the brokers.");
@@ -256,7 +289,7 @@ static int admit(struct receive *v) {
                 return http_watch(q, MIN(throttle_usec, left_usec), on_pause_over);
         if (http_check_quota(q, DRMQ_QUOTA_CONSUME) < 0)
                 return -EAGAIN;
-        return attempt_id ? replay_or_start(v, attempt_id) : start(v);
+        return attempt_id && v->is_fifo ? replay_or_start(v, attempt_id) : start(v);
 }
 
 static int receive_from(struct http_request *q, const struct sqs_queue *queue) {
@@ -269,6 +302,7 @@ static int receive_from(struct http_request *q, const struct sqs_queue *queue) {
                 .visibility_sec = sqs_integer(q->json, "VisibilityTimeout", queue->visibility_sec),
                 .wait_sec = sqs_integer(q->json, "WaitTimeSeconds", queue->wait_sec),
                 .is_fifo = queue->is_fifo,
+                .member = QUEUE_MEMBER_PREFIX "receive",
         };
         writer_init_memory(&v->response);
         q->userdata = v;

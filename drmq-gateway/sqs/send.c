@@ -145,7 +145,7 @@ static int prepare(struct sqs_outgoing *m, struct sqs_entry *e, const struct sqs
                         m->size,
                         queue->max_message_bytes);
         if (queue->is_fifo)
-                return prepare_fifo(m, e, queue);
+                return 0;
         if (m->deduplication_id)
                 return sqs_error_set(&e->error,
                                      "InvalidParameterValue",
@@ -204,6 +204,7 @@ static struct send *send_new(struct http_request *q) {
 
 static int send_to(struct http_request *q, const struct sqs_queue *queue) {
         static const struct sqs_parameter parameters[] = { SQS_ENTRY_ID, SQS_SEND_PARAMETERS, {} };
+        const char *trace = http_header(q, "X-Amzn-Trace-Id");
         const int64_t now_ms = now_wall_ms();
         struct send *s = send_new(q);
         size_t size = 0;
@@ -212,8 +213,14 @@ static int send_to(struct http_request *q, const struct sqs_queue *queue) {
                 return http_fail_errno(q, -ENOMEM, NULL);
         for (size_t i = 0; i < s->n_entries; i++) {
                 if (sqs_entry_init(s->entries + i, q, i, parameters) >= 0 &&
-                    prepare(s->outgoing + i, s->entries + i, queue) >= 0)
+                    prepare(s->outgoing + i, s->entries + i, queue) >= 0) {
+                        /* As in SQS, these errors reject a whole batch. */
+                        if (queue->is_fifo &&
+                            prepare_fifo(s->outgoing + i, s->entries + i, queue) < 0)
+                                return sqs_fail_error(q, &s->entries[i].error);
+                        sqs_outgoing_set_trace(s->outgoing + i, trace);
                         add_message(s, i, queue, now_ms);
+                }
                 size += s->outgoing[i].size;
         }
         if (size > SQS_MESSAGE_BYTES_MAX && s->entries->parameters != q->json)

@@ -40,10 +40,9 @@ static void settle_free(struct http_request *q) {
 /* As in SQS, deleting with an outdated handle is no error in a standard queue. */
 static void on_stale(const struct settle *s, const struct part *p, struct sqs_entry *e) {
         if (p->timeout_sec != TIMEOUT_DELETE)
-                (void) sqs_error_set(
-                        &e->error,
-                        "MessageNotInflight",
-                        "The message was deleted, or its visibility timeout has ended.");
+                (void) sqs_error_set(&e->error,
+                                     "MessageNotInflight",
+                                     "The message was deleted, or has been received again.");
         else if (s->is_fifo)
                 (void) sqs_error_set(
                         &e->error, "InvalidParameterValue", "The receipt handle has expired.");

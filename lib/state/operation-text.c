@@ -385,7 +385,12 @@ int text_of_queue(struct operation_text *t, struct operation *op) {
 
         if (!queue_rules_read(op->rest, &r))
                 return -EBADMSG;
-        return put(t, "lease %u ms, tries %u%s", r.lease_ms, r.tries, r.is_fifo ? ", FIFO" : "");
+        return put(t,
+                   "lease %u ms, tries %u%s%s",
+                   r.lease_ms,
+                   r.tries,
+                   r.is_fifo ? ", FIFO" : "",
+                   r.is_exact ? ", exact" : "");
 }
 
 /* ---- Transactions ---- */

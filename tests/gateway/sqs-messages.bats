@@ -165,7 +165,6 @@ InvalidParameterValue SendMessage MessageBody: ("x" * 1048577)
 InvalidParameterValue SendMessage MessageBody: "x", MessageAttributes: ([range(11) | {"a\(.)": {DataType: "String", StringValue: "x"}}] | add)
 InvalidParameterValue ReceiveMessage MaxNumberOfMessages: 11
 InvalidParameterValue ReceiveMessage WaitTimeSeconds: 21
-InvalidParameterValue ReceiveMessage ReceiveRequestAttemptId: "a"
 InvalidAttributeName ReceiveMessage MessageSystemAttributeNames: ["Unknown"]
 EmptyBatchRequest SendMessageBatch Entries: []
 TooManyEntriesInBatchRequest DeleteMessageBatch Entries: [range(11) | {Id: tostring}]
@@ -196,7 +195,7 @@ END
         replies 200 '.Messages[1] | .MessageAttributes["drmq-body-encoding"].StringValue == "null" and .Attributes.MessageGroupId == "k"'
 }
 
-@test "a FIFO queue de-duplicates, and delivers one message of a group at a time" {
+@test "a FIFO queue de-duplicates, and repeats the result of a receive attempt" {
         local first
         q=$q.fifo
         create 'FifoQueue: "true", ContentBasedDeduplication: "true", VisibilityTimeout: "600"'
@@ -211,15 +210,87 @@ END
         replies 200 ".Successful | (.[0] | [.MessageId, .SequenceNumber]) == $first and .[1].SequenceNumber > .[0].SequenceNumber"
         wait_until counts_are '3 0 0'
 
-        receives 'a1 b1' 'ReceiveRequestAttemptId: "try", WaitTimeSeconds: 20'
-        replies 200 ".Messages | (.[0] | [.MessageId, .Attributes.SequenceNumber]) == $first and .[1].Attributes.MessageDeduplicationId == \"d\""
+        receives 'a1 a2 b1' 'ReceiveRequestAttemptId: "try", WaitTimeSeconds: 20'
+        replies 200 ".Messages | (.[0] | [.MessageId, .Attributes.SequenceNumber]) == $first and .[2].Attributes.MessageDeduplicationId == \"d\""
         first=$(handle)
         receives '' 'ReceiveRequestAttemptId: "other"'
         via gateway
-        receives 'a1 b1' 'ReceiveRequestAttemptId: "try"'
+        receives 'a1 a2 b1' 'ReceiveRequestAttemptId: "try"'
         [ "$(handle)" = "$first" ]
+}
+
+@test "a FIFO receive takes several messages of a group, and blocks the rest of it" {
+        local first second
+        q=$q.fifo
+        create 'FifoQueue: "true", VisibilityTimeout: "600"'
+        http POST "/topics/$q/produce" -d "$(jq -cn '["a1", "b1", "a2", "c1", "b2", "a3" | {key: .[:1], value: .}]')"
+        receives 'a1 a2' 'MaxNumberOfMessages: 2, WaitTimeSeconds: 20'
+        first=$(handle 0) second=$(handle 1)
+        receives 'b1 b2 c1' 'WaitTimeSeconds: 20'
         on DeleteMessage "ReceiptHandle: $first"
-        receives a2 'WaitTimeSeconds: 20'
+        receives ''
+        on ChangeMessageVisibility "ReceiptHandle: $second, VisibilityTimeout: 0"
+        receives 'a2 a3' 'WaitTimeSeconds: 20'
+        replies 200 '[.Messages[].Attributes.ApproximateReceiveCount] == ["2", "1"]'
+}
+
+@test "a delayed FIFO message blocks its own group only" {
+        q=$q.fifo
+        create 'FifoQueue: "true", ContentBasedDeduplication: "true", DelaySeconds: "900", VisibilityTimeout: "600"'
+        send never 'MessageGroupId: "a"'
+        on SetQueueAttributes 'Attributes: {DelaySeconds: "2"}'
+        send first 'MessageGroupId: "b"'
+        on SetQueueAttributes 'Attributes: {DelaySeconds: "0"}'
+        send blocked 'MessageGroupId: "a"'
+        send second 'MessageGroupId: "b"'
+        receives 'first second' 'WaitTimeSeconds: 20'
+}
+
+@test "a FIFO batch is rejected whole if an entry lacks an id or a group" {
+        local good='{Id: "0", MessageBody: "x", MessageGroupId: "a", MessageDeduplicationId: "d"}'
+        q=$q.fifo
+        create 'FifoQueue: "true"'
+        on SendMessageBatch "Entries: [$good, ($good | .Id = \"1\" | del(.MessageDeduplicationId))]"
+        fails InvalidParameterValue
+        on SendMessageBatch "Entries: [$good, ($good | .Id = \"1\" | del(.MessageGroupId))]"
+        fails MissingParameter
+        counts_are '0 0 0'
+}
+
+@test "a slow job can be extended and deleted after its last timeout" {
+        local late name=$q
+        for fifo in false: true:.fifo; do
+                q=$name${fifo#*:}
+                q=dead-$q create "FifoQueue: \"${fifo%:*}\""
+                create "FifoQueue: \"${fifo%:*}\",
+                        RedrivePolicy: ({deadLetterTargetArn: \"arn:aws:sqs:us-east-1:000000000000:dead-$q\", maxReceiveCount: 1} | tojson)"
+                drmq-send "$q" -k key a
+                receives a 'VisibilityTimeout: 1, WaitTimeSeconds: 20'
+                late=$(handle)
+                wait_until counts_are '1 0 0'
+                for timeout in 0 600; do
+                        on ChangeMessageVisibility "ReceiptHandle: $late, VisibilityTimeout: $timeout"
+                        replies 200
+                done
+                receives ''
+                counts_are '0 1 0'
+                on ChangeMessageVisibility "ReceiptHandle: $late, VisibilityTimeout: 0"
+                on ChangeMessageVisibility "ReceiptHandle: $late, VisibilityTimeout: 1"
+                wait_until counts_are '1 0 0'
+                on DeleteMessage "ReceiptHandle: $late"
+                replies 200
+                receives ''
+                counts_are '0 0 0'
+                q=dead-$q counts_are '0 0 0'
+        done
+}
+
+@test "X-Amzn-Trace-Id is the default of AWSTraceHeader, and a standard queue ignores an attempt id" {
+        create
+        on SendMessageBatch 'Entries: [{Id: "a", MessageBody: "a"}, {Id: "b", MessageBody: "b",
+                MessageSystemAttributes: {AWSTraceHeader: {DataType: "String", StringValue: "Root=2"}}}]' -H 'X-Amzn-Trace-Id: Root=1'
+        receives 'a b' 'ReceiveRequestAttemptId: "try"'
+        replies 200 '[.Messages[].Attributes.AWSTraceHeader] == ["Root=1", "Root=2"]'
 }
 
 @test "a dead letter keeps its id, and names its source" {
@@ -229,6 +300,7 @@ END
         drmq-send "$q" a
         receives a 'VisibilityTimeout: 0'
         id=$(jq '.Messages[0].MessageId' "$reply")
+        receives ''
         q=$source-dead
         receives a 'WaitTimeSeconds: 20'
         replies 200 ".Messages[0] | .MessageId == $id and .MessageAttributes == null and

@@ -11,7 +11,7 @@ load gateway
 setup_file() {
         start_drmqd
         drmqctl shards add >/dev/null
-        start_gateway_as two
+        start_gateway_as two --encrypted-disks
         start_gateway
 }
 
@@ -107,6 +107,11 @@ InvalidAttributeName $q QueueArn: "x"
 InvalidAttributeName $q Policy: "{}"
 InvalidAttributeName $q KmsMasterKeyId: "key"
 InvalidAttributeName $q SqsManagedSseEnabled: "true"
+InvalidAttributeValue $q KmsDataKeyReusePeriodSeconds: "59"
+InvalidParameterValue $q RedriveAllowPolicy: "{"
+InvalidParameterValue $q RedriveAllowPolicy: ({redrivePermission: "byQueue"} | tojson)
+InvalidParameterValue $q RedriveAllowPolicy: ({redrivePermission: "byQueue", sourceQueueArns: [1]} | tojson)
+InvalidParameterValue $q RedriveAllowPolicy: ({redrivePermission: "denyAll", sourceQueueArns: ["$arn:a"]} | tojson)
 InvalidParameterValue $q RedrivePolicy: "{"
 InvalidParameterValue $q $(policy missing 1)
 InvalidParameterValue $q $(policy "$q.fifo" 1)
@@ -119,6 +124,32 @@ EOF
         fails InvalidAttributeName
         set_attributes "$q.fifo" 'FifoQueue: "false"'
         fails InvalidAttributeValue
+}
+
+@test "SqsManagedSseEnabled needs --encrypted-disks" {
+        create "$q" 'KmsDataKeyReusePeriodSeconds: "300", KmsMasterKeyId: "", RedriveAllowPolicy: "", FifoQueue: "false"'
+        set_attributes "$q" 'SqsManagedSseEnabled: "true"'
+        fails InvalidAttributeName --encrypted-disks
+        has "$q" '.SqsManagedSseEnabled == "false"'
+        url=$(cat "$BATS_FILE_TMPDIR/two/url")
+        set_attributes "$q" 'SqsManagedSseEnabled: "true"'
+        has "$q" '.SqsManagedSseEnabled == "true"'
+}
+
+@test "RedriveAllowPolicy decides which queues may name a dead-letter queue" {
+        allow="{sourceQueueArns: [\"$arn:$q-a\"], redrivePermission: \"byQueue\"}"
+        for _ in 1 2; do create "$q" "RedriveAllowPolicy: ($allow | tojson)"; done
+        has "$q" ".RedriveAllowPolicy | fromjson == $allow"
+        create "$q-a" "$(policy "$q" 1)"
+        try_create "$q-b" "$(policy "$q" 1)"
+        fails InvalidParameterValue RedriveAllowPolicy
+        set_attributes "$q" 'RedriveAllowPolicy: ({redrivePermission: "allowAll"} | tojson)'
+        create "$q-b" "$(policy "$q" 1)"
+        set_attributes "$q" 'RedriveAllowPolicy: ({redrivePermission: "denyAll"} | tojson)'
+        set_attributes "$q-a" "$(policy "$q" 2)"
+        fails InvalidParameterValue RedriveAllowPolicy
+        set_attributes "$q" 'RedriveAllowPolicy: ""'
+        create "$q-c" "$(policy "$q" 1)"
 }
 
 @test "ListQueues pages by name" {

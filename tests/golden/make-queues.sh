@@ -15,5 +15,8 @@ create() { curl -fsS --unix-socket "$work/http" http://localhost/ -H 'X-Amz-Targ
 create '{"QueueName": "dead.fifo", "Attributes": {"FifoQueue": "true"}}'
 create '{"QueueName": "jobs.fifo", "tags": {"team": "mail"}, "Attributes": {"FifoQueue": "true", "VisibilityTimeout": "77",
         "RedrivePolicy": "{\"deadLetterTargetArn\": \"arn:aws:sqs:us-east-1:000000000000:dead.fifo\", \"maxReceiveCount\": 1}"}}'
+drmqctl topics alter jobs.fifo --retention forever
 seq 3 | drmq-send jobs.fifo -k anna
+drmq-send jobs.fifo -k bert --delay 36500d late
+drmq-send jobs.fifo -k bert blocked
 save TERM stopped

@@ -178,8 +178,9 @@ def dead_letters():
     sqs.send_message(QueueUrl=url, MessageBody="poison", MessageAttributes=attributes)
     for _ in range(2):
         receive(url, VisibilityTimeout=1)
-    until(lambda: counts(dead) == [1, 0, 0])
+    until(lambda: counts(url) == [1, 0, 0])
     assert poll(url) == []
+    until(lambda: counts(dead) == [1, 0, 0])
 
     sqs.start_message_move_task(SourceArn=arn)
     message, = receive(url)

@@ -129,40 +129,91 @@ static int group_take(struct group *g, struct offsets *pending, const struct pic
         return group_skip(g, pending);
 }
 
+/* I4 of queues.h. @w may be NULL. */
+static bool is_exhausted(const struct group *g, const struct waiting *w) {
+        return w && g->queue.is_exact && w->n_failures >= g->settings.tries;
+}
+
+static void group_dead_letter(struct group *g, struct waiting *w) {
+        waiting_unlink(g, w);
+        w->state = WAITING_DYING;
+        waiting_link(g, w);
+        group_keys_on_returned(g, w);
+}
+
+/* The caller reports the lease to group-keys.c. */
+static int member_lease(struct member *m, struct offsets *pending, const struct pick *pick) {
+        const struct waiting *w = pick->waiting;
+        struct group *g = m->group;
+
+        if (lease_new(m,
+                      pick->first,
+                      pick->last,
+                      pick->n_held,
+                      w ? w->n_deliveries + 1 : 1,
+                      w ? w->n_failures : 0,
+                      NULL) < 0)
+                return -ENOMEM;
+        g->n_redelivered += w ? pick->n_held : 0;
+        m->n_leased += pick->n_held;
+        g->n_leased += pick->n_held;
+        return group_take(g, pending, pick);
+}
+
+/* I6 of queues.h */
+static bool member_takes_sequences(const struct member *m) {
+        const struct group *g = m->group;
+
+        return g->keys && g->queue.is_fifo && g->queue.is_exact &&
+               strncmp(m->name, QUEUE_MEMBER_PREFIX, strlen(QUEUE_MEMBER_PREFIX)) == 0;
+}
+
+/* Leases up to @room messages, key by key, beginning with the leasable @offset. */
+static int member_lease_sequences(struct member *m, uint64_t offset, uint64_t room) {
+        struct group *g = m->group;
+        uint64_t last;
+
+        do {
+                const struct pick pick = { offset, offset, 1, group_waiting(g, offset) };
+
+                if (is_exhausted(g, pick.waiting))
+                        break;
+                if (member_lease(m, /* pending= */ NULL, &pick) < 0)
+                        return -ENOMEM;
+                group_keys_on_taken(g, offset);
+        } while (--room > 0 && (group_keys_next_of_key(g, offset, &offset) ||
+                                group_keys_next_run(g, &offset, &last)));
+        return 0;
+}
+
 /* Gives a member what comes first, as far as it has room. Return: 1; 0 there is nothing; -ENOMEM. */
 static int group_serve(struct groups *gs, struct group *g, struct member *m, uint64_t n_max) {
         const uint64_t room = MIN(m->window - m->n_leased, n_max);
         struct offsets *pending = delays_pending(&gs->delays, g->partition->id);
-        const struct waiting *w;
         struct pick pick;
-        uint64_t n;
         int r;
 
         r = g->partition->priorities ? group_take_new(g, pending) : group_skip(g, pending);
         if (r < 0)
                 return r;
-        if (!group_pick(g, pending, room, &pick))
-                return 0;
+        for (;;) {
+                if (!group_pick(g, pending, room, &pick))
+                        return 0;
+                if (!is_exhausted(g, pick.waiting))
+                        break;
+                group_dead_letter(g, pick.waiting);
+        }
 
-        w = pick.waiting;
-        n = pick.n_held;
-        g->n_redelivered += w ? n : 0;
-        r = lease_new(m,
-                      pick.first,
-                      pick.last,
-                      n,
-                      w ? w->n_deliveries + 1 : 1,
-                      w ? w->n_failures : 0,
-                      NULL);
-        if (r >= 0)
-                r = group_take(g, pending, &pick);
-        if (r >= 0)
-                r = group_keys_on_leased(g, pick.first, pick.last);
+        if (member_takes_sequences(m))
+                r = member_lease_sequences(m, pick.first, room);
+        else {
+                r = member_lease(m, pending, &pick);
+                if (r >= 0)
+                        r = group_keys_on_leased(g, pick.first, pick.last);
+        }
         if (r < 0)
                 return r;
 
-        m->n_leased += n;
-        g->n_leased += n;
         list_remove(&m->in_turns);
         if (m->n_leased < m->window)
                 list_append(&g->turns, &m->in_turns); /* behind the others (I2) */

@@ -10,6 +10,8 @@
 
 /* The leader keeps at least this many messages of a level leasable, so that members do not wait for it. */
 #define LEASABLE_MIN UINT64_C(2048)
+/* Added to the limit in a checkpoint, because the rules of queues are decoded later. */
+#define LIMIT_ADMITS_DELAYED (UINT64_C(1) << 32)
 
 struct key_queue {
         struct id_item by_hash;
@@ -31,6 +33,8 @@ struct admitted {
 
 struct group_keys {
         uint32_t limit;
+        bool admits_delayed;  /* I1 */
+        uint64_t delayed_end; /* the delayed offsets below it are unread or admitted */
         struct id_table messages, keys;
         struct offsets admitted;
         struct offsets unread[PRIORITY_LEVELS], leasable[PRIORITY_LEVELS];
@@ -68,11 +72,19 @@ static int rank_compare(const void *key, const struct map_node *n) {
                                     : CMP(a->by_offset.id, b->by_offset.id);
 }
 
+static bool is_ready(const struct group *g, uint64_t offset) {
+        const struct waiting *w = group_waiting(g, offset);
+        struct offsets *pending = g->keys->admits_delayed
+                                          ? delays_pending(&g->groups->delays, g->partition->id)
+                                          : NULL;
+
+        return w ? w->state == WAITING_READY : !pending || !offsets_has(pending, offset);
+}
+
 /* I2 */
 static void update_leasable(struct group *g, struct admitted *a) {
         const uint64_t offset = a->by_offset.id;
-        const struct waiting *w = a->is_placed ? group_waiting(g, offset) : NULL;
-        const bool is_leasable = a->is_placed && (!w || w->state == WAITING_READY);
+        const bool is_leasable = a->is_placed && is_ready(g, offset);
         struct group_keys *k = g->keys;
 
         if (is_leasable == a->is_leasable)
@@ -196,11 +208,15 @@ static void admitted_free(struct group *g, struct admitted *a) {
                 key_balance(g, key);
 }
 
-static void admitted_return(struct group *g, struct admitted *a) {
+static void admitted_move(struct group *g, struct admitted *a, bool is_leased) {
         admitted_unlink(g, a);
-        admitted_link(g, a, /* is_leased= */ false);
+        admitted_link(g, a, is_leased);
         if (a->key)
                 key_balance(g, a->key);
+}
+
+static void admitted_return(struct group *g, struct admitted *a) {
+        admitted_move(g, a, /* is_leased= */ false);
 }
 
 /* Calls @visit for each admitted message from @first to @last. It may free that message. */
@@ -326,15 +342,26 @@ int group_keys_on_leased(struct group *g, uint64_t first, uint64_t last) {
         return offsets_remove(&k->leasable[level], first, last);
 }
 
+void group_keys_on_taken(struct group *g, uint64_t offset) {
+        struct admitted *a = g->keys ? id_table_find(&g->keys->messages, offset) : NULL;
+
+        if (!a)
+                return;
+        admitted_move(g, a, /* is_leased= */ true);
+        notify_leader(g);
+}
+
 /* Whether a run waits for its own delay, which is not in the delay index (I1). */
 static bool is_before_its_time(const struct waiting *w) {
         return w->state == WAITING_DELAYED && w->n_failures == 0;
 }
 
 void group_keys_on_returned(struct group *g, const struct waiting *w) {
-        if (is_before_its_time(w))
+        if (!g->keys)
+                return;
+        if (is_before_its_time(w) && !g->keys->admits_delayed)
                 group_keys_on_finished(g, w->first, w->last);
-        else if (g->keys)
+        else
                 for_each_admitted(g, w->first, w->last, admitted_return);
 }
 
@@ -368,8 +395,17 @@ void group_keys_free(struct group *g) {
         g->keys = mem_free(k);
 }
 
+/* Makes the delayed offsets unread that the group has moved past since the last call (I1). */
+static void add_delayed(struct group *g) {
+        struct group_keys *k = g->keys;
+
+        if (k->admits_delayed && k->delayed_end < g->next_offset)
+                add_unread(g, MAX(k->delayed_end, g->first_offset), g->next_offset - 1);
+        k->delayed_end = g->next_offset;
+}
+
 /* Starts with everything unread that the group has in flight. Returns 0 or -ENOMEM. */
-static int group_keys_new(struct group *g, uint32_t limit) {
+static int group_keys_new(struct group *g, uint32_t limit, bool admits_delayed) {
         struct group_keys *k = new0(struct group_keys, 1);
 
         if (!k)
@@ -379,6 +415,7 @@ static int group_keys_new(struct group *g, uint32_t limit) {
         list_append(&g->partition->keyed_groups, &g->keyed);
         notify_leader(g);
         k->limit = limit;
+        k->admits_delayed = admits_delayed;
         offsets_init(&k->admitted);
         for (unsigned level = 0; level < PRIORITY_LEVELS; level++) {
                 offsets_init(&k->unread[level]);
@@ -396,20 +433,25 @@ static int group_keys_new(struct group *g, uint32_t limit) {
                 if (!is_before_its_time(w))
                         add_unread(g, w->first, w->last);
         }
+        add_delayed(g);
         return k->is_out_of_memory ? -ENOMEM : 0;
 }
 
 int group_keys_update(struct group *g) {
         const uint32_t limit = g->limits.per_key + (BUG(KEY_OVERRUN) && g->limits.per_key > 0);
+        const bool admits_delayed = g->queue.is_fifo && g->queue.is_exact;
         struct group_keys *k = g->keys;
 
         if (limit == 0) {
                 group_keys_free(g);
                 return 0;
         }
-        if (!k)
-                return group_keys_new(g, limit);
+        if (!k || k->admits_delayed != admits_delayed) {
+                group_keys_free(g);
+                return group_keys_new(g, limit, admits_delayed);
+        }
 
+        add_delayed(g);
         notify_leader(g);
         if (k->limit != limit) {
                 k->limit = limit;
@@ -437,6 +479,28 @@ bool group_keys_next_run(const struct group *g, uint64_t *ret_first, uint64_t *r
                         return true;
                 }
         return false;
+}
+
+static const struct admitted *first_of_key(const struct admitted *a) {
+        return a && a->key ? admitted_of(map_first(&a->key->queue)) : NULL;
+}
+
+bool group_keys_next_of_key(const struct group *g, uint64_t offset, uint64_t *ret) {
+        const struct admitted *next = first_of_key(id_table_find(&g->keys->messages, offset));
+
+        if (!next || !is_ready(g, next->by_offset.id))
+                return false;
+        *ret = next->by_offset.id;
+        return true;
+}
+
+bool group_keys_is_out_of_turn(const struct group *g, uint64_t offset) {
+        const struct admitted *a = g->keys && g->keys->admits_delayed
+                                           ? id_table_find(&g->keys->messages, offset)
+                                           : NULL;
+        const struct admitted *first = first_of_key(a);
+
+        return first && first->level >= a->level && first->by_offset.id < offset;
 }
 
 struct offsets *group_keys_unread(const struct group *g, unsigned level) {
@@ -542,7 +606,7 @@ void group_keys_encode(const struct state *s, struct byte_writer *w) {
                 if (!k)
                         continue;
                 byte_writer_uleb(w, g->id);
-                byte_writer_uleb(w, k->limit);
+                byte_writer_uleb(w, k->limit | (k->admits_delayed ? LIMIT_ADMITS_DELAYED : 0));
                 offsets_encode(&k->admitted, g->first_offset, w);
                 for (uint64_t at = 0; (at = offsets_next(&k->admitted, at)) != UINT64_MAX; at++) {
                         const struct admitted *a = id_table_find(&k->messages, at);
@@ -554,14 +618,14 @@ void group_keys_encode(const struct state *s, struct byte_writer *w) {
 
 static int decode_group(struct state *s, struct byte_reader *b) {
         struct group *g = groups_find_id(&s->groups, byte_reader_uleb(b));
-        const uint64_t limit = byte_reader_uleb(b);
+        const uint64_t stored = byte_reader_uleb(b), limit = stored & ~LIMIT_ADMITS_DELAYED;
         _cleanup_(offsets_done) struct offsets admitted;
         int r;
 
         offsets_init(&admitted);
         if (!g || g->keys || limit == 0 || limit > UINT32_MAX)
                 return -EBADMSG;
-        r = group_keys_new(g, (uint32_t) limit);
+        r = group_keys_new(g, (uint32_t) limit, stored & LIMIT_ADMITS_DELAYED);
         if (r >= 0)
                 r = offsets_decode(&admitted, g->first_offset, g->next_offset, b);
         if (r < 0)

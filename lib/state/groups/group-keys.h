@@ -13,7 +13,7 @@
  * blocked. Two keys with the same hash share their places.
  *
  *  I1  An unfinished offset below the group's next offset is either unread or admitted, unless its own delay
- *      has not passed. Then it is neither.
+ *      has not passed. Then it is neither, except in an exact FIFO queue (I5 of queues.h).
  *  I2  An admitted offset is "leasable" if and only if it has a place, and is ready or in a waiting run that
  *      is ready.
  *  I3  Nothing is leased while an unread message is leased. That happens only after the limit is turned on.
@@ -23,7 +23,8 @@
  * that are not unread are ignored.
  *
  * Checkpoint section: the number of groups that have a limit, and for each: its id, the limit, the admitted
- * offsets as runs from its first offset (state/groups/offsets.h), and the hash (8 bytes) of each.
+ * offsets as runs from its first offset (state/groups/offsets.h), and the hash (8 bytes) of each. In an exact FIFO
+ * queue, 2^32 is added to the limit.
  */
 
 #include "state/groups/group.h"
@@ -67,7 +68,12 @@ void group_keys_free(struct group *g);
 bool group_keys_next_run(const struct group *g, uint64_t *ret_first, uint64_t *ret_last);
 /* Reports that leasable offsets have been leased. Returns 0 or -ENOMEM. */
 int group_keys_on_leased(struct group *g, uint64_t first, uint64_t last);
+/* Finds the first unleased message with the key of @offset. Returns false if there is none, or it is not ready. */
+bool group_keys_next_of_key(const struct group *g, uint64_t offset, uint64_t *ret);
+/* Whether a message of an exact FIFO queue is leased although an earlier one of its key has been returned. */
+bool group_keys_is_out_of_turn(const struct group *g, uint64_t offset);
 /* Each of these reports a change to the unfinished offsets in a range, after it has been made. */
+void group_keys_on_taken(struct group *g, uint64_t offset); /* leased, with or without a place */
 void group_keys_on_due(struct group *g, uint64_t first, uint64_t last);
 void group_keys_on_returned(struct group *g, const struct waiting *w);
 void group_keys_on_finished(struct group *g, uint64_t first, uint64_t last);

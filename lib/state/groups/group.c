@@ -704,7 +704,8 @@ static void fate_of(const struct group *g,
         case OUTCOME_ABANDON:
         case OUTCOME_LAPSE:
                 ret->n_failures++;
-                ret->state = ret->n_failures >= g->settings.tries ? WAITING_DYING : WAITING_READY;
+                if (ret->n_failures >= g->settings.tries && !g->queue.is_exact) /* I4 of queues.h */
+                        ret->state = WAITING_DYING;
                 break;
         case OUTCOME_REJECT:
                 ret->n_failures++;
@@ -802,6 +803,16 @@ static int group_delete_waiting(struct group *g, const struct group_settle *q) {
         return 1;
 }
 
+/* Returns the run of a message whose lease has run out, if its token is still valid (I4 of queues.h). */
+static struct waiting *group_lapsed(struct group *g, uint64_t offset, uint32_t delivery) {
+        struct waiting *w = g->queue.is_exact ? group_waiting(g, offset) : NULL;
+
+        return w && w->state == WAITING_READY && w->n_failures > 0 && w->n_deliveries == delivery &&
+                               group_n_held(g, offset, offset) > 0
+                       ? w
+                       : NULL;
+}
+
 static int
 group_settle(struct group *g, struct group_settle q, int64_t time_ms, enum group_result *ret) {
         bool is_stale = false, is_new = false;
@@ -814,6 +825,10 @@ group_settle(struct group *g, struct group_settle q, int64_t time_ms, enum group
         if (q.outcome == OUTCOME_BURY || q.outcome == OUTCOME_LOSE ||
             (q.outcome == OUTCOME_SKIP && q.delivery == 0)) /* no lease has delivery 0 */
                 return group_bury(g, &q, ret);
+        if (q.outcome == OUTCOME_ABANDON && q.first == last && group_lapsed(g, last, q.delivery)) {
+                *ret = GROUP_DONE;
+                return 0;
+        }
         if (q.outcome == OUTCOME_DELETE) {
                 const int r = group_delete_waiting(g, &q);
 
@@ -1120,10 +1135,26 @@ static int lease_hold(struct lease *l, uint64_t offset, int64_t until_ms) {
         return 0;
 }
 
+/* Undoes the end of a lease, for the caller to hold it. Its member is gone, so it goes to that of id 0. */
+static int lease_restore(struct group *g, struct waiting *w, uint64_t offset) {
+        struct member *holder;
+
+        if (member_get_holder(&(struct member){ .group = g, .name = (char *) "late" }, &holder) <
+                    0 ||
+            lease_new(holder, offset, offset, 1, w->n_deliveries, w->n_failures - 1, NULL) < 0 ||
+            waiting_cut(g, w, offset, offset) < 0)
+                return -ENOMEM;
+        holder->n_leased++;
+        g->n_leased++;
+        group_keys_on_taken(g, offset);
+        return 0;
+}
+
 int group_apply_hold(struct state *s, struct operation *op) {
         struct group *g = groups_find_id(&s->groups, op->group_id);
         const uint32_t n_resets = (uint32_t) op->n_resets;
         const uint32_t delivery = (uint32_t) op->delivery;
+        struct waiting *lapsed;
         struct lease *l;
         int r;
 
@@ -1131,9 +1162,14 @@ int group_apply_hold(struct state *s, struct operation *op) {
                 return -EBADMSG;
         if (!g)
                 return GROUP_UNKNOWN;
+        lapsed = op->member == 0 && n_resets == g->n_resets ? group_lapsed(g, op->offset, delivery)
+                                                            : NULL;
+        if (lapsed && lease_restore(g, lapsed, op->offset) < 0)
+                return -ENOMEM;
         l = group_holds(g, n_resets, op->offset, op->offset, delivery) ? group_lease(g, op->offset)
                                                                        : NULL;
-        if (!l || (l->until_ms == 0 && l->member->id != op->member))
+        if (!l || (!lapsed && l->until_ms == 0 &&
+                   (l->member->id != op->member || group_keys_is_out_of_turn(g, op->offset))))
                 return GROUP_STALE;
 
         r = lease_hold(l,

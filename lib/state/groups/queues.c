@@ -5,6 +5,9 @@
 #include "state/groups/group-internal.h"
 #include "state/operation.h"
 
+#define FLAG_FIFO 1u
+#define FLAG_EXACT 2u
+
 const struct topic *queue_dead_target(const struct state *metadata, const struct topic *t) {
         char name[TOPIC_NAME_MAX + 1];
         const struct topic *target;
@@ -29,18 +32,20 @@ struct queue_rules queue_rules_of(const struct state *metadata, const struct top
                                  ? (uint32_t) tries
                                  : QUEUE_TRIES_UNLIMITED,
                 .is_fifo = queue_name_is_fifo(t->name),
+                .is_exact = metadata->cluster.feature_level >= FEATURE_LEVEL_EXACT_QUEUES,
         };
 }
 
 bool queue_rules_equal(const struct queue_rules *a, const struct queue_rules *b) {
-        return a->lease_ms == b->lease_ms && a->tries == b->tries && a->is_fifo == b->is_fifo;
+        return a->lease_ms == b->lease_ms && a->tries == b->tries && a->is_fifo == b->is_fifo &&
+               a->is_exact == b->is_exact;
 }
 
 static void write_rules(struct byte_writer *w, uint64_t id, const struct queue_rules *r) {
         byte_writer_uleb(w, id);
         byte_writer_uleb(w, r->lease_ms);
         byte_writer_uleb(w, r->tries);
-        byte_writer_u8(w, r->is_fifo);
+        byte_writer_u8(w, (r->is_fifo ? FLAG_FIFO : 0) | (r->is_exact ? FLAG_EXACT : 0));
 }
 
 void queue_write_rules(struct byte_writer *w, uint64_t partition_id, const struct queue_rules *r) {
@@ -51,11 +56,13 @@ void queue_write_rules(struct byte_writer *w, uint64_t partition_id, const struc
 
 bool queue_rules_read(struct byte_reader *b, struct queue_rules *ret) {
         const uint64_t lease_ms = byte_reader_uleb(b), tries = byte_reader_uleb(b);
-        const uint8_t is_fifo = byte_reader_u8(b);
+        const uint8_t flags = byte_reader_u8(b);
 
-        *ret = (struct queue_rules){ (uint32_t) lease_ms, (uint32_t) tries, is_fifo };
+        *ret = (struct queue_rules){
+                (uint32_t) lease_ms, (uint32_t) tries, flags & FLAG_FIFO, flags & FLAG_EXACT
+        };
         return !b->failed && lease_ms > 0 && lease_ms <= (uint64_t) GROUP_LEASE_MS_MAX &&
-               tries > 0 && tries <= UINT32_MAX && is_fifo <= 1;
+               tries > 0 && tries <= UINT32_MAX && flags <= (FLAG_FIFO | FLAG_EXACT);
 }
 
 int queue_apply_rules(struct state *s, struct operation *op) {

@@ -10,7 +10,15 @@
  *  I2  A group with rules has no breaker, and a failed message returns after the lease time.
  *  I3  With QUEUE_TRIES_UNLIMITED no message becomes a dead letter, not even a rejected one.
  *
- * GROUP_OP_QUEUE holds a partition id and the rules: lease ms, tries, and is FIFO (u8). It creates a missing
+ * Rules that are logged from FEATURE_LEVEL_EXACT_QUEUES on are "exact". They follow SQS in three more ways:
+ *
+ *  I4  A message whose lease has run out is ready, even after its last attempt. Its token can still hold or
+ *      delete it. It becomes a dead letter only when it would be leased again.
+ *  I5  In a FIFO queue, a delayed message blocks the later ones of its key.
+ *  I6  In a FIFO queue, a member whose name begins with QUEUE_MEMBER_PREFIX gets the next messages of a key
+ *      together with the first. Other members may work in parallel, so they get one at a time.
+ *
+ * GROUP_OP_QUEUE holds a partition id and the rules: lease ms, tries, flags (u8: 1 FIFO, 2 exact). It creates a missing
  * group at the first offset, unless the name has a committed offset there. The checkpoint section holds the
  * number of groups with rules, and for each its id and the rules.
  */
@@ -19,6 +27,7 @@
 #include "base/queue-config.h"
 
 #define FEATURE_LEVEL_QUEUES 8u
+#define FEATURE_LEVEL_EXACT_QUEUES 9u
 #define QUEUE_TRIES_UNLIMITED UINT32_MAX
 
 struct state;
@@ -28,6 +37,7 @@ struct queue_rules {
         uint32_t lease_ms; /* 0: the group has no rules */
         uint32_t tries;
         bool is_fifo;
+        bool is_exact;
 };
 
 /* These take the state of shard 0. */

@@ -300,11 +300,24 @@ serves_store() { # NODE
                         drmq-snapshot create --to queues.tar.zst
                         drmq-snapshot restore queues.tar.zst --data-dir "$(drmqd_dir restored-queues)/data"
                 fi
+                drmqctl topics alter jobs.fifo --retention forever
+                drmq-send jobs.fifo -k anna 1 # the messages of the fixture expire after four days
                 timeout 30 drmq-recv jobs.fifo -g sqs -n 1 --exec false || true
                 timeout 30 drmq-recv dead.fifo -g sqs -n 1 >taken || true
                 stop_drmqd $node
                 [ "$(cat taken)" = 1 ]
         done
+}
+
+@test "in a FIFO queue with exact rules, a delayed message still blocks its key" {
+        mkdir "$(drmqd_dir exact)"
+        tar -C "$(drmqd_dir exact)" -xzf "$golden/exact-queues/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir exact)/data" --shard 1 | grep 'tries 1, FIFO, exact'
+        start_drmqd_as exact
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/exact/socket
+        timeout 30 drmq-recv jobs.fifo -g sqs -n 3 >taken || true
+        stop_drmqd exact
+        [ "$(xargs <taken)" = '1 2 3' ]
 }
 
 @test "a produce entry that commits the offset of an ordered group is read, and salvaged" {

@@ -3,7 +3,9 @@
 /* The rules of SQS queues, and their attributes among a topic's configs. */
 
 #include <stdio.h>
+#include <stdlib.h>
 
+#include "state/groups/group-keys.h"
 #include "state/state.h"
 #include "state/topics/topic-configs.h"
 #include "tests/lib/broker-fixture.h"
@@ -109,6 +111,107 @@ TEST(the_rules_outlast_the_settings_of_the_group_name) {
                 ASSERT_EQ(group(s)->settings.tries, 2u);
                 ASSERT_EQ(group(s)->limits.per_key, 1u);
         }
+}
+
+#define N_MESSAGES 24u
+#define N_KEYS 3u
+
+/* What the consumers of a FIFO queue have seen. */
+struct seen {
+        uint32_t delivery[N_MESSAGES];
+        bool is_deleted[N_MESSAGES];
+};
+
+/* Receives as the gateway does. A key must have been free, and must continue at its first message. */
+static void
+receive_in_order(struct state **s, struct seen *seen, uint64_t member, uint32_t window) {
+        bool is_blocked[N_KEYS] = {};
+        struct byte_writer w = {};
+
+        for (unsigned i = 0; i < N_MESSAGES; i++)
+                is_blocked[i % N_KEYS] |= !!group_lease(group(*s), i);
+        group_write_join(&w,
+                         &(struct group_join){ .group = QUEUE_GROUP,
+                                               .partition_id = PARTITION,
+                                               .member = member,
+                                               .name = QUEUE_MEMBER_PREFIX,
+                                               .window = window });
+        apply(s, &w);
+        for (unsigned i = 0; i < N_MESSAGES; i++) {
+                const struct lease *l = group_lease(group(*s), i);
+
+                if (l && l->member->id == member) {
+                        ASSERT_TRUE(!is_blocked[i % N_KEYS]);
+                        ASSERT_EQ(l->n_failures, seen->delivery[i]);
+                        seen->delivery[i] = l->delivery;
+                        group_write_hold(&w,
+                                         &(struct group_settle){ .group_id = group(*s)->id,
+                                                                 .first = i,
+                                                                 .delivery = l->delivery,
+                                                                 .delay_ms = 1000 },
+                                         member);
+                } else if (!seen->is_deleted[i]) {
+                        ASSERT_TRUE(is_blocked[i % N_KEYS] ||
+                                    group_find_member(group(*s), member)->n_leased == window);
+                        is_blocked[i % N_KEYS] = true;
+                }
+        }
+        group_write_leave(&w, group(*s)->id, member, LEAVE_UNSEEN);
+        apply(s, &w);
+}
+
+static void run_fifo(unsigned seed) {
+        _cleanup_(slice_done) struct slice batch = broker_batch(-1, -1, -1, N_MESSAGES, 5);
+        struct entry_slice slice = { .partition_id = PARTITION,
+                                     .batch = batch.data,
+                                     .batch_bytes = (uint32_t) batch.size };
+        _cleanup_(state_freep) struct state *s = NULL;
+        uint64_t hashes[N_MESSAGES];
+        struct byte_writer w = {};
+        struct seen seen = {};
+
+        ASSERT_OK(state_new(&s));
+        apply_entry(&s, (struct entry){ .kind = ENTRY_PRODUCE, .n_slices = 1, .slices = &slice });
+        for (unsigned i = 0; i < N_MESSAGES; i++)
+                hashes[i] = 1 + i % N_KEYS;
+        for (unsigned is_exact = 0; is_exact <= 1; is_exact++) { /* as in an upgrade */
+                queue_write_rules(
+                        &w,
+                        PARTITION,
+                        &(struct queue_rules){ 60000, QUEUE_TRIES_UNLIMITED, true, is_exact });
+                apply(&s, &w);
+                group_write_admit(&w, group(s), 0, hashes, N_MESSAGES);
+                apply(&s, &w);
+        }
+        for (unsigned step = 1; step < 5000 && group(s)->n_acked < N_MESSAGES; step++) {
+                const unsigned i = (unsigned) rand_r(&seed) % N_MESSAGES,
+                               action = (unsigned) rand_r(&seed) % 8;
+                const struct group_settle q = { .outcome = action == 0 ? OUTCOME_DELETE
+                                                                       : OUTCOME_ABANDON,
+                                                .group_id = group(s)->id,
+                                                .first = i,
+                                                .last = i,
+                                                .delivery = seen.delivery[i],
+                                                .delay_ms = 1000 };
+
+                if (q.delivery == 0 || seen.is_deleted[i]) {
+                        receive_in_order(&s, &seen, step, 1 + action);
+                        continue;
+                }
+                if (action == 1)
+                        group_write_hold(&w, &q, /* member= */ 0);
+                else
+                        group_write_settle(&w, &q);
+                apply(&s, &w);
+                seen.is_deleted[i] = action == 0;
+                ASSERT_TRUE(!!group_lease(group(s), i) == (action == 1));
+        }
+        ASSERT_EQ(group(s)->n_acked, N_MESSAGES);
+}
+
+TEST(a_fifo_queue_keeps_its_order_whatever_slow_consumers_do) {
+        for (unsigned seed = 1; seed <= 20; seed++)
+                run_fifo(seed);
 }
 
 TEST(tags_come_last_and_leave_room_for_kafka_configs) {
