@@ -315,6 +315,8 @@ $(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/subscription.o
 $(B)/tests/unit/tools/test-live $(B)/tests/fuzz/replay-live-meter: $(B)/obj/drmq-gateway/live/live-meter.o
 $(B)/tests/fuzz/replay-cursor: $(B)/obj/drmq-gateway/api/cursor.o
 $(B)/tests/unit/tools/test-lease-token $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/api/lease-token.o
+$(B)/tests/fuzz/replay-signature: $(B)/obj/drmq-gateway/backend/signature.o
+$(B)/tests/fuzz/replay-sqs-query: $(B)/obj/drmq-gateway/sqs/query.o $(B)/obj/drmq-gateway/sqs/request.o
 $(B)/tests/fuzz/replay-sqs-attributes: $(B)/obj/drmq-gateway/sqs/attributes.o $(B)/obj/drmq-gateway/sqs/request.o
 $(B)/tests/unit/tools/test-live $(B)/tests/unit/tools/test-credential $(B)/tests/fuzz/replay-credential: $(B)/obj/drmq-gateway/backend/credential.o
 $(B)/tests/unit/tools/test-sqs-message $(B)/tests/fuzz/replay-sqs-request: $(call objects,drmq-gateway/sqs/request.c drmq-gateway/sqs/message.c)
@@ -578,6 +580,8 @@ $(F)/fuzz-%: $(F)/obj/tests/fuzz/fuzz-%.o $(F)/obj/tests/fuzz/plant.o $(F)/libdr
 $(F)/fuzz-credential: $(F)/obj/drmq-gateway/backend/credential.o
 $(F)/fuzz-cursor: $(F)/obj/drmq-gateway/api/cursor.o
 $(F)/fuzz-lease-token: $(F)/obj/drmq-gateway/api/lease-token.o
+$(F)/fuzz-signature: $(F)/obj/drmq-gateway/backend/signature.o
+$(F)/fuzz-sqs-query: $(F)/obj/drmq-gateway/sqs/query.o $(F)/obj/drmq-gateway/sqs/request.o
 $(F)/fuzz-sqs-attributes: $(F)/obj/drmq-gateway/sqs/attributes.o $(F)/obj/drmq-gateway/sqs/request.o
 $(F)/fuzz-sqs-request: $(F)/obj/drmq-gateway/sqs/request.o $(F)/obj/drmq-gateway/sqs/message.o
 $(F)/fuzz-live-meter: $(F)/obj/drmq-gateway/live/live-meter.o

@@ -60,7 +60,7 @@ static const struct verb_group groups[] = {
         { NULL, "manage cold storage in a bucket", { cold_verbs } },
         { NULL, "list and promote mirrored topics", { mirrors_verbs } },
         { NULL, "dump, verify and salvage a data directory", { log_verbs } },
-        { "Control access", "manage users, their permissions and their tokens", { users_verbs } },
+        { "Control access", "manage users, permissions, tokens and keys", { users_verbs } },
         { NULL, "limit users; list who is connected", { quotas_verbs } },
 };
 

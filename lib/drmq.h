@@ -1053,6 +1053,8 @@ struct drmq_caller_info {
         /* After a login with a limited token, its topic and its enum drmq_right. Otherwise "" and 0. */
         const char *token_topic;
         unsigned token_right;
+        /* For drmq-gateway: after a login with a signature, the 32 bytes of that day's key. Otherwise NULL. */
+        const uint8_t *signing_key;
 };
 int drmq_caller(drmq_client *c, const struct drmq_caller_info **ret);
 
@@ -1133,6 +1135,20 @@ int drmq_tokens_list_limits(drmq_client *c,
                             const struct drmq_token_limit **ret_limits,
                             size_t *ret_n);
 int drmq_token_revoke(drmq_client *c, uint64_t id);
+
+/* Access keys, with which SQS clients sign requests. The arguments are those of the functions for tokens. An SDK
+ * takes the id as "DRMQ" and 16 uppercase hexadecimal digits. */
+int drmq_key_create(drmq_client *c,
+                    const char *user,
+                    const char *label,
+                    uint64_t lifetime_usec,
+                    const char **ret_secret,
+                    uint64_t *ret_id);
+int drmq_keys_list(drmq_client *c,
+                   const char *user,
+                   const struct drmq_token_info **ret,
+                   size_t *ret_n);
+int drmq_key_revoke(drmq_client *c, uint64_t id);
 
 /* For how many microseconds from now a node will delay this client's requests because of a quota, as of the
  * last response. It does no I/O. Returns 0 for DRMQ_QUOTA_CONNECTIONS. */

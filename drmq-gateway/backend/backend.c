@@ -113,6 +113,7 @@ struct backend *backend_unref(struct backend *b) {
         shared_client_unref(b->current);
         drmq_client_free(b->client);
         credential_forget(&b->credential);
+        auth_forget(b->signing_key, sizeof(b->signing_key));
         return mem_free(b);
 }
 

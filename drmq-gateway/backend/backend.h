@@ -10,6 +10,8 @@
  *  I2  The cache grants nothing. When a credential stops being valid, the brokers close its connections.
  */
 
+#include "auth/auth.h"
+
 #include "drmq-gateway/server/http.h"
 
 struct backends;
@@ -33,6 +35,7 @@ struct backend {
         bool is_verified;
         bool is_limited; /* the credential is a limited token */
         char name[CREDENTIAL_USER_MAX + 1];
+        uint8_t signing_key[AUTH_PROOF_BYTES]; /* of a verified access key */
         struct login_attempt *login;
 };
 

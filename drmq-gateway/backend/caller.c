@@ -9,12 +9,14 @@
 #include "api/denial.h"
 #include "auth/token.h"
 #include "base/alloc.h"
+#include "base/bytes.h"
 #include "base/logging.h"
 #include "base/messages.h"
 #include "batch/partitioner.h"
 
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/backend/read-only.h"
+#include "drmq-gateway/backend/signature.h"
 #include "drmq-gateway/server/routes.h"
 #include "drmq-gateway/server/server.h"
 
@@ -37,6 +39,7 @@ struct login_attempt {
         char host[HOST_BYTES];
         int result;
         bool is_limited, lacks_quorum;
+        uint8_t signing_key[AUTH_PROOF_BYTES];
         char text[512]; /* the user's name, or the error message */
 };
 
@@ -149,6 +152,8 @@ static void try_login(struct job *j, drmq_client *c) {
 
         l->result = drmq_caller(c, &caller);
         l->lacks_quorum = l->result < 0 && client_lacks_quorum(c);
+        if (l->result >= 0 && caller->signing_key)
+                memcpy(l->signing_key, caller->signing_key, sizeof(l->signing_key));
         l->is_limited = l->result >= 0 && caller->token_right != 0;
         (void) snprintf(l->text,
                         sizeof(l->text),
@@ -157,11 +162,48 @@ static void try_login(struct job *j, drmq_client *c) {
         j->discards_client = true;
 }
 
+static void credential_from_proof(const struct key_proof *proof, struct credential *ret) {
+        ret->kind = CREDENTIAL_KEY;
+        memcpy(ret->user, proof->scope, sizeof(proof->scope));
+        key_format_login(ret->secret, proof);
+}
+
+/* A signature logs in for minutes only, so its backend is replaced by one that logs in with the signing key. */
+static int adopt_signing_key(const struct login_attempt *l) {
+        _cleanup_(credential_forget) struct credential credential = {};
+        struct backend *old = l->backend, *b;
+        struct key_proof proof = {};
+        int r;
+
+        if (bytes_are_zero(l->signing_key, sizeof(l->signing_key)))
+                return -EPROTO;
+        (void) key_parse_scope(old->credential.user, &proof);
+        memcpy(proof.value, l->signing_key, sizeof(proof.value));
+        credential_from_proof(&proof, &credential);
+        auth_forget(&proof, sizeof(proof));
+        backend_uncache(old);
+        r = backend_get(old->all, &credential, &b);
+        if (r < 0)
+                return r;
+        /* If the cache was emptied meanwhile, another login may be in progress. */
+        if (!b->login) {
+                b->is_verified = true;
+                (void) printable(b->name, sizeof(b->name), l->text);
+                memcpy(b->signing_key, l->signing_key, sizeof(b->signing_key));
+        }
+        backend_unref(b);
+        return 0;
+}
+
 static void on_login_done(struct job *j, _unused_ bool has_run) {
         struct login_attempt *l = CONTAINER_OF(j, struct login_attempt, job);
         const bool is_rejected = l->result == -EACCES || l->result == -EUSERS;
         struct backend *b = l->backend;
+        const bool is_key = b->credential.kind == CREDENTIAL_KEY;
+        bool is_first = true;
 
+        if (is_key && l->result >= 0 && (l->result = adopt_signing_key(l)) < 0)
+                l->text[0] = '\0';
         b->login = NULL;
         b->is_verified = l->result >= 0;
         b->is_limited = l->is_limited;
@@ -173,16 +215,22 @@ static void on_login_done(struct job *j, _unused_ bool has_run) {
         if (is_rejected)
                 audit(NULL, b->credential.user, l->host, l->text);
 
-        for (struct http_request *q; (q = list_pop(&l->waiting, struct http_request, in_login));)
+        for (struct http_request *q; (q = list_pop(&l->waiting, struct http_request, in_login));
+             is_first = false)
                 if (q->gateway->is_stopping)
                         (void) http_fail(q, 503, "The gateway is stopping.");
-                else if (b->is_verified || (!is_rejected && q->route->works_without_brokers))
+                else if (is_key && (b->is_verified || (is_rejected && !is_first))) {
+                        /* The brokers have seen only the signature of the first request. */
+                        backend_release(q);
+                        (void) caller_identify(q);
+                } else if (b->is_verified || (!is_rejected && q->route->works_without_brokers))
                         (void) q->after_login(q);
                 else {
                         q->lacks_quorum = l->lacks_quorum;
                         (void) http_fail_errno(q, l->result, l->text);
                 }
         backend_unref(b);
+        auth_forget(l, sizeof(*l));
         mem_free(l);
 }
 
@@ -209,8 +257,19 @@ static int start_login(struct backend *b, const char *host) {
         return 0;
 }
 
-int caller_log_in(struct http_request *q,
+static int
+reject_signature(struct http_request *q, const struct key_proof *proof, const char *why) {
+        char host[HOST_BYTES];
+
+        backend_release(q); /* it stays cached for the owner of the key */
+        audit(NULL, proof->scope, host_of(q, host), why);
+        return http_fail(q, 401, "Login failed: %s.", why);
+}
+
+/* @proof is given with an access key, and is NULL otherwise. */
+static int log_in(struct http_request *q,
                   const struct credential *credential,
+                  const struct key_proof *proof,
                   int (*next)(struct http_request *q)) {
         char host[HOST_BYTES];
         struct backend *b;
@@ -224,6 +283,8 @@ int caller_log_in(struct http_request *q,
         if (r < 0)
                 return http_fail_errno(q, r, NULL);
         b = q->backend;
+        if (proof && b->is_verified && !key_proof_matches(proof, b->signing_key))
+                return reject_signature(q, proof, KEY_MISMATCH);
         if (b->is_verified || credential->kind == CREDENTIAL_ANONYMOUS)
                 return next(q);
 
@@ -238,6 +299,55 @@ int caller_log_in(struct http_request *q,
         q->after_login = next;
         list_append(&b->login->waiting, &q->in_login);
         return 0;
+}
+
+int caller_log_in(struct http_request *q,
+                  const struct credential *credential,
+                  int (*next)(struct http_request *q)) {
+        assert(credential->kind != CREDENTIAL_KEY);
+        return log_in(q, credential, /* proof= */ NULL, next);
+}
+
+static enum MHD_Result add_field(void *userdata,
+                                 enum MHD_ValueKind kind,
+                                 const char *name,
+                                 size_t n_name,
+                                 const char *value,
+                                 size_t n_value) {
+        struct signed_request *s = userdata;
+        struct signed_fields *fields = kind == MHD_HEADER_KIND ? &s->headers : &s->query;
+
+        if (fields->n < SIGNED_FIELDS_MAX)
+                fields->items[fields->n] =
+                        (struct signed_field){ name, value ?: "", n_name, n_value };
+        fields->n++;
+        return MHD_YES;
+}
+
+static int identify_by_signature(struct http_request *q, const char *authorization) {
+        struct signed_request s = {
+                .authorization = authorization,
+                .method = q->method,
+                .prefix = http_header(q, PREFIX_HEADER) ?: "",
+                .path = q->path,
+                .body = q->body,
+                .body_size = q->body_size,
+        };
+        struct credential credential = {};
+        struct key_proof proof = {};
+        const char *why;
+        int r;
+
+        (void) MHD_get_connection_values_n(
+                q->connection, MHD_HEADER_KIND | MHD_GET_ARGUMENT_KIND, add_field, &s);
+        r = signature_read(&s, &proof, &why);
+        if (r < 0)
+                return why ? http_fail(q, 400, SIGNATURE_INCOMPLETE ": %s.", why)
+                           : http_fail_errno(q, r, NULL);
+        if (!key_proof_is_current(&proof, now_wall_ms()))
+                return reject_signature(q, &proof, KEY_SKEWED " of the gateway");
+        credential_from_proof(&proof, &credential);
+        return log_in(q, &credential, &proof, routes_run);
 }
 
 /* The headers are ignored, because a webhook sender may have a use of its own for Authorization. */
@@ -273,6 +383,8 @@ int caller_identify(struct http_request *q) {
 
         if (token)
                 return identify_by_url(q, token);
+        if (q->route->takes_aws_credentials && signature_has_key(authorization))
+                return identify_by_signature(q, authorization);
         if (q->route->takes_aws_credentials &&
             credential_from_aws(authorization, http_header(q, "X-Amz-Security-Token"), &credential))
                 return caller_log_in(q, &credential, routes_run);
@@ -329,7 +441,7 @@ void caller_finish(struct http_request *q) {
                 (void) MHD_add_response_header(q->response, "Cache-Control", "no-store");
         if (q->has_url_token)
                 (void) MHD_add_response_header(q->response, "Referrer-Policy", "no-referrer");
-        if (b && q->status == (is_anonymous ? 401 : 403))
+        if (b && (is_anonymous ? q->status == 401 : q->status == 403 && b->is_verified))
                 audit(q, is_anonymous ? "anonymous" : b->name, host_of(q, host), "not permitted");
         if (q->status != 401)
                 return;

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "auth/access-key.h"
 #include "base/alloc.h"
 #include "base/text/base64.h"
 #include "base/text/format.h"
@@ -37,6 +38,9 @@ static int set_token(struct credential *c, const char *text, size_t n) {
         for (size_t i = 0; i < n; i++)
                 if (text[i] <= ' ' || text[i] > '~')
                         return -EINVAL;
+        /* Otherwise the signature of one request would be a token for any other. */
+        if (strncmp(text, KEY_LOGIN_PREFIX, strlen(KEY_LOGIN_PREFIX)) == 0)
+                return -EINVAL;
         c->kind = CREDENTIAL_TOKEN;
         c->user[0] = '\0';
         return copy_field(c->secret, CREDENTIAL_SECRET_MAX, text, n) ? 0 : -EINVAL;
@@ -126,7 +130,8 @@ int credential_from_json(const char *text, size_t n, struct credential *ret) {
 
 int credential_digest(const struct credential *c, uint8_t ret[static CREDENTIAL_DIGEST_BYTES]) {
         unsigned char text[sizeof(c->user) + sizeof(c->secret)];
-        const size_t n_user = strlen(c->user) + 1, n = n_user + strlen(c->secret);
+        const size_t n_user = strlen(c->user) + 1;
+        const size_t n = n_user + (c->kind == CREDENTIAL_KEY ? 0 : strlen(c->secret));
         bool is_done;
 
         if (c->kind == CREDENTIAL_ANONYMOUS) {
@@ -151,9 +156,9 @@ int credential_connect(const struct credential *c, const char *brokers, drmq_cli
         r = drmq_client_new(brokers, &client);
         if (r < 0)
                 return r;
-        r = c->kind == CREDENTIAL_PASSWORD ? drmq_client_set_login(client, c->user, c->secret)
-            : c->kind == CREDENTIAL_TOKEN  ? drmq_client_set_token(client, c->secret)
-                                           : drmq_client_set_anonymous(client);
+        r = c->kind == CREDENTIAL_PASSWORD    ? drmq_client_set_login(client, c->user, c->secret)
+            : c->kind != CREDENTIAL_ANONYMOUS ? drmq_client_set_token(client, c->secret)
+                                              : drmq_client_set_anonymous(client);
         if (r < 0) {
                 drmq_client_free(client);
                 return r;

@@ -18,11 +18,12 @@ enum credential_kind {
         CREDENTIAL_ANONYMOUS,
         CREDENTIAL_PASSWORD,
         CREDENTIAL_TOKEN,
+        CREDENTIAL_KEY, /* the user is a scope, and the secret a login, of auth/access-key.h */
 };
 
 struct credential {
         enum credential_kind kind;
-        char user[CREDENTIAL_USER_MAX + 1]; /* empty except with a password */
+        char user[CREDENTIAL_USER_MAX + 1]; /* empty with a token */
         char secret[CREDENTIAL_SECRET_MAX + 1];
 };
 
@@ -39,7 +40,7 @@ bool credential_from_aws(const char *authorization, const char *token, struct cr
 /* {"user": ..., "password": ...}. Return: 0; -EINVAL. */
 int credential_from_json(const char *text, size_t n, struct credential *ret);
 
-/* Equal only for equal credentials. Return: 0; -ENOMEM. */
+/* Equal only for equal credentials, or for access keys with the same scope. Return: 0; -ENOMEM. */
 int credential_digest(const struct credential *c, uint8_t ret[static CREDENTIAL_DIGEST_BYTES]);
 void credential_forget(struct credential *c);
 

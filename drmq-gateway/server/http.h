@@ -27,6 +27,7 @@
 /* The limit of http_json(), because a parsed tree is many times larger than its text. */
 #define HTTP_JSON_BYTES_MAX ((size_t) 256 << 10)
 #define HTTP_EVENTS "text/event-stream"
+#define PREFIX_HEADER "X-Forwarded-Prefix"
 #define HTTP_BUFFERS_FULL "The gateway's buffers are full (--max-memory)."
 
 struct http_request;
@@ -47,7 +48,7 @@ struct route {
         bool is_undocumented;       /* not part of the API, so not in the OpenAPI document */
         bool is_open;               /* credentials are ignored, and the request has no backend */
         bool works_without_brokers; /* it also runs if the brokers cannot verify the login */
-        bool takes_aws_credentials; /* see credential_from_aws() */
+        bool takes_aws_credentials; /* an access key, or see credential_from_aws() */
         /* Optional. Replies with an error in another format than application/problem+json. */
         void (*reply_problem)(struct http_request *q, unsigned status, const char *detail);
 };

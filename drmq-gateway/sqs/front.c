@@ -8,14 +8,20 @@
 #include <stdio.h>
 
 #include "drmq-gateway/backend/backend.h"
+#include "drmq-gateway/backend/signature.h"
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/server/server.h"
+#include "drmq-gateway/sqs/query.h"
 #include "drmq-gateway/sqs/sqs.h"
 
 #define TARGET_HEADER "X-Amz-Target"
-#define PREFIX_HEADER "X-Forwarded-Prefix"
 #define PREFIX_BYTES_MAX 200u
 #define LEGACY "AWS.SimpleQueueService."
+#define XML_CONTENT_TYPE "text/xml"
+#define SNS_VERSION "2010-03-31"
+#define REQUEST_ID_BYTES 40u
+
+static const struct route json_route;
 
 /* ---- Responses ---- */
 
@@ -72,45 +78,73 @@ unsigned sqs_status_of_code(const char *code) {
         return streq(code, "InternalFailure") ? 500 : 400;
 }
 
-static int respond(struct http_request *q, unsigned status, struct MHD_Response *response) {
+static const char *new_request_id(char dest[static REQUEST_ID_BYTES]) {
         static _Atomic uint64_t n_responses;
-        char id[40];
 
-        (void) snprintf(id,
-                        sizeof(id),
+        (void) snprintf(dest,
+                        REQUEST_ID_BYTES,
                         "%08" PRIx32 "-0000-8000-8000-%012" PRIx64,
                         (uint32_t) now_monotonic_usec(),
                         n_responses++);
+        return dest;
+}
+
+static int
+respond(struct http_request *q, unsigned status, const char *id, struct MHD_Response *response) {
         if (response)
                 (void) MHD_add_response_header(response, "x-amzn-RequestId", id);
         return http_reply_response(q, status, response);
 }
 
 int sqs_reply(struct http_request *q, json_t *json) {
-        return respond(q, 200, response_from_json(q, SQS_CONTENT_TYPE, json));
+        char id[REQUEST_ID_BYTES];
+        struct writer w;
+
+        if (q->route == &json_route)
+                return respond(
+                        q, 200, new_request_id(id), response_from_json(q, SQS_CONTENT_TYPE, json));
+        writer_init_memory(&w);
+        sqs_xml_put_result(&w, q->action, json, new_request_id(id));
+        json_decref(json);
+        return respond(q, 200, id, response_from_writer(q, XML_CONTENT_TYPE, &w));
 }
 
 int sqs_reply_writer(struct http_request *q, struct writer *w) {
-        return respond(q, 200, response_from_writer(q, SQS_CONTENT_TYPE, w));
+        char id[REQUEST_ID_BYTES];
+        json_t *json;
+
+        if (q->route == &json_route)
+                return respond(
+                        q, 200, new_request_id(id), response_from_writer(q, SQS_CONTENT_TYPE, w));
+        json = w->error == 0 ? json_loadb(w->data, w->n, JSON_ALLOW_NUL, NULL) : NULL;
+        writer_done(w);
+        return sqs_reply(q, json);
 }
 
 /* @text is UTF-8. */
 static int
 reply_error(struct http_request *q, unsigned status, const char *code, const char *text) {
-        struct MHD_Response *response = response_from_json(
-                q,
-                SQS_CONTENT_TYPE,
-                json_pack("{ss+ ss}", "__type", "com.amazonaws.sqs#", code, "message", text));
-        char header[128];
+        const char *type = status < 500 ? "Sender" : "Receiver";
+        char header[128], id[REQUEST_ID_BYTES];
+        struct MHD_Response *response;
+        struct writer w;
 
-        (void) snprintf(header,
-                        sizeof(header),
-                        "%s;%s",
-                        sqs_query_code(code),
-                        status < 500 ? "Sender" : "Receiver");
+        (void) new_request_id(id);
+        if (q->route == &json_route)
+                response = response_from_json(
+                        q,
+                        SQS_CONTENT_TYPE,
+                        json_pack(
+                                "{ss+ ss}", "__type", "com.amazonaws.sqs#", code, "message", text));
+        else {
+                writer_init_memory(&w);
+                sqs_xml_put_error(&w, type, sqs_query_code(code), text, id);
+                response = response_from_writer(q, XML_CONTENT_TYPE, &w);
+        }
+        (void) snprintf(header, sizeof(header), "%s;%s", sqs_query_code(code), type);
         if (response)
                 (void) MHD_add_response_header(response, "x-amzn-query-error", header);
-        (void) respond(q, status, response);
+        (void) respond(q, status, id, response);
         return -EINVAL;
 }
 
@@ -145,15 +179,25 @@ static void reply_problem(struct http_request *q, unsigned status, const char *d
 
                 if (has_token)
                         code = "InvalidClientTokenId";
-                (void) snprintf(text,
-                                sizeof(text),
-                                "%s%.*sGive the SDK a DRMQ token as its session token "
-                                "(AWS_SESSION_TOKEN). Create one with: drmqctl tokens create USER",
-                                has_token ? "The session token is not a DRMQ token. " : "",
-                                (int) (advice - detail),
-                                detail);
+                (void) snprintf(
+                        text,
+                        sizeof(text),
+                        "%s%.*sGive the SDK an access key from: drmqctl keys create USER. "
+                        "A token in AWS_SESSION_TOKEN also works: drmqctl tokens create USER",
+                        has_token ? "The session token is not a DRMQ token. " : "",
+                        (int) (advice - detail),
+                        detail);
                 detail = text;
-        } else if (status == 401)
+        } else if (status == 401 && (strstr(detail, KEY_MISMATCH) || strstr(detail, KEY_SKEWED))) {
+                code = "SignatureDoesNotMatch";
+                status = 403;
+                if (strstr(detail, KEY_MISMATCH))
+                        detail =
+                                "The signature does not match. Check the secret access key. A reverse proxy must pass the Host header on, and name a path that it removes in " PREFIX_HEADER
+                                ".";
+        } else if (status == 400 && strstr(detail, SIGNATURE_INCOMPLETE) == detail)
+                code = "IncompleteSignature";
+        else if (status == 401)
                 code = "InvalidClientTokenId";
         /* Some clients retry only 500, 502, 503 and 504, and Celery stops at any other status. */
         if (status == 429 || status == 507)
@@ -204,11 +248,42 @@ int sqs_reject_policy(struct http_request *q) {
 #define HANDLER_ROW(name, handler, ...) handler,
 static int (*const handlers[])(struct http_request *q) = { SQS_ACTIONS(HANDLER_ROW) };
 
+static enum MHD_Result add_to_form(void *userdata,
+                                   _unused_ enum MHD_ValueKind kind,
+                                   const char *name,
+                                   size_t n_name,
+                                   const char *value,
+                                   size_t n_value) {
+        sqs_form_add(userdata, name, n_name, value ?: "", n_value);
+        return MHD_YES;
+}
+
+static int parse_query(struct http_request *q, struct sqs_request *ret, struct sqs_error *error) {
+        _cleanup_(sqs_form_done) struct sqs_form form = {};
+
+        /* Otherwise a link or an image on any web page could delete a queue. */
+        if (!streq(q->method, "POST") &&
+            (!streq(q->method, "GET") ||
+             strncmp(http_header(q, "Authorization") ?: "", "AWS", 3) != 0))
+                return sqs_error_set(
+                        error,
+                        "UnsupportedOperation",
+                        "Use POST, or GET with the Authorization header of an AWS SDK.");
+        (void) MHD_get_connection_values_n(
+                q->connection, MHD_GET_ARGUMENT_KIND, add_to_form, &form);
+        sqs_form_parse(&form, q->body, q->body_size);
+        return sqs_form_to_request(&form, q->path, ret, error);
+}
+
 static int dispatch(struct http_request *q) {
-        struct sqs_request request;
+        struct sqs_request request = {};
         struct sqs_error error;
-        const int r = sqs_request_parse(
-                http_header(q, TARGET_HEADER), q->body, q->body_size, &request, &error);
+        const int r = q->route != &json_route ? parse_query(q, &request, &error)
+                                              : sqs_request_parse(http_header(q, TARGET_HEADER),
+                                                                  q->body,
+                                                                  q->body_size,
+                                                                  &request,
+                                                                  &error);
 
         q->json = request.parameters;
         if (r < 0)
@@ -224,7 +299,7 @@ static int dispatch(struct http_request *q) {
         return handlers[request.action](q);
 }
 
-static const struct route route = {
+static const struct route json_route = {
         "POST",
         "/",
         .handle = dispatch,
@@ -232,45 +307,50 @@ static const struct route route = {
         .takes_aws_credentials = true,
 };
 
-/* An SDK that uses the query protocol can print only an error in XML. */
-static int reject_query_protocol(struct http_request *q) {
-        struct writer w;
-
-        writer_init_memory(&w);
-        writer_put_string(
-                &w,
-                "<?xml version=\"1.0\"?><ErrorResponse><Error><Type>Sender</Type>"
-                "<Code>" LEGACY "UnsupportedOperation</Code>"
-                "<Message>DRMQ serves only the JSON protocol of SQS, and this request uses the query "
-                "protocol. The SDK is too old: upgrade it.</Message></Error></ErrorResponse>\n");
-        return respond(q, 400, response_from_writer(q, "text/xml", &w));
-}
-
 static const struct route query_route = {
         "POST",
         "/",
-        .handle = reject_query_protocol,
-        .is_open = true,
+        .handle = dispatch,
+        .reply_problem = reply_problem,
+        .takes_aws_credentials = true,
 };
+
+static int reject_sns(struct http_request *q) {
+        return sqs_fail(
+                q,
+                "InvalidAction",
+                "SNS is not supported: DRMQ serves only the SQS API. To deliver each message to several consumers, let several groups read one topic.");
+}
+
+static const struct route sns_route = { "POST", "/", .handle = reject_sns, .is_open = true };
+
+/* @field begins with "&", which the first field of a form lacks. */
+static bool form_has(const struct http_request *q, const char *field) {
+        const size_t n = strlen(field);
+
+        return q->body_size >= n &&
+               (memcmp(q->body, field + 1, n - 1) == 0 || memmem(q->body, q->body_size, field, n));
+}
 
 /* The path must be the endpoint or a queue's URL, because a webhook's form may have a field Action too. */
 static bool is_query_protocol(const struct http_request *q) {
-        static const char field[] = "&Action=";
-        const size_t n = strlen(field);
-
         if (q->path[0] != '/' ||
             (q->path[1] && strspn(q->path + 1, "0123456789") != strlen(SQS_ACCOUNT)))
                 return false;
-        return http_query(q, "Action") ||
-               (q->body_size >= n && (memcmp(q->body, field + 1, n - 1) == 0 ||
-                                      memmem(q->body, q->body_size, field, n)));
+        return http_query(q, "Action") || form_has(q, "&Action=");
 }
 
-/* An SDK posts to its endpoint or to the queue's URL, so the path means nothing. */
+/* With the JSON protocol, an SDK posts to its endpoint or to the queue's URL, so the path means nothing. */
 static const struct route *claim(const struct http_request *q) {
         if (streq(q->method, "POST") && http_header(q, TARGET_HEADER))
-                return &route;
-        return is_query_protocol(q) ? &query_route : NULL;
+                return &json_route;
+        if (!is_query_protocol(q))
+                return NULL;
+        if (form_has(q, "&Version=" SNS_VERSION) ||
+            streq(http_query(q, "Version") ?: "", SNS_VERSION) ||
+            strstr(http_header(q, "Authorization") ?: "", "/sns/aws4_request"))
+                return &sns_route;
+        return &query_route;
 }
 
 const struct area sqs_area = { .routes = (const struct route[]){ {} }, .claim = claim };

@@ -188,32 +188,63 @@ static int parse_body(const char *body, size_t n, json_t **ret, struct sqs_error
         return 0;
 }
 
+bool sqs_is_integer_parameter(const char *name) {
+        for (size_t i = 0; i < ELEMENTSOF(actions); i++)
+                for (const struct sqs_parameter *p = actions[i].parameters; p->name; p++)
+                        if (p->type == SQS_INTEGER && streq(p->name, name))
+                                return true;
+        return false;
+}
+
+static int reject_action(const char *name, struct sqs_error *error) {
+        return sqs_error_set(
+                error, "InvalidAction", "%.80s is not an action of the SQS API.", name);
+}
+
+int sqs_request_begin(const char *action, struct sqs_request *ret, struct sqs_error *error) {
+        for (size_t i = 0; i < ELEMENTSOF(actions); i++)
+                if (streq(actions[i].name, action)) {
+                        *ret = (struct sqs_request){ .action = i, .action_name = actions[i].name };
+                        return 0;
+                }
+        return reject_action(action, error);
+}
+
+int sqs_request_finish(struct sqs_request *request,
+                       const char *default_url,
+                       struct sqs_error *error) {
+        const struct sqs_parameter *list = actions[request->action].parameters;
+        const char *url;
+
+        /* If this fails, the parameter is reported as missing. */
+        if (default_url && streq(list->name, "QueueUrl") &&
+            !json_object_get(request->parameters, "QueueUrl"))
+                (void) json_object_set_new(
+                        request->parameters, "QueueUrl", json_string(default_url));
+        if (sqs_check_parameters(request->parameters, list, error) < 0)
+                return -EINVAL;
+
+        url = sqs_string(request->parameters, "QueueUrl");
+        request->topic = url ? sqs_topic_of_url(url) : NULL;
+        if (url && !request->topic)
+                return sqs_error_set(error,
+                                     "QueueDoesNotExist",
+                                     "The URL \"%.300s\" does not end with the name of a queue.",
+                                     url);
+        return 0;
+}
+
 int sqs_request_parse(const char *target,
                       const char *body,
                       size_t n,
                       struct sqs_request *ret,
                       struct sqs_error *error) {
         const size_t n_prefix = strlen(TARGET_PREFIX);
-        const char *name = strncmp(target, TARGET_PREFIX, n_prefix) == 0 ? target + n_prefix : "";
-        const char *url;
 
         *ret = (struct sqs_request){};
-        while (ret->action < ELEMENTSOF(actions) && !streq(actions[ret->action].name, name))
-                ret->action++;
-        if (ret->action == ELEMENTSOF(actions))
-                return sqs_error_set(
-                        error, "InvalidAction", "%.80s is not an action of the SQS API.", target);
-        ret->action_name = actions[ret->action].name;
-        if (parse_body(body, n, &ret->parameters, error) < 0 ||
-            sqs_check_parameters(ret->parameters, actions[ret->action].parameters, error) < 0)
-                return -EINVAL;
-
-        url = sqs_string(ret->parameters, "QueueUrl");
-        ret->topic = url ? sqs_topic_of_url(url) : NULL;
-        if (url && !ret->topic)
-                return sqs_error_set(error,
-                                     "QueueDoesNotExist",
-                                     "The URL \"%.300s\" does not end with the name of a queue.",
-                                     url);
-        return 0;
+        if (strncmp(target, TARGET_PREFIX, n_prefix) != 0 ||
+            sqs_request_begin(target + n_prefix, ret, error) < 0)
+                return reject_action(target, error);
+        return parse_body(body, n, &ret->parameters, error)
+                       ?: sqs_request_finish(ret, /* default_url= */ NULL, error);
 }

@@ -51,6 +51,12 @@ int sqs_request_parse(const char *target,
                       size_t n,
                       struct sqs_request *ret,
                       struct sqs_error *error);
+/* Its first and last step, for another protocol, which sets the parameters in between. @default_url may be NULL. */
+int sqs_request_begin(const char *action, struct sqs_request *ret, struct sqs_error *error);
+int sqs_request_finish(struct sqs_request *request,
+                       const char *default_url,
+                       struct sqs_error *error);
+bool sqs_is_integer_parameter(const char *name);
 int sqs_check_parameters(json_t *object, const struct sqs_parameter *list, struct sqs_error *error);
 
 /* Returns the topic that a queue URL names, which is its last segment; NULL if that is not a topic name. */

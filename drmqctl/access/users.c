@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "auth/access-key.h"
 #include "auth/auth.h"
 #include "base/alloc.h"
 #include "base/logging.h"
@@ -156,7 +157,7 @@ static int users_remove(char **args, size_t n_args, void *userdata) {
         (void) n_args;
         /* Unlike the deletion of a topic, this loses no message, so a script needs no --yes. */
         if (!arg_yes && prompt_is_possible() && isatty(STDIN_FILENO)) {
-                r = view_confirm("Remove user %s with its permissions and tokens?", args[0]);
+                r = view_confirm("Remove user %s with its permissions, tokens and keys?", args[0]);
                 if (r != 0)
                         return r;
         }
@@ -401,6 +402,72 @@ static int tokens_list(char **args, size_t n_args, void *userdata) {
         return show(v, o);
 }
 
+/* Access keys */
+
+static int keys_create(char **args, _unused_ size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "ACCESS KEY ID", "access_key_id", OUTPUT_TEXT },
+                { "SECRET ACCESS KEY", "secret_access_key", OUTPUT_TEXT },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct view *v = userdata;
+        char text[KEY_ID_LENGTH + 1];
+        const char *secret;
+        uint64_t id;
+        const int r =
+                drmq_key_create(v->client, args[0], arg_label, arg_expires_usec, &secret, &id);
+
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot create an access key");
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+        output_text(o, key_format_id(text, id));
+        output_text(o, secret);
+        return show(v, o);
+}
+
+static int keys_revoke(char **args, _unused_ size_t n_args, void *userdata) {
+        const struct view *v = userdata;
+        uint64_t id;
+        const char *rest = key_parse_id(args[0], &id);
+        int r;
+
+        /* The argument is not repeated, because it may be the secret. */
+        if (!rest || *rest) {
+                log_error("That is not the id of an access key; see drmqctl keys list");
+                return EXIT_USAGE;
+        }
+        r = drmq_key_revoke(v->client, id);
+        return r < 0 ? connect_error(v->client, r, "Cannot revoke the access key") : EXIT_DONE;
+}
+
+static int keys_list(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "ID", "access_key_id", OUTPUT_TEXT }, { "USER", "user", OUTPUT_TEXT },
+                { "CREATED", "created", OUTPUT_TIME },  { "EXPIRES", "expires", OUTPUT_TIME },
+                { "LABEL", "label", OUTPUT_TEXT },
+        };
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct view *v = userdata;
+        const struct drmq_token_info *keys;
+        char text[KEY_ID_LENGTH + 1];
+        size_t n;
+        const int r = drmq_keys_list(v->client, n_args > 0 ? args[0] : NULL, &keys, &n);
+
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot list the access keys");
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+        for (size_t i = 0; i < n; i++) {
+                output_text(o, key_format_id(text, keys[i].id));
+                output_text(o, keys[i].user);
+                output_time(o, keys[i].created_ms);
+                output_time(o, keys[i].expires_ms);
+                output_text(o, keys[i].label[0] ? keys[i].label : NULL);
+        }
+        return show(v, o);
+}
+
 static const struct verb_option user_options[] = {
         { "password-file",
           "FILE",
@@ -461,6 +528,12 @@ static const struct verb_option token_options[] = {
           "it can only write to TOPIC",
           .parse = parse_limit,
           .key = DRMQ_RIGHT_WRITE },
+        {},
+};
+
+static const struct verb_option key_options[] = {
+        { "expires", "TIME", "expire after TIME (default never)", .parse = parse_expires },
+        { "label", "TEXT", "a note for keys list", .text = &arg_label },
         {},
 };
 
@@ -532,5 +605,18 @@ const struct verb users_verbs[] = {
           "revoke a token and close its connections",
           tokens_revoke,
           .example = "tokens revoke 5f0c2a9e71d4b803" },
+        { "keys list", "[USER]", "list access keys", keys_list, .example = "keys list" },
+        { "keys create",
+          "USER",
+          "print a new access key for SQS clients",
+          keys_create,
+          .example = "keys create billing --label celery",
+          .details = "The secret is shown only once.",
+          .options = key_options },
+        { "keys revoke",
+          "ID",
+          "revoke an access key",
+          keys_revoke,
+          .example = "keys revoke DRMQ5F0C2A9E71D4B803" },
         {},
 };

@@ -3,6 +3,7 @@
 /* Users, permission rules and tokens. Verifiers and hashes are made here, so no secret reaches a node. */
 
 #include "api/api.h"
+#include "auth/access-key.h"
 #include "auth/scram.h"
 #include "auth/token.h"
 #include "base/alloc.h"
@@ -126,6 +127,30 @@ drmq_acl_revoke(drmq_client *c, const char *user, const struct drmq_rule *rules,
         return change_rules(c, CHANGE(REVOKE), user, rules, n);
 }
 
+/* Completes and sends the request for a token or a key. */
+static int create(drmq_client *c,
+                  Drmq__Proto__AccessChangeRequest *q,
+                  const char *user,
+                  const char *label,
+                  uint64_t lifetime_usec,
+                  const char *secret,
+                  const char **ret_secret,
+                  uint64_t *ret_id) {
+        int r;
+
+        q->lifetime_ms = lifetime_usec / USEC_PER_MSEC + (lifetime_usec % USEC_PER_MSEC != 0);
+        q->label = (char *) (label ?: "");
+        r = change(c, q->change, user, q);
+        if (r < 0)
+                return r;
+
+        client_forget(c);
+        *ret_secret = client_keep_string(c, secret);
+        if (ret_id)
+                *ret_id = q->token_id;
+        return *ret_secret ? 0 : client_no_memory(c);
+}
+
 _public_ int drmq_token_create(drmq_client *c,
                                const char *user,
                                const char *label,
@@ -145,7 +170,6 @@ _public_ int drmq_token_create_limited(drmq_client *c,
         Drmq__Proto__AccessChangeRequest q = DRMQ__PROTO__ACCESS_CHANGE_REQUEST__INIT;
         uint8_t random[TOKEN_RANDOM_BYTES], hash[AUTH_PROOF_BYTES];
         char text[TOKEN_TEXT_BYTES];
-        int r;
 
         assert_return(c && user && ret_token && (!limit || limit->topic), -EINVAL);
 
@@ -154,23 +178,43 @@ _public_ int drmq_token_create_limited(drmq_client *c,
         token_format(text, q.token_id, random);
         if (token_hash(text, strlen(text), hash) < 0)
                 return client_no_memory(c);
-        q.token_hash = (ProtobufCBinaryData){ sizeof(hash), hash };
-        q.lifetime_ms = lifetime_usec / USEC_PER_MSEC + (lifetime_usec % USEC_PER_MSEC != 0);
-        q.label = (char *) (label ?: "");
         if (limit) {
                 q.token_topic = (char *) limit->topic;
                 q.token_right = limit->right;
         }
         /* An older node would ignore the new fields, but it rejects the new change. */
-        r = change(c, limit ? CHANGE(TOKEN_LIMITED) : CHANGE(TOKEN_CREATE), user, &q);
-        if (r < 0)
-                return r;
+        q.change = limit ? CHANGE(TOKEN_LIMITED) : CHANGE(TOKEN_CREATE);
+        q.token_hash = (ProtobufCBinaryData){ sizeof(hash), hash };
+        return create(c, &q, user, label, lifetime_usec, text, ret_token, ret_id);
+}
 
-        client_forget(c);
-        *ret_token = client_keep_string(c, text);
-        if (ret_id)
-                *ret_id = q.token_id;
-        return *ret_token ? 0 : client_no_memory(c);
+_public_ int drmq_key_create(drmq_client *c,
+                             const char *user,
+                             const char *label,
+                             uint64_t lifetime_usec,
+                             const char **ret_secret,
+                             uint64_t *ret_id) {
+        Drmq__Proto__AccessChangeRequest q = DRMQ__PROTO__ACCESS_CHANGE_REQUEST__INIT;
+        uint8_t random[AUTH_PROOF_BYTES], hash[AUTH_PROOF_BYTES];
+        char text[KEY_HEX_LENGTH + 1];
+
+        assert_return(c && user && ret_secret && ret_id, -EINVAL);
+
+        io_random(c->io, random, sizeof(random));
+        key_hash_secret(key_format_hex(text, random), hash);
+        q.change = CHANGE(KEY_CREATE);
+        q.token_id = io_random_u64(c->io) | 1;
+        q.token_hash = (ProtobufCBinaryData){ sizeof(hash), hash };
+        return create(c, &q, user, label, lifetime_usec, text, ret_secret, ret_id);
+}
+
+_public_ int drmq_key_revoke(drmq_client *c, uint64_t id) {
+        const int r = drmq_token_revoke(c, id);
+        char text[KEY_ID_LENGTH + 1];
+
+        if (r == -ENOENT)
+                client_say(c, "there is no access key %s", key_format_id(text, id));
+        return r;
 }
 
 _public_ int drmq_token_revoke(drmq_client *c, uint64_t id) {
@@ -186,7 +230,7 @@ _public_ int drmq_token_revoke(drmq_client *c, uint64_t id) {
 
 struct listing {
         drmq_client *client;
-        bool failed;
+        bool failed, has_keys;
         struct drmq_caller_info *caller;
         struct drmq_user_info *users;
         struct drmq_rule *rules;
@@ -238,6 +282,14 @@ static int on_list(int r, const ProtobufCMessage *answer, void *userdata) {
                 .token_topic = keep(l, m->caller_topic),
                 .token_right = m->caller_right,
         };
+        if (m->caller_signing_key.len == AUTH_PROOF_BYTES) {
+                uint8_t *key = client_keep(l->client, AUTH_PROOF_BYTES);
+
+                if (!key)
+                        return client_no_memory(l->client);
+                l->caller->signing_key = memcpy(key, m->caller_signing_key.data, AUTH_PROOF_BYTES);
+        }
+        l->has_keys = m->n_token > 0 && m->token[0]->is_key;
         for (size_t i = 0; i < m->n_user; i++)
                 take_user(l, m->user[i]);
         for (size_t i = 0; i < m->n_rule; i++)
@@ -329,6 +381,23 @@ _public_ int drmq_tokens_list(drmq_client *c,
         const struct drmq_token_limit *limits;
 
         return drmq_tokens_list_limits(c, user, ret, &limits, ret_n);
+}
+
+_public_ int drmq_keys_list(drmq_client *c,
+                            const char *user,
+                            const struct drmq_token_info **ret,
+                            size_t *ret_n) {
+        struct listing l;
+        int r;
+
+        assert_return(c && ret && ret_n, -EINVAL);
+
+        r = list(c, LIST(KEYS), user, &l);
+        if (r < 0)
+                return r;
+        *ret = l.tokens;
+        *ret_n = l.has_keys ? l.n_tokens : 0; /* an older node lists its tokens instead */
+        return 0;
 }
 
 _public_ int drmq_tokens_list_limits(drmq_client *c,

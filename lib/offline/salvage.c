@@ -352,9 +352,10 @@ static int append_shards(struct writer_log *l, const struct state *topics) {
 static int append_feature_level(struct writer_log *l, const struct state *topics) {
         const uint64_t level =
                 MAX(topics->cluster.feature_level,
-                    limited_tokens_are_used(topics) ? (uint64_t) FEATURE_LEVEL_LIMITED_TOKENS
-                    : access_is_used(topics)        ? (uint64_t) FEATURE_LEVEL_ACCESS
-                                                    : 0);
+                    access_keys_are_used(topics)      ? (uint64_t) FEATURE_LEVEL_ACCESS_KEYS
+                    : limited_tokens_are_used(topics) ? (uint64_t) FEATURE_LEVEL_LIMITED_TOKENS
+                    : access_is_used(topics)          ? (uint64_t) FEATURE_LEVEL_ACCESS
+                                                      : 0);
         struct byte_writer w = {};
 
         if (level < FEATURE_LEVEL_POLICIES && topics->cluster.settings.n_nodes == 0)

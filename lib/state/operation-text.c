@@ -162,6 +162,7 @@ int text_of_access(struct operation_text *t, struct operation *op) {
                 [ACCESS_OP_USER_REMOVE] = "remove user",
                 [ACCESS_OP_RULE] = "set a permission of user",
                 [ACCESS_OP_TOKEN] = "create a token of user",
+                [ACCESS_OP_KEY] = "create an access key of user",
                 [ACCESS_OP_TOKEN_LIMITED] = "create a limited token of user",
         };
         struct byte_reader head = *op->rest;

@@ -39,8 +39,9 @@ local function sqs_request(action, topic)
         return "/", {
                 ["Content-Type"] = "application/x-amz-json-1.0",
                 ["X-Amz-Target"] = "AmazonSQS." .. target,
-                ["X-Amz-Date"] = "20260101T000000Z",
-                ["Authorization"] = "AWS4-HMAC-SHA256 Credential=drmq/20260101/us-east-1/sqs/aws4_request, " ..
+                ["X-Amz-Date"] = os.getenv("SQS_DATE") or "20260101T000000Z",
+                ["X-Amz-Security-Token"] = os.getenv("SQS_TOKEN"),
+                ["Authorization"] = os.getenv("SQS_AUTHORIZATION") or "AWS4-HMAC-SHA256 Credential=drmq/20260101/us-east-1/sqs/aws4_request, " ..
                         "SignedHeaders=content-type;host;x-amz-date;x-amz-target, Signature=" .. string.rep("0", 64),
         }, '{"QueueUrl":"http://localhost/000000000000/' .. topic .. '",' .. fields .. "}"
 end

@@ -6,14 +6,16 @@
 #             requests of 1,000 messages on 8 connections. Each round lasts a second per 500,000 of -n.
 #   sqs       SQS send, receive and delete against the gateway's own routes: 200 connections, one message per request. The two
 #             take turns of up to two seconds per action, in an order that is reversed in every other round.
+#   signed    SQS send with an access key against a token, in the same way
 #   polls     the gateway's memory while 4,000 SQS long polls wait for 20 seconds
 # shellcheck disable=SC2086 # lists of numbers, one for each round
 . "$(dirname "$0")/bench.bash"
+. "$(dirname "$0")/../lib/sigv4.bash"
 bench_begin gateway "$@"
 shift $((OPTIND - 1))
-[ $# -gt 0 ] || set -- produce sqs polls
+[ $# -gt 0 ] || set -- produce sqs signed polls
 for part; do
-        [[ $part == @(produce|sqs|polls) ]] || die "unknown part $part. The parts are: produce sqs polls"
+        [[ $part == @(produce|sqs|signed|polls) ]] || die "unknown part $part. The parts are: produce sqs signed polls"
 done
 command -v wrk >/dev/null || die "wrk is not installed"
 cp "$bin/drmq-gateway" "$work/bin/"
@@ -127,6 +129,40 @@ part_sqs() {
                 figure '  SQS to own route' '>=0.7' "$(median ${ratios[$action]})"
                 note "ratios of the rounds:${ratios[$action]}"
         done
+}
+
+# wrk repeats one request, and the gateway verifies its signature each time.
+part_signed() {
+        local round logins login token host quotients=''
+        local -A rate rates
+
+        start_gateway
+        drmqctl users add app --no-password
+        drmqctl acl allow app write --topic signed
+        create_queue signed
+        token=$(drmqctl tokens create app)
+        new_key app
+        host=${url#http://}
+        for ((round = 0; round < rounds; round++)); do
+                logins='token key'
+                ((round % 2 == 0)) || logins='key token'
+                sign "${host%/}" SendMessage "{\"QueueUrl\":\"http://localhost/000000000000/signed\",\"MessageBody\":\"$(printf 'x%.0s' {1..50})\"}"
+                for login in $logins; do
+                        if [ $login = token ]; then
+                                rate[$login]=$(SQS_TOKEN=$token queue_load 200 sqs send signed 2)
+                        else
+                                rate[$login]=$(SQS_DATE=$amz_date SQS_AUTHORIZATION=$authorization queue_load 200 sqs send signed 2)
+                        fi
+                        rates[$login]+=" ${rate[$login]}"
+                done
+                quotients+=" $(calc "${rate[key]} / ${rate[token]}")"
+        done
+        stop_gateway
+
+        figure 'SQS send with a signature, 200 connections' - "$(median ${rates[key]})" /s
+        figure '  with a token' - "$(median ${rates[token]})" /s
+        figure '  signature to token' '>=0.8' "$(median $quotients)"
+        note "ratios of the rounds:$quotients"
 }
 
 has_polls() {

@@ -16,25 +16,6 @@ load dashboard
         scenario login
 }
 
-# start_nginx NAME: serves the location block on standard input, and sets $proxy to its URL.
-start_nginx() {
-        local dir=$BATS_FILE_TMPDIR/$1 port
-        port=$(perl -MIO::Socket::INET -e 'print IO::Socket::INET->new(Listen => 1, LocalAddr => "127.0.0.1")->sockport')
-
-        mkdir "$dir"
-        {
-                echo "daemon off; master_process off; pid $dir/pid; events {} http { access_log off;"
-                printf "%s_temp_path $dir/temp;\n" client_body proxy fastcgi uwsgi scgi
-                echo "server { listen 127.0.0.1:$port;"
-                sed "s|http://127.0.0.1:8080|$url|"
-                echo '} }'
-        } >"$dir/nginx.conf"
-        PATH=$PATH:/usr/sbin nginx -c "$dir/nginx.conf" -e stderr </dev/null >>"$dir/log" 2>&1 3>&- &
-        disown
-        proxy=http://localhost:$port/drmq
-        wait_until curl -sf --noproxy '*' -o /dev/null "$proxy/health"
-}
-
 start_closed_node() { # NAME
         start_drmqd_as "$1"
         export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$1/socket

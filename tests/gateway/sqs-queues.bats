@@ -335,17 +335,36 @@ EOF
         done
 }
 
-@test "the query protocol gets an error in XML, and a webhook's form does not" {
-        while read -r method path form; do
+@test "the query protocol takes forms and URLs, rejects bad ones and SNS in XML, and leaves a webhook's form alone" {
+        local at=/000000000000/$q e=SendMessageBatchRequestEntry
+
+        while read -r wanted pattern method path form; do
                 http "$method" "$path" -H 'Authorization: AWS4-HMAC-SHA256 Signature=0' ${form:+-d "$form"}
-                replies 400
+                replies "$wanted"
                 [ "$(header Content-Type)" = text/xml ]
-                [[ $body == *'<ErrorResponse><Error>'*'<Code>'*'only the JSON protocol'*'SDK is too old'* ]]
+                echo "$body"
+                [[ $body =~ $pattern ]]
         done <<END
-POST / Action=ListQueues
-POST /000000000000/$q Version=2012-11-05&Action=ReceiveMessage
-GET /?Action=ListQueues
+200 $at</QueueUrl> POST / Action=CreateQueue&QueueName=$q&Attribute.Name=VisibilityTimeout&Attribute.Value=77
+200 <Name>VisibilityTimeout</Name><Value>77< GET $at?Action=GetQueueAttributes&AttributeName=All
+200 <Id>b<.*<Id>a< POST $at Action=SendMessageBatch&$e.10.Id=a&$e.10.MessageBody=x&$e.10.DelaySeconds=900&$e.2.Id=b&$e.2.MessageBody=%3c+%0D%26
+200 <Body>&lt;.&#xD;&amp;</Body> POST $at Version=2012-11-05&Action=ReceiveMessage&WaitTimeSeconds=20&
+200 <ListMessageMoveTasksResult></ POST / Action=ListMessageMoveTasks&SourceArn=arn:aws:sqs:us-east-1:000000000000:$q
+400 Service.NonExistentQueue POST ${at}x Action=ReceiveMessage
+400 MissingParameter POST / Action=ReceiveMessage
+400 InvalidAction.*&lt;&#xFFFD; POST / Action=%3C%01
+400 must.be.an.integer POST $at Action=ReceiveMessage&WaitTimeSeconds=-1
+400 unique.Key.and.a.Value POST $at Action=TagQueue&Tag.1.Key=k
+400 given.twice POST $at Action=SendMessage&MessageBody=a&MessageBody=b
+400 not.UTF-8 POST $at Action=SendMessage&MessageBody=%ff
+400 MalformedQueryString POST $at Action=SendMessage&MessageBody=5%
+400 too.many.parts POST / Action=ListQueues&a.a.a.a.a.a.a.a.a=1
+400 limit.of.1000 POST $at Action=UntagQueue$(printf '&TagKey.%d=k' {1..1000})
+400 SNS.is.not.supported POST / Action=CreateTopic&Version=2010-03-31&Name=t
 END
+        # A web page can cause this request.
+        http GET "$at?Action=DeleteQueue"
+        replies 400
         http POST "/topics/$q/ingest" -d Action=ListQueues
         replies 200
 }

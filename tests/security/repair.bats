@@ -4,6 +4,7 @@
 # Every repair keeps users, rules and settings. If it cannot be sure of them, the node starts closed.
 # shellcheck disable=SC2154,SC2030,SC2031 # set by the helpers, and by run in the shell of each test
 
+load ../lib/sigv4
 load ../lib/drmq
 load ../lib/access
 load ../lib/cluster
@@ -54,10 +55,11 @@ access_state() {
         drmqctl acl list --json
         drmqctl tokens list --json
         drmqctl quota list --json
+        drmqctl keys list --json
         drmqctl config show --json | jq -c 'select(.source == "cluster")'
 }
 
-@test "salvage, recovery and restore keep users, rules, tokens, quotas and settings" {
+@test "salvage, recovery and restore keep users, rules, tokens, keys, quotas and settings" {
         local repair
 
         start --set auth.initial_anonymous=none
@@ -66,6 +68,9 @@ access_state() {
         drmqctl acl allow billing read --topic 'pay*' --group billing
         drmqctl quota set billing --connections 7
         drmqctl tokens create billing --label ci --expires 1d >token
+        new_key billing --label sqs --expires 1d
+        sign localhost ListQueues {}
+        echo "${signature_login:?}" >signature
         drmqctl config set topics.auto_create no
         drmqctl topics create payroll
         drmq-send payroll private
@@ -83,6 +88,7 @@ access_state() {
                 denied billing 'User billing may not write' drmq-send payroll x
                 [ "$(as billing drmq-recv payroll -e)" = private ]
                 [ "$(as anonymous drmq-recv --token-file token payroll -e)" = private ]
+                [ "$(as anonymous drmq-recv --token-file signature payroll -e)" = private ]
         done
 }
 

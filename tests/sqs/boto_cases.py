@@ -44,7 +44,8 @@ def counts(url):
 
 
 def poll(url, wait=0, **options):
-    return sqs.receive_message(QueueUrl=url, WaitTimeSeconds=wait, MessageSystemAttributeNames=["All"],
+    options["AttributeNames" if sqs.meta.service_model.protocol == "query" else "MessageSystemAttributeNames"] = ["All"]
+    return sqs.receive_message(QueueUrl=url, WaitTimeSeconds=wait,
                                MessageAttributeNames=["All"], **options).get("Messages", [])
 
 
@@ -167,6 +168,34 @@ def errors():
         except ClientError as error:
             assert "not supported" in error.response["Error"]["Message"], error.response
     assert "QueueUrls" not in sqs.list_queues(QueueNamePrefix="unsupported")
+
+
+def lists_and_maps(name: str) -> None:
+    """The query protocol has its own name for each of them."""
+    url = sqs.create_queue(QueueName=name, tags={"a": "1", "b": ""})["QueueUrl"]
+    assert url.startswith(ENDPOINT), url
+    sqs.tag_queue(QueueUrl=url, Tags={"c d": "+="})
+    sqs.untag_queue(QueueUrl=url, TagKeys=["a"])
+    assert sqs.list_queue_tags(QueueUrl=url)["Tags"] == {"b": "", "c d": "+="}
+    source = create(name + "-source")
+    policy = json.dumps({"deadLetterTargetArn": attributes_of(url)["QueueArn"], "maxReceiveCount": 2})
+    sqs.set_queue_attributes(QueueUrl=source, Attributes={"RedrivePolicy": policy})
+    assert sqs.list_dead_letter_source_queues(QueueUrl=url)["queueUrls"] == [source]
+    assert sqs.list_queues(QueueNamePrefix=name)["QueueUrls"] == [url, source]
+
+    body, trace = " <a>&amp;]]>\r\n%41+ ", "Root=1-5759e988-bd862e3fe1be46a994272793"
+    system = {"AWSTraceHeader": {"DataType": "String", "StringValue": trace}}
+    result = sqs.send_message_batch(QueueUrl=url, Entries=[
+        {"Id": "1", "MessageBody": body, "MessageSystemAttributes": system}, {"Id": "2", "MessageBody": "\1"}])
+    assert [e["Id"] for e in result["Successful"]] == ["1"], result
+    assert [(e["Id"], e["SenderFault"]) for e in result["Failed"]] == [("2", True)], result
+    message, = receive(url)
+    assert (message["Body"], message["Attributes"]["AWSTraceHeader"]) == (body, trace), message
+    entry = {"Id": "1", "ReceiptHandle": message["ReceiptHandle"], "VisibilityTimeout": 0}
+    assert sqs.change_message_visibility_batch(QueueUrl=url, Entries=[entry])["Successful"] == [{"Id": "1"}]
+    sqs.delete_queue(QueueUrl=source)
+    with fails("InvalidAction", "SNS is not supported"):
+        boto3.client("sns", endpoint_url=ENDPOINT).create_topic(Name=name)
 
 
 def dead_letters():

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A Celery application, configured as in docs/sqs.md. Run as a program, it submits tasks."""
+import json
 import os
 import time
 
@@ -10,6 +11,8 @@ from traffic import keep_sending, record
 app = Celery("tasks", broker=os.environ["AWS_ENDPOINT_URL"].replace("http://", "sqs://"))
 app.conf.task_acks_late = True
 app.conf.broker_transport_options = {"visibility_timeout": int(os.environ.get("VISIBILITY_TIMEOUT", 3600))}
+if "PREDEFINED_QUEUES" in os.environ:
+    app.conf.broker_transport_options["predefined_queues"] = json.loads(os.environ["PREDEFINED_QUEUES"])
 
 
 @app.task(name="tasks.note")

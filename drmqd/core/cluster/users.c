@@ -202,9 +202,16 @@ static enum drmq_error create_token(const struct change *c) {
                 .id = q->token_id,
                 .created_ms = shard_now_ms(broker_metadata(c->broker)),
                 .label = q->label,
+                .is_key = q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_KEY_CREATE,
         };
         size_t n_all = 0, n_own = 0;
 
+        if (token.is_key &&
+            broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_ACCESS_KEYS)
+                return reject(c,
+                              DRMQ_ERROR_UNKNOWN_TYPE,
+                              "An access key needs feature level %u. Upgrade all nodes",
+                              FEATURE_LEVEL_ACCESS_KEYS);
         if (q->token_id == 0 || access_find_token(c->state, q->token_id) ||
             q->token_hash.len != sizeof(token.hash) || q->lifetime_ms > TOKEN_LIFETIME_MS_MAX)
                 return reject(c,
@@ -230,7 +237,7 @@ static enum drmq_error create_token(const struct change *c) {
                 return reject(
                         c,
                         DRMQ_ERROR_TOO_MANY,
-                        "A user can have %u tokens, and the cluster %u. Revoke one with drmqctl tokens revoke",
+                        "A user can have %u tokens, and the cluster %u. Revoke one with drmqctl tokens revoke. Access keys count as tokens",
                         ACCESS_TOKENS_PER_USER_MAX,
                         ACCESS_TOKENS_MAX);
 
@@ -304,6 +311,7 @@ enum drmq_error users_validate_change(struct broker *b,
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_REVOKE:
                 return change_rules(&c);
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_CREATE:
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_KEY_CREATE:
                 return create_token(&c);
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_LIMITED:
                 return validate_limit(&c) ?: create_token(&c);
@@ -411,13 +419,17 @@ static void list_rules(struct rows *rows, struct access_user *u) {
                 }
 }
 
-static void list_tokens(struct rows *rows, struct access_user *u) {
+static void list_tokens(struct rows *rows, struct access_user *u, bool of_keys) {
         LIST_FOREACH(&u->tokens, t, struct access_token, in_user) {
-                Drmq__Proto__AccessToken *row = rows_add(rows);
+                Drmq__Proto__AccessToken *row;
 
+                if (t->is_key != of_keys)
+                        continue;
+                row = rows_add(rows);
                 drmq__proto__access_token__init(row);
                 row->user = u->name;
                 row->id = t->id;
+                row->is_key = t->is_key;
                 row->created_ms = t->created_ms;
                 row->expires_ms = t->expires_ms;
                 row->label = t->label;
@@ -445,8 +457,12 @@ static bool fill_list(const struct access *state,
         MAP_FOREACH(&state->users, n) {
                 struct access_user *u = CONTAINER_OF(n, struct access_user, by_name);
 
-                if (!only[0] || streq(only, u->name))
-                        (of_users ? list_user : of_rules ? list_rules : list_tokens)(rows, u);
+                if (only[0] && !streq(only, u->name))
+                        continue;
+                if (of_users || of_rules)
+                        (of_users ? list_user : list_rules)(rows, u);
+                else
+                        list_tokens(rows, u, list == DRMQ__PROTO__ACCESS_LIST__ACCESS_KEYS);
         }
         response->user = (void *) rows->pointers;
         response->rule = (void *) rows->pointers;
@@ -495,6 +511,9 @@ void handle_access_list(struct request *r) {
         response.caller = r->conn->principal.name;
         response.caller_note = (char *) conn_certificate_note(r->conn, note);
         response.caller_role = grants.role;
+        if (r->conn->principal.key_expires_ms != 0)
+                response.caller_signing_key =
+                        (ProtobufCBinaryData){ ACCESS_HASH_BYTES, r->conn->principal.signing_key };
         if (grants.limit) {
                 response.caller_topic = grants.limit->topic;
                 response.caller_right = grants.limit->right;

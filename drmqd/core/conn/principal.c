@@ -95,6 +95,8 @@ static const struct access_user *valid_user(const struct conn *c) {
         if (p->password_stamp != 0 && p->password_stamp != password_stamp(u) &&
             p->next_password_stamp != password_stamp(u))
                 return NULL;
+        if (p->key_expires_ms != 0 && io_wall_ms(c->broker->io) >= p->key_expires_ms)
+                return NULL;
         if (p->token_id == 0)
                 return u;
         t = access_find_token(state, p->token_id);
@@ -125,6 +127,13 @@ static struct grants login_grants(const struct conn *c, const struct access_user
         const struct access_token *t =
                 id != 0 ? access_find_token(auth_state(c->broker), id) : NULL;
 
+        /* A signed request must not lead to new credentials, or to a backup, which holds all keys. */
+        if (t && t->is_key) {
+                struct grants g = user_grants(u);
+
+                g.role = ROLE_USER;
+                return g;
+        }
         if (!t || !t->topic)
                 return user_grants(u);
         return (struct grants){ .is_admitted = true, .role = ROLE_USER, .user = u, .limit = t };

@@ -37,6 +37,8 @@ struct principal {
         uint64_t token_id;               /* 0: it did not log in with a token */
         uint64_t password_stamp;         /* of the password that it logged in with; 0: none */
         uint64_t next_password_stamp;    /* of the password that it has asked to set */
+        int64_t key_expires_ms;          /* 0: it did not log in with an access key */
+        uint8_t signing_key[ACCESS_HASH_BYTES];
 };
 
 /* A client's current rights. Valid until the next entry is applied. */

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "auth/access-key.h"
 #include "auth/token.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
@@ -350,20 +351,53 @@ static bool is_metrics_token(const struct auth *a, ProtobufCBinaryData data) {
                auth_is_equal(hash, a->metrics_token_hash);
 }
 
+static void start_key(struct request *r, const struct key_proof *proof) {
+        struct login_state *l = r->conn->login;
+        const struct access_token *t = access_find_token(auth_state(l->broker), proof->id);
+        const int64_t now_ms = io_wall_ms(l->broker->io);
+        const char *failure = NULL;
+
+        if (!t || !t->is_key || (t->expires_ms != 0 && now_ms >= t->expires_ms))
+                failure = "the access key does not exist, has expired or was revoked";
+        else if (!key_proof_is_current(proof, now_ms))
+                failure = KEY_SKEWED " of the node";
+        else {
+                principal_set_user(&l->principal, t->user, "key");
+                l->principal.token_id = t->id;
+                l->principal.key_expires_ms = proof->day_ms + KEY_LOGIN_MS;
+                key_derive(proof, t->hash, l->principal.signing_key);
+                if (!key_proof_matches(proof, l->principal.signing_key))
+                        failure = KEY_MISMATCH;
+        }
+        if (!failure) {
+                announce(r);
+                return;
+        }
+        audit_failed_login(r->conn, t ? t->user->name : "", "key", failure);
+        login_state_free(r->conn);
+        request_fail(r, DRMQ_ERROR_LOGIN_FAILED, "Login failed: %s", failure);
+}
+
 /* Tokens are too long to guess, so they are not throttled. */
 static void start_token(struct request *r, ProtobufCBinaryData data) {
         struct login_state *l = r->conn->login;
         const struct access_token *t =
                 access_find_token(auth_state(l->broker), token_id(data.data, data.len));
         uint8_t hash[AUTH_PROOF_BYTES];
+        struct key_proof proof;
 
+        if (!is_metrics_token(l->broker->auth, data) &&
+            key_parse_login(data.data, data.len, &proof)) {
+                start_key(r, &proof);
+                return;
+        }
         if (token_hash(data.data, data.len, hash) < 0) {
                 fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;
         }
         if (is_metrics_token(l->broker->auth, data))
                 principal_set(&l->principal, PRINCIPAL_METRICS, "metrics-token", l->mechanism);
-        else if (!t || !auth_is_equal(hash, t->hash))
+        else if (!t || t->is_key || !auth_is_equal(hash, t->hash))
                 l->failure = "no such token";
         else if (t->expires_ms != 0 && io_wall_ms(l->broker->io) >= t->expires_ms)
                 l->failure = "the token has expired";

@@ -560,11 +560,12 @@ void check_access_change(struct check *k, const void *message) {
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_PASSWORD:
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_CREATE:
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_LIMITED:
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_KEY_CREATE:
                 if (is_own)
                         return;
                 break;
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_REVOKE:
-                if (k->grants.user &&
+                if (k->grants.user && k->conn->principal.key_expires_ms == 0 &&
                     (t ? t->user == k->grants.user : state_has_done(metadata(k), q->call)))
                         return;
                 break;
@@ -827,6 +828,8 @@ void describe_access_change(const struct broker *b, const void *message, char *d
         (void) b;
         if (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_REVOKE)
                 (void) snprintf(dest, n, "revoke token %016" PRIx64, q->token_id);
+        else if (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_KEY_CREATE)
+                (void) snprintf(dest, n, "create an access key for user \"%.128s\"", q->user);
         else if (q->n_rule > 0 && (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ALLOW ||
                                    q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_REVOKE))
                 describe_rules(q, dest, n);

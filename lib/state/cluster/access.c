@@ -36,7 +36,7 @@ static void rule_free(struct access *a, struct map *rules, struct access_rule *r
 static void token_free(struct access *a, struct access_token *t) {
         map_remove(&a->tokens, &t->by_id);
         list_remove(&t->in_user);
-        t->user->n_tokens--;
+        t->user->n_tokens -= !t->is_key;
         mem_free(t->label);
         mem_free(t->topic);
         mem_free(t);
@@ -200,8 +200,12 @@ void access_write_rule(struct byte_writer *w,
         byte_writer_uleb(w, rights);
 }
 
+static enum access_op token_kind(const struct access_token *t) {
+        return t->is_key ? ACCESS_OP_KEY : t->topic ? ACCESS_OP_TOKEN_LIMITED : ACCESS_OP_TOKEN;
+}
+
 void access_write_token(struct byte_writer *w, const struct access_token *t) {
-        write_op(w, t->topic ? ACCESS_OP_TOKEN_LIMITED : ACCESS_OP_TOKEN);
+        write_op(w, token_kind(t));
         write_token(w, t);
 }
 
@@ -290,7 +294,8 @@ static struct access_user *read_name(const struct access *a, struct byte_reader 
         return name ? access_find_user(a, name) : NULL;
 }
 
-static int read_token(struct access *a, struct byte_reader *b, bool is_limited) {
+static int read_token(struct access *a, struct byte_reader *b, enum access_op kind) {
+        const bool is_limited = kind == ACCESS_OP_TOKEN_LIMITED;
         struct access_user *u = read_name(a, b);
         const uint64_t id = byte_reader_le64(b);
         const uint8_t *hash = byte_reader_take(b, ACCESS_HASH_BYTES);
@@ -315,6 +320,7 @@ static int read_token(struct access *a, struct byte_reader *b, bool is_limited) 
                 return -ENOMEM;
         t->user = u;
         t->id = id;
+        t->is_key = kind == ACCESS_OP_KEY;
         memcpy(t->hash, hash, sizeof(t->hash));
         t->created_ms = (int64_t) created_ms;
         t->expires_ms = (int64_t) expires_ms;
@@ -323,7 +329,7 @@ static int read_token(struct access *a, struct byte_reader *b, bool is_limited) 
         t->right = (unsigned) right;
         (void) map_insert(&a->tokens, &t->id, &t->by_id, NULL);
         list_append(&u->tokens, &t->in_user);
-        u->n_tokens++;
+        u->n_tokens += !t->is_key;
         return 0;
 }
 
@@ -344,9 +350,11 @@ int access_apply(struct access *a, struct byte_reader *b) {
                 u = read_name(a, b);
                 return read_rule(a, b, u, byte_reader_uleb(b));
         case ACCESS_OP_TOKEN:
-                return read_token(a, b, /* is_limited= */ false);
+                return read_token(a, b, ACCESS_OP_TOKEN);
         case ACCESS_OP_TOKEN_LIMITED:
-                return read_token(a, b, /* is_limited= */ true);
+                return read_token(a, b, ACCESS_OP_TOKEN_LIMITED);
+        case ACCESS_OP_KEY:
+                return read_token(a, b, ACCESS_OP_KEY);
         case ACCESS_OP_TOKEN_REMOVE:
                 t = access_find_token(a, byte_reader_le64(b));
                 if (t)
@@ -373,22 +381,20 @@ static void write_rules(struct byte_writer *w, const struct map *rules) {
         }
 }
 
-static size_t count_limited_tokens(const struct access *a) {
+static size_t count_tokens(const struct access *a, enum access_op kind) {
         size_t count = 0;
 
         MAP_FOREACH(&a->tokens, n)
-                count += CONTAINER_OF(n, struct access_token, by_id)->topic != NULL;
+                count += token_kind(CONTAINER_OF(n, struct access_token, by_id)) == kind;
         return count;
 }
 
-static void write_tokens(struct byte_writer *w, const struct access *a, bool are_limited) {
-        const size_t n_limited = count_limited_tokens(a);
-
-        byte_writer_uleb(w, are_limited ? n_limited : a->tokens.n_nodes - n_limited);
+static void write_tokens(struct byte_writer *w, const struct access *a, enum access_op kind) {
+        byte_writer_uleb(w, count_tokens(a, kind));
         MAP_FOREACH(&a->tokens, n) {
                 const struct access_token *t = CONTAINER_OF(n, struct access_token, by_id);
 
-                if ((t->topic != NULL) == are_limited)
+                if (token_kind(t) == kind)
                         write_token(w, t);
         }
 }
@@ -407,7 +413,7 @@ void access_encode(const struct state *s, struct byte_writer *w) {
                 byte_writer_uleb(w, u->id);
                 byte_writer_uleb(w, u->n_revocations);
         }
-        write_tokens(w, a, /* are_limited= */ false);
+        write_tokens(w, a, ACCESS_OP_TOKEN);
 }
 
 static int decode_user(struct access *a, struct byte_reader *b) {
@@ -434,7 +440,7 @@ int access_decode(struct state *s, struct byte_reader *b) {
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
                 r = decode_user(a, b);
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
-                r = read_token(a, b, /* is_limited= */ false);
+                r = read_token(a, b, ACCESS_OP_TOKEN);
         return r;
 }
 
@@ -478,18 +484,34 @@ int transaction_rules_decode(struct state *s, struct byte_reader *b) {
         return r;
 }
 
+bool access_keys_are_used(const struct state *s) {
+        return count_tokens(&s->access, ACCESS_OP_KEY) > 0;
+}
+
+void access_keys_encode(const struct state *s, struct byte_writer *w) {
+        write_tokens(w, &s->access, ACCESS_OP_KEY);
+}
+
+int access_keys_decode(struct state *s, struct byte_reader *b) {
+        int r = 0;
+
+        for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
+                r = read_token(&s->access, b, ACCESS_OP_KEY);
+        return r;
+}
+
 bool limited_tokens_are_used(const struct state *s) {
-        return count_limited_tokens(&s->access) > 0;
+        return count_tokens(&s->access, ACCESS_OP_TOKEN_LIMITED) > 0;
 }
 
 void limited_tokens_encode(const struct state *s, struct byte_writer *w) {
-        write_tokens(w, &s->access, /* are_limited= */ true);
+        write_tokens(w, &s->access, ACCESS_OP_TOKEN_LIMITED);
 }
 
 int limited_tokens_decode(struct state *s, struct byte_reader *b) {
         int r = 0;
 
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
-                r = read_token(&s->access, b, /* is_limited= */ true);
+                r = read_token(&s->access, b, ACCESS_OP_TOKEN_LIMITED);
         return r;
 }

@@ -15,6 +15,7 @@
  *     user remove   name
  *     rule          user, resource, pattern, rights (0 removes the rule)
  *     token         user, id (8 bytes), hash (32 bytes), created ms, expires ms, label
+ *     access key    the fields of a token
  *     token remove  id (8 bytes)
  *     limited token the fields of a token, topic, right
  */
@@ -29,6 +30,8 @@
 #define FEATURE_LEVEL_CREDENTIALS 8u
 /* A token may be limited to one right on one topic. */
 #define FEATURE_LEVEL_LIMITED_TOKENS 8u
+/* A token may be an access key. */
+#define FEATURE_LEVEL_ACCESS_KEYS 9u
 
 #define USER_NAME_MAX 128u
 #define USER_NAME_RULE "use 1 to 128 ASCII letters, digits, '.', '_', '-' or '@', or uid:NUMBER"
@@ -53,6 +56,7 @@ enum access_op {
         ACCESS_OP_TOKEN = 4,
         ACCESS_OP_TOKEN_REMOVE = 5,
         ACCESS_OP_TOKEN_LIMITED = 6,
+        ACCESS_OP_KEY = 12,
 };
 
 /* The values of the next four enums are also those of drmq.proto and drmq.h. */
@@ -119,6 +123,7 @@ struct access_token {
         char *label;
         char *topic;    /* NULL: the token has all rights of its user */
         unsigned right; /* with a topic: RIGHT_READ or RIGHT_WRITE */
+        bool is_key;    /* an access key (auth/access-key.h), whose hash must stay secret */
 };
 
 struct access {
@@ -173,6 +178,9 @@ int access_decode(struct state *s, struct byte_reader *b);
 bool transaction_rules_are_used(const struct state *s);
 void transaction_rules_encode(const struct state *s, struct byte_writer *w);
 int transaction_rules_decode(struct state *s, struct byte_reader *b);
+bool access_keys_are_used(const struct state *s);
+void access_keys_encode(const struct state *s, struct byte_writer *w);
+int access_keys_decode(struct state *s, struct byte_reader *b);
 /* Limited tokens are only in a section of their own, so a reader that misses it loses the tokens and not their
  * limits. */
 bool limited_tokens_are_used(const struct state *s);
