@@ -11,8 +11,9 @@
 #define CHANGE(name) DRMQ__PROTO__ACCESS_CHANGE__ACCESS_##name
 #define LIST(name) DRMQ__PROTO__ACCESS_LIST__ACCESS_##name
 
+/* A feature level that is too low has the same error code, and its message must be kept. */
 static int explain(drmq_client *c, int r) {
-        if (r == -EOPNOTSUPP && c->error_code == DRMQ_ERROR_UNKNOWN_TYPE)
+        if (r == -EOPNOTSUPP && strstr(c->text, "requests of type"))
                 client_say(c, "the node does not support users and permissions; upgrade it");
         return r;
 }
