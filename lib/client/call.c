@@ -147,14 +147,17 @@ void answer_on_refused(const struct frame *f,
         roster_on_refused(c, shard, s, m ? ((struct answer *) m)->error : NULL);
 }
 
-static Drmq__Proto__Leaders leaders_of(const struct frame *f) {
-        _cleanup_(message_freep) void *m = NULL;
-        const Drmq__Proto__Error *e;
-
+/* Returns NULL for any other frame. The caller frees *@ret_message, which holds the result. */
+static const Drmq__Proto__Error *unpack_error_frame(const struct frame *f, void **ret_message) {
         if (f->type != FRAME_ERROR ||
-            message_unpack(&drmq__proto__error_response__descriptor, f->header, &m) < 0)
+            message_unpack(&drmq__proto__error_response__descriptor, f->header, ret_message) < 0)
+                return NULL;
+        return ((struct answer *) *ret_message)->error;
+}
+
+static Drmq__Proto__Leaders leaders_of(const Drmq__Proto__Error *e) {
+        if (!e)
                 return DRMQ__PROTO__LEADERS__LEADERS_UNSTATED;
-        e = ((struct answer *) m)->error;
         return e->code == DRMQ_ERROR_NOT_LEADER && e->shard == 0 && e->leader_node_id == 0
                        ? DRMQ__PROTO__LEADERS__LEADERS_LACK_METADATA
                        : e->leaders;
@@ -270,8 +273,8 @@ static void call_send(struct call *c) {
 
 static void
 on_request_done(struct session_request *q, int r, const struct frame *answer, void *userdata) {
-        _cleanup_(message_freep) void *m = NULL;
-        const Drmq__Proto__Error *row;
+        _cleanup_(message_freep) void *m = NULL, *failure = NULL;
+        const Drmq__Proto__Error *row, *error;
         char text[CALL_TEXT_MAX];
         struct call *c = userdata;
         uint32_t code = 0;
@@ -292,7 +295,8 @@ on_request_done(struct session_request *q, int r, const struct frame *answer, vo
                          NULL);
                 return;
         }
-        c->leaders = leaders_of(answer);
+        error = unpack_error_frame(answer, &failure);
+        c->leaders = leaders_of(error);
         row = code == DRMQ_ERROR_NONE && c->target < ROSTER_ANY ? answer_row_error(c->type, m)
                                                                 : NULL;
         if (row) {
@@ -332,7 +336,7 @@ on_request_done(struct session_request *q, int r, const struct frame *answer, vo
                         answer, c->answer_descriptor, c->roster, ROSTER_SHARD_METADATA, c->session);
         if (drmq_error_is_retriable(code)) {
                 c->in_doubt = c->in_doubt || code == DRMQ_ERROR_TIMED_OUT;
-                roster_on_retry(c->roster, text);
+                roster_on_retry(c->roster, row ?: error);
                 memcpy(c->text, text, sizeof(text));
                 call_retry_later(c, drmq_error_to_errno(code));
                 return;

@@ -185,7 +185,7 @@ static void source_on_error(struct source *s,
                 return;
         }
         if (drmq_error_is_retriable(code)) {
-                roster_on_retry(k->roster, p->error->text);
+                roster_on_retry(k->roster, p->error);
                 source_delay(s);
                 return;
         }

@@ -778,10 +778,17 @@ void roster_set_notice(struct roster *c,
         c->notice_userdata = userdata;
 }
 
-void roster_on_retry(struct roster *c, const char *text) {
+static bool awaits_cold(const Drmq__Proto__Error *e) {
+        /* Nodes before version 0.5.0 report this only in the text. */
+        if (e->code == DRMQ_ERROR_BUSY && e->busy_cause == DRMQ__PROTO__BUSY_CAUSE__BUSY_UNSTATED)
+                return strstr(e->text, COLD_UNAVAILABLE_TEXT);
+        return e->busy_cause == DRMQ__PROTO__BUSY_CAUSE__BUSY_COLD;
+}
+
+void roster_on_retry(struct roster *c, const Drmq__Proto__Error *e) {
         const usec_t now = io_now(c->io);
 
-        if (!c->on_notice || now < c->notice_usec || !strstr(text, COLD_UNAVAILABLE_TEXT))
+        if (!c->on_notice || now < c->notice_usec || !e || !awaits_cold(e))
                 return;
         /* A single slow download is not worth a notice. */
         if (c->notice_usec == 0 || now - c->notice_usec > USEC_PER_MINUTE) {

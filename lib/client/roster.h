@@ -89,11 +89,11 @@ void roster_watch_remove(struct roster_watch *w);
 struct credentials *roster_credentials(struct roster *c);
 /* What the nodes have reported about the user's quotas. */
 const struct throttle *roster_throttle(const struct roster *c);
-/* See drmq_client_set_notice(). roster_on_retry() takes the text of each error after which a request is repeated. */
+/* See drmq_client_set_notice(). roster_on_retry() takes each error after which a request is repeated. */
 void roster_set_notice(struct roster *c,
                        void (*on_notice)(const char *text, void *userdata),
                        void *userdata);
-void roster_on_retry(struct roster *c, const char *text);
+void roster_on_retry(struct roster *c, const Drmq__Proto__Error *e);
 /* Whether there is no connection because a node has denied access. roster_describe() says why. */
 bool roster_is_denied(const struct roster *c);
 /* Whether the main session's metadata can carry a ticket for the other nodes (client/login.h). */

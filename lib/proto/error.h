@@ -74,7 +74,7 @@
         X(57, NOT_MIRRORING, ESTALE, false, "the topic is not being mirrored from this source")    \
         X(58, WRONG_OFFSET, EILSEQ, false, "the partition does not end at the expected offset")
 
-/* The text of a BUSY error. Clients recognize it, so it must not change. */
+/* The text of a BUSY error. Clients before version 0.5.0 search for it, so it must not change. */
 #define COLD_UNAVAILABLE_TEXT "the messages are in cold storage, which cannot be read at the moment"
 
 enum drmq_error {

@@ -19,6 +19,8 @@ void error_init(Drmq__Proto__Error *e,
         e->code = code;
         e->retriable = drmq_error_is_retriable(code);
         e->text = (char *) text;
+        if (code == DRMQ_ERROR_BUSY)
+                e->busy_cause = DRMQ__PROTO__BUSY_CAUSE__BUSY_OTHER;
         e->node_id = datadir_identity(b->datadir)->node_id;
 }
 
@@ -306,6 +308,14 @@ void request_fail_with(struct request *r, Drmq__Proto__Error *error) {
         if (request_is_wanted(r) && r->send(r, FRAME_ERROR, &answer, NULL, 0, NULL, 0) < 0)
                 request_hang_up(r);
         request_free(r);
+}
+
+void request_fail_cold(struct request *r) {
+        Drmq__Proto__Error error;
+
+        error_init(&error, r->broker, DRMQ_ERROR_BUSY, "Try again: " COLD_UNAVAILABLE_TEXT);
+        error.busy_cause = DRMQ__PROTO__BUSY_CAUSE__BUSY_COLD;
+        request_fail_with(r, &error);
 }
 
 /* @shard: NULL: of none. */

@@ -149,6 +149,8 @@ void request_fail_of(struct request *r,
                      ...) __attribute__((format(printf, 4, 5)));
 /* Like request_fail(), for an error with further fields. See error_init(). */
 void request_fail_with(struct request *r, Drmq__Proto__Error *error);
+/* Responds with BUSY, because cold storage cannot be read at the moment. */
+void request_fail_cold(struct request *r);
 /* From now on the request takes so much of the budget: its frame is gone, or what stands for it is
  * larger. */
 void request_recharge(struct request *r, size_t n_bytes);

@@ -77,10 +77,13 @@ static inline struct conn *fetch_conn(const struct fetch *f) {
         return f->request ? f->request->conn : NULL;
 }
 
-static inline char *fetch_error_text(const struct fetch_item *item) {
-        return (char *) (item->awaits_cold && item->error == DRMQ_ERROR_BUSY
-                                 ? COLD_UNAVAILABLE_TEXT
-                                 : drmq_error_text(item->error));
+static inline void
+fetch_error_init(Drmq__Proto__Error *e, const struct fetch *f, const struct fetch_item *item) {
+        error_init(e, f->broker, item->error, drmq_error_text(item->error));
+        if (item->awaits_cold && item->error == DRMQ_ERROR_BUSY) {
+                e->text = (char *) COLD_UNAVAILABLE_TEXT;
+                e->busy_cause = DRMQ__PROTO__BUSY_CAUSE__BUSY_COLD;
+        }
 }
 
 /* ---- Of members of groups ---- */

@@ -555,7 +555,7 @@ size_t fetch_member_fill_partitions(const struct fetch *f,
                         partitions[n - 1].why_paused = (char *) item->why_paused;
                 if (item->error == DRMQ_ERROR_NONE || partitions[n - 1].error)
                         continue;
-                error_init(errors + n - 1, f->broker, item->error, fetch_error_text(item));
+                fetch_error_init(errors + n - 1, f, item);
                 error_set_leader(errors + n - 1,
                                  f->request,
                                  broker_shard_number(f->broker, item->partition_id));

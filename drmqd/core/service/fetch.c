@@ -188,7 +188,7 @@ static void fetch_fill_header(const struct fetch *f,
                 p->next_good_offset = item->next_good_offset;
                 p->is_cut_off = fetch_is_in_vain(f, item);
                 if (item->error != DRMQ_ERROR_NONE) {
-                        error_init(errors + n, f->broker, item->error, fetch_error_text(item));
+                        fetch_error_init(errors + n, f, item);
                         error_set_leader(errors + n,
                                          f->request,
                                          broker_shard_number(f->broker, item->partition_id));

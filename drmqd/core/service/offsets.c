@@ -91,7 +91,7 @@ static void query_answer(struct query *q) {
 
         r->on_gone = NULL;
         if (q->lacks_cold)
-                request_fail(r, DRMQ_ERROR_BUSY, "Try again: " COLD_UNAVAILABLE_TEXT);
+                request_fail_cold(r);
         else if (q->refusal != DRMQ_ERROR_NONE)
                 request_fail_of(r,
                                 q->refusing_shard,

@@ -208,7 +208,7 @@ static void start_read(struct broker *b, struct job_call *call) {
         if (cold_await(b, &call->cold, r, on_cold))
                 return;
         if (cold_is_unavailable(r)) {
-                request_fail(call->request, DRMQ_ERROR_BUSY, "Try again: " COLD_UNAVAILABLE_TEXT);
+                request_fail_cold(call->request);
                 job_call_free(call);
                 return;
         }
