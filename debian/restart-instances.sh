@@ -18,7 +18,10 @@ health() { # UNIT
         name=${1#drmqd@}
         status=0
         json=$(timeout 10 drmqctl -b "/run/drmq/${name%.service}.sock" status --json 2>/dev/null) || status=$?
-        case $json in *'"replication_ok":true'*) status=0 ;; esac
+        case $json in
+        *'"replication_ok":true'*) status=0 ;;
+        *'"replication_ok":false'*) status=$((status > 1 ? status : 1)) ;;
+        esac
         echo $((status > 1 ? 2 : status))
 }
 

@@ -15,6 +15,7 @@ static void format_line(const struct broker *b,
                         char dest[static STATUS_LINE_MAX]) {
         static const char *const prefixes[] = {
                 [SEVERITY_NONE] = "",
+                [SEVERITY_NOTICE] = "Notice: ",
                 [SEVERITY_DEGRADED] = "Degraded: ",
                 [SEVERITY_UNAVAILABLE] = "No quorum: ",
                 [SEVERITY_CRITICAL] = "Not fully available: ",

@@ -41,7 +41,7 @@ groups:
             Run "curl http://{{ $labels.instance }}/health" for the cause, and "drmqctl status" for the state of the
             cluster.
 
-      # The excluded codes have rules of their own, or are expected during maintenance. DrmqNodeUnhealthy covers the other severities.
+      # The excluded codes have rules of their own, or are expected during maintenance. DrmqNodeUnhealthy covers the higher severities.
       - alert: DrmqProblem
         expr: |-
           max by (cluster, code) (drmq_problems{job="drmq",severity="degraded",code!~"data-corrupt|replicas-differ|purge-overdue|node-down|node-draining|replica-behind|placement-unmet|schedules-stuck|mirrors-failing|cold-failing|cold-unreadable"}) > 0

@@ -15,6 +15,8 @@
 #include "drmq-gateway/api/replicas.h"
 
 static const char *condition(enum problem_severity worst) {
+        if (worst == SEVERITY_NOTICE)
+                return "healthy";
         return problem_severity_name(worst == SEVERITY_CRITICAL ? SEVERITY_DEGRADED : worst);
 }
 

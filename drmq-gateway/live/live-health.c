@@ -26,6 +26,13 @@ static const struct live_report *best_connected(const json_t *cluster,
         return best;
 }
 
+static bool is_leader(const json_t *shards, json_int_t node_id) {
+        for (size_t i = 0; i < json_array_size(shards); i++)
+                if (live_number(json_array_get(shards, i), "leader") == node_id)
+                        return true;
+        return false;
+}
+
 static json_t *sentence(const struct problem_list *l, size_t n_nodes) {
         char text[PROBLEM_TEXT_MAX + 32];
 
@@ -63,10 +70,12 @@ void live_add_health(json_t *cluster, const struct live_reports *reports) {
 
                 if (streq(live_string(node, "status"), "up") &&
                     !json_is_object(json_object_get(node, "details")))
-                        problem_add_unreachable(&l, (uint64_t) live_number(node, "id"));
+                        problem_add_unreachable(&l,
+                                                (uint64_t) live_number(node, "id"),
+                                                is_leader(shards, live_number(node, "id")));
         }
 
-        state = l.severity == SEVERITY_NONE          ? "healthy"
+        state = problem_list_is_healthy(&l)          ? "healthy"
                 : l.severity == SEVERITY_UNAVAILABLE ? "no-quorum"
                                                      : "degraded";
         (void) json_object_set_new(cluster, "problems", problems_to_json(&l));

@@ -4,12 +4,13 @@
 #include <stdio.h>
 
 bool problems_state(const struct problem_list *l, char *dest, size_t n_dest) {
-        const char *state = l->severity == SEVERITY_NONE          ? "healthy"
+        const char *state = problem_list_is_healthy(l)            ? "healthy"
                             : l->severity == SEVERITY_UNAVAILABLE ? "no quorum: "
                                                                   : "degraded: ";
         const size_t n = (size_t) snprintf(dest, n_dest, "%s", state);
 
-        return problem_list_format(l, dest + n, n_dest - n);
+        /* Scripts compare the state with "healthy", so notices are not appended to it. */
+        return problem_list_is_healthy(l) || problem_list_format(l, dest + n, n_dest - n);
 }
 
 struct output *problems_rows(const struct problem_list *l) {

@@ -175,6 +175,8 @@ static int put_screen(struct writer *w, const struct status_screen *s) {
         int r;
 
         put_field(w, "State", "%s", s->state);
+        if (s->worst && s->worst->type.severity == SEVERITY_NOTICE)
+                put_field(w, "Notice", "%s", s->worst->text);
         if (s->worst)
                 put_field(w, "Next", "%s [%s]", s->worst->type.action, s->worst->type.code);
         put_node(w, s);

@@ -325,9 +325,14 @@ static int status_show(char **args, size_t n_args, void *userdata) {
         r = is_screen ? show_screen(n, &s, state) : show_record(v, n, &s, state);
         if (r < 0)
                 return r;
+        if (!is_screen && v->form != OUTPUT_JSON && s.problems.severity == SEVERITY_NOTICE &&
+            s.problems.flags & PROBLEM_AFFECTS_REPLICATION) {
+                (void) problem_list_format(&s.problems, state, STATUS_SCREEN_PROBLEMS_MAX);
+                log_warning("Not everything was checked: %s", state);
+        }
         if (s.problems.severity == SEVERITY_UNAVAILABLE)
                 return EXIT_UNREACHABLE;
-        return s.problems.severity == SEVERITY_NONE ? EXIT_DONE : EXIT_FAILED;
+        return problem_list_is_healthy(&s.problems) ? EXIT_DONE : EXIT_FAILED;
 }
 
 const struct verb status_verbs[] = {

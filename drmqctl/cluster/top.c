@@ -586,6 +586,9 @@ static int look(struct top *t, size_t n_lines, struct output **ret) {
         if (r < 0)
                 return connect_error(t->view->client, r, "Cannot get the status");
         (void) problems_state(&problems, t->state, sizeof(t->state));
+        if (problems.severity == SEVERITY_NOTICE && problems.n > 0 &&
+            t->view->form != OUTPUT_JSON && isatty(STDOUT_FILENO))
+                (void) snprintf(t->state, sizeof(t->state), "healthy, but %s", problems.all->text);
         t->has_quorum = problems.severity != SEVERITY_UNAVAILABLE;
         r = look_at_cluster(t, &replicas);
         if (r < 0)

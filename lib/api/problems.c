@@ -28,7 +28,7 @@ struct inquiry {
         struct census census;
         struct report *reports; /* of the other nodes, in the order of the census */
         bool lacks_quorum;      /* according to the first node */
-        bool is_settling, has_old_node;
+        bool is_settling, has_old_node, has_unreachable_node;
 };
 
 static void inquiry_done(struct inquiry *x) {
@@ -271,8 +271,22 @@ static int add_old_status(struct inquiry *x, struct problem_list *l) {
         return 0;
 }
 
-/* These requests need leaders, so they are made only in a cluster that is otherwise healthy. They fail in a
- * release without the feature, and for a user without the right. */
+/* Takes the result of a listing. A release without the feature, or a user without the right, is not a problem. */
+static bool is_listed(int r, enum problem_id id, const char *what, struct problem_list *l) {
+        const bool is_unreachable = r == -ETIMEDOUT || r == -ENOTCONN || r == -EAGAIN;
+
+        if (r < 0 && r != -EOPNOTSUPP && r != -EPERM && r != -EACCES && r != -EUSERS)
+                problem_add(l,
+                            is_unreachable ? PROBLEM_NODE_UNREACHABLE : id,
+                            0,
+                            PROBLEM_NO_SHARD,
+                            "the %s cannot be listed (%s)",
+                            what,
+                            strerrordesc_np(-r) ?: "unknown error");
+        return r >= 0;
+}
+
+/* These requests need leaders, so they are made only in a cluster that is otherwise healthy. */
 static void add_old_listings(drmq_client *c, struct problem_list *l) {
         const usec_t timeout_usec = c->timeout_usec;
         const struct drmq_schedule_info *schedules;
@@ -288,7 +302,10 @@ static void add_old_listings(drmq_client *c, struct problem_list *l) {
                                     scrub->corrupt_nodes[i],
                                     PROBLEM_NO_SHARD,
                                     "it has corrupt data");
-        if (drmq_schedules_list(c, /* name= */ NULL, &schedules, &n) >= 0)
+        if (is_listed(drmq_schedules_list(c, /* name= */ NULL, &schedules, &n),
+                      PROBLEM_SCHEDULES_STUCK,
+                      "schedules",
+                      l))
                 for (size_t i = 0; i < n; i++)
                         if (schedules[i].state == DRMQ_SCHEDULE_BLOCKED ||
                             schedules[i].state == DRMQ_SCHEDULE_SUSPENDED)
@@ -297,7 +314,7 @@ static void add_old_listings(drmq_client *c, struct problem_list *l) {
                                             0,
                                             PROBLEM_NO_SHARD,
                                             "a schedule cannot fire");
-        if (drmq_mirrors_list(c, &mirrors, &n) >= 0)
+        if (is_listed(drmq_mirrors_list(c, &mirrors, &n), PROBLEM_MIRRORS_FAILING, "mirrors", l))
                 for (size_t i = 0; i < n; i++)
                         if (mirrors[i].problem[0])
                                 problem_add(l,
@@ -345,6 +362,18 @@ static bool is_unheard(const struct inquiry *x, uint64_t node_id) {
                !x->reports[n - x->census.nodes].response;
 }
 
+static bool is_leader(const struct inquiry *x, uint64_t node_id) {
+        for (size_t i = 0; i <= x->census.n; i++) {
+                const Drmq__Proto__ShardsResponse *m =
+                        i < x->census.n ? x->reports[i].response : x->first;
+
+                for (size_t k = 0; m && k < m->n_shard; k++)
+                        if (m->shard[k]->leader_node_id == node_id)
+                                return true;
+        }
+        return false;
+}
+
 static void
 check_leader(struct inquiry *x, const Drmq__Proto__ShardView *first, struct problem_list *l) {
         bool is_led = false, is_named = false;
@@ -362,7 +391,7 @@ check_leader(struct inquiry *x, const Drmq__Proto__ShardView *first, struct prob
                 is_named = true;
                 is_led |= streq(v->role, "leader") || is_unheard(x, v->leader_node_id);
                 x->is_settling |= streq(v->role, "leader") && shard_view_is_settling(v);
-                if (x->has_old_node)
+                if (x->has_old_node || x->has_unreachable_node)
                         add_old_members(v, l);
         }
         /* The leadership has moved between two responses. */
@@ -386,12 +415,15 @@ static int inquire(struct inquiry *x, struct problem_list *l) {
                         p->response = message_free(p->response);
                 if (p->response)
                         (void) merge_response(x, p->response, l);
-                else if (p->is_awaited && !x->lacks_quorum)
-                        problem_add_unreachable(l, x->census.nodes[i].id);
+                else if (p->is_awaited && !x->lacks_quorum) {
+                        problem_add_unreachable(
+                                l, x->census.nodes[i].id, is_leader(x, x->census.nodes[i].id));
+                        x->has_unreachable_node = true;
+                }
         }
         for (size_t i = 0; i < x->first->n_shard; i++)
                 check_leader(x, x->first->shard[i], &derived);
-        if (x->has_old_node && l->n + derived.n == 0)
+        if (x->has_old_node && problem_list_is_healthy(l) && derived.n == 0)
                 add_old_listings(x->client, &derived);
         problem_list_merge(l, &derived, /* is_first= */ true, x->first->node_id);
         return 0;

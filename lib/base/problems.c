@@ -56,7 +56,7 @@ const struct problem_type problem_types[_PROBLEM_MAX] = {
                 "Raise transactions.max_ids, or make the producers reuse their transactional ids." },
         [PROBLEM_ABORTED_LIMIT] = { "transaction-aborted-limit", SEVERITY_DEGRADED, 0,
                 "Raise transactions.max_aborted, or purge the topics that hold aborted messages." },
-        [PROBLEM_DEDUP_LIMIT] = { "dedup-limit", SEVERITY_DEGRADED, 0,
+        [PROBLEM_DEDUP_LIMIT] = { "dedup-limit", SEVERITY_NOTICE, 0,
                 "Raise limits.dedup_ids, or lower limits.dedup_age to the time that retries need." },
         [PROBLEM_MIRRORS_FAILING] = { "mirrors-failing", SEVERITY_DEGRADED, 0,
                 "Run \"drmqctl mirrors list\" for the cause." },
@@ -68,13 +68,17 @@ const struct problem_type problem_types[_PROBLEM_MAX] = {
                 "Review the users on a node's Unix socket, and confirm them by setting auth.anonymous." },
         [PROBLEM_CERTIFICATE] = { "certificate-invalid", SEVERITY_DEGRADED, LOCAL,
                 "Replace the node's TLS certificate and key. Its journal has the details." },
-        [PROBLEM_NODE_UNREACHABLE] = { "node-unreachable", SEVERITY_DEGRADED, REPLICATION,
+        [PROBLEM_LEADER_UNREACHABLE] = { "leader-unreachable", SEVERITY_DEGRADED, REPLICATION,
+                "Check that this client can connect and log in to the address in \"drmqctl nodes\"." },
+        [PROBLEM_NODE_UNREACHABLE] = { "node-unreachable", SEVERITY_NOTICE, REPLICATION,
                 "Check that this client can connect and log in to the address in \"drmqctl nodes\"." },
 };
 /* clang-format on */
 
 const char *problem_severity_name(enum problem_severity severity) {
-        static const char *const names[] = { "healthy", "degraded", "critical", "unavailable" };
+        static const char *const names[] = {
+                "healthy", "notice", "degraded", "critical", "unavailable"
+        };
 
         return names[severity];
 }
@@ -131,7 +135,7 @@ void problem_list_insert(struct problem_list *l, const struct problem *p) {
         }
         if (l->n == LIST_MAX || count_code(l, p->type.code) >= PER_CODE_MAX ||
             !grow(l->all, l->n_allocated, l->n + 1)) {
-                l->n_omitted++;
+                l->n_omitted += p->type.severity > SEVERITY_NOTICE;
                 return;
         }
         memmove(l->all + at + 1, l->all + at, (l->n++ - at) * sizeof(*p));
@@ -140,8 +144,8 @@ void problem_list_insert(struct problem_list *l, const struct problem *p) {
 
 void problem_list_omit(struct problem_list *l, size_t n) {
         l->n_omitted += n;
-        if (n > 0)
-                l->severity = l->severity ?: SEVERITY_DEGRADED;
+        if (n > 0 && problem_list_is_healthy(l))
+                l->severity = SEVERITY_DEGRADED;
 }
 
 void problem_add(struct problem_list *l,
@@ -163,9 +167,9 @@ void problem_add_no_leader(struct problem_list *l, uint64_t shard) {
         problem_add(l, PROBLEM_NO_LEADER, 0, shard, "shard %" PRIu64 " has no leader", shard);
 }
 
-void problem_add_unreachable(struct problem_list *l, uint64_t node_id) {
+void problem_add_unreachable(struct problem_list *l, uint64_t node_id, bool is_leader) {
         problem_add(l,
-                    PROBLEM_NODE_UNREACHABLE,
+                    is_leader ? PROBLEM_LEADER_UNREACHABLE : PROBLEM_NODE_UNREACHABLE,
                     node_id,
                     PROBLEM_NO_SHARD,
                     "node %" PRIu64 " is unreachable from here",

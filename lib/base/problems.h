@@ -18,6 +18,7 @@
 /* These values are sent in responses. */
 enum problem_severity {
         SEVERITY_NONE,
+        SEVERITY_NOTICE,      /* it is listed, but the cluster counts as healthy */
         SEVERITY_DEGRADED,    /* clients are served, but something needs attention */
         SEVERITY_CRITICAL,    /* a node rejects some or all writes, so its /health returns 503 */
         SEVERITY_UNAVAILABLE, /* a shard has no leader */
@@ -57,6 +58,7 @@ enum problem_id {
         PROBLEM_COLD_UNREADABLE,
         PROBLEM_LOGINS_SUSPENDED,
         PROBLEM_CERTIFICATE,
+        PROBLEM_LEADER_UNREACHABLE,
         PROBLEM_NODE_UNREACHABLE,
         _PROBLEM_MAX,
 };
@@ -82,11 +84,15 @@ struct problem {
 struct problem_list {
         struct problem *all;
         size_t n, n_allocated;
-        size_t n_omitted; /* because of a limit or a lack of memory */
+        size_t n_omitted; /* because of a limit or a lack of memory; notices are not counted */
         /* These two include the omitted problems. */
         enum problem_severity severity;
         unsigned flags;
 };
+
+static inline bool problem_list_is_healthy(const struct problem_list *l) {
+        return l->severity <= SEVERITY_NOTICE;
+}
 
 void problem_list_done(struct problem_list *l);
 void problem_list_insert(struct problem_list *l, const struct problem *p);
@@ -98,9 +104,9 @@ void problem_add(struct problem_list *l,
                  uint64_t shard,
                  const char *format,
                  ...) _printf_(5, 6);
-/* The two problems that a program finds while it merges lists. */
+/* The problems that a program finds while it merges lists. */
 void problem_add_no_leader(struct problem_list *l, uint64_t shard);
-void problem_add_unreachable(struct problem_list *l, uint64_t node_id);
+void problem_add_unreachable(struct problem_list *l, uint64_t node_id, bool is_leader);
 /* Adds one node's list. Shared problems are taken only from the first node. A local text gets the name of its
  * node, unless that node is @here, which may be 0. */
 void problem_list_merge(struct problem_list *l,

@@ -32,6 +32,7 @@ teardown() {
 # Prints "CODE SEVERITY" for each row of the table.
 table() { sed -n 's/.*\] = { "\(.*\)", SEVERITY_\([A-Z]*\),.*/\1 \L\2/p' "$BATS_TEST_DIRNAME/../../lib/base/problems.c"; }
 severity_of() { table | sed -n "s/^$1 //p"; }
+is_notice() { if [ "$(severity_of "$1")" = notice ]; then echo true; else echo false; fi; }
 page() { curl -sS --noproxy '*' -m 10 -w ' %{http_code}' "${login[@]}" "http://$(cluster_address "$1")$2" | tr '\n' ' '; }
 page_has() { page "$1" "$2" | grep -E -- "$3" >/dev/null; }
 is_ready() { page_has "$1" /ready ' 200$'; }
@@ -42,15 +43,19 @@ lists() {
                 any(.code == $code and .severity == $severity and (.text | test($text)) and .action != "")'
 }
 status_lists() {
-        local status=0 expected=1
+        local status=0 expected=1 state=$2
 
         drmqctl status --json >status.json || status=$?
         if grep -q '"no-leader"' status.json; then expected=5; fi
-        lists "$@" <status.json && [ "$status" = "$expected" ] && jq -e --arg text "$2" '.state | test($text)' status.json
+        if "$(is_notice "$1")"; then expected=0 state='^healthy$'; fi
+        lists "$@" <status.json && [ "$status" = "$expected" ] && jq -e --arg text "$state" '.state | test($text)' status.json
 }
 top_lists() { drmqctl top -n 1 --interval 200ms --json | lists "$@"; }
-route_lists() { http GET /cluster/status && replies 200 '.status != "healthy"' && lists "$@" <"$reply"; }
-feed_lists() { tail -n 20 feed | jq -Rn '[inputs | fromjson? | select(.type == "cluster")] | last | select(.health.state != "healthy")' | lists "$@"; }
+route_lists() { http GET /cluster/status && replies 200 "(.status == \"healthy\") == $(is_notice "$1")" && lists "$@" <"$reply"; }
+feed_lists() {
+        tail -n 20 feed | jq -Rn --argjson healthy "$(is_notice "$1")" \
+                '[inputs | fromjson? | select(.type == "cluster")] | last | select((.health.state == "healthy") == $healthy)' | lists "$@"
+}
 
 in_tools() { # CODE TEXT
         cluster_until 40 status_lists "$@"
@@ -95,7 +100,7 @@ overwrite() {
         top=$BATS_TEST_DIRNAME/../..
         [ "$(table | wc -l)" = "$(grep -cE '^ +PROBLEM_[A-Z_]+,' "$top/lib/base/problems.h")" ]
         diff <(table | cut -d ' ' -f 1 | sort) <(sed -nE 's/^ +(everywhere|in_tools|in_node) ([a-z-]+) .*/\2/p' "$BATS_TEST_FILENAME" | sort -u)
-        diff <(table) <(sed -nE 's/^\| .([a-z-]+). \| (degraded|critical|unavailable) \|.*/\1 \2/p' "$top/docs/runbooks.md")
+        diff <(table) <(sed -nE 's/^\| .([a-z-]+). \| (notice|degraded|critical|unavailable) \|.*/\1 \2/p' "$top/docs/runbooks.md")
 }
 
 @test "limits are reported until they are raised" {
@@ -265,9 +270,17 @@ overwrite() {
         restart 1 --listen "127.0.0.1:${ports[0]}" --set "node.advertise=$(cluster_address 1)" --set "node.advertise_on=out:${ports[0]}=127.0.0.1:${ports[0]}"
         restart 2 --listen "127.0.0.1:${ports[1]}" --set "node.advertise=$(cluster_address 2)" --set "node.advertise_on=out:${ports[1]}=127.0.0.1:${ports[2]}"
         cluster_wait_healthy
+        drmqctl balance pause
+        for shard in 0 1; do cluster_until 20 drmqctl transfer-leader "$shard" --to 1; done
         export DRMQ_BROKERS=127.0.0.1:${ports[0]}
         in_tools node-unreachable 'node 2 is unreachable'
         in_gateway node-unreachable 'node 2 is unreachable'
+        run -0 drmqctl status
+        [[ $output == *'Not everything was checked: node 2 is unreachable'* ]]
+
+        cluster_until 20 drmqctl -b "$(cluster_address 1)" transfer-leader 1 --to 2
+        in_tools leader-unreachable 'node 2 is unreachable'
+        in_gateway leader-unreachable 'node 2 is unreachable'
 }
 
 @test "a rejected certificate" {

@@ -65,19 +65,19 @@ tests:
   - name: DrmqProblem
     interval: 1m
     input_series:
-      - {series: 'drmq_problems{job="drmq",cluster="bad",instance="bad:9092",code="dedup-limit",severity="degraded"}', values: 1x60}
-      - {series: 'drmq_problems{job="drmq",cluster="good",instance="good:9092",code="dedup-limit",severity="degraded"}', values: 1 0x60}
+      - {series: 'drmq_problems{job="drmq",cluster="bad",instance="bad:9092",code="transaction-ids-limit",severity="degraded"}', values: 1x60}
+      - {series: 'drmq_problems{job="drmq",cluster="good",instance="good:9092",code="transaction-ids-limit",severity="degraded"}', values: 1 0x60}
       - {series: 'drmq_problems{job="drmq",cluster="good",instance="good:9092",code="node-draining",severity="degraded"}', values: 1x60}
     alert_rule_test:
       - {alertname: DrmqProblem, eval_time: 4m, exp_alerts: []}
       - alertname: DrmqProblem
         eval_time: 5m
         exp_alerts:
-          - exp_labels: {severity: warning, cluster: "bad", code: "dedup-limit"}
+          - exp_labels: {severity: warning, cluster: "bad", code: "transaction-ids-limit"}
             exp_annotations:
               runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#problem-codes
               summary: >-
-                Cluster bad has the problem dedup-limit.
+                Cluster bad has the problem transaction-ids-limit.
               description: >-
                 Run "drmqctl status" for the details and the next step.
 

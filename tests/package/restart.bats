@@ -52,6 +52,12 @@ called() { # LINE...
         called true 'restart drmqd@a.service' false true true 'restart drmqd@b.service' true 'restart drmq-worker@w.service'
 }
 
+@test "a node that cannot be checked delays the upgrade, although the status is healthy" {
+        mock drmqctl 'ok=$(head -n 1 statuses); sed -i 1d statuses; echo "$ok" >>calls; echo "{\"replication_ok\":$ok}"'
+        upgrade true false true true true
+        called true 'restart drmqd@a.service' false true true 'restart drmqd@b.service' true 'restart drmq-worker@w.service'
+}
+
 @test "if a node does not come back, the other units keep running" {
         touch drmqd@a.service.fails
         upgrade 0

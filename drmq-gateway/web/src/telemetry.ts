@@ -96,7 +96,7 @@ export interface ClusterEvent {
 
 export interface ClusterProblem {
   code: string;
-  severity: "degraded" | "critical" | "unavailable";
+  severity: "notice" | "degraded" | "critical" | "unavailable";
   node: number | null;
   shard: number | null;
   text: string;

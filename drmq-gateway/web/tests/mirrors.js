@@ -30,9 +30,13 @@ await scenario("", async (page) => {
 
   await page.getByRole("link", { name: "Overview" }).click();
   await shows(attention, /nothing is stuck/);
+  await shell("drmqctl config set limits.dedup_ids 10; for i in $(seq 20); do drmq-send events --id $i x; done");
+  await shows(attention.locator("li.warn"), /dedup-limit shard \d forgets .*Raise limits.dedup_ids/);
   await shell("mv bucket away; touch bucket; drmq-send orders 12; drmqctl cold flush");
   await shows(attention, /cold-failing shard \d cannot use the bucket.*drmqctl cold status/);
   await shell("drmqctl schedules add large orders --every 1s --value $(printf %02000d 0); drmqctl topics alter orders --max-message-bytes 1K");
   await shows(attention, /large cannot fire: \S/);
   await fitsPhone(page, "attention");
+  await attention.getByRole("link", { name: /cold-failing/ }).first().click();
+  await page.waitForURL(/#\/cold$/);
 });

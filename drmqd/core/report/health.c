@@ -332,7 +332,7 @@ bool broker_health(const struct broker *b, char *dest, size_t n_dest) {
                               n_dest,
                               "%s",
                               l.severity == SEVERITY_NONE       ? "ok"
-                              : l.severity == SEVERITY_DEGRADED ? "ok, but "
+                              : l.severity <= SEVERITY_DEGRADED ? "ok, but "
                                                                 : "");
         (void) problem_list_format(&l, dest + n, n_dest - n);
         return l.severity <= SEVERITY_DEGRADED;

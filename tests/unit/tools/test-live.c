@@ -155,7 +155,7 @@ TEST(reports_that_disagree_are_merged) {
                 { { { 3, "", "leader", 1, 2 }, { 1, "3", "leader", 2, 3 }, { 2, "2", "follower", 2, 3 } },
                   2, "degraded", "Node 1 is down." },
                 { { { 1, "23", "leader", 1, 2 }, { 2, "13", "follower", 1, 2 }, {} },
-                  1, "degraded", "Node 3 is unreachable from here." },
+                  1, "healthy", "Node 3 is unreachable from here." },
                 { { {}, { 1, "", "pre-candidate", 0, 2 }, {} },
                   0, "no-quorum", "Shard 0 has no leader, node 1 is down, node 3 is down." },
         };

@@ -169,6 +169,17 @@ TEST(a_merged_list_has_one_view_of_the_nodes_and_the_local_problems_of_all) {
         assert_list(&l, "node 2 reports that it is full, corrupt, 3 is down, 4 lags");
 }
 
+TEST(notices_leave_a_list_healthy_even_if_some_are_omitted) {
+        _cleanup_(problem_list_done) struct problem_list own = {}, l = {};
+
+        for (uint64_t shard = 1; shard <= 200; shard++)
+                problem_add(&own, PROBLEM_DEDUP_LIMIT, 0, shard, "full");
+        problem_list_merge(&l, &own, /* is_first= */ true, /* here= */ 1);
+        ASSERT_EQ(l.severity, SEVERITY_NOTICE);
+        problem_list_omit(&l, 1);
+        ASSERT_FALSE(problem_list_is_healthy(&l));
+}
+
 TEST(a_code_of_a_later_version_is_shown_as_printable_text) {
         _cleanup_(problem_list_done) struct problem_list sent = {}, received = {};
         _cleanup_(mem_freep) Drmq__Proto__ProblemList *m = NULL;

@@ -90,8 +90,8 @@ export function mirrorFinding(mirror: Mirror): Finding | undefined {
 /** The page for a problem, by the first word of its code. */
 const PAGES = new Map([["cold", "cold"], ["mirrors", "mirrors"], ["schedules", "schedules"], ["transaction", "transactions"]]);
 
-export function problemFinding({ code, text, action }: ClusterProblem): Finding {
-  return { tone: "bad", subject: code, text: `${text}. ${action}`, href: link(PAGES.get(code.split("-")[0] ?? "") ?? "cluster") };
+export function problemFinding({ code, severity, text, action }: ClusterProblem): Finding {
+  return { tone: severity === "notice" ? "warn" : "bad", subject: code, text: `${text}. ${action}`, href: link(PAGES.get(code.split("-")[0] ?? "") ?? "cluster") };
 }
 
 export function transactionFinding({ id, age_ms, num_partitions }: Transaction): Finding | undefined {
