@@ -58,7 +58,7 @@ static_assert(sizeof(struct mirror_slice) == 56, "layout");
 
 /* One result of a de-duplication id or an idempotency key (state/topics/keys.h). */
 struct mirror_key {
-        uint8_t hash[16]; /* without the topic's id */
+        uint8_t hash[16]; /* the target replaces the topic's id in it */
         le64_t fingerprint;
         le64_t time_ms;
         le64_t partition_id; /* in the source */

@@ -202,7 +202,7 @@ static struct shard *once_route(struct request *r, const Drmq__Proto__ProduceReq
 
 /* Each user has keys of its own, so it can neither read nor use up another's. Clients that are no user
  * share theirs. Ids are kept apart from keys by a last byte that no user name has.
- * With @name, the topic's id is only mixed in afterwards, so that a mirror can exchange it. */
+ * With @name, the topic's id is only added afterwards, so that a mirror can exchange it. */
 static int key_hash_of(const Drmq__Proto__ProduceKey *q,
                        const struct principal *p,
                        const char *name,
@@ -217,8 +217,10 @@ static int key_hash_of(const Drmq__Proto__ProduceKey *q,
         memcpy(scope + n_topic, p->name, n_user);
         scope[n_topic + n_user] = 0xff;
         r = auth_hmac_sha256(scope, n_topic + n_user + q->is_id, q->key.data, q->key.len, digest);
-        if (r >= 0)
-                *ret = key_hash_toggle(digest, name ? q->topic_id : 0);
+        if (r >= 0 && name)
+                *ret = key_hash_bind(digest, q->topic_id);
+        else if (r >= 0)
+                memcpy(ret, digest, sizeof(*ret));
         return r;
 }
 

@@ -147,12 +147,12 @@ int key_window_decode(struct state *s, struct byte_reader *b) {
         return operation_restore(s, group_operations.rows + GROUP_OP_KEY_WINDOW, b);
 }
 
-struct key_hash key_hash_toggle(const uint8_t hash[static sizeof(struct key_hash)],
-                                uint64_t topic_id) {
+struct key_hash key_hash_bind(const uint8_t hash[static sizeof(struct key_hash)],
+                              uint64_t topic_id) {
         struct key_hash h;
 
         memcpy(&h, hash, sizeof(h));
-        le64_store(h.bytes, le64_load(hash) ^ topic_id);
+        le64_store(h.bytes, (le64_load(hash) >> 48 << 48) | topic_id);
         return h;
 }
 

@@ -83,9 +83,10 @@ void keys_init(struct keys *ks);
 void keys_clear(struct keys *ks);
 /* Returns NULL if the key is unknown, or has expired at @time_ms. */
 const struct key *keys_find(const struct keys *ks, const struct key_hash *hash, int64_t time_ms);
-/* Mixes the id of a topic's partition 0 into a hash, or takes it out again. */
-struct key_hash key_hash_toggle(const uint8_t hash[static sizeof(struct key_hash)],
-                                uint64_t topic_id);
+/* Overwrites the start of a hash with the id of a topic's partition 0. Whatever hash a mirror supplies, the result
+ * cannot match a key of another topic. */
+struct key_hash key_hash_bind(const uint8_t hash[static sizeof(struct key_hash)],
+                              uint64_t topic_id);
 
 bool key_copy_is_valid(const struct key_copy *c);
 /* Whether keys_merge() would add anything. */

@@ -919,3 +919,26 @@ TEST(a_key_is_stored_only_after_its_message_and_a_purge_erases) {
         ASSERT_EQ(partition()->policy.purge_offset, 1);
         tear_down();
 }
+
+TEST(a_mirror_cannot_store_a_key_of_another_topic) {
+        const struct key_hash other =
+                key_hash_bind((const uint8_t *) "a known digest..", /* topic_id= */ 2);
+        struct mirror_key key = { .end_offset = le64_of(1), .n_partitions = le32_of(1) };
+        ProtobufCBinaryData row = { .data = (uint8_t *) &key, .len = sizeof(key) };
+
+        set_up();
+        append(0, 0, plain(1), 1);
+        key.time_ms = le64_of((uint64_t) io_wall_ms(node.broker->io));
+        memcpy(key.hash, &other, sizeof(other));
+        for (uint8_t i = 0; i < 4; i++) {
+                key.hash[0] = other.bytes[0] ^ i;
+                (void) sync_partition(PROTO(MirrorPartition,
+                                            mirror_partition,
+                                            ONE(group, MirrorGroup, GROUP()),
+                                            .n_key = 1,
+                                            .key = &row));
+        }
+        ASSERT_TRUE(!keys_find(&data()->keys, &other, /* time_ms= */ 0));
+        ASSERT_EQ(data()->keys.n_results, 1);
+        tear_down();
+}

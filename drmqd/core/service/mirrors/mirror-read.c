@@ -175,15 +175,14 @@ static int id_compare(const void *a, const void *b) {
 }
 
 /* Returns the place of the key that @row was made from. If that has changed or gone, the listing starts over. */
-static const struct list *
-find_cursor(const struct broker *b, const struct keys *ks, ProtobufCBinaryData after) {
+static const struct list *find_cursor(const struct keys *ks, ProtobufCBinaryData after) {
         const struct mirror_key *row = (const void *) after.data;
         struct key_hash hash;
         const struct key *k;
 
         if (after.len != sizeof(*row))
                 return &ks->by_age;
-        hash = mirror_toggle_hash(b, row->hash, le64_get(row->partition_id));
+        memcpy(&hash, row->hash, sizeof(hash));
         k = keys_find(ks, &hash, /* time_ms= */ 0);
         return k && (uint64_t) k->time_ms == le64_get(row->time_ms) &&
                                k->n_results == le32_get(row->n_results)
@@ -194,7 +193,7 @@ find_cursor(const struct broker *b, const struct keys *ks, ProtobufCBinaryData a
 static void
 answer_keys(struct request *r, const struct keys *ks, const Drmq__Proto__MirrorReadRequest *q) {
         Drmq__Proto__MirrorReadResponse response = DRMQ__PROTO__MIRROR_READ_RESPONSE__INIT;
-        const struct list *at = find_cursor(r->broker, ks, q->after_key)->next;
+        const struct list *at = find_cursor(ks, q->after_key)->next;
         _cleanup_(byte_writer_done) struct byte_writer w = {};
 
         qsort(q->partition_id, q->n_partition_id, sizeof(uint64_t), id_compare);
@@ -210,7 +209,6 @@ answer_keys(struct request *r, const struct keys *ks, const Drmq__Proto__MirrorR
                                 .n_partitions = le32_of(k->n_partitions),
                                 .n_results = le32_of(k->n_results),
                         };
-                        struct key_hash hash;
 
                         if (!bsearch(&x->partition_id,
                                      q->partition_id,
@@ -218,8 +216,7 @@ answer_keys(struct request *r, const struct keys *ks, const Drmq__Proto__MirrorR
                                      sizeof(uint64_t),
                                      id_compare))
                                 continue;
-                        hash = mirror_toggle_hash(r->broker, k->hash.bytes, x->partition_id);
-                        memcpy(row.hash, &hash, sizeof(hash));
+                        memcpy(row.hash, &k->hash, sizeof(row.hash));
                         byte_writer_bytes(&w, &row, sizeof(row));
                 }
         }

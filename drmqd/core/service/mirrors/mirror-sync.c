@@ -38,14 +38,6 @@ mirror_route(struct request *r, const uint64_t *ids, size_t n, void (*handler)(s
         return request_await(r, AWAITED_SHARDS, shards, 2, handler) ? NULL : s;
 }
 
-struct key_hash
-mirror_toggle_hash(const struct broker *b, const uint8_t *hash, uint64_t partition_id) {
-        const struct topic_partition *tp =
-                state_topic_partition(broker_metadata_state(b), partition_id);
-
-        return key_hash_toggle(hash, tp ? tp->topic->partitions[0]->id : 0);
-}
-
 /* ---- The fence ---- */
 
 struct fence {
@@ -278,13 +270,15 @@ static void
 sync_keys(struct sync *x, struct byte_writer *w, const Drmq__Proto__MirrorPartition *m) {
         const struct broker *b = x->request->broker;
         const struct keys *ks = &x->shard->state->keys;
+        const struct topic_partition *tp =
+                state_topic_partition(broker_metadata_state(b), m->partition_id);
 
-        for (size_t i = 0;
-             i < m->n_key && m->key[i].len == sizeof(struct mirror_key) && has_standby_level(b);
+        for (size_t i = 0; tp && i < m->n_key && m->key[i].len == sizeof(struct mirror_key) &&
+                           has_standby_level(b);
              i++) {
                 const struct mirror_key *row = (const void *) m->key[i].data;
                 const struct key_copy k = {
-                        .hash = mirror_toggle_hash(b, row->hash, m->partition_id),
+                        .hash = key_hash_bind(row->hash, tp->topic->partitions[0]->id),
                         .fingerprint = le64_get(row->fingerprint),
                         .n_partitions = le32_get(row->n_partitions),
                         .time_ms = (int64_t) le64_get(row->time_ms),

@@ -47,9 +47,6 @@ void handle_mirror_sync(struct request *r);
  * @handler is called again. */
 struct shard *
 mirror_route(struct request *r, const uint64_t *ids, size_t n, void (*handler)(struct request *r));
-/* key_hash_toggle() with the topic of a partition. */
-struct key_hash
-mirror_toggle_hash(const struct broker *b, const uint8_t *hash, uint64_t partition_id);
 /* Fails @r with the outcome of a proposal to @s. */
 void mirror_fail(struct request *r, const struct shard *s, int error);
 /* Proposes what @w holds as one entry of @kind, and empties it. If @w is empty, @waiter only waits for the proposals
