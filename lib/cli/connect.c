@@ -82,11 +82,11 @@ static int use_secret(drmq_client *c) {
         return r < 0 ? connect_error(c, r, "Cannot log in") : 0;
 }
 
-/* Logs all failures except -ENOTUNIQ. */
 static void on_notice(const char *text, _unused_ void *userdata) {
         log_warning("%s", text);
 }
 
+/* Logs all failures except -ENOTUNIQ. */
 static int client_new(const char *brokers, usec_t timeout_usec, drmq_client **ret) {
         _cleanup_(drmq_client_freep) drmq_client *c = NULL;
         const char *given = brokers ?: getenv("DRMQ_BROKERS");

@@ -68,6 +68,8 @@ teardown() {
         drmq-recv away -g patient --lease 1s --tries 1 -e -f '%v/%d\n' >taken 2>notices 3>&- &
         reader=$!
         timeout 120 drmq-recv away -e >/dev/null 2>single 3>&- &
+        timeout 120 drmq-recv keyed -g waiting --per-key 1 -e >keyed.out 2>keyed.err 3>&- &
+        local keyed=$!
 
         drmq-send away new
         recv away --from 10 -e | is new
@@ -79,11 +81,14 @@ teardown() {
         replies 503
         wait_until grep -q 'Waiting for the bucket' notices
         wait_until grep -q 'Waiting for the bucket' single
+        wait_until grep -q 'Waiting for the bucket' keyed.err
 
         mv "$bucket.away" "$bucket"
         timeout 60 tail -s 0.02 --pid="$reader" -f /dev/null
         wait "$reader"
         is "$(printf '%s/1\n' {1..10} new | xargs)" <taken
+        wait "$keyed"
+        sort -n keyed.out | is "$(seq 40 | xargs)"
         recv away -e | is "$(seq 10 | xargs) new"
 }
 

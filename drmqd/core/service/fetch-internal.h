@@ -93,6 +93,8 @@ struct group_want;
 /* Returns how many runs a member's fetch should have room for, if the group has priorities or a limit per key,
  * otherwise 0. Messages that were sent count too: the fetch often arrives just before they are replaced. */
 size_t fetch_member_n_short_runs(struct broker *b, const struct group_want *want, uint64_t member);
+/* Whether a group with a limit per key is idle until the keys of evicted messages have been read. */
+bool fetch_member_awaits_cold_keys(const struct fetch_item *item, const struct shard *s);
 /* Whether a slice that was read goes into the answer; of who reads by offsets all do. */
 bool fetch_is_sent(const struct fetch_item *item, const struct log_read_slice *slice);
 /* Nobody can read what comes next: its delivery has failed, and it is in nobody's way. Where that lasts

@@ -10,6 +10,7 @@
 #include "drmqd/core/service/excerpts.h"
 #include "drmqd/core/service/fetch-internal.h"
 #include "drmqd/core/service/service.h"
+#include "state/groups/group-keys.h"
 
 /* A span is read if the member's next run begins within about this many bytes. A read of its own would scan
  * nearly as much, from the nearest point of the index. */
@@ -187,6 +188,18 @@ void fetch_member_await_cold(struct fetch *f, struct fetch_item *item) {
 
         if (l)
                 coordinator_extend_unsent(s->coordinator, l->member);
+}
+
+bool fetch_member_awaits_cold_keys(const struct fetch_item *item, const struct shard *s) {
+        const struct group *g = groups_find_id(&s->state->groups, item->group_id);
+
+        if (!g || !g->keys || g->n_leased > 0 || (item->why_paused && item->why_paused[0]))
+                return false;
+        for (unsigned level = 0; level < PRIORITY_LEVELS; level++)
+                if (group_keys_n_wanted(g, level) > 0 &&
+                    offsets_next(group_keys_unread(g, level), 0) < g->partition->cold.local_offset)
+                        return true;
+        return false;
 }
 
 void fetch_member_on_damage(struct fetch *f, struct fetch_item *item) {

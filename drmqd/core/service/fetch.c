@@ -858,7 +858,11 @@ static void fetch_read(struct fetch *f) {
                 if (!(f->member != 0 ? fetch_member_item_check(f, item, &s, &limit)
                                      : fetch_item_check(f, item, &s, &limit)) ||
                     fetch_skip_dead(f, item, s, &limit)) {
-                        fetch_pass(f);
+                        if (f->member != 0 && item->error == DRMQ_ERROR_NONE &&
+                            fetch_member_awaits_cold_keys(item, s))
+                                fetch_pass_cold(f, -EREMOTE);
+                        else
+                                fetch_pass(f);
                         continue;
                 }
                 if (fetch_member_read_cached(f, item, max_bytes)) {
