@@ -8,6 +8,7 @@
 #include "base/logging.h"
 #include "base/text/plural.h"
 #include "cli/connect.h"
+#include "cli/mirror-of.h"
 
 struct promoter {
         pthread_t thread;
@@ -29,6 +30,8 @@ static int promote(struct promoter *p, size_t first, size_t n) {
         for (size_t i = 0; r == 0 && i < n; i++)
                 if (results[i].text[0])
                         log_error("Cannot promote topic %s: %s", results[i].topic, results[i].text);
+        if (r > 0)
+                mirror_warn_of_schedules(p->client, p->names + first, n);
         return r > 0 ? 0 : -EBUSY;
 }
 

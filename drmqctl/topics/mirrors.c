@@ -6,6 +6,7 @@
 #include "base/logging.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
+#include "cli/mirror-of.h"
 #include "state/groups/dead-letter.h"
 #include "drmqctl/view.h"
 
@@ -143,6 +144,8 @@ static int promote_some(const struct view *v, char **topics, size_t n, struct ou
                 else if (p->text[0])
                         log_error("Cannot promote topic %s. %s", p->topic, p->text);
         }
+        if (r > 0)
+                mirror_warn_of_schedules(v->client, (const char *const *) topics, n);
         return r;
 }
 

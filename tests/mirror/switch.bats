@@ -232,6 +232,18 @@ has_fired() { [ "$(fired "$1")" -gt "$2" ]; }
         wait_until has_fired b "$(fired a)"
 }
 
+@test "a promotion names the schedules to pause in the source, and the switch back resumes them" {
+        a drmqctl topics create "$topic"
+        a drmqctl schedules add "$topic" "$topic" --every 30d
+        mirror --promote
+        expect 0
+        says "Run there: drmqctl schedules pause $topic"
+        a drmqctl schedules pause "$topic"
+        a drmq-mirror --from "drmq://$B" --topics "$topic" --groups '*' --adopt -e
+        a drmqctl mirrors promote --force "$topic" 2>warnings
+        grep "Run there: drmqctl schedules pause $topic" warnings
+}
+
 @test "a promotion includes the topics and dead-letter topics that have just appeared" {
         a drmq-send "$topic" bad
         follow
