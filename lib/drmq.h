@@ -899,6 +899,7 @@ struct drmq_cold_shard {
         uint64_t n_errors;
         const char *failure; /* NULL: the last attempts succeeded */
         bool is_flushing;
+        bool is_unconditional; /* the store was found to lack conditional writes */
 };
 struct drmq_cold_topic {
         const char *name;

@@ -126,6 +126,9 @@ static int show(const struct view *v, bool fails_with_cluster) {
         if (r < 0 || !fails_with_cluster)
                 return r;
         log_failures(info);
+        if (sum.all.is_unconditional)
+                log_warning(
+                        "The store has no conditional writes, so a second writer is detected only if its listings are up to date");
         return sum.all.failure ? EXIT_FAILED : 0;
 }
 

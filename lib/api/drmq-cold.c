@@ -39,6 +39,7 @@ static struct drmq_cold_shard keep_shard(struct report *x, const Drmq__Proto__Co
                 .n_errors = s->n_errors,
                 .failure = keep_text(x, s->failure),
                 .is_flushing = s->is_flushing,
+                .is_unconditional = s->is_unconditional,
         };
 }
 

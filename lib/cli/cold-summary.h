@@ -33,6 +33,7 @@ static inline struct cold_summary cold_summarize(const struct drmq_cold_info *in
                 all->n_errors += s->n_errors;
                 all->lag_usec = MAX(all->lag_usec, s->lag_usec);
                 all->is_flushing |= s->is_flushing;
+                all->is_unconditional |= s->is_unconditional;
                 if (!all->failure)
                         all->failure =
                                 s->leader_node_id == 0 ? "a shard has no leader" : s->failure;

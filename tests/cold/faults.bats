@@ -130,3 +130,15 @@ survives_each_fault() { # MODES COMMAND...
         expect 1
         says 'must be auto, path or virtual'
 }
+
+@test "cold status warns of a store without conditional writes" {
+        start
+        fill
+        drmqctl cold status 2>warnings
+        [ ! -s warnings ]
+        touch unconditional
+        send_lines events 101 110
+        flush
+        drmqctl cold status 2>warnings
+        grep 'has no conditional writes' warnings
+}

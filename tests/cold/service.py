@@ -4,6 +4,7 @@
 Like a bucket with Object Lock, it rejects an upload without a checksum. It uses these files in its working directory:
 "port" gets its port, "requests" a line for each request, and "fault" may hold a mode and a regular expression. A
 request whose line matches the expression fails in that mode. A line begins with its own number in the file.
+If "unconditional" exists, the service ignores If-None-Match.
 """
 import base64
 import hashlib
@@ -74,7 +75,7 @@ class Handler(BaseHTTPRequestHandler):
             return listing(query)
         if query.keys() & {"uploads", "uploadId"}:
             return multipart(self.command, key, query, body)
-        if self.headers["If-None-Match"] and key in objects:
+        if self.headers["If-None-Match"] and key in objects and not Path("unconditional").exists():
             return error(412, "PreconditionFailed")
         if self.command == "PUT":
             objects[key] = body

@@ -177,6 +177,7 @@ static void report_shard(struct draft *d,
         row->n_errors = t->n_errors;
         row->failure = t->error;
         row->is_flushing = t->is_flushing || cleaner.is_cleaning;
+        row->is_unconditional = t->is_unconditional;
 }
 
 int cold_status_new(const struct broker *b,
