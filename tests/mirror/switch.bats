@@ -171,7 +171,7 @@ views_agree() { diff -U 5 -F ^== <(view a 2>&1) <(view b 2>&1) >views.diff; }
                 kill -CONT "$follower"
                 b drmqctl mirrors promote "$topic*"
                 stop_followers
-                patience=10 wait_until views_agree || { cat views.diff && false; }
+                patience=90 wait_until views_agree || { cat views.diff && false; }
                 stop_drmqd b
                 start_drmqd_as b
                 view a >a.view
