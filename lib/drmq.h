@@ -1099,6 +1099,21 @@ int drmq_acl_list(drmq_client *c, const char *user, const struct drmq_rule **ret
 int drmq_acl_allow(drmq_client *c, const char *user, const struct drmq_rule *rules, size_t n);
 int drmq_acl_revoke(drmq_client *c, const char *user, const struct drmq_rule *rules, size_t n);
 
+/* An ACL as in Kafka. See drmq_access(3). No field may be NULL. */
+struct drmq_acl {
+        const char *principal, *host, *resource, *name, *pattern_type, *operation, *permission;
+};
+struct drmq_permissions {
+        const struct drmq_rule *rules;
+        const struct drmq_acl *acls;
+        size_t n_rules, n_acls;
+};
+/* Lists rules and ACLs. drmq_acl_list() fails if there are ACLs, because it cannot show them. */
+int drmq_permissions_list(drmq_client *c, const char *user, struct drmq_permissions *ret);
+/* All ACLs are changed, or none. Removing one that does not exist is -ENOENT. */
+int drmq_acl_add(drmq_client *c, const struct drmq_acl *acls, size_t n);
+int drmq_acl_remove(drmq_client *c, const struct drmq_acl *acls, size_t n);
+
 struct drmq_token_info {
         uint64_t id;
         const char *user, *label;

@@ -40,12 +40,39 @@ add_rule(json_t *rules, enum drmq_resource resource, const char *pattern, unsign
                                                rights_json(rights)));
 }
 
+/* The dashboard only disables buttons with these, so they may promise more than a node permits. */
+static void add_acl(json_t *rules, const struct drmq_acl *a) {
+        static const char *const resources[] = { "topic", "group", "transactional-id" };
+        static const struct {
+                const char *operation;
+                unsigned rights;
+        } table[] = {
+                { "all", DRMQ_RIGHT_READ | DRMQ_RIGHT_WRITE | DRMQ_RIGHT_MANAGE },
+                { "read", DRMQ_RIGHT_READ },
+                { "write", DRMQ_RIGHT_WRITE },
+                { "create", DRMQ_RIGHT_MANAGE },
+                { "delete", DRMQ_RIGHT_MANAGE },
+                { "alter", DRMQ_RIGHT_MANAGE },
+                { "alter-configs", DRMQ_RIGHT_MANAGE },
+        };
+        json_auto_t *pattern =
+                json_sprintf("%s%s", a->name, streq(a->pattern_type, "prefixed") ? "*" : "");
+
+        if (!pattern || !streq(a->permission, "allow"))
+                return;
+        for (unsigned i = 0; i < ELEMENTSOF(resources); i++)
+                for (size_t k = 0; k < ELEMENTSOF(table); k++)
+                        if (streq(a->resource, resources[i]) &&
+                            streq(a->operation, table[k].operation))
+                                add_rule(rules, i, json_string_value(pattern), table[k].rights);
+}
+
 /* Lists what the caller may do, including what its role implies. This invalidates @caller. */
 static int list_rules(drmq_client *c, const struct drmq_caller_info *caller, json_t *rules) {
         const unsigned data = DRMQ_RIGHT_READ | DRMQ_RIGHT_WRITE;
         const bool is_admin = caller->role == DRMQ_ROLE_ADMIN;
-        const struct drmq_rule *own;
-        size_t n = 0;
+        json_auto_t *name = json_string(caller->name);
+        struct drmq_permissions own = {};
         int r;
 
         if (caller->token_right != 0) {
@@ -57,9 +84,11 @@ static int list_rules(drmq_client *c, const struct drmq_caller_info *caller, jso
                         add_rule(rules, i, "*", is_admin ? data | DRMQ_RIGHT_MANAGE : data);
                 return 0;
         }
-        r = drmq_acl_list(c, NULL, &own, &n);
-        for (size_t i = 0; r >= 0 && i < n; i++)
-                add_rule(rules, own[i].resource, own[i].pattern, own[i].rights);
+        r = drmq_permissions_list(c, json_string_value(name), &own);
+        for (size_t i = 0; i < own.n_rules; i++)
+                add_rule(rules, own.rules[i].resource, own.rules[i].pattern, own.rules[i].rights);
+        for (size_t i = 0; i < own.n_acls; i++)
+                add_acl(rules, own.acls + i);
         return r == -EPERM ? 0 : r; /* the metrics token is not a user */
 }
 

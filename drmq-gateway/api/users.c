@@ -141,19 +141,60 @@ static json_t *rule_to_json(const struct drmq_rule *rule) {
         /* clang-format on */
 }
 
+static json_t *acl_to_json(const struct drmq_acl *a) {
+        /* clang-format off */
+        return json_pack("{so so so so so so so}",
+                         "principal", json_lossy_string(a->principal),
+                         "host", json_lossy_string(a->host),
+                         "resource", json_lossy_string(a->resource),
+                         "name", json_lossy_string(a->name),
+                         "pattern_type", json_lossy_string(a->pattern_type),
+                         "operation", json_lossy_string(a->operation),
+                         "permission", json_lossy_string(a->permission));
+        /* clang-format on */
+}
+
 static int list_rules(struct http_request *q, drmq_client *c) {
-        json_auto_t *list = json_array();
-        const struct drmq_rule *rules;
-        size_t n = 0;
+        json_auto_t *list = json_array(), *acls = json_array();
+        struct drmq_permissions all = {};
         int r;
 
-        r = http_query_allow(q, "user") ?: drmq_acl_list(c, http_query(q, "user"), &rules, &n);
+        r = http_query_allow(q, "user") ?: drmq_permissions_list(c, http_query(q, "user"), &all);
         if (r < 0)
                 return r;
-        for (size_t i = 0; i < n; i++)
-                if (json_array_append_new(list, rule_to_json(rules + i)) < 0)
+        for (size_t i = 0; i < all.n_rules; i++)
+                if (json_array_append_new(list, rule_to_json(all.rules + i)) < 0)
                         return http_fail_errno(q, -ENOMEM, NULL);
-        return http_reply_json(q, 200, json_pack("{sO}", "rules", list));
+        for (size_t i = 0; i < all.n_acls; i++)
+                if (json_array_append_new(acls, acl_to_json(all.acls + i)) < 0)
+                        return http_fail_errno(q, -ENOMEM, NULL);
+        return http_reply_json(
+                q, 200, json_pack("{sO sO*}", "rules", list, "acls", all.n_acls > 0 ? acls : NULL));
+}
+
+/* The node rejects an empty field. */
+static int change_acl(struct http_request *q, drmq_client *c, bool adds) {
+        struct drmq_acl a = { "", "", "", "", "", "", "" };
+
+        if (http_query_allow(q, "") < 0 ||
+            http_json(q, "principal host resource name pattern_type operation permission") < 0 ||
+            http_json_text(q, "principal", &a.principal) < 0 ||
+            http_json_text(q, "host", &a.host) < 0 ||
+            http_json_text(q, "resource", &a.resource) < 0 ||
+            http_json_text(q, "name", &a.name) < 0 ||
+            http_json_text(q, "pattern_type", &a.pattern_type) < 0 ||
+            http_json_text(q, "operation", &a.operation) < 0 ||
+            http_json_text(q, "permission", &a.permission) < 0)
+                return -EINVAL;
+        return http_reply_done(q, (adds ? drmq_acl_add : drmq_acl_remove)(c, &a, 1));
+}
+
+static int add_acl(struct http_request *q, drmq_client *c) {
+        return change_acl(q, c, /* adds= */ true);
+}
+
+static int remove_acl(struct http_request *q, drmq_client *c) {
+        return change_acl(q, c, /* adds= */ false);
 }
 
 static int read_rule(struct http_request *q, struct drmq_rule *rule) {
@@ -201,6 +242,8 @@ static const struct route routes[] = {
         { "PATCH", "/users/{user}", .work = change_user },
         { "DELETE", "/users/{user}", .work = remove_user },
         { "GET", "/rules", .work = list_rules },
+        { "POST", "/acls/add", .work = add_acl },
+        { "POST", "/acls/remove", .work = remove_acl },
         { "POST", "/users/{user}/rules/allow", .work = allow },
         { "POST", "/users/{user}/rules/revoke", .work = revoke_rule },
         {},

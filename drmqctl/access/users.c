@@ -13,6 +13,7 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/prompt.h"
+#include "drmqctl/access/acls.h"
 #include "drmqctl/view.h"
 
 static bool arg_if_not_exists;
@@ -295,18 +296,22 @@ static int acl_list(char **args, size_t n_args, void *userdata) {
                 { "RESOURCE", "resource", OUTPUT_TEXT },
                 { "PATTERN", "pattern", OUTPUT_TEXT },
                 { "RIGHTS", "rights", OUTPUT_TEXT },
+                /* Only if there are ACLs */
+                { "HOST", "host", OUTPUT_TEXT },
+                { "TYPE", "type", OUTPUT_TEXT },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
-        const struct drmq_rule *rules;
-        size_t n;
-        const int r = drmq_acl_list(v->client, n_args > 0 ? args[0] : NULL, &rules, &n);
+        struct drmq_permissions all = {};
+        const int r = drmq_permissions_list(v->client, n_args > 0 ? args[0] : NULL, &all);
+        const struct drmq_rule *rules = all.rules;
 
         if (r < 0)
                 return connect_error(v->client, r, "Cannot list the permissions");
-        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+        if (output_new(columns, ELEMENTSOF(columns) - (all.n_acls > 0 ? 0 : 2), OUTPUT_ROWS, &o) <
+            0)
                 return log_oom();
-        for (size_t i = 0; i < n; i++) {
+        for (size_t i = 0; i < all.n_rules; i++) {
                 output_text(o, rules[i].user);
                 output_text(o,
                             rules[i].resource == DRMQ_RESOURCE_TOPIC   ? "topic"
@@ -314,7 +319,13 @@ static int acl_list(char **args, size_t n_args, void *userdata) {
                                                                        : "transactional-id");
                 output_text(o, rules[i].pattern);
                 output_rights(o, rules[i].rights);
+                if (all.n_acls > 0) {
+                        output_text(o, "*");
+                        output_text(o, "rule");
+                }
         }
+        for (size_t i = 0; i < all.n_acls; i++)
+                output_acl(o, all.acls + i);
         return show(v, o);
 }
 
@@ -591,6 +602,22 @@ const struct verb users_verbs[] = {
                   "The pattern must be the one that acl list shows. The user's connections are closed, and its clients reconnect.",
           .completes = "USER read|write|manage|all",
           .options = acl_options },
+        { "acl add",
+          "USER EFFECT OPS",
+          "add Kafka-style ACLs, which can deny",
+          acl_add,
+          .example = "acl add billing deny read,write --topic 'secret*'",
+          .details =
+                  "USER may be * or a certificate's subject. EFFECT is allow or deny. OPS is a list of read, write, create, delete, alter, describe, describe-configs and alter-configs, or all. ACLs do not restrict administrators.",
+          .completes = "USER allow|deny read|write|all",
+          .options = acl_entry_options },
+        { "acl remove",
+          "USER EFFECT OPS",
+          "remove ACLs",
+          acl_remove,
+          .example = "acl remove billing deny write --topic 'secret*'",
+          .completes = "USER allow|deny read|write|all",
+          .options = acl_entry_options },
         { "tokens list", "[USER]", "list bearer tokens", tokens_list, .example = "tokens list" },
         { "tokens create",
           "USER",

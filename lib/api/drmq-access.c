@@ -128,6 +128,48 @@ drmq_acl_revoke(drmq_client *c, const char *user, const struct drmq_rule *rules,
         return change_rules(c, CHANGE(REVOKE), user, rules, n);
 }
 
+static int
+change_acls(drmq_client *c, Drmq__Proto__AccessChange what, const struct drmq_acl *acls, size_t n) {
+        Drmq__Proto__AccessChangeRequest q = DRMQ__PROTO__ACCESS_CHANGE_REQUEST__INIT;
+        _cleanup_(mem_freep) Drmq__Proto__AccessAcl *rows = NULL, **pointers = NULL;
+        int r;
+
+        assert_return(c && acls && n > 0, -EINVAL);
+
+        rows = new (Drmq__Proto__AccessAcl, n);
+        pointers = new (Drmq__Proto__AccessAcl *, n);
+        if (!rows || !pointers)
+                return client_no_memory(c);
+        for (size_t i = 0; i < n; i++) {
+                drmq__proto__access_acl__init(rows + i);
+                rows[i].principal = (char *) acls[i].principal;
+                rows[i].host = (char *) acls[i].host;
+                rows[i].resource = (char *) acls[i].resource;
+                rows[i].name = (char *) acls[i].name;
+                rows[i].pattern_type = (char *) acls[i].pattern_type;
+                rows[i].operation = (char *) acls[i].operation;
+                rows[i].permission = (char *) acls[i].permission;
+                pointers[i] = rows + i;
+        }
+        q.acl = pointers;
+        q.n_acl = n;
+        r = change(c, what, "", &q);
+        /* An older node rejects the empty user name. */
+        if (r < 0 && c->error_code == DRMQ_ERROR_INVALID_NAME) {
+                client_say(c, "the node does not support ACLs; upgrade it");
+                return -EOPNOTSUPP;
+        }
+        return r;
+}
+
+_public_ int drmq_acl_add(drmq_client *c, const struct drmq_acl *acls, size_t n) {
+        return change_acls(c, CHANGE(ACL_ADD), acls, n);
+}
+
+_public_ int drmq_acl_remove(drmq_client *c, const struct drmq_acl *acls, size_t n) {
+        return change_acls(c, CHANGE(ACL_REMOVE), acls, n);
+}
+
 /* Completes and sends the request for a token or a key. */
 static int create(drmq_client *c,
                   Drmq__Proto__AccessChangeRequest *q,
@@ -235,6 +277,8 @@ struct listing {
         struct drmq_caller_info *caller;
         struct drmq_user_info *users;
         struct drmq_rule *rules;
+        struct drmq_acl *acls;
+        size_t n_acls;
         struct drmq_token_info *tokens;
         struct drmq_token_limit *limits;
         size_t n_users, n_rules, n_tokens;
@@ -272,7 +316,8 @@ static int on_list(int r, const ProtobufCMessage *answer, void *userdata) {
         l->rules = client_keep(l->client, m->n_rule * sizeof(*l->rules));
         l->tokens = client_keep(l->client, m->n_token * sizeof(*l->tokens));
         l->limits = client_keep(l->client, m->n_token * sizeof(*l->limits));
-        if (!l->caller || !l->users || !l->rules || !l->tokens || !l->limits)
+        l->acls = client_keep(l->client, m->n_acl * sizeof(*l->acls));
+        if (!l->caller || !l->acls || !l->users || !l->rules || !l->tokens || !l->limits)
                 return client_no_memory(l->client);
 
         *l->caller = (struct drmq_caller_info){
@@ -293,6 +338,16 @@ static int on_list(int r, const ProtobufCMessage *answer, void *userdata) {
         l->has_keys = m->n_token > 0 && m->token[0]->is_key;
         for (size_t i = 0; i < m->n_user; i++)
                 take_user(l, m->user[i]);
+        for (size_t i = 0; i < m->n_acl; i++)
+                l->acls[l->n_acls++] = (struct drmq_acl){
+                        .principal = keep(l, m->acl[i]->principal),
+                        .host = keep(l, m->acl[i]->host),
+                        .resource = keep(l, m->acl[i]->resource),
+                        .name = keep(l, m->acl[i]->name),
+                        .pattern_type = keep(l, m->acl[i]->pattern_type),
+                        .operation = keep(l, m->acl[i]->operation),
+                        .permission = keep(l, m->acl[i]->permission),
+                };
         for (size_t i = 0; i < m->n_rule; i++)
                 l->rules[l->n_rules++] = (struct drmq_rule){
                         .user = keep(l, m->rule[i]->user),
@@ -321,6 +376,7 @@ list(drmq_client *c, Drmq__Proto__AccessList what, const char *user, struct list
         *ret = (struct listing){ .client = c };
         q.list = what;
         q.knows_transactions = true;
+        q.knows_acls = true;
         q.user = (char *) (user ?: "");
         return explain(c,
                        client_call(c,
@@ -370,9 +426,27 @@ drmq_acl_list(drmq_client *c, const char *user, const struct drmq_rule **ret, si
         r = list(c, LIST(RULES), user, &l);
         if (r < 0)
                 return r;
+        if (l.n_acls > 0) {
+                client_say(
+                        c,
+                        "some permissions are ACLs, which only drmq_permissions_list() can show");
+                return -EINVAL;
+        }
         *ret = l.rules;
         *ret_n = l.n_rules;
         return 0;
+}
+
+_public_ int drmq_permissions_list(drmq_client *c, const char *user, struct drmq_permissions *ret) {
+        struct listing l;
+        int r;
+
+        assert_return(c && ret, -EINVAL);
+
+        r = list(c, LIST(RULES), user, &l);
+        if (r >= 0)
+                *ret = (struct drmq_permissions){ l.rules, l.acls, l.n_rules, l.n_acls };
+        return r;
 }
 
 _public_ int drmq_tokens_list(drmq_client *c,

@@ -35,7 +35,7 @@ struct tls_conn {
         uint8_t *out;
         size_t n_out, n_out_allocated, n_sent;
         char *text;
-        char *certificate_name;
+        char *certificate_name, *certificate_subject;
         uint8_t binding[IO_BINDING_BYTES];
 };
 
@@ -181,6 +181,7 @@ struct tls_conn *tls_conn_free(struct tls_conn *t) {
         mem_free(t->out);
         mem_free(t->text);
         mem_free(t->certificate_name);
+        mem_free(t->certificate_subject);
         return mem_free(t);
 }
 
@@ -448,11 +449,29 @@ static char *common_name(const X509 *x) {
         return name;
 }
 
+/* As in RFC 2253, with UTF-8 unescaped as in Kafka. Returns NULL without memory. */
+static char *subject_text(const X509 *x) {
+        BIO *b = BIO_new(BIO_s_mem());
+        char *text = NULL, *data;
+
+        if (b &&
+            X509_NAME_print_ex(
+                    b, X509_get_subject_name(x), 0, XN_FLAG_RFC2253 & ~ASN1_STRFLGS_ESC_MSB) >= 0 &&
+            BIO_write(b, "", 1) == 1 && BIO_get_mem_data(b, &data) > 0)
+                text = mem_strdup(data);
+        BIO_free(b);
+        return text;
+}
+
 static int establish(struct tls_conn *t) {
         const X509 *x = SSL_get0_peer_certificate(t->ssl);
 
-        if (t->role == TLS_SERVER && x && SSL_get_verify_result(t->ssl) == X509_V_OK)
+        if (t->role == TLS_SERVER && x && SSL_get_verify_result(t->ssl) == X509_V_OK) {
                 t->certificate_name = common_name(x) ?: mem_strdup("");
+                t->certificate_subject = subject_text(x);
+                if (!t->certificate_subject)
+                        return fail(t, -ENOMEM, "out of memory");
+        }
         if (t->role == TLS_NODE && SSL_export_keying_material(t->ssl,
                                                               t->binding,
                                                               sizeof(t->binding),
@@ -493,5 +512,6 @@ int tls_conn_handshake(struct tls_conn *t, int fd) {
 void tls_conn_describe(const struct tls_conn *t, struct io_stream *s) {
         s->is_encrypted = true;
         s->certificate_name = t->certificate_name;
+        s->certificate_subject = t->certificate_subject;
         s->binding = t->role == TLS_NODE ? t->binding : NULL;
 }

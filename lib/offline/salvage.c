@@ -352,7 +352,8 @@ static int append_shards(struct writer_log *l, const struct state *topics) {
 static int append_feature_level(struct writer_log *l, const struct state *topics) {
         const uint64_t level =
                 MAX(topics->cluster.feature_level,
-                    access_keys_are_used(topics)      ? (uint64_t) FEATURE_LEVEL_ACCESS_KEYS
+                    acls_are_used(topics)             ? (uint64_t) FEATURE_LEVEL_ACLS
+                    : access_keys_are_used(topics)    ? (uint64_t) FEATURE_LEVEL_ACCESS_KEYS
                     : limited_tokens_are_used(topics) ? (uint64_t) FEATURE_LEVEL_LIMITED_TOKENS
                     : access_is_used(topics)          ? (uint64_t) FEATURE_LEVEL_ACCESS
                                                       : 0);
@@ -403,6 +404,15 @@ static int append_access(struct salvage *s, struct writer_log *l, const struct s
                 if (r < 0)
                         return r;
                 s->sums.n_users++;
+        }
+        MAP_FOREACH(&topics->access.acls.entries, n) {
+                const int r = w.size < ACCESS_BYTES
+                                      ? 0
+                                      : writer_log_append_admin(l, &w, /* time_ms= */ 0);
+
+                if (r < 0)
+                        return r;
+                acl_write(&w, CONTAINER_OF(n, struct acl_entry, node), /* adds= */ true);
         }
         MAP_FOREACH(&topics->cluster.settings, n) {
                 const struct cluster_setting *setting =

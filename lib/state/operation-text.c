@@ -161,6 +161,8 @@ int text_of_access(struct operation_text *t, struct operation *op) {
                 [ACCESS_OP_USER] = "set user",
                 [ACCESS_OP_USER_REMOVE] = "remove user",
                 [ACCESS_OP_RULE] = "set a permission of user",
+                [ACCESS_OP_ACL] = "add an ACL of",
+                [ACCESS_OP_ACL_REMOVE] = "remove an ACL of",
                 [ACCESS_OP_TOKEN] = "create a token of user",
                 [ACCESS_OP_KEY] = "create an access key of user",
                 [ACCESS_OP_TOKEN_LIMITED] = "create a limited token of user",
@@ -177,7 +179,7 @@ int text_of_access(struct operation_text *t, struct operation *op) {
                 return r;
         if (kind == ACCESS_OP_TOKEN_REMOVE)
                 return put(t, "revoke token %016" PRIx64, byte_reader_le64(&head));
-        op->name = byte_reader_string(&head, USER_NAME_MAX);
+        op->name = byte_reader_string(&head, ACL_TEXT_MAX);
         return op->name ? put(t, "%s %s", what[kind], op->name) : -ENOMEM;
 }
 

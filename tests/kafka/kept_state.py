@@ -298,6 +298,7 @@ def source_times(t: str) -> Probe:
 
 @kind
 def users(t: str) -> Probe:
+    sh("drmqctl acl add ann deny read --topic hidden")
     sh(f"drmqctl users add ann --no-password; drmqctl acl allow ann read --topic {t}")
     sh(f"drmqctl acl allow ann write --transactional-id bank; drmqctl tokens create ann --read {t} --label report")
     sh("drmqctl quota set ann --connections 123")

@@ -159,9 +159,7 @@ ACCEPTED = {
         value("ShareGroupDescribe", "stable", "ClientHost", r"'/127\.0\.0\.1'", "''"),
         value("ShareFetch", "close", r"Responses\[id of t\]", "absent", "present"),
     ],
-    "ACLs and quotas": [
-        error("CreateAcls|AlterClientQuotas", "no equivalent: .*", 0, 42),
-        missing("DescribeAcls", "implied", r"Acls\[\]'+"),
-        value("Metadata|DescribeTopicPartitions", "(all, )?as a user", "TopicAuthorizedOperations", 264, 1288),
+    "Quotas": [
+        error("AlterClientQuotas", "no equivalent: .*", 0, 42),
     ],
 }

@@ -64,9 +64,8 @@ kafka_transactions() {
 @test "an ACL never grants more than it says, and deleting one takes the right away" {
         start_node
         add_user ann
-        allow ann orders 6 '.ErrorCode == 42 and (.ErrorMessage | test("together"))'
         allow ann orders '4, 5, 8'
-        [ "$(drmqctl acl list --json | jq -r '[.. | strings] | join(" ")')" = 'ann topic orders* write' ]
+        [ "$(drmqctl acl list --json | jq -sr 'flatten | map(.rights) | join(" ")')" = 'write create describe' ]
         as ann drmq-send orders.eu one
         denied ann manage drmqctl topics delete orders.eu --yes
 
@@ -77,9 +76,17 @@ kafka_transactions() {
                 "HostFilter":null,"Operation":1,"PermissionType":1}' '.Resources[0].ResourceName == "a*b"'
         ask DeleteAcls 3 '{"Filters":[{"ResourceTypeFilter":1,"ResourceNameFilter":null,"PatternTypeFilter":1,
                 "PrincipalFilter":null,"HostFilter":null,"Operation":6,"PermissionType":1}]}' \
-                '[.FilterResults[0].MatchingAcls[].Operation] == [5, 6, 7, 11]'
+                '[.FilterResults[0].MatchingAcls[].Operation] == [6]'
         denied ann manage drmqctl topics delete orders.us --yes
         as ann drmq-send orders.us two
+
+        drmqctl acl allow ann all --topic 'orders*'
+        allow ann orders 3
+        ask DeleteAcls 3 '{"Filters":[{"ResourceTypeFilter":1,"ResourceNameFilter":null,"PatternTypeFilter":1,
+                "PrincipalFilter":null,"HostFilter":null,"Operation":2,"PermissionType":1}]}' \
+                '[.FilterResults[0].MatchingAcls[] | .Operation, .ErrorCode] == [2, 0]'
+        denied ann manage drmqctl topics delete orders.us --yes
+        [ "$(as ann drmq-recv orders.us -e)" = two ]
 }
 
 @test "a credential replaces a password and the other way round, and survives restore and salvage" {

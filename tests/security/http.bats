@@ -69,6 +69,8 @@ GET /tokens 200 200
 POST /users/{user}/tokens 403 201
 POST /users/{user} 403 403
 PATCH /users/{user} 403 403 {"role":"admin"}
+POST /acls/add 403 403 {}
+POST /acls/remove 403 403 {}
 POST /users/{user}/rules/allow 403 403 {"resource":"topic","pattern":"*","rights":["read"]}
 POST /users/{user}/rules/revoke 403 403 {"resource":"topic","pattern":"*","rights":["read"]}
 DELETE /users/{user} 403 403

@@ -142,3 +142,22 @@ opens_with_features() {
         tar -xzf "$BATS_TEST_DIRNAME/../golden/limited-tokens/killed.tar.gz"
         run ! old drmqctl log salvage data --to copy
 }
+
+@test "an ACL needs level 9, and the release neither hides nor drops one" {
+        old start_drmqd_as "$node"
+        run ! drmqctl acl add ann deny read --topic orders
+        [[ $output == *'does not support ACLs'* ]]
+        stop_drmqd "$node"
+        start_drmqd_as "$node" --set cluster.feature_level="$release_level"
+        run ! drmqctl acl add ann deny read --topic orders
+        [[ $output == *'need feature level 9'* ]]
+        stop_drmqd "$node"
+        start_drmqd_as "$node"
+        wait_until drmqctl acl add ann deny read --topic orders
+        run ! old drmqctl acl list
+        [[ $output == *'cannot show'* ]]
+        stop_drmqd "$node"
+
+        tar -xzf "$BATS_TEST_DIRNAME/../golden/acls/killed.tar.gz"
+        run ! old drmqctl log salvage data --to copy
+}

@@ -13,7 +13,11 @@ await scenario("access", async (page) => {
   await go("access/rules");
   await act(page, page, "Grant", { User: "anna", Pattern: "orders*" });
   await shows(region(page, "Rules"), /anna\s+topic\s+orders\*\s+read/);
+  await act(page, page, "Add ACL", { Principal: "User:CN=x,O=y", Name: "signed" });
+  await shows(region(page, "ACLs"), /User:CN=x,O=y\s+allow\s+read\s+topic\s+signed/);
   await fitsPhone(page, "rules");
+  await act(page, region(page, "ACLs"), "Remove");
+  await shows(region(page, "ACLs"), /No ACLs/);
   await go("access/tokens");
   await act(page, page, "Create token", { User: "anna", Label: "<b>ci</b>" });
   await shows(region(page, "Tokens"), /<b>ci<\/b>/);

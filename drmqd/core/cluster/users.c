@@ -8,6 +8,7 @@
 #include "auth/token.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
+#include "drmqd/core/cluster/acl-change.h"
 #include "drmqd/core/cluster/birth-record.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/route.h"
@@ -151,12 +152,13 @@ static enum drmq_error change_rules(const struct change *c) {
                 after = allows ? before | rule->rights : before & ~rule->rights;
                 /* A revocation that does nothing is probably a mistake that leaves a right in place. */
                 if (!allows && after == before)
-                        return reject(c,
-                                      DRMQ_ERROR_UNKNOWN_USER,
-                                      "User %s has no such rule for \"%s\". The pattern must be "
-                                      "written exactly as in drmqctl acl list",
-                                      c->q->user,
-                                      rule->pattern);
+                        return reject(
+                                c,
+                                DRMQ_ERROR_UNKNOWN_USER,
+                                "User %s has no such rule for \"%s\". The pattern must be "
+                                "written exactly as in drmqctl acl list. For an ACL, use acl remove",
+                                c->q->user,
+                                rule->pattern);
                 n_rules += !old;
                 if (n_rules > ACCESS_RULES_MAX || i >= ACCESS_RULES_MAX)
                         return reject(c,
@@ -171,7 +173,9 @@ static enum drmq_error change_rules(const struct change *c) {
 
 static enum drmq_error validate_limit(const struct change *c) {
         const Drmq__Proto__AccessChangeRequest *q = c->q;
-        const struct grants grants = user_grants(c->user);
+        struct grants grants = user_grants(c->user);
+
+        grants_add_acls(&grants, &c->state->acls, (struct acl_client){ .user = c->user->name });
 
         if (broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_LIMITED_TOKENS)
                 return reject(c,
@@ -272,6 +276,13 @@ enum drmq_error users_validate_change(struct broker *b,
         };
 
         text[0] = '\0';
+        if (acl_is_change(q)) {
+                const char *problem = NULL;
+                const enum drmq_error code =
+                        acl_validate_change(broker_metadata_state(b), q, w, &problem);
+
+                return code == DRMQ_ERROR_NONE ? code : reject(&c, code, "%s", problem);
+        }
         if (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_REVOKE) {
                 if (!access_find_token(c.state, q->token_id))
                         return reject(&c,
@@ -473,10 +484,36 @@ static bool fill_list(const struct access *state,
         return true;
 }
 
+/* Returns false if the request has failed. */
+static bool list_acls(struct request *r,
+                      const Drmq__Proto__AccessListRequest *q,
+                      const char *only,
+                      struct rows *rows) {
+        const struct map *entries = &auth_state(r->broker)->acls.entries;
+
+        if (!rows_init(rows, entries->n_nodes, sizeof(Drmq__Proto__AccessAcl))) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return false;
+        }
+        MAP_FOREACH(entries, n) {
+                const struct acl_entry *e = CONTAINER_OF(n, struct acl_entry, node);
+
+                if (!only[0] || acl_names_client(e, &(struct acl_client){ .user = only }))
+                        acl_to_message(e, rows_add(rows));
+        }
+        if (rows->n == 0 || q->knows_acls)
+                return true;
+        request_fail(
+                r,
+                DRMQ_ERROR_INVALID_ARGUMENT,
+                "Some permissions are ACLs, which this client cannot show. Use version 0.5.0 or later");
+        return false;
+}
+
 void handle_access_list(struct request *r) {
         Drmq__Proto__AccessListResponse response = DRMQ__PROTO__ACCESS_LIST_RESPONSE__INIT;
         _cleanup_(message_freep) Drmq__Proto__AccessListRequest *q = NULL;
-        _cleanup_(rows_done) struct rows rows = { 0 };
+        _cleanup_(rows_done) struct rows rows = { 0 }, acls = { 0 };
         const struct access *state = auth_state(r->broker);
         char note[CERTIFICATE_NOTE_MAX];
         struct grants grants;
@@ -490,6 +527,15 @@ void handle_access_list(struct request *r) {
 
         grants = conn_grants(r->conn);
         only = grants.role == ROLE_ADMIN ? q->user : r->conn->principal.name;
+        if (q->list == DRMQ__PROTO__ACCESS_LIST__ACCESS_RULES) {
+                if (r->conn->principal.key_expires_ms == 0 &&
+                    grants_cluster_right(&grants, ROLE_ADMIN, RIGHT_DESCRIBE))
+                        only = q->user;
+                if (!list_acls(r, q, only, &acls))
+                        return;
+                response.acl = (void *) acls.pointers;
+                response.n_acl = acls.n;
+        }
         if (q->user[0] && !access_find_user(state, q->user)) {
                 request_fail(r, DRMQ_ERROR_UNKNOWN_USER, "There is no user %.128s", q->user);
                 return;

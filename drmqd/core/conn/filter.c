@@ -66,14 +66,14 @@ void filter_undo(struct filter *f) {
         } while (false)
 
 static bool sees(const struct view *v, enum access_resource resource, const char *name) {
-        return grants_rights(&v->grants, resource, name) != 0;
+        return grants_rights(&v->grants, resource, name) & RIGHT_DESCRIBE;
 }
 
 static bool sees_group_on(const struct view *v, const char *group, uint64_t partition_id) {
         const struct topic_partition *tp = state_topic_partition(v->state, partition_id);
 
         return tp && sees(v, RESOURCE_TOPIC, tp->topic->name) &&
-               grants_group_rights(&v->grants, group, tp->topic->name) != 0;
+               grants_group_rights(&v->grants, group, tp->topic->name) & RIGHT_DESCRIBE;
 }
 
 bool filter_shows_group(struct conn *c, const char *group, uint64_t partition_id) {
@@ -95,7 +95,7 @@ static bool mark_topic(const struct view *v, Drmq__Proto__Topic *t) {
         const unsigned rights = grants_rights(&v->grants, RESOURCE_TOPIC, t->name);
 
         t->is_unreadable = !(rights & RIGHT_READ);
-        return rights != 0;
+        return rights & RIGHT_DESCRIBE;
 }
 
 static void filter_topics(const struct view *v, Drmq__Proto__MetadataResponse *m) {
@@ -174,7 +174,8 @@ static bool sees_label(const struct view *v,
 static bool sees_user(const struct view *v, const char *line, size_t n) {
         char own[USER_NAME_MAX + 16];
 
-        if (!memmem(line, n, "{user=\"", strlen("{user=\"")))
+        if (v->grants.role_rights & RIGHT_DESCRIBE ||
+            !memmem(line, n, "{user=\"", strlen("{user=\"")))
                 return true;
         (void) snprintf(
                 own, sizeof(own), "{user=\"%s\"", v->grants.user ? v->grants.user->name : "");

@@ -106,16 +106,38 @@ static const struct access_user *valid_user(const struct conn *c) {
                        : NULL;
 }
 
+/* Adds what the rights of a rule or a role imply. */
+static unsigned expand(unsigned rights) {
+        if (rights & RIGHT_MANAGE)
+                rights |= RIGHTS_OF_MANAGE;
+        if (rights & (RIGHT_WRITE | RIGHT_MANAGE))
+                rights |= RIGHT_AUTO_CREATE;
+        return rights != 0 ? rights | RIGHT_DESCRIBE | RIGHT_DESCRIBE_CONFIGS : 0;
+}
+
 static struct grants
 grants_of(enum access_role role, unsigned rights, const struct access_user *u) {
-        return (struct grants){
-                .is_admitted = true,
-                .role = role,
-                .rights = role == ROLE_ADMIN                    ? RIGHTS_ALL | RIGHT_DESCRIBE
-                          : role == ROLE_MONITOR || rights != 0 ? rights | RIGHT_DESCRIBE
-                                                                : 0,
-                .user = u,
-        };
+        rights = expand(role == ROLE_ADMIN     ? RIGHTS_ALL
+                        : role == ROLE_MONITOR ? rights | RIGHT_DESCRIBE
+                                               : rights);
+        return (struct grants){ .is_admitted = true,
+                                .role = role,
+                                .rights = rights,
+                                .role_rights = rights,
+                                .user = u };
+}
+
+void grants_add_acls(struct grants *g, const struct acls *acls, struct acl_client client) {
+        if (!g->is_admitted || (g->user ? g->user->role : g->role) == ROLE_ADMIN)
+                return;
+        g->client = client;
+        if (acls->entries.n_nodes == 0)
+                return;
+        g->acls = acls;
+        if (g->rights != 0 &&
+            (acls_name(acls, ACL_DENY, "*") || acls_name(acls, ACL_DENY, client.user) ||
+             acls_name(acls, ACL_DENY, client.subject)))
+                g->rights = 0;
 }
 
 struct grants user_grants(const struct access_user *u) {
@@ -162,7 +184,7 @@ const char *conn_certificate_note(const struct conn *c, char dest[static CERTIFI
         return text_blank_controls(dest);
 }
 
-struct grants conn_grants(struct conn *c) {
+static struct grants grants_without_acls(struct conn *c) {
         const enum anonymous_access anonymous = auth_anonymous(c->broker);
         const struct access_user *u;
 
@@ -192,10 +214,39 @@ struct grants conn_grants(struct conn *c) {
         return (struct grants){ 0 };
 }
 
+struct grants conn_grants(struct conn *c) {
+        const struct access *state = auth_state(c->broker);
+        struct grants g = grants_without_acls(c);
+        struct principal *p = &c->principal;
+        const struct acl_client client = {
+                .user = p->kind == PRINCIPAL_ANONYMOUS ? "ANONYMOUS" : p->name,
+                .subject = c->stream && !p->has_logged_in ? c->stream->certificate_subject : NULL,
+                .address = conn_address(c),
+        };
+
+        if (p->first_version == 0)
+                p->first_version = state->version + 1;
+        /* A certificate needs no user if an ACL names its subject. */
+        if (p->kind == PRINCIPAL_ANONYMOUS && !g.is_admitted &&
+            auth_review(c->broker) != REVIEW_USERS &&
+            acls_name(&state->acls, ACL_ALLOW, client.subject)) {
+                g = grants_of(ROLE_USER, 0, NULL);
+                grants_add_acls(&g,
+                                &state->acls,
+                                (struct acl_client){ client.subject, NULL, client.address });
+        } else if (p->kind != PRINCIPAL_METRICS)
+                grants_add_acls(&g, &state->acls, client);
+        return g;
+}
+
 bool conn_has_lost_rights(struct conn *c) {
         const enum principal_kind kind = c->principal.kind;
         const struct grants g = conn_grants(c);
 
+        if (g.client.user && c->protocol && !streq(c->protocol->name, "kafka") &&
+            acls_revoked_since(
+                    &auth_state(c->broker)->acls, &g.client, c->principal.first_version - 1))
+                return true;
         if (kind == PRINCIPAL_USER)
                 return !g.is_admitted;
         /* It had more rights than the user that its uid or its certificate now stands for. */
@@ -204,38 +255,115 @@ bool conn_has_lost_rights(struct conn *c) {
         return kind == PRINCIPAL_ANONYMOUS && !g.is_admitted && !c->is_restricted;
 }
 
-static unsigned dead_letter_rights(const struct access_user *u, const char *name) {
-        char group[TOPIC_NAME_MAX + 1];
-        const char *topic = dead_letter_split(name, group);
+static const struct {
+        unsigned right;
+        unsigned implied; /* by an allow ACL only */
+        const char *verb;
+} operations[_ACL_OPERATION_MAX] = {
+        [ACL_READ] = { RIGHT_READ, RIGHT_DESCRIBE, "read" },
+        [ACL_WRITE] = { RIGHT_WRITE, RIGHT_DESCRIBE, "write to" },
+        [ACL_CREATE] = { RIGHT_CREATE | RIGHT_AUTO_CREATE, 0, "manage" },
+        [ACL_DELETE] = { RIGHT_DELETE, RIGHT_DESCRIBE, "manage" },
+        [ACL_ALTER] = { RIGHT_ALTER, RIGHT_DESCRIBE, "manage" },
+        [ACL_DESCRIBE] = { RIGHT_DESCRIBE, 0, "describe" },
+        [ACL_CLUSTER_ACTION] = { RIGHT_CLUSTER_ACTION, 0, "manage" },
+        [ACL_DESCRIBE_CONFIGS] = { RIGHT_DESCRIBE_CONFIGS, 0, "describe" },
+        [ACL_ALTER_CONFIGS] = { RIGHT_ALTER_CONFIGS, RIGHT_DESCRIBE_CONFIGS, "manage" },
+        [ACL_IDEMPOTENT_WRITE] = { RIGHT_IDEMPOTENT_WRITE, 0, "write to" },
+};
 
-        if (!topic || !(access_rule_rights(u, RESOURCE_TOPIC, topic) & RIGHT_READ))
-                return 0;
-        return access_rule_rights(u, RESOURCE_GROUP, group) & (RIGHT_READ | RIGHT_MANAGE);
+const char *right_verb(unsigned right) {
+        if (right == RIGHT_AUTO_CREATE)
+                return "create";
+        for (unsigned i = 0; i < _ACL_OPERATION_MAX; i++)
+                if (operations[i].right & right)
+                        return operations[i].verb;
+        return "manage";
+}
+
+unsigned rights_to_operations(unsigned rights) {
+        unsigned found = 0;
+
+        for (unsigned i = 0; i < _ACL_OPERATION_MAX; i++)
+                if (operations[i].right & rights & ~(unsigned) RIGHT_AUTO_CREATE)
+                        found |= 1u << i;
+        return found;
+}
+
+static unsigned acl_rights(const struct grants *g,
+                           enum acl_permission permission,
+                           enum acl_resource resource,
+                           const char *name) {
+        const unsigned found =
+                g->acls ? acls_match(g->acls, &g->client, permission, resource, name) : 0;
+        unsigned rights = 0;
+
+        for (unsigned i = 0; found != 0 && i < _ACL_OPERATION_MAX; i++)
+                if (found & (1u << i | 1u << ACL_ALL))
+                        rights |= operations[i].right |
+                                  (permission == ACL_ALLOW ? operations[i].implied : 0);
+        return rights;
+}
+
+bool grants_cluster_right(const struct grants *g, enum access_role role, unsigned right) {
+        return (g->role >= role ||
+                (!g->limit && acl_rights(g, ACL_ALLOW, ACL_CLUSTER, ACL_CLUSTER_NAME) & right)) &&
+               !(acl_rights(g, ACL_DENY, ACL_CLUSTER, ACL_CLUSTER_NAME) & right);
+}
+
+/* Combines @rights with the rules and ACLs for exactly this name. */
+static unsigned
+combine(const struct grants *g, unsigned rights, enum access_resource resource, const char *name) {
+        static const struct {
+                enum acl_resource type;
+                unsigned manage;
+        } kinds[_RESOURCE_MAX] = {
+                [RESOURCE_TOPIC] = { ACL_TOPIC, RIGHTS_OF_MANAGE },
+                [RESOURCE_GROUP] = { ACL_GROUP, RIGHT_DELETE | RIGHT_ALTER_CONFIGS },
+                [RESOURCE_TRANSACTION] = { ACL_TRANSACTION, RIGHT_ALTER },
+        };
+
+        if (g->user)
+                rights |= expand(access_rule_rights(g->user, resource, name));
+        rights |= acl_rights(g, ACL_ALLOW, kinds[resource].type, name);
+        rights &= ~(acl_rights(g, ACL_DENY, kinds[resource].type, name) | RIGHT_MANAGE);
+        return (rights & kinds[resource].manage) == kinds[resource].manage ? rights | RIGHT_MANAGE
+                                                                           : rights;
 }
 
 static unsigned
 rights_without_limit(const struct grants *g, enum access_resource resource, const char *name) {
-        unsigned rights = g->rights;
+        char group[TOPIC_NAME_MAX + 1];
+        unsigned rights = g->role_rights;
+        const char *origin;
 
-        if (g->user && g->role != ROLE_ADMIN) {
-                rights |= access_rule_rights(g->user, resource, name);
-                if (resource == RESOURCE_TOPIC)
-                        rights |= dead_letter_rights(g->user, name);
-        }
-        return rights;
+        if (g->role == ROLE_ADMIN)
+                return rights;
+        origin = resource == RESOURCE_TOPIC ? dead_letter_split(name, group) : NULL;
+        if (!origin)
+                return combine(g, rights, resource, name);
+
+        if (combine(g, 0, RESOURCE_TOPIC, origin) & RIGHT_READ)
+                rights |=
+                        expand(combine(g, 0, RESOURCE_GROUP, group) & (RIGHT_READ | RIGHT_MANAGE));
+        /* Dead letters are copies of the messages of their origin. */
+        return combine(g, rights, resource, name) &
+               ~(acl_rights(g, ACL_DENY, ACL_TOPIC, origin) & RIGHT_READ);
 }
 
 unsigned grants_rights(const struct grants *g, enum access_resource resource, const char *name) {
-        unsigned rights = 0;
+        struct grants all;
+        unsigned rights;
 
         if (!g->limit)
-                rights = rights_without_limit(g, resource, name);
-        else if (resource == RESOURCE_TOPIC && streq(name, g->limit->topic)) {
-                const struct grants all = user_grants(g->user);
-
-                rights = rights_without_limit(&all, resource, name) & g->limit->right;
-        }
-        return rights != 0 ? rights | RIGHT_DESCRIBE : 0;
+                return rights_without_limit(g, resource, name);
+        if (resource != RESOURCE_TOPIC || !streq(name, g->limit->topic))
+                return 0;
+        all = user_grants(g->user);
+        all.acls = g->acls;
+        all.client = g->client;
+        rights = rights_without_limit(&all, resource, name);
+        return rights & expand(rights & g->limit->right);
 }
 
 unsigned grants_group_rights(const struct grants *g, const char *group, const char *topic) {
@@ -260,7 +388,9 @@ bool conn_may_list_transaction(struct conn *c, const char *id) {
         const struct grants g = conn_grants(c);
         const unsigned rights = grants_rights(&g, RESOURCE_TRANSACTION, id);
 
-        if (g.rights & RIGHT_DESCRIBE || strncmp(id, "drmq-", strlen("drmq-")) != 0)
-                return rights != 0;
-        return rights & (RIGHT_READ | RIGHT_MANAGE);
+        if (!(rights & RIGHT_DESCRIBE))
+                return false;
+        return g.role_rights & RIGHT_DESCRIBE || strncmp(id, "drmq-", strlen("drmq-")) != 0 ||
+               rights & (RIGHT_READ | RIGHT_MANAGE) ||
+               acl_rights(&g, ACL_ALLOW, ACL_TRANSACTION, id) == RIGHT_DESCRIBE;
 }

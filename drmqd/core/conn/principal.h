@@ -12,7 +12,10 @@
  *  I1  Rights are looked up for each request, so a change takes effect as soon as it is applied.
  *  I2  A connection whose user is removed, loses a right or has its token revoked is closed. That also
  *      ends its long polls and its group memberships. So is one that logged in with a password that has
- *      changed, unless it made the change itself.
+ *      changed, unless it made the change itself. If an ACL takes reading away, only Kafka connections
+ *      stay open, as they do in Kafka.
+ *  I3  A deny ACL overrides every other source of rights. ACLs do not apply to administrators, who are
+ *      Kafka's super users, or to the metrics token.
  */
 
 #include "state/cluster/access.h"
@@ -37,7 +40,8 @@ struct principal {
         uint64_t token_id;               /* 0: it did not log in with a token */
         uint64_t password_stamp;         /* of the password that it logged in with; 0: none */
         uint64_t next_password_stamp;    /* of the password that it has asked to set */
-        int64_t key_expires_ms;          /* 0: it did not log in with an access key */
+        uint64_t first_version; /* 1 + the access version at its first check; 0: none yet */
+        int64_t key_expires_ms; /* 0: it did not log in with an access key */
         uint8_t signing_key[ACCESS_HASH_BYTES];
 };
 
@@ -49,6 +53,9 @@ struct grants {
         const struct access_user *user; /* its rules and quotas; NULL: it is no user */
         /* The limited token that it logged in with, or NULL. With one, the role is ROLE_USER. */
         const struct access_token *limit;
+        unsigned role_rights;    /* @rights before deny ACLs, any of which makes @rights 0 */
+        const struct acls *acls; /* NULL: none apply */
+        struct acl_client client;
 };
 
 void principal_set(struct principal *p,
@@ -64,6 +71,14 @@ void conn_init_principal(struct conn *c);
 struct grants conn_grants(struct conn *c);
 /* The rights of a login of @u with a password. */
 struct grants user_grants(const struct access_user *u);
+/* Applies the ACLs to @g. conn_grants() has done that. */
+void grants_add_acls(struct grants *g, const struct acls *acls, struct acl_client client);
+/* Whether the client has @right on the cluster, through an ACL or by having at least @role. */
+bool grants_cluster_right(const struct grants *g, enum access_role role, unsigned right);
+/* The operations (bit N for enum acl_operation N) that a result of grants_rights() includes. */
+unsigned rights_to_operations(unsigned rights);
+/* Completes "may not" for one right. */
+const char *right_verb(unsigned right);
 /* Whether the node requires a client certificate, and the client came by plain TCP. A cluster node needs
  * such a port for the other nodes, so the port accepts only them, tickets and the metrics token. */
 bool conn_lacks_certificate(const struct conn *c);
@@ -78,7 +93,7 @@ bool conn_has_lost_rights(struct conn *c);
 /* For the journal: "10.0.0.1:4711", or "local" on a Unix socket. */
 const char *conn_address(const struct conn *c);
 
-/* The rights on a topic or a group, which need not exist. RIGHT_DESCRIBE is set if any right is. The
+/* The rights on a topic or a group, which need not exist. RIGHT_MANAGE needs all its parts. The
  * dead-letter topic of a group and a topic can be read by a client that may read both. */
 unsigned grants_rights(const struct grants *g, enum access_resource resource, const char *name);
 /* The rights on a group, as a reader of @topic. They differ from grants_rights() only for the group that

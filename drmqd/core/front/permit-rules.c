@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/cluster/acl-change.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/route.h"
 #include "state/groups/dead-letter.h"
@@ -45,6 +46,9 @@ cache_slot(const struct check *k, uint64_t partition_id, uint64_t group_id) {
         struct auth *a = k->conn->broker->auth;
         struct rights_slot *slot;
 
+        /* Rights may differ between the connections of one user. */
+        if (k->grants.acls && (k->grants.acls->n_with_host > 0 || k->grants.client.subject))
+                return NULL;
         if (u && !a->cache)
                 a->cache = new0(struct rights_slot, AUTH_CACHE_SLOTS);
         if (!u || !a->cache)
@@ -146,14 +150,24 @@ static void need_settling(struct check *k, const uint8_t *table, size_t n_bytes)
                 need_group_id(k, le64_get(rows[i].partition_id), le64_get(rows[i].group_id));
 }
 
+/* A login with an access key has none, because it must not lead to new credentials. */
+static bool has_cluster_right(const struct check *k, unsigned right) {
+        return k->conn->principal.key_expires_ms == 0 &&
+               grants_cluster_right(&k->grants, ROLE_ADMIN, right);
+}
+
 /* Checks */
 
 void check_metadata(struct check *k, const void *message) {
         const Drmq__Proto__MetadataRequest *q = message;
 
         /* Only producers ask for a missing topic to be created. */
-        for (size_t i = 0; i < q->n_topic; i++)
+        for (size_t i = 0; i < q->n_topic; i++) {
                 need(k, q->create ? RIGHT_WRITE : RIGHT_DESCRIBE, RESOURCE_TOPIC, q->topic[i]);
+                if (q->create && k->conn->broker->auto_create &&
+                    !state_topic(metadata(k), q->topic[i]) && !has_cluster_right(k, RIGHT_CREATE))
+                        need(k, RIGHT_AUTO_CREATE, RESOURCE_TOPIC, q->topic[i]);
+        }
 }
 
 void check_produce(struct check *k, const void *message) {
@@ -220,9 +234,16 @@ void check_topic_create(struct check *k, const void *message) {
         for (size_t i = 0; i < q->n_topic; i++) {
                 const Drmq__Proto__NewTopic *t = q->topic[i];
 
-                if (!is_automatic(k, t) ||
-                    !(grants_rights(&k->grants, RESOURCE_TOPIC, t->name) & RIGHT_WRITE))
+                /* A writer may ask for a topic that exists. */
+                const unsigned automatic =
+                        RIGHT_AUTO_CREATE | (state_topic(metadata(k), t->name) ? RIGHT_WRITE : 0);
+
+                if (t->mirror)
                         need(k, RIGHT_MANAGE, RESOURCE_TOPIC, t->name);
+                else if (!has_cluster_right(k, RIGHT_CREATE) &&
+                         (!is_automatic(k, t) ||
+                          !(grants_rights(&k->grants, RESOURCE_TOPIC, t->name) & automatic)))
+                        need(k, RIGHT_CREATE, RESOURCE_TOPIC, t->name);
                 if (t->with[0])
                         need(k, RIGHT_DESCRIBE, RESOURCE_TOPIC, t->with);
                 need_redrive(k, t->name, t->setting, t->n_setting);
@@ -232,7 +253,10 @@ void check_topic_create(struct check *k, const void *message) {
 void check_topic_alter(struct check *k, const void *message) {
         const Drmq__Proto__TopicAlterRequest *q = message;
 
-        need(k, RIGHT_MANAGE, RESOURCE_TOPIC, q->name);
+        if (q->partitions > 0)
+                need(k, RIGHT_ALTER, RESOURCE_TOPIC, q->name);
+        if (q->partitions == 0 || q->n_setting > 0)
+                need(k, RIGHT_ALTER_CONFIGS, RESOURCE_TOPIC, q->name);
         need_redrive(k, q->name, q->setting, q->n_setting);
 }
 
@@ -240,14 +264,14 @@ void check_topic_delete(struct check *k, const void *message) {
         const Drmq__Proto__TopicDeleteRequest *q = message;
 
         for (size_t i = 0; i < q->n_name; i++)
-                need(k, RIGHT_MANAGE, RESOURCE_TOPIC, q->name[i]);
+                need(k, RIGHT_DELETE, RESOURCE_TOPIC, q->name[i]);
 }
 
 void check_purge(struct check *k, const void *message) {
         const Drmq__Proto__PurgeRequest *q = message;
 
         for (size_t i = 0; i < q->n_partition_id; i++)
-                need_partition(k, RIGHT_MANAGE, q->partition_id[i]);
+                need_partition(k, RIGHT_DELETE, q->partition_id[i]);
 }
 
 void check_commit(struct check *k, const void *message) {
@@ -319,7 +343,11 @@ void check_group_change(struct check *k, const void *message) {
         const Drmq__Proto__GroupChangeRequest *q = message;
 
         for (size_t i = 0; i < q->n_partition; i++) {
-                need_group(k, RIGHT_MANAGE, q->group, q->partition[i]->partition_id);
+                need_group(k,
+                           q->change == DRMQ__PROTO__GROUP_CHANGE__GROUP_DELETE ? RIGHT_DELETE
+                                                                                : RIGHT_MANAGE,
+                           q->group,
+                           q->partition[i]->partition_id);
                 /* A new group holds back the cleanup of a topic, as a consumer does. */
                 if (q->change == DRMQ__PROTO__GROUP_CHANGE__GROUP_START)
                         need_partition(k, RIGHT_READ, q->partition[i]->partition_id);
@@ -333,7 +361,10 @@ void check_group_alter(struct check *k, const void *message) {
         if (q->queue[0] && q->n_setting == 0)
                 need(k, RIGHT_MANAGE, RESOURCE_TOPIC, q->queue);
         else
-                need(k, q->n_setting > 0 ? RIGHT_MANAGE : RIGHT_DESCRIBE, RESOURCE_GROUP, q->group);
+                need(k,
+                     q->n_setting > 0 ? RIGHT_ALTER_CONFIGS : RIGHT_DESCRIBE,
+                     RESOURCE_GROUP,
+                     q->group);
 }
 
 void check_transaction(struct check *k, const void *message) {
@@ -375,7 +406,7 @@ void describe_transaction(_unused_ const struct broker *b,
 
 void check_group_config(struct check *k, const void *message) {
         need(k,
-             RIGHT_MANAGE,
+             RIGHT_ALTER_CONFIGS,
              RESOURCE_GROUP,
              ((const Drmq__Proto__GroupConfigRequest *) message)->group);
 }
@@ -543,6 +574,10 @@ static bool is_caller(const struct check *k, const char *user) {
 void check_access_list(struct check *k, const void *message) {
         const Drmq__Proto__AccessListRequest *q = message;
 
+        if (q->list == DRMQ__PROTO__ACCESS_LIST__ACCESS_RULES &&
+            has_cluster_right(k, RIGHT_DESCRIBE))
+                return;
+
         if (q->list != DRMQ__PROTO__ACCESS_LIST__ACCESS_CALLER &&
             (!k->grants.user || k->grants.limit || (q->user[0] && !is_caller(k, q->user))))
                 deny_operation(k, "list the cluster's users");
@@ -557,6 +592,17 @@ void check_access_change(struct check *k, const void *message) {
                             k->conn->principal.token_id == 0;
 
         switch (q->change) {
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ACL_ADD:
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ACL_REMOVE:
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_REVOKE:
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_CREDENTIAL:
+                if (has_cluster_right(k, RIGHT_ALTER))
+                        return;
+                break;
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_QUOTA:
+                if (has_cluster_right(k, RIGHT_ALTER_CONFIGS))
+                        return;
+                break;
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_PASSWORD:
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_CREATE:
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_LIMITED:
@@ -828,6 +874,18 @@ void describe_access_change(const struct broker *b, const void *message, char *d
         (void) b;
         if (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_REVOKE)
                 (void) snprintf(dest, n, "revoke token %016" PRIx64, q->token_id);
+        else if (q->n_acl > 0 && acl_is_change(q))
+                (void) snprintf(dest,
+                                n,
+                                "%s ACL 1 of %zu: %.8s %.128s %.20s on %.20s \"%.249s\"",
+                                q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ACL_ADD ? "add"
+                                                                                        : "remove",
+                                q->n_acl,
+                                q->acl[0]->permission,
+                                q->acl[0]->principal,
+                                q->acl[0]->operation,
+                                q->acl[0]->resource,
+                                q->acl[0]->name);
         else if (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_KEY_CREATE)
                 (void) snprintf(dest, n, "create an access key for user \"%.128s\"", q->user);
         else if (q->n_rule > 0 && (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ALLOW ||

@@ -27,15 +27,10 @@ static const struct request_type *permit_row(uint16_t type) {
 
 /* Messages */
 
-static const char *right_name(unsigned right) {
-        return right == RIGHT_WRITE ? "write" : right == RIGHT_MANAGE ? "manage" : "read";
-}
-
 static void describe_denial(const struct check *k, bool names_topic, char *dest, size_t n) {
-        const char *verb = k->right == RIGHT_DESCRIBE ? "describe"
-                           : k->right == RIGHT_WRITE
-                                   ? (k->resource == RESOURCE_TRANSACTION ? "use" : "write to")
-                                   : right_name(k->right);
+        const char *verb = k->right == RIGHT_WRITE && k->resource == RESOURCE_TRANSACTION
+                                   ? "use"
+                                   : right_verb(k->right);
 
         if (!k->name)
                 (void) snprintf(dest, n, "%s", k->what);
@@ -54,14 +49,22 @@ static void report_denial(const struct check *k, const char *operation, char *te
         const struct principal *p = &k->conn->principal;
         /* A partition id must not reveal the name of a topic. */
         const bool is_named = k->partition_id == 0 || !k->name ||
-                              grants_rights(&k->grants, k->resource, k->name) != 0;
+                              grants_rights(&k->grants, k->resource, k->name) & RIGHT_DESCRIBE;
         char what[280], note[CERTIFICATE_NOTE_MAX];
 
         describe_denial(k, /* names_topic= */ true, what, sizeof(what));
         audit_denial(k->conn, operation, what);
         describe_denial(k, is_named, what, sizeof(what));
 
-        if (p->kind == PRINCIPAL_ANONYMOUS && conn_lacks_certificate(k->conn))
+        if (k->grants.acls && !k->grants.limit && k->grants.client.user &&
+            (k->grants.user || k->conn->stream->certificate_subject))
+                (void) snprintf(
+                        text,
+                        PERMIT_TEXT_MAX,
+                        "User %.128s may not %s. See the rules and deny ACLs in drmqctl acl list",
+                        k->grants.client.user,
+                        what);
+        else if (p->kind == PRINCIPAL_ANONYMOUS && conn_lacks_certificate(k->conn))
                 (void) snprintf(text,
                                 PERMIT_TEXT_MAX,
                                 "User anonymous may not %s. " LACKS_CERTIFICATE,
@@ -142,7 +145,10 @@ static void decide(struct check *k, const struct request_type *row, const void *
         k->what = row->what;
         if (k->grants.role == ROLE_ADMIN)
                 return;
-        if (k->grants.role < row->role || (k->grants.limit && !row->serves_limited))
+        if ((row->role != ROLE_USER &&
+             (k->conn->principal.key_expires_ms != 0 ||
+              !grants_cluster_right(&k->grants, row->role, row->cluster_right))) ||
+            (k->grants.limit && !row->serves_limited))
                 k->error = DRMQ_ERROR_NOT_PERMITTED;
         else if (row->check)
                 row->check(k, message);

@@ -230,10 +230,10 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .what = "read the cluster's balance", .role = ROLE_USER },
         [FRAME_CONFIG] = {
                 .name = "config", .client = handle_config,
-                .what = "read the cluster's settings", .role = ROLE_MONITOR },
+                .what = "read the cluster's settings", .cluster_right = RIGHT_DESCRIBE_CONFIGS, .role = ROLE_MONITOR },
         [FRAME_CONNECTIONS] = {
                 .name = "connections", .client = handle_connections,
-                .what = "list the cluster's connections", .role = ROLE_MONITOR },
+                .what = "list the cluster's connections", .cluster_right = RIGHT_DESCRIBE, .role = ROLE_MONITOR },
         [FRAME_CLEAN] = {
                 .name = "clean", .client = handle_clean,
                 .what = "use the cluster's cleaner", .role = ROLE_MONITOR, .is_change = true,
@@ -272,10 +272,10 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .what = "add a shard to the cluster", .role = ROLE_ADMIN, .is_change = true },
         [FRAME_SHARD_CHANGE] = {
                 .name = "shard_change", .client = handle_shard_change,
-                .what = "change a shard of the cluster", .role = ROLE_ADMIN, .is_change = true },
+                .what = "change a shard of the cluster", .cluster_right = RIGHT_ALTER, .role = ROLE_ADMIN, .is_change = true },
         [FRAME_TRANSFER_LEADER] = {
                 .name = "transfer_leader", .client = handle_transfer_leader, .peer = handle_preference,
-                .what = "move a leader of the cluster", .role = ROLE_ADMIN, .is_change = true },
+                .what = "move a leader of the cluster", .cluster_right = RIGHT_ALTER, .role = ROLE_ADMIN, .is_change = true },
         [FRAME_BALANCE_CHANGE] = {
                 .name = "balance_change", .client = handle_balance_change,
                 .what = "change the cluster's balancer", .role = ROLE_ADMIN, .is_change = true },

@@ -34,10 +34,11 @@ struct request_type {
         bool is_forwarded;
 
         /* The permission that a client needs. Without @what, the type is for administrators only. */
-        const char *what;      /* completes "may not" and "requested to" */
-        enum access_role role; /* the lowest one that may make the request */
-        bool is_change;        /* it is audited */
-        bool serves_limited;   /* a login with a limited token may make it too */
+        const char *what;       /* completes "may not" and "requested to" */
+        enum access_role role;  /* the lowest one that may make the request */
+        unsigned cluster_right; /* an ACL for this right on the cluster overrides @role */
+        bool is_change;         /* it is audited */
+        bool serves_limited;    /* a login with a limited token may make it too */
         /* Of the message that the next two get. NULL: they get none. */
         const ProtobufCMessageDescriptor *descriptor;
         /* Optional: checks topics and groups. It is not called for an administrator. */

@@ -41,9 +41,9 @@ static const struct needs needs[METRICS_KAFKA_KEYS] = {
         [16] = { FOR_USERS, 0, 0, 0 },                             /* ListGroups: filtered */
         [17] = { FOR_ANYONE, 0, 0, 0 },                            /* SaslHandshake */
         [18] = { FOR_ANYONE, 0, 0, 0 },                            /* ApiVersions */
-        [19] = { FOR_USERS, RIGHT_MANAGE, 0, 0 },                  /* CreateTopics */
-        [20] = { FOR_USERS, RIGHT_MANAGE, 0, 0 },                  /* DeleteTopics */
-        [21] = { FOR_USERS, RIGHT_MANAGE, 0, 0 },                  /* DeleteRecords */
+        [19] = { FOR_USERS, RIGHT_CREATE, 0, 0 },                  /* CreateTopics */
+        [20] = { FOR_USERS, RIGHT_DELETE, 0, 0 },                  /* DeleteTopics */
+        [21] = { FOR_USERS, RIGHT_DELETE, 0, 0 },                  /* DeleteRecords */
         [22] = { FOR_USERS, 0, 0, 0 },                             /* InitProducerId */
         [24] = { FOR_USERS, RIGHT_WRITE, 0, 0 },                   /* AddPartitionsToTxn */
         [25] = { FOR_USERS, 0, RIGHT_READ, 0 },                    /* AddOffsetsToTxn */
@@ -53,17 +53,17 @@ static const struct needs needs[METRICS_KAFKA_KEYS] = {
         [29] = { FOR_USERS, 0, 0, 0 },                             /* DescribeAcls: checks the role */
         [30] = { FOR_USERS, 0, 0, 0 },                             /* CreateAcls: checks the role */
         [31] = { FOR_USERS, 0, 0, 0 },                             /* DeleteAcls: checks the role */
-        [32] = { FOR_USERS, RIGHT_DESCRIBE, RIGHT_DESCRIBE, 0 },   /* DescribeConfigs */
-        [33] = { FOR_USERS, RIGHT_MANAGE, RIGHT_MANAGE, 0 },       /* AlterConfigs */
+        [32] = { FOR_USERS, RIGHT_DESCRIBE_CONFIGS, RIGHT_DESCRIBE_CONFIGS, 0 }, /* DescribeConfigs */
+        [33] = { FOR_USERS, RIGHT_ALTER_CONFIGS, RIGHT_ALTER_CONFIGS, 0 }, /* AlterConfigs */
         [35] = { FOR_USERS, 0, 0, 0 },                             /* DescribeLogDirs: checks the role */
         [36] = { FOR_ANYONE, 0, 0, 0 },                            /* SaslAuthenticate */
-        [37] = { FOR_USERS, RIGHT_MANAGE, 0, 0 },                  /* CreatePartitions */
-        [42] = { FOR_USERS, 0, RIGHT_MANAGE, 0 },                  /* DeleteGroups */
+        [37] = { FOR_USERS, RIGHT_ALTER, 0, 0 },                   /* CreatePartitions */
+        [42] = { FOR_USERS, 0, RIGHT_DELETE, 0 },                  /* DeleteGroups */
         [43] = { FOR_USERS, 0, 0, 0 },                             /* ElectLeaders: checks the role */
-        [44] = { FOR_USERS, RIGHT_MANAGE, RIGHT_MANAGE, 0 },       /* IncrementalAlterConfigs */
+        [44] = { FOR_USERS, RIGHT_ALTER_CONFIGS, RIGHT_ALTER_CONFIGS, 0 }, /* IncrementalAlterConfigs */
         [45] = { FOR_USERS, 0, 0, 0 },                             /* AlterPartitionReassignments: checks the role */
         [46] = { FOR_USERS, 0, 0, 0 },                             /* ListPartitionReassignments: checks the role */
-        [47] = { FOR_USERS, RIGHT_DESCRIBE, RIGHT_MANAGE, 0 },     /* OffsetDelete */
+        [47] = { FOR_USERS, RIGHT_DESCRIBE, RIGHT_DELETE, 0 },     /* OffsetDelete */
         [48] = { FOR_USERS, 0, 0, 0 },                             /* DescribeClientQuotas: checks the role */
         [49] = { FOR_USERS, 0, 0, 0 },                             /* AlterClientQuotas: checks the role */
         [50] = { FOR_USERS, 0, 0, 0 },                             /* DescribeUserScramCredentials: checks the role */
@@ -83,7 +83,21 @@ static const struct needs needs[METRICS_KAFKA_KEYS] = {
         [79] = { FOR_USERS, RIGHT_READ, RIGHT_READ, 0 },           /* ShareAcknowledge */
         [90] = { FOR_USERS, RIGHT_DESCRIBE, RIGHT_DESCRIBE, 0 },   /* DescribeShareGroupOffsets */
         [91] = { FOR_USERS, RIGHT_READ, RIGHT_MANAGE, 0 },         /* AlterShareGroupOffsets */
-        [92] = { FOR_USERS, RIGHT_DESCRIBE, RIGHT_MANAGE, 0 },     /* DeleteShareGroupOffsets */
+        [92] = { FOR_USERS, RIGHT_DESCRIBE, RIGHT_DELETE, 0 },     /* DeleteShareGroupOffsets */
+};
+
+/* The right on the cluster that replaces a role, if it is not RIGHT_ALTER. */
+static const unsigned on_cluster[METRICS_KAFKA_KEYS] = {
+        [29] = RIGHT_DESCRIBE,         /* DescribeAcls */
+        [32] = RIGHT_DESCRIBE_CONFIGS, /* DescribeConfigs */
+        [33] = RIGHT_ALTER_CONFIGS,    /* AlterConfigs */
+        [35] = RIGHT_DESCRIBE,         /* DescribeLogDirs */
+        [44] = RIGHT_ALTER_CONFIGS,    /* IncrementalAlterConfigs */
+        [46] = RIGHT_DESCRIBE,         /* ListPartitionReassignments */
+        [48] = RIGHT_DESCRIBE_CONFIGS, /* DescribeClientQuotas */
+        [49] = RIGHT_ALTER_CONFIGS,    /* AlterClientQuotas */
+        [50] = RIGHT_DESCRIBE,         /* DescribeUserScramCredentials */
+        [55] = RIGHT_DESCRIBE,         /* DescribeQuorum */
 };
 /* clang-format on */
 
@@ -162,9 +176,11 @@ bool kafka_may_use_transaction(const struct kafka_call *call, const char *id) {
 
 static bool is_denied(struct kafka_call *call, enum access_resource resource, const char *name) {
         const unsigned right = needed_right(call, resource);
+        const struct grants g = conn_grants(call->conn);
         char text[PERMIT_TEXT_MAX];
 
-        if (conn_may(call->conn, right, resource, name))
+        if (grants_rights(&g, resource, name) & right ||
+            (right == RIGHT_CREATE && grants_cluster_right(&g, ROLE_ADMIN, right)))
                 return false;
         if (!call->has_denial)
                 permit_deny(call->conn, call->api->wire.name, right, resource, name, text);
@@ -202,7 +218,10 @@ enum kafka_error kafka_transaction_denial(struct kafka_call *call, const char *i
 }
 
 enum kafka_error kafka_cluster_denial(struct kafka_call *call, enum access_role role) {
-        if (conn_grants(call->conn).role >= role)
+        const struct grants g = conn_grants(call->conn);
+
+        if (call->conn->principal.key_expires_ms == 0 &&
+            grants_cluster_right(&g, role, on_cluster[call->api->wire.key] ?: RIGHT_ALTER))
                 return KAFKA_NONE;
         if (!call->has_denial)
                 audit_denial(call->conn,
@@ -221,10 +240,7 @@ const char *kafka_topic_denial_text(struct kafka_call *call, const char *name) {
                         sizeof(text),
                         "User %s may not %s %s%.249s%s",
                         call->conn->principal.name,
-                        right == RIGHT_WRITE    ? "write to"
-                        : right == RIGHT_MANAGE ? "manage"
-                        : right == RIGHT_READ   ? "read"
-                                                : "describe",
+                        right_verb(right),
                         name ? "topic \"" : "this topic",
                         name ?: "",
                         name ? "\"" : "");

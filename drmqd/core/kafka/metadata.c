@@ -213,7 +213,8 @@ static int on_created(struct kafka_call *call) {
 static bool may_create(const struct kafka_call *call, const char *name) {
         const struct grants g = conn_grants(call->conn);
 
-        return grants_rights(&g, RESOURCE_TOPIC, name) & (RIGHT_WRITE | RIGHT_MANAGE);
+        return grants_rights(&g, RESOURCE_TOPIC, name) & RIGHT_AUTO_CREATE ||
+               grants_cluster_right(&g, ROLE_ADMIN, RIGHT_CREATE);
 }
 
 static int create_missing(struct kafka_call *call) {

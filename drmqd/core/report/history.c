@@ -217,7 +217,8 @@ static bool visible_traffic(const struct broker *b,
                         state_topic_partition(broker_metadata_state(b), t->partition_id);
 
                 if (tp && (topic[0] ? streq(tp->topic->name, topic)
-                                    : grants_rights(g, RESOURCE_TOPIC, tp->topic->name) != 0))
+                                    : (grants_rights(g, RESOURCE_TOPIC, tp->topic->name) &
+                                       RIGHT_DESCRIBE) != 0))
                         add_traffic(ret, &t->traffic);
         }
         return !s->lacks_topics || (topic[0] && activity(ret) > 0);
@@ -255,7 +256,7 @@ void history_respond(struct request *r, const char *topic) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;
         }
-        if (topic[0] && grants_rights(&grants, RESOURCE_TOPIC, topic) == 0) {
+        if (topic[0] && !(grants_rights(&grants, RESOURCE_TOPIC, topic) & RIGHT_DESCRIBE)) {
                 request_fail(r,
                              DRMQ_ERROR_NOT_PERMITTED,
                              "User %s may not describe topic \"%.249s\"",

@@ -24,6 +24,7 @@ void access_init(struct access *a) {
         *a = (struct access){ 0 };
         map_init(&a->users, user_compare);
         map_init(&a->tokens, token_compare);
+        acls_init(&a->acls);
 }
 
 static void rule_free(struct access *a, struct map *rules, struct access_rule *rule) {
@@ -48,12 +49,14 @@ static void user_free(struct access *a, struct access_user *u) {
                         rule_free(a, u->rules + i, CONTAINER_OF(n, struct access_rule, by_pattern));
         LIST_FOREACH(&u->tokens, t, struct access_token, in_user)
                 token_free(a, t);
+        acls_remove_user(&a->acls, u->name);
         map_remove(&a->users, &u->by_name);
         mem_free(u->name);
         mem_free(u);
 }
 
 void access_done(struct access *a) {
+        acls_done(&a->acls);
         MAP_FOREACH(&a->users, n)
                 user_free(a, CONTAINER_OF(n, struct access_user, by_name));
 }
@@ -346,6 +349,10 @@ int access_apply(struct access *a, struct byte_reader *b) {
                 if (u)
                         user_free(a, u);
                 return byte_reader_result(b);
+        case ACCESS_OP_ACL:
+                return acls_apply(&a->acls, b, /* adds= */ true, a->version);
+        case ACCESS_OP_ACL_REMOVE:
+                return acls_apply(&a->acls, b, /* adds= */ false, a->version);
         case ACCESS_OP_RULE:
                 u = read_name(a, b);
                 return read_rule(a, b, u, byte_reader_uleb(b));

@@ -17,12 +17,14 @@
  *     token         user, id (8 bytes), hash (32 bytes), created ms, expires ms, label
  *     access key    the fields of a token
  *     token remove  id (8 bytes)
+ *     ACL, ACL remove   see acls.h
  *     limited token the fields of a token, topic, right
  */
 
 #include "base/bytes.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "state/cluster/acls.h"
 
 /* Users, rules and tokens are logged. */
 #define FEATURE_LEVEL_ACCESS 7u
@@ -56,6 +58,8 @@ enum access_op {
         ACCESS_OP_TOKEN = 4,
         ACCESS_OP_TOKEN_REMOVE = 5,
         ACCESS_OP_TOKEN_LIMITED = 6,
+        ACCESS_OP_ACL = 7,
+        ACCESS_OP_ACL_REMOVE = 8,
         ACCESS_OP_KEY = 12,
 };
 
@@ -81,6 +85,16 @@ enum access_right {
         RIGHTS_ALL = RIGHT_READ | RIGHT_WRITE | RIGHT_MANAGE,
         /* Never in a rule: any other right implies it. It shows the name, offsets and settings. */
         RIGHT_DESCRIBE = 1 << 3,
+        /* Never in a rule either: ACLs allow and deny these separately. */
+        RIGHT_CREATE = 1 << 4,
+        RIGHT_DELETE = 1 << 5,
+        RIGHT_ALTER = 1 << 6,
+        RIGHT_ALTER_CONFIGS = 1 << 7,
+        RIGHTS_OF_MANAGE = RIGHT_CREATE | RIGHT_DELETE | RIGHT_ALTER | RIGHT_ALTER_CONFIGS,
+        RIGHT_DESCRIBE_CONFIGS = 1 << 8,
+        RIGHT_AUTO_CREATE = 1 << 9, /* to create a topic by using it */
+        RIGHT_CLUSTER_ACTION = 1 << 10,
+        RIGHT_IDEMPOTENT_WRITE = 1 << 11,
 };
 
 enum access_quota {
@@ -131,6 +145,7 @@ struct access {
         struct map users;
         struct map tokens;
         size_t n_rules;
+        struct acls acls;
 };
 
 void access_init(struct access *a);

@@ -35,7 +35,7 @@ export function Rules() {
   return (
     <Card
       title="Rules"
-      hint="Access without a rule is denied"
+      hint="Access without a rule or an ACL is denied"
       actions={
         <DialogButton action="Grant" title="Grant rights" className="button primary" needs={["admin"]} onSubmit={allow} onDone={reload}>
           <Field label="User">

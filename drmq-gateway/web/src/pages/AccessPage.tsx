@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { Acls } from "../access/Acls";
 import { Connections } from "../access/Connections";
 import { Rules } from "../access/Rules";
 import { Tokens } from "../access/Tokens";
@@ -24,6 +25,7 @@ export function AccessPage({ tab }: { tab: string | undefined }) {
       <PageHeader title="Access" />
       <Tabs base={link("access")} tabs={TABS} current={current} />
       <View />
+      {current === "rules" && <Acls />}
     </>
   );
 }

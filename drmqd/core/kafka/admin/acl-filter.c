@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* DescribeAcls and DeleteAcls, which select rules with a filter. */
+/* DescribeAcls and DeleteAcls, which select ACLs and rules with a filter. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -9,7 +9,7 @@
 /* Of filters times rules in one request. */
 #define COMPARISONS_MAX 1000000u
 
-/* A rule, and its ACL without the operation. */
+/* A rule and its ACL without the operation, or a stored ACL, which has no @user. */
 struct shown_rule {
         struct acl acl;
         const char *user;
@@ -43,9 +43,15 @@ static int show_rule(struct kafka_call *call,
         return ret->acl.name ? 0 : -ENOMEM;
 }
 
-/* Returns all rules, sorted by user, or NULL without memory. They are valid only within this step. */
+static size_t count_shown(const struct access *users) {
+        return users->n_rules + users->acls.entries.n_nodes;
+}
+
+/* Returns all rules, sorted by user, and then the ACLs, or NULL without memory. They are valid only
+ * within this step. */
 static struct shown_rule *show_rules(struct kafka_call *call, const struct access *users) {
-        struct shown_rule *all = kafka_new(call, struct shown_rule, users->n_rules), *next = all;
+        struct shown_rule *all = kafka_new(call, struct shown_rule, count_shown(users)),
+                          *next = all;
 
         MAP_FOREACH(&users->users, n) {
                 const struct access_user *u = CONTAINER_OF(n, struct access_user, by_name);
@@ -64,6 +70,19 @@ static struct shown_rule *show_rules(struct kafka_call *call, const struct acces
                                               next++) < 0)
                                         return NULL;
         }
+        MAP_FOREACH(&users->acls.entries, n) {
+                const struct acl_entry *e = CONTAINER_OF(n, struct acl_entry, node);
+
+                if (!all)
+                        return NULL;
+                (next++)->acl = (struct acl){ .resource = (int8_t) e->resource,
+                                              .name = e->name,
+                                              .pattern = (int8_t) e->pattern,
+                                              .principal = e->principal,
+                                              .host = e->host,
+                                              .operation = (int8_t) e->operation,
+                                              .permission = (int8_t) e->permission };
+        }
         return all;
 }
 
@@ -76,6 +95,14 @@ static void check_filter(struct kafka_call *call, struct acl *f) {
                         call, &f->item, KAFKA_INVALID_REQUEST, "The filter has an unknown value");
 }
 
+static bool covers(const struct shown_rule *s, const char *name) {
+        const struct acl_entry e = acl_to_entry(&s->acl);
+
+        if (!s->user)
+                return acl_matches_name(&e, name);
+        return strlen(name) <= ACCESS_PATTERN_MAX && access_pattern_matches(s->rule.pattern, name);
+}
+
 static bool is_match(const struct acl *f, const struct shown_rule *s) {
         const struct acl *a = &s->acl;
 
@@ -85,9 +112,7 @@ static bool is_match(const struct acl *f, const struct shown_rule *s) {
                (!f->principal || streq(f->principal, a->principal)) &&
                (!f->host || streq(f->host, a->host)) &&
                (!f->name ||
-                (f->pattern == ACL_MATCH ? strlen(f->name) <= ACCESS_PATTERN_MAX &&
-                                                   access_pattern_matches(s->rule.pattern, f->name)
-                                         : streq(f->name, a->name)));
+                (f->pattern == ACL_MATCH ? covers(s, f->name) : streq(f->name, a->name)));
 }
 
 /* The rights of a rule that include the filter's operation. */
@@ -96,8 +121,10 @@ static unsigned selected_rights(const struct acl *f, const struct shown_rule *s)
 
         if (!is_match(f, s))
                 return 0;
-        if (f->operation == ACL_ANY || (f->operation == ACL_ALL && s->rule.rights == RIGHTS_ALL))
-                return s->rule.rights;
+        if (f->operation == ACL_ANY)
+                return s->user ? s->rule.rights : RIGHTS_ALL;
+        if (!s->user || s->rule.rights == RIGHTS_ALL)
+                return f->operation == (s->user ? ACL_ALL : s->acl.operation) ? RIGHTS_ALL : 0;
         for (unsigned right = RIGHT_READ; right <= RIGHT_MANAGE; right <<= 1)
                 if (acl_operations(s->rule.resource, right) & 1 << f->operation)
                         rights |= right;
@@ -115,13 +142,14 @@ apply_filter(struct kafka_call *call, struct acl *f, struct shown_rule *rules, s
                 for (struct shown_rule *s = rules; s < rules + n; s++) {
                         const unsigned rights = selected_rights(f, s);
                         int32_t operations = rights == RIGHTS_ALL
-                                                     ? 1 << ACL_ALL
+                                                     ? 1 << (s->user ? ACL_ALL : s->acl.operation)
                                                      : acl_operations(s->rule.resource, rights);
 
                         s->revoked |= rights;
                         for (; operations != 0; operations &= operations - 1, f->n_matches++)
                                 if (pass == 1) {
                                         f->matches[f->n_matches] = s->acl;
+                                        f->matches[f->n_matches].origin = &s->acl;
                                         f->matches[f->n_matches].operation =
                                                 (int8_t) __builtin_ctz((unsigned) operations);
                                 }
@@ -157,8 +185,20 @@ static int resource_compare(const struct acl *x, const struct acl *y) {
 
 static int entry_compare(const void *a, const void *b) {
         const struct acl *x = a, *y = b;
+        const int r = resource_compare(x, y) ?: strcmp(x->principal, y->principal);
 
-        return resource_compare(x, y) ?: strcmp(x->principal, y->principal) ?: CMP(x->operation, y->operation);
+        return r ?: CMP(x->operation, y->operation) ?: CMP(x->permission, y->permission) ?: strcmp(x->host, y->host);
+}
+
+/* A rule and an ACL may say the same. */
+static void sort_matches(struct acl *f) {
+        size_t n = 0;
+
+        qsort(f->matches, f->n_matches, sizeof(f->matches[0]), entry_compare);
+        for (size_t i = 0; i < f->n_matches; i++)
+                if (n == 0 || entry_compare(f->matches + n - 1, f->matches + i) != 0)
+                        f->matches[n++] = f->matches[i];
+        f->n_matches = n;
 }
 
 static int describe(struct kafka_call *call) {
@@ -170,11 +210,11 @@ static int describe(struct kafka_call *call) {
         if (f->item.error)
                 return kafka_respond(call, f);
         rules = show_rules(call, users);
-        if (!rules || apply_filter(call, f, rules, users->n_rules) < 0 ||
+        if (!rules || apply_filter(call, f, rules, count_shown(users)) < 0 ||
             !(response.matches = kafka_new(call, struct acl, f->n_matches)))
                 return -ENOMEM;
 
-        qsort(f->matches, f->n_matches, sizeof(f->matches[0]), entry_compare);
+        sort_matches(f);
         for (struct acl *a = f->matches; a < f->matches + f->n_matches; a++) {
                 if (a == f->matches || resource_compare(a - 1, a) != 0) {
                         response.matches[response.n_matches] = *a;
@@ -214,57 +254,68 @@ KAFKA_SCHEMA_OF(filter_result,
                 KAFKA_STRUCTS(matches, deleted))
 KAFKA_SCHEMA(deletions, KAFKA_THROTTLE(), KAFKA_STRUCTS(filters, filter_result))
 
-/* One user's change. */
-struct revocation {
-        struct revocation *next;
-        const char *principal;
-        struct kafka_item item;
-};
-
 static int respond_deleted(struct kafka_call *call) {
         const struct deletions *q = call->body;
 
-        for (struct revocation *r = call->state; r; r = r->next)
-                kafka_user_item_finish(call, &r->item);
-        /* Both lists are sorted by user. */
-        for (const struct acl *f = q->filters; f < q->filters + q->n_filters; f++) {
-                const struct revocation *r = call->state;
-
+        for (const struct acl *f = q->filters; f < q->filters + q->n_filters; f++)
                 for (struct acl *a = f->matches; a < f->matches + f->n_matches; a++) {
-                        while (r && r->principal != a->principal)
-                                r = r->next;
-                        assert(r);
-                        a->item = r->item;
+                        a->item = a->origin->item;
+                        a->name = a->origin->name;
+                        a->principal = a->origin->principal;
+                        a->host = a->origin->host;
+                        kafka_user_item_finish(call, &a->item);
                 }
-        }
         return kafka_respond(call, q);
 }
 
-static int revoke(struct kafka_call *call, struct shown_rule *rules, size_t n) {
+/* Makes one change for each user. */
+static int revoke_rules(struct kafka_call *call, struct shown_rule *rules, size_t n) {
         Drmq__Proto__AccessChangeRequest change = DRMQ__PROTO__ACCESS_CHANGE_REQUEST__INIT;
-        struct revocation *first = NULL, **last = &first;
 
         change.change = DRMQ__PROTO__ACCESS_CHANGE__ACCESS_REVOKE;
         change.rule = kafka_new(call, Drmq__Proto__AccessRule *, n);
         if (!change.rule)
                 return -ENOMEM;
-        for (struct shown_rule *s = rules; s < rules + n; s++) {
+        for (struct shown_rule *s = rules; s < rules + n && s->user; s++) {
+                const struct kafka_reply *reply;
+
                 s->rule.rights = s->revoked;
                 if (s->revoked != 0)
                         change.rule[change.n_rule++] = &s->rule;
                 if (change.n_rule == 0 || (s + 1 < rules + n && s[1].user == s->user))
                         continue;
 
-                *last = kafka_new(call, struct revocation, 1);
-                if (!*last)
-                        return -ENOMEM;
                 change.user = (char *) s->user;
-                (*last)->principal = s->acl.principal;
-                (*last)->item.reply = kafka_change_user(call, &change);
-                last = &(*last)->next;
-                change.n_rule = 0;
+                reply = kafka_change_user(call, &change);
+                for (; change.n_rule > 0; change.n_rule--)
+                        CONTAINER_OF(change.rule[change.n_rule - 1], struct shown_rule, rule)
+                                ->acl.item.reply = reply;
         }
-        call->state = first;
+        return 0;
+}
+
+static int revoke(struct kafka_call *call, struct shown_rule *rules, size_t n) {
+        struct acl **acls = kafka_new(call, struct acl *, n);
+        size_t n_acls = 0;
+
+        if (!acls)
+                return -ENOMEM;
+        for (struct shown_rule *s = rules; s < rules + n; s++) {
+                struct acl *a = &s->acl;
+
+                if (s->user || s->revoked == 0)
+                        continue;
+                /* The response outlives the stored ACL. */
+                a->name = arena_string(&call->arena, a->name, strlen(a->name));
+                a->principal = arena_string(&call->arena, a->principal, strlen(a->principal));
+                a->host = arena_string(&call->arena, a->host, strlen(a->host));
+                if (!a->name || !a->principal || !a->host)
+                        return -ENOMEM;
+                acls[n_acls++] = a;
+        }
+        if (revoke_rules(call, rules, n) < 0 ||
+            kafka_change_acls(call, /* adds= */ false, acls, n_acls) < 0)
+                return -ENOMEM;
         return kafka_then(call, respond_deleted, KAFKA_CHANGE_USEC);
 }
 
@@ -272,7 +323,7 @@ static int delete_matches(struct kafka_call *call) {
         const struct deletions *q = call->body;
         struct kafka_item whole = {};
         const struct access *users = kafka_users(call, &whole);
-        const size_t n_rules = users ? users->n_rules : 0;
+        const size_t n_rules = users ? count_shown(users) : 0;
         struct shown_rule *rules = users ? show_rules(call, users) : NULL;
 
         if (users && !rules)

@@ -69,23 +69,30 @@ bool schedule_is_owned_by(const struct schedule *x, const struct principal *p) {
 
 /* Follows conn_grants(). */
 static bool owner_may_write(const struct broker *b, const struct schedule *x) {
-        const struct access_user *u;
+        const bool is_anonymous = x->owner_kind == SCHEDULE_OWNER_ANONYMOUS;
+        const struct access_user *u =
+                is_anonymous ? NULL : access_find_user(auth_state(b), x->owner);
+        struct grants g = { .is_admitted = true, .role_rights = RIGHT_WRITE };
         const struct topic_partition *tp;
 
         if (x->owner_kind == SCHEDULE_OWNER_ROOT)
                 return true;
-        if (x->owner_kind == SCHEDULE_OWNER_ANONYMOUS)
-                return auth_anonymous(b) != ANONYMOUS_NONE;
-
-        u = access_find_user(auth_state(b), x->owner);
-        if (!u)
-                return x->owner_kind == SCHEDULE_OWNER_LOCAL;
-        if ((x->owner_kind == SCHEDULE_OWNER_USER && u->id != x->owner_id) ||
-            auth_review(b) == REVIEW_USERS)
+        if (u) {
+                if ((x->owner_kind == SCHEDULE_OWNER_USER && u->id != x->owner_id) ||
+                    auth_review(b) == REVIEW_USERS)
+                        return false;
+                g = user_grants(u);
+        } else if (is_anonymous ? auth_anonymous(b) == ANONYMOUS_NONE
+                                : x->owner_kind != SCHEDULE_OWNER_LOCAL)
                 return false;
+        else if (auth_anonymous(b) == ANONYMOUS_ADMIN)
+                return true;
+
+        grants_add_acls(&g,
+                        &auth_state(b)->acls,
+                        (struct acl_client){ .user = is_anonymous ? "ANONYMOUS" : x->owner });
         tp = state_topic_partition(broker_metadata_state(b), x->partition_id);
-        return u->role == ROLE_ADMIN ||
-               access_rule_rights(u, RESOURCE_TOPIC, tp->topic->name) & RIGHT_WRITE;
+        return grants_rights(&g, RESOURCE_TOPIC, tp->topic->name) & RIGHT_WRITE;
 }
 
 /* ---- Checks ---- */

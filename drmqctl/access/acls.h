@@ -1,0 +1,13 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* drmqctl acl add and acl remove. */
+
+#include "drmqctl/view.h"
+
+extern const struct verb_option acl_entry_options[];
+
+int acl_add(char **args, size_t n_args, void *userdata);
+int acl_remove(char **args, size_t n_args, void *userdata);
+/* Writes one row of acl list. */
+void output_acl(struct output *o, const struct drmq_acl *a);

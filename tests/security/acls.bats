@@ -1,0 +1,134 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# ACLs with DRMQ's own tools. tests/reference/scenarios/acls.py compares their decisions with Kafka's.
+# shellcheck disable=SC2154,SC2030,SC2031 # set by the helpers
+
+load ../lib/access
+load ../lib/tls
+load ../gateway/gateway
+
+setup_file() {
+        tls_setup
+        start_drmqd "${tls_options[@]}" --set "tls.client_ca_file=$tls/ca.pem"
+        TCP=$(cat "$(drmqd_dir)/address")
+        export TCP
+        drmqctl config set auth.anonymous none
+        add_user app
+        drmqctl acl allow app all --topic '*' --group '*'
+        start_gateway
+}
+
+teardown_file() { stop_gateway && stop_drmqd; }
+teardown() { [ ! -e "$(drmqd_dir "${node:-none}")/pid" ] || stop_drmqd "$node"; }
+
+call() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_code}' -u "$1:the secret of $1" "$url$2" "${@:3}"; }
+
+@test "a deny overrides a rule in each protocol, for limited tokens and for dead letters" {
+        as app drmq-send secret one
+        drmq-send dlq.g.secret one
+        drmqctl tokens create app --read secret >"$BATS_TEST_TMPDIR/token"
+        drmqctl acl add app deny read,write --topic 'sec*'
+        denied app 'may not write' drmq-send secret two
+        denied app 'may not read' drmq-recv dlq.g.secret -e
+        denied anonymous 'may not' drmq-recv --token-file "$BATS_TEST_TMPDIR/token" secret -e
+        [ "$(call app /topics/secret/messages)" = 403 ]
+        run ! timeout 30 kcat -b "$TCP" -Ce -t secret -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=SCRAM-SHA-256 \
+                -X sasl.username=app -X 'sasl.password=the secret of app'
+        [[ $output == *'authorization failed'* ]]
+        drmqctl acl remove User:app Deny 'READ, Write' --topic 'sec*'
+        [ "$(as app drmq-recv secret -e)" = one ]
+}
+
+@test "a deny ends a waiting consumer" {
+        local pid result=0
+
+        drmq-send live one
+        as app drmq-recv live --from beginning >"$BATS_TEST_TMPDIR/out" 3>&- &
+        pid=$!
+        wait_until grep -q one "$BATS_TEST_TMPDIR/out"
+        drmqctl acl add app deny read --topic live
+        drmq-send live two
+        wait "$pid" || result=$?
+        [ "$result $(cat "$BATS_TEST_TMPDIR/out")" = '6 one' ]
+}
+
+@test "a deny for everyone hides topics from a monitor, but not from the owner" {
+        add_user watcher --monitor
+        drmqctl acl add '*' deny all --topic '*' --cluster
+        drmq-send owned one
+        run -0 as watcher drmqctl topics list
+        [[ $output != *owned* ]]
+        denied watcher 'may not' drmqctl config show
+        drmqctl acl remove '*' deny all --topic '*' --cluster
+        as watcher drmqctl topics list | grep owned
+}
+
+@test "an ACL grants one operation from its hosts, until its user is removed" {
+        add_user one
+        drmqctl acl add one allow write --topic fine --host 127.0.0.0/9
+        drmqctl acl add one deny write --topic fine --host 127.128.0.0/9
+        denied one 'may not' drmq-send fine x
+        drmqctl topics create fine
+        as one drmq-send fine x
+        drmqctl acl add one allow AlterConfigs --topic fine
+        as one drmqctl topics alter fine --retention 1d
+        denied one 'may not' drmqctl topics alter fine --partitions 2
+        denied one 'may not' drmqctl topics delete fine --yes
+        denied one 'may not' drmqctl acl add one allow delete --topic fine
+        drmqctl acl add one allow alter --cluster
+        as one drmqctl acl add one allow delete --topic fine
+        as one drmqctl topics delete fine --yes
+        drmqctl users remove one --yes
+        [ "$(drmqctl acl list --json | jq -sr 'flatten[] | select(.user == "one").rights')" = deny:write ]
+}
+
+@test "an ACL names the subject of a certificate" {
+        local send=(drmq-send -b "tls://$(tls_address)" --ca "$tls/ca.pem" --cert "$tls/x.pem" --cert-key "$tls/x.key")
+
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /O=y/CN=x -CA "$tls/ca.pem" \
+                -CAkey "$tls/ca.key" -keyout "$tls/x.key" -out "$tls/x.pem"
+        drmqctl acl add CN=x,O=z allow all --topic signed
+        denied anonymous 'may not' "${send[@]}" signed one
+        drmqctl acl add CN=x,O=y allow all --topic signed
+        as anonymous "${send[@]}" signed one
+        denied anonymous 'User CN=x,O=y may not' "${send[@]}" other one
+}
+
+@test "the gateway adds, lists and removes an ACL, and mistakes are rejected" {
+        local acl='{"principal":"User:a b","host":"*","resource":"user","name":"x*","pattern_type":"literal","operation":"all","permission":"deny"}'
+
+        add_user boss --admin
+        [ "$(call boss /acls/add --json "$acl")" = 204 ]
+        [ "$(call boss /rules)" = 200 ]
+        jq -e "any(.acls[]; . == $acl)" "$BATS_TEST_TMPDIR/body"
+        [ "$(call app /session)" = 200 ]
+        [ "$(call boss /acls/remove --json "$acl")" = 204 ]
+        [ "$(call boss /acls/remove --json "$acl")" = 404 ]
+        [ "$(call boss /acls/add --json '{"name":null}')" = 400 ]
+        run -2 drmqctl acl add app deny read --topic 'a*b'
+        run -2 drmqctl acl add app deny read --topic a --host localhost
+        run ! drmqctl acl add app deny reed --topic a
+        run -0 drmqctl acl add boss deny read --topic a
+        [[ $output == *'is an administrator'* ]]
+}
+
+@test "the denies of the fixture hold, also after a salvage and a restore" {
+        cd "$BATS_TEST_TMPDIR"
+        mkdir "$(drmqd_dir golden)" "$(drmqd_dir salvaged)" "$(drmqd_dir restored)"
+        tar -C "$(drmqd_dir golden)" -xzf "$BATS_TEST_DIRNAME/../golden/acls/killed.tar.gz"
+        drmqctl log dump "$(drmqd_dir golden)/data" --shard 0 | grep 'add an ACL of User:ANONYMOUS'
+        drmqctl log salvage "$(drmqd_dir golden)/data" --to "$(drmqd_dir salvaged)/data"
+        for node in golden salvaged restored; do
+                start_drmqd_as $node
+                TCP=$(cat "$(drmqd_dir $node)/address")
+                if [ $node = golden ]; then
+                        drmq-snapshot create -b "unix:$(drmqd_dir golden)/socket" --to backup.tar.zst
+                        drmq-snapshot restore backup.tar.zst --data-dir "$(drmqd_dir restored)/data"
+                fi
+                denied anonymous 'may not write' drmq-send first.eu x
+                denied anonymous 'may not write' drmq-send second x
+                as anonymous drmq-send lifted x
+                stop_drmqd $node
+        done
+}
