@@ -125,6 +125,9 @@ static int change(const struct view *v, char **args, bool adds) {
                 return connect_error(v->client, r, "Cannot change the ACLs");
         if (adds && word_is(args[1], "deny"))
                 warn_if_ineffective(v->client, user);
+        if (adds && !streq(arg_host, "*"))
+                log_warning(
+                        "For HTTP and SQS clients, --host is compared with the gateway's address, not with theirs");
         return EXIT_DONE;
 }
 

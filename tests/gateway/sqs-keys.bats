@@ -108,6 +108,15 @@ with_token() { drmqctl --token-file <(echo "$1") "${@:2}"; }
         [ -z "$output" ]
 }
 
+@test "a deny applies to a key that the gateway has cached" {
+        is_sent
+        drmqctl acl add "$name" deny all --topic "$name" --host 127.0.0.1
+        rejected 403 AccessDenied
+        drmqctl acl remove "$name" deny all --topic "$name" --host 127.0.0.1
+        is_sent
+        [ "$(all_of "$name" | xargs)" = 'one one' ]
+}
+
 @test "the secret is shown once, and keys are no tokens" {
         is_sent
         drmqctl keys create "$name" --label ci --json | jq -e 'map_values(length) == {access_key_id: 20, secret_access_key: 64}'

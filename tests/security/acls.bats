@@ -95,6 +95,37 @@ call() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_code}' -u 
         denied anonymous 'User CN=x,O=y may not' "${send[@]}" other one
 }
 
+@test "certificates without users have their own names and ids" {
+        local long name subject
+
+        long=$(printf '%060d' 0)
+        for name in short long1 long2; do
+                subject=/O=$name/CN=z
+                [ $name = short ] || subject=/O=$name/OU=$long/OU=$long/CN=z
+                openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj "$subject" -CA "$tls/ca.pem" \
+                        -CAkey "$tls/ca.key" -keyout "$tls/z.key" -out "$tls/z.pem"
+                subject=$(openssl x509 -in "$tls/z.pem" -noout -subject -nameopt RFC2253)
+                drmqctl acl add "${subject#subject=}" allow all --topic apart
+                set -- -b "tls://$(tls_address)" --ca "$tls/ca.pem" --cert "$tls/z.pem" --cert-key "$tls/z.key"
+                for _ in 1 2; do as anonymous drmq-send "$@" apart --id 1 $name; done
+        done
+        [ "$(drmq-recv apart -e | xargs)" = 'short long1 long2' ]
+        grep 'User CN=z,O=short .* create topic "apart"' "$(drmqd_dir)/log"
+        denied anonymous 'would never fire' drmqctl "$@" schedules add apart apart --every 1h
+}
+
+@test "a schedule needs a right for every host, and a deny suspends it" {
+        add_user timer
+        drmqctl topics create timed
+        run -0 drmqctl acl add timer allow write --topic timed --host 127.0.0.1
+        [[ $output == *"the gateway's address"* ]]
+        denied timer 'would never fire' drmqctl schedules add tick timed --every 1h
+        drmqctl acl add timer allow write --topic timed
+        as timer drmqctl schedules add tick timed --every 1h
+        drmqctl acl add timer deny write --topic timed
+        [ "$(drmqctl schedules list --json | jq -r .state)" = suspended ]
+}
+
 @test "the gateway adds, lists and removes an ACL, and mistakes are rejected" {
         local acl='{"principal":"User:a b","host":"*","resource":"user","name":"x*","pattern_type":"literal","operation":"all","permission":"deny"}'
 

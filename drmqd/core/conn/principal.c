@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "auth/access-key.h"
 #include "base/text/parse.h"
 #include "base/text/text.h"
 #include "drmqd/core/conn/auth.h"
@@ -214,6 +215,24 @@ static struct grants grants_without_acls(struct conn *c) {
         return (struct grants){ 0 };
 }
 
+/* The name keeps the sessions, ids and schedules of different certificates apart, so a subject that does not
+ * fit ends in its hash. No user has such a name, because a subject contains "=". */
+static void name_after_subject(struct principal *p, const char *subject) {
+        size_t n = USER_NAME_MAX - KEY_HEX_LENGTH - 1;
+        uint8_t hash[AUTH_PROOF_BYTES];
+
+        if (!subject[0] || streq(p->method, "certificate"))
+                return;
+        p->method = "certificate";
+        if (snprintf(p->name, sizeof(p->name), "%s", subject) <= (int) USER_NAME_MAX)
+                return;
+        while (((uint8_t) subject[n] & 0xc0) == 0x80) /* inside a UTF-8 character */
+                n--;
+        key_sha256(subject, strlen(subject), hash);
+        p->name[n] = '#';
+        (void) key_format_hex(p->name + n + 1, hash);
+}
+
 struct grants conn_grants(struct conn *c) {
         const struct access *state = auth_state(c->broker);
         struct grants g = grants_without_acls(c);
@@ -228,8 +247,9 @@ struct grants conn_grants(struct conn *c) {
                 p->first_version = state->version + 1;
         /* A certificate needs no user if an ACL names its subject. */
         if (p->kind == PRINCIPAL_ANONYMOUS && !g.is_admitted &&
-            auth_review(c->broker) != REVIEW_USERS &&
+            auth_review(c->broker) != REVIEW_USERS && client.subject &&
             acls_name(&state->acls, ACL_ALLOW, client.subject)) {
+                name_after_subject(p, client.subject);
                 g = grants_of(ROLE_USER, 0, NULL);
                 grants_add_acls(&g,
                                 &state->acls,

@@ -200,14 +200,15 @@ static struct shard *once_route(struct request *r, const Drmq__Proto__ProduceReq
         return s;
 }
 
-/* Each user has keys of its own, so it can neither read nor use up another's. Clients that are no user
+/* Each user or certificate has keys of its own, so it can neither read nor use up another's. Other clients
  * share theirs. Ids are kept apart from keys by a last byte that no user name has.
  * With @name, the topic's id is only added afterwards, so that a mirror can exchange it. */
 static int key_hash_of(const Drmq__Proto__ProduceKey *q,
                        const struct principal *p,
                        const char *name,
                        struct key_hash *ret) {
-        const size_t n_user = p->kind == PRINCIPAL_USER ? strlen(p->name) : 0;
+        const bool is_subject = p->kind == PRINCIPAL_ANONYMOUS && strchr(p->name, '=');
+        const size_t n_user = p->kind == PRINCIPAL_USER || is_subject ? strlen(p->name) : 0;
         const le64_t id = le64_of(q->topic_id);
         const size_t n_topic = name ? strlen(name) + 1 : sizeof(id);
         uint8_t digest[AUTH_PROOF_BYTES], scope[TOPIC_NAME_MAX + 1 + USER_NAME_MAX + 1];

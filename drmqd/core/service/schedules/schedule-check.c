@@ -68,7 +68,7 @@ bool schedule_is_owned_by(const struct schedule *x, const struct principal *p) {
 }
 
 /* Follows conn_grants(). */
-static bool owner_may_write(const struct broker *b, const struct schedule *x) {
+bool schedule_owner_may_write(const struct broker *b, const struct schedule *x) {
         const bool is_anonymous = x->owner_kind == SCHEDULE_OWNER_ANONYMOUS;
         const struct access_user *u =
                 is_anonymous ? NULL : access_find_user(auth_state(b), x->owner);
@@ -132,7 +132,7 @@ enum schedule_problem schedule_check(struct broker *b,
                                      struct schedule_timing *ret) {
         int r;
 
-        if (!owner_may_write(b, x))
+        if (!schedule_owner_may_write(b, x))
                 return SCHEDULE_NOT_PERMITTED;
         r = schedule_timing_init(b, x, ret);
         if (r < 0)

@@ -29,6 +29,7 @@ enum drmq_error schedule_problem_error(enum schedule_problem p);
 
 void schedule_set_owner(struct schedule *x, const struct principal *p);
 bool schedule_is_owned_by(const struct schedule *x, const struct principal *p);
+bool schedule_owner_may_write(const struct broker *b, const struct schedule *x);
 
 /* Checks the message against the settings of its topic. */
 enum schedule_problem schedule_check_message(const struct broker *b, const struct schedule *x);

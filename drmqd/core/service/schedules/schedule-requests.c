@@ -453,6 +453,15 @@ static void add(struct request *r, Drmq__Proto__ScheduleChangeRequest **q) {
         schedule_set_owner(&x, &r->conn->principal);
         if (is_copy)
                 keep_owner(r, m->owner, &x);
+        else if (!schedule_owner_may_write(r->broker, &x)) {
+                request_fail(
+                        r,
+                        DRMQ_ERROR_NOT_PERMITTED,
+                        "The schedule would never fire, because ACLs for a host or a certificate "
+                        "do not apply to schedules. Add it as a user who may write to topic \"%s\" from any host",
+                        t->name);
+                return;
+        }
         schedule_write_add(&w, (*q)->call, &x);
         propose(r, q, &w, message.size);
 }
