@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Access keys and signatures. tests/sqs has the same with real SDKs.
-# shellcheck disable=SC2154 # sigv4.bash and gateway.bash set variables
+# shellcheck disable=SC2154,SC2030,SC2031 # sigv4.bash and gateway.bash set variables
 
 load gateway
 load ../lib/sigv4

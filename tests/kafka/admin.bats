@@ -62,3 +62,8 @@ teardown_file() { cluster_teardown; }
         drmqctl balance pause
         py_case admin assignments
 }
+
+@test "the topic of an end-to-end probe has a partition on each node" {
+        cluster_wait_healthy
+        py_case admin probe 1 2 3
+}

@@ -182,6 +182,33 @@ def assignments() -> None:
     assert (same.error, other.error) == (0, 39) and "drmqctl node drain" in other.message
 
 
+def probe(*factors: str) -> None:
+    """Like kminion, which reassigns partitions unless each node is the preferred leader of one."""
+    c = Connection()
+    nodes = {n.id: f"{n.host}:{n.port}" for n in c.ask("metadata", topics=[]).nodes}
+    for factor in map(int, factors):
+        name = f"end-to-end-{factor}"
+        settings = {"cleanup.policy": "delete", "segment.ms": "43200000", "retention.ms": "86400000",
+                    "min.insync.replicas": "2" if factor >= 3 else "1"}
+        assert metadata(c, name).error == 3
+        assert c.ask("create_topics", topics=[new_topic(name, len(nodes), factor, settings)]).topics[0].error == 0
+        partitions = metadata(c, name).partitions
+        assert {(p.a[0], len(p.a)) for p in partitions} == {(node, factor) for node in nodes}, partitions
+
+        def is_sent(i: int) -> bool:
+            address = nodes.get(metadata(c, name).partitions[i].leader)
+            return Connection(address).call(produce_request(name, {i: batch([b"ping"])})).topics[0][1][0][1] == 0
+
+        for p in partitions:
+            until(lambda: is_sent(p.index))
+        consumer = confluent_kafka.Consumer({"bootstrap.servers": ADDRESSES[0], "group.id": name,
+                                             "auto.offset.reset": "earliest", "enable.auto.commit": False})
+        consumer.subscribe([name])
+        assert [m.value() for m in consumer.consume(len(nodes), 60)] == [b"ping"] * len(nodes)
+        assert not any(p.error for p in consumer.commit(asynchronous=False))
+        consumer.close()
+
+
 def create_errors():
     c = Connection()
     cases = [

@@ -453,15 +453,18 @@ void plan_shrink(const struct cluster *c, struct cluster_shard *s, const bool *i
         }
 }
 
+/* @leader is 0 to choose one. */
 static int new_shard(const struct cluster *c,
                      unsigned n_replicas,
                      struct shard_class k,
+                     uint64_t leader,
                      const uint64_t *up,
                      size_t n_up,
                      int64_t time_ms,
                      struct cluster_shard *ret) {
-        uint64_t leader;
-        struct cluster_shard s = { .n_replicas = n_replicas, .class = k };
+        struct cluster_shard s = {
+                .n_replicas = n_replicas, .class = k, .nodes = { leader }, .n_nodes = leader != 0
+        };
         struct map_node *last = map_last(&c->shards);
         unsigned first = 0;
 
@@ -480,7 +483,7 @@ static int new_shard(const struct cluster *c,
         }
 
         /* Who is to lead the fewest leads it. */
-        for (unsigned i = 1; i < s.n_nodes; i++)
+        for (unsigned i = 1; leader == 0 && i < s.n_nodes; i++)
                 if (count_replicas(c, s.nodes[i], /* leads= */ true) <
                     count_replicas(c, s.nodes[first], /* leads= */ true))
                         first = i;
@@ -498,7 +501,18 @@ int plan_new_shard(const struct cluster *c,
                    size_t n_up,
                    int64_t time_ms,
                    struct cluster_shard *ret) {
-        return new_shard(c, n_replicas, (struct shard_class){}, up, n_up, time_ms, ret);
+        return new_shard(
+                c, n_replicas, (struct shard_class){}, /* leader= */ 0, up, n_up, time_ms, ret);
+}
+
+static bool leads_class(const struct cluster *c, struct shard_class k, uint64_t node_id) {
+        MAP_FOREACH(&c->shards, i) {
+                const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);
+
+                if (shard_class_equal(s->class, k) && s->nodes[0] == node_id)
+                        return true;
+        }
+        return false;
 }
 
 int plan_class_shard(const struct cluster *c,
@@ -507,7 +521,16 @@ int plan_class_shard(const struct cluster *c,
                      size_t n_up,
                      int64_t time_ms,
                      struct cluster_shard *ret) {
-        return new_shard(c, k.n_replicas, k, up, n_up, time_ms, ret);
+        const struct cluster_shard empty = { .class = k };
+        const int r = new_shard(c, k.n_replicas, k, /* leader= */ 0, up, n_up, time_ms, ret);
+
+        if (r < 0 || !leads_class(c, k, ret->nodes[0]))
+                return r;
+        /* Each node leads one shard of the class before any leads two. See plan_spread_begin_topic(). */
+        for (size_t i = 0; i < n_up; i++)
+                if (!leads_class(c, k, up[i]) && plan_find_place(c, &empty, up + i, 1) == up[i])
+                        return new_shard(c, k.n_replicas, k, up[i], up, n_up, time_ms, ret);
+        return 0;
 }
 
 /* ---- Where partitions go ---- */
@@ -516,7 +539,9 @@ struct spread_shard {
         uint64_t number;
         uint64_t n_partitions;
         struct shard_class class;
+        uint64_t leader;
         bool is_down;
+        bool is_leader_used; /* by the current topic */
 };
 
 struct plan_spread {
@@ -540,8 +565,9 @@ int plan_spread_new(const struct state *metadata, struct plan_spread **ret) {
                 const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);
 
                 if (s->number > 0 && cluster_shard_is_made(s))
-                        p->shards[p->n++] =
-                                (struct spread_shard){ .number = s->number, .class = s->class };
+                        p->shards[p->n++] = (struct spread_shard){ .number = s->number,
+                                                                   .class = s->class,
+                                                                   .leader = s->nodes[0] };
         }
         if (p->n == 0)
                 p->shards[p->n++].number = SHARD_FIRST; /* of an older build */
@@ -589,16 +615,25 @@ uint64_t plan_spread_count(const struct plan_spread *p, struct shard_class k) {
         return n;
 }
 
+void plan_spread_begin_topic(struct plan_spread *p) {
+        for (size_t i = 0; i < p->n; i++)
+                p->shards[i].is_leader_used = false;
+}
+
+static int spread_rank_compare(const struct spread_shard *a, const struct spread_shard *b) {
+        return CMP(a->is_down, b->is_down) ?: CMP(a->is_leader_used, b->is_leader_used) ?: CMP(a->n_partitions, b->n_partitions);
+}
+
 uint64_t plan_spread_next_of(struct plan_spread *p, struct shard_class k) {
         struct spread_shard *best = NULL;
 
         for (struct spread_shard *s = p->shards; s < p->shards + p->n; s++)
-                if (shard_class_equal(s->class, k) &&
-                    (!best || (s->is_down == best->is_down ? s->n_partitions < best->n_partitions
-                                                           : best->is_down)))
+                if (shard_class_equal(s->class, k) && (!best || spread_rank_compare(s, best) < 0))
                         best = s;
         if (!best)
                 return 0;
+        for (size_t i = 0; !shard_class_is_default(k) && i < p->n; i++)
+                p->shards[i].is_leader_used |= p->shards[i].leader == best->leader;
         best->n_partitions++;
         return best->number;
 }

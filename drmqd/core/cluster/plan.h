@@ -130,6 +130,9 @@ DEFINE_CLEANUP(struct plan_spread *, plan_spread_free)
 bool plan_spread_is_single(const struct plan_spread *p);
 /* It gets none, where there is another one. */
 void plan_spread_avoid(struct plan_spread *p, uint64_t number);
+/* On on-demand shards, the next partitions get different leaders until each node has one. Kafka does the
+ * same, and an end-to-end probe otherwise asks for a reassignment. */
+void plan_spread_begin_topic(struct plan_spread *p);
 /* The shard of the next one. */
 uint64_t plan_spread_next(struct plan_spread *p);
 /* Like plan_spread_next(), among the shards of class @k. Returns 0 if there is none. */

@@ -542,6 +542,7 @@ static void write_partitions(struct change *c,
         byte_writer_uleb(w, n_partitions);
         byte_writer_uleb(w, first_id);
         byte_writer_uleb(w, n_partitions - first);
+        plan_spread_begin_topic(c->spread);
         for (uint32_t i = first; i < n_partitions; i++)
                 byte_writer_uleb(w,
                                  is_assigned ? change_assigned_shard(c, i - first)

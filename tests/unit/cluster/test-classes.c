@@ -118,6 +118,34 @@ TEST(shards_grow_with_the_partitions_up_to_two_per_data_node) {
         ASSERT_EQ(fill(alone, (struct shard_class){ 1, false }, 1000, 1), 1);
 }
 
+TEST(each_node_leads_a_partition_of_a_topic_despite_uneven_load) {
+        for (unsigned n = 1; n <= 3; n++) {
+                _cleanup_(state_freep) struct state *s = cluster_of("---");
+                _cleanup_(plan_spread_freep) struct plan_spread *p = NULL;
+                const struct shard_class k = { n, false };
+                struct cluster_shard load = { .n_replicas = 1,
+                                              .n_nodes = 1,
+                                              .nodes = { 2 },
+                                              .token = 1,
+                                              .class = { 1, true } };
+
+                for (load.number = 1; load.number <= 4; load.number++)
+                        log_shard(s, &load);
+                ASSERT_EQ(fill(s, k, 4, 3), 4);
+                ASSERT_OK(plan_spread_new(s, &p));
+                for (unsigned topic = 0; topic < 4; topic++) {
+                        unsigned leaders = 0;
+
+                        plan_spread_begin_topic(p);
+                        for (unsigned i = 0; i < 3; i++)
+                                leaders |= 1u
+                                           << cluster_shard(&s->cluster, plan_spread_next_of(p, k))
+                                                      ->nodes[0];
+                        ASSERT_EQ(leaders, 0xe);
+                }
+        }
+}
+
 TEST(only_the_first_shard_is_added_on_a_node_that_is_down) {
         _cleanup_(state_freep) struct state *s = cluster_of("abc");
         struct cluster_shard shard;
