@@ -115,6 +115,18 @@ kafka_transactions() {
         done
 }
 
+@test "at feature level 8, an ACL that a rule can express is still accepted and deleted" {
+        start_node --set cluster.feature_level=8
+        allow ann orders '4, 5, 8'
+        allow ann orders 6 '.ErrorCode == 42 and (.ErrorMessage | test("feature level 9"))'
+        allow '*' orders 3 '.ErrorCode == 42'
+        [ "$(drmqctl acl list --json | jq -sr 'flatten | map(.rights) | join(" ")')" = write ]
+        ask DeleteAcls 3 '{"Filters":[{"ResourceTypeFilter":1,"ResourceNameFilter":null,"PatternTypeFilter":1,
+                "PrincipalFilter":null,"HostFilter":null,"Operation":1,"PermissionType":1}]}' \
+                '[.FilterResults[0].MatchingAcls[] | .Operation, .ErrorCode] == [4, 0]'
+        prints_nothing drmqctl acl list
+}
+
 @test "a credential is rejected while the cluster is held at feature level 7" {
         start_node --set cluster.feature_level=7
         set_credential ann 1 secret '.ErrorCode == 35 and (.ErrorMessage | test("feature level 8"))'

@@ -3,6 +3,7 @@
 
 #include "drmqd/core/kafka/admin/acl.h"
 #include "drmqd/core/kafka/apis.h"
+#include "drmqd/core/node/route.h"
 
 struct creations {
         struct acl *all;
@@ -29,6 +30,7 @@ static int create(struct kafka_call *call) {
         struct kafka_item whole = {};
         const struct access *users = kafka_users(call, &whole);
         size_t n = 0;
+        int r;
 
         if (!valid)
                 return -ENOMEM;
@@ -41,8 +43,13 @@ static int create(struct kafka_call *call) {
                 else if (users)
                         valid[n++] = a;
         }
-        if (kafka_change_acls(call, /* adds= */ true, valid, n) < 0)
-                return -ENOMEM;
+        if (users &&
+            broker_metadata_state(call->broker)->cluster.feature_level < FEATURE_LEVEL_ACLS)
+                r = kafka_add_acls_as_rules(call, users, valid, n);
+        else
+                r = kafka_change_acls(call, /* adds= */ true, valid, n);
+        if (r < 0)
+                return r;
         return kafka_then(call, respond, KAFKA_CHANGE_USEC);
 }
 
