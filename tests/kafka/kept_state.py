@@ -301,8 +301,9 @@ def users(t: str) -> Probe:
     sh("drmqctl acl add ann deny read --topic hidden")
     sh(f"drmqctl users add ann --no-password; drmqctl acl allow ann read --topic {t}")
     sh(f"drmqctl acl allow ann write --transactional-id bank; drmqctl tokens create ann --read {t} --label report")
-    sh("drmqctl quota set ann --connections 123")
-    return prints("for noun in users acl tokens quota; do drmqctl $noun list; done", "bank", "report", "123")
+    sh("drmqctl quota set ann --connections 123; drmqctl keys create ann --label sdk")
+    return prints("for noun in users acl tokens keys quota; do drmqctl $noun list; done",
+                  "bank", "report", "sdk", "123")
 
 
 @kind

@@ -89,9 +89,9 @@ END
         drmqctl topics alter "$topic" --max-message-bytes 1K
         has big '.state == "blocked" and (.problem | test("size limit"))'
         run -1 drmqctl schedules run big
+        wait_until has_metric 'drmq_schedules{state="blocked"} 1'
         run -1 drmqctl status
         [[ $output == *"degraded: 1 schedule cannot fire"* ]]
-        wait_until has_metric 'drmq_schedules{state="blocked"} 1'
         [ "$(curl -s "http://$TCP/health")" = "ok, but 1 schedule cannot fire" ]
 
         n=$(drmqctl schedules list big --json | jq .fired)
