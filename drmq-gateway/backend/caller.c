@@ -197,7 +197,8 @@ static int adopt_signing_key(const struct login_attempt *l) {
 
 static void on_login_done(struct job *j, _unused_ bool has_run) {
         struct login_attempt *l = CONTAINER_OF(j, struct login_attempt, job);
-        const bool is_rejected = l->result == -EACCES || l->result == -EUSERS;
+        const bool is_rejected =
+                l->result == -EACCES || l->result == -EKEYREJECTED || l->result == -EUSERS;
         struct backend *b = l->backend;
         const bool is_key = b->credential.kind == CREDENTIAL_KEY;
         bool is_first = true;
@@ -227,6 +228,7 @@ static void on_login_done(struct job *j, _unused_ bool has_run) {
                         (void) q->after_login(q);
                 else {
                         q->lacks_quorum = l->lacks_quorum;
+                        q->has_bad_signature = l->result == -EKEYREJECTED;
                         (void) http_fail_errno(q, l->result, l->text);
                 }
         backend_unref(b);
@@ -263,7 +265,8 @@ reject_signature(struct http_request *q, const struct key_proof *proof, const ch
 
         backend_release(q); /* it stays cached for the owner of the key */
         audit(NULL, proof->scope, host_of(q, host), why);
-        return http_fail(q, 401, "Login failed: %s.", why);
+        q->has_bad_signature = true;
+        return http_fail(q, 401, "Login failed: %s", why);
 }
 
 /* @proof is given with an access key, and is NULL otherwise. */
@@ -341,8 +344,9 @@ static int identify_by_signature(struct http_request *q, const char *authorizati
         (void) MHD_get_connection_values_n(
                 q->connection, MHD_HEADER_KIND | MHD_GET_ARGUMENT_KIND, add_field, &s);
         r = signature_read(&s, &proof, &why);
+        q->has_bad_signature = r < 0;
         if (r < 0)
-                return why ? http_fail(q, 400, SIGNATURE_INCOMPLETE ": %s.", why)
+                return why ? http_fail(q, 400, "The signature is incomplete: %s.", why)
                            : http_fail_errno(q, r, NULL);
         if (!key_proof_is_current(&proof, now_wall_ms()))
                 return reject_signature(q, &proof, KEY_SKEWED " of the gateway");

@@ -6,7 +6,6 @@
 #include "auth/access-key.h"
 
 #define SIGNED_FIELDS_MAX 128u
-#define SIGNATURE_INCOMPLETE "The signature is incomplete"
 
 struct signed_fields {
         struct signed_field {

@@ -97,7 +97,8 @@ struct http_request {
         const struct route *route;
         char *param_text, *own_path;
         bool has_url_token, is_problem_event;
-        bool lacks_quorum; /* according to the client of a job that has failed */
+        bool has_bad_signature; /* incomplete with status 400, wrong with 401 */
+        bool lacks_quorum;      /* according to the client of a job that has failed */
         const char *params[HTTP_PARAMS_MAX];
         const char *allowed_origin;
         json_t *json;
@@ -184,7 +185,7 @@ int http_fail_errno(struct http_request *q, int error, const char *text);
 unsigned http_status_of_errno(int error);
 /* Whether the brokers rejected the caller, as opposed to failing. */
 static inline bool http_is_denial(int error) {
-        return error == -EACCES || error == -EPERM || error == -EUSERS;
+        return error == -EACCES || error == -EPERM || error == -EUSERS || error == -EKEYREJECTED;
 }
 json_t *http_problem(unsigned status, const char *detail);
 int http_reply_problem(struct http_request *q, json_t *problem);

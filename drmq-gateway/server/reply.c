@@ -193,6 +193,7 @@ unsigned http_status_of_errno(int error) {
         case ENAMETOOLONG:
                 return 400;
         case EACCES:
+        case EKEYREJECTED:
                 return 401;
         case EPERM:
                 return 403;

@@ -188,14 +188,17 @@ static void reply_problem(struct http_request *q, unsigned status, const char *d
                         (int) (advice - detail),
                         detail);
                 detail = text;
-        } else if (status == 401 && (strstr(detail, KEY_MISMATCH) || strstr(detail, KEY_SKEWED))) {
+        } else if (status == 401 && q->has_bad_signature) {
                 code = "SignatureDoesNotMatch";
                 status = 403;
-                if (strstr(detail, KEY_MISMATCH))
-                        detail =
-                                "The signature does not match. Check the secret access key. A reverse proxy must pass the Host header on, and name a path that it removes in " PREFIX_HEADER
-                                ".";
-        } else if (status == 400 && strstr(detail, SIGNATURE_INCOMPLETE) == detail)
+                (void) snprintf(
+                        text,
+                        sizeof(text),
+                        "%.800s. Check the secret access key and the clock. A reverse proxy must pass the Host header on, and name a path that it removes in " PREFIX_HEADER
+                        ".",
+                        detail);
+                detail = text;
+        } else if (status == 400 && q->has_bad_signature)
                 code = "IncompleteSignature";
         else if (status == 401)
                 code = "InvalidClientTokenId";

@@ -27,7 +27,6 @@
 #define KEY_SKEW_MS (INT64_C(15) * 60 * 1000)
 /* A signing key logs in for its day and one more hour, in which requests and tasks can finish. */
 #define KEY_LOGIN_MS (INT64_C(25) * 60 * 60 * 1000)
-/* A gateway looks for these in a node's error message. */
 #define KEY_MISMATCH "the signature does not match"
 #define KEY_SKEWED "the time of the signature is more than 15 minutes from the clock"
 

@@ -27,6 +27,7 @@ static inline int exit_code_of(int r) {
                 return EXIT_UNREACHABLE;
         case -EPERM:
         case -EACCES:
+        case -EKEYREJECTED:
         case -EUSERS:
                 return EXIT_NOT_PERMITTED;
         default:

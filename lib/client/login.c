@@ -164,6 +164,8 @@ static int on_error(const struct login *l, uint32_t code, char *text) {
                 return give_up(text, -EOPNOTSUPP, "the node does not support logins; upgrade it");
         if (code == DRMQ_ERROR_LOGIN_THROTTLED)
                 return -EUSERS;
+        if (code == DRMQ_ERROR_SIGNATURE)
+                return -EKEYREJECTED;
         if (!drmq_error_is_retriable(code))
                 return -EACCES;
         text[0] = '\0';

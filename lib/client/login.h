@@ -49,7 +49,8 @@ int login_start(struct credentials *c,
                 struct login **ret,
                 char text[static LOGIN_TEXT_MAX]);
 /* Return: 1 logged in; 0 the next request is queued; a negative errno. If a new attempt cannot be expected to
- * do better, @text says why, and the error is -EACCES, -EUSERS or -EOPNOTSUPP. Otherwise @text is empty. */
+ * do better, @text says why, and the error is -EACCES, -EKEYREJECTED, -EUSERS or -EOPNOTSUPP.
+ * Otherwise @text is empty. */
 int login_continue(struct login *l,
                    const struct frame *response,
                    struct frame_queue *out,

@@ -175,3 +175,11 @@ with_token() { drmqctl --token-file <(echo "$1") "${@:2}"; }
         stop_drmqd golden
         [ "$(xargs <users)" = 'ann user ann user' ]
 }
+
+@test "a key gains no rights on the cluster from an ACL" {
+        is_sent
+        drmqctl acl add "$name" allow all --cluster
+        with_token "$signature_login" whoami
+        run ! with_token "$signature_login" acl add "$name" allow all --topic '*'
+        [[ $output == *'may not'* ]]
+}

@@ -355,9 +355,10 @@ static void start_key(struct request *r, const struct key_proof *proof) {
         struct login_state *l = r->conn->login;
         const struct access_token *t = access_find_token(auth_state(l->broker), proof->id);
         const int64_t now_ms = io_wall_ms(l->broker->io);
+        const bool is_known = t && t->is_key && (t->expires_ms == 0 || now_ms < t->expires_ms);
         const char *failure = NULL;
 
-        if (!t || !t->is_key || (t->expires_ms != 0 && now_ms >= t->expires_ms))
+        if (!is_known)
                 failure = "the access key does not exist, has expired or was revoked";
         else if (!key_proof_is_current(proof, now_ms))
                 failure = KEY_SKEWED " of the node";
@@ -375,7 +376,10 @@ static void start_key(struct request *r, const struct key_proof *proof) {
         }
         audit_failed_login(r->conn, t ? t->user->name : "", "key", failure);
         login_state_free(r->conn);
-        request_fail(r, DRMQ_ERROR_LOGIN_FAILED, "Login failed: %s", failure);
+        request_fail(r,
+                     is_known ? DRMQ_ERROR_SIGNATURE : DRMQ_ERROR_LOGIN_FAILED,
+                     "Login failed: %s",
+                     failure);
 }
 
 /* Tokens are too long to guess, so they are not throttled. */

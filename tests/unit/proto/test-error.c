@@ -35,7 +35,7 @@ TEST(codes_are_what_they_were) {
         ASSERT_EQ(DRMQ_ERROR_BUCKET, 55);
         ASSERT_EQ(DRMQ_ERROR_MIRRORED, 56);
         ASSERT_EQ(DRMQ_ERROR_WRONG_OFFSET, 58);
-        ASSERT_EQ(_DRMQ_ERROR_MAX, 59);
+        ASSERT_EQ(_DRMQ_ERROR_MAX, 60);
 }
 
 TEST(each_code_has_name_words_and_errno) {
