@@ -31,7 +31,7 @@ check_verbs() {
                 example=${help#*$'\nExample:\n  '}
                 example=${example%%$'\n'*}
                 [[ "$example " == "$tool $verb "* ]]
-                read -ra words <<<"$example"
+                mapfile -t words < <(xargs printf '%s\n' <<<"$example")
                 [[ $help != *'  --yes  '* ]] || words+=(--yes)
                 status=0
                 timeout 20 "${words[@]}" --timeout 1ms </dev/null || status=$?

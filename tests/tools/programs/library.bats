@@ -48,7 +48,7 @@ from_page() {
 }
 
 functions() { # of the header
-        echo "#include \"$header\"" | ${CC:-cc} -E -P - | tr '\n' ' ' | grep -o 'drmq_[a-z0-9_]* *([^()]*)' | sed 's/ *(.*//' | sort -u
+        echo "#include \"$header\"" | ${CC:-cc} -E -P - | tr '\n' ' ' | grep -o 'drmq_[a-z0-9_]* *([^*]' | sed 's/ *(.*//' | sort -u
 }
 
 @test "a producer and a consumer, as libdrmq(3) has them" {

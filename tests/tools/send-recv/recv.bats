@@ -285,6 +285,9 @@ follow() {
         first() { drmqctl offsets "$topic" --at beginning --json | sed 's/.*"offset":\([0-9]*\).*/\1/'; }
         is_gone() { [ "$(first)" -gt 4000 ]; }
         wait_until is_gone
+        # The commits below must not make retention delete more.
+        stop_drmqd "$topic"
+        start_drmqd_as "$topic" --set log.segment_size=1M
 
         run_timeout drmq-recv "$topic" --single -g g -n 1
         expect 1

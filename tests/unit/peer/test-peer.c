@@ -909,6 +909,8 @@ TEST(two_nodes_of_one_number_are_refused) {
 
         cluster_init(&c, 28);
         c.nodes[1].config.node_id = 1;
+        /* A new node. In the same cluster it would be a replacement, which the old node may query. */
+        memset(c.nodes[1].config.cluster_id, 0, sizeof(cluster_1));
         node_start(c.nodes);
         node_start(c.nodes + 1);
         node_name(c.nodes, &other, 1);
