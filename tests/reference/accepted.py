@@ -103,7 +103,6 @@ ACCEPTED = {
     "Creating topics": [
         error("Metadata", "automatic creation", 3, 0),
         error("CreateTopics", "dot and underscore collide", 17, 0),
-        error("CreateTopics", "reserved", 36, 17),
     ],
     "Replicas": [],
     "Leader epochs": [

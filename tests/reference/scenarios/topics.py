@@ -91,7 +91,6 @@ def compare_assignments(s):
         s.call("AlterPartitionReassignments", f"{partition} to {nodes}", Topics=[
             dict(Name=name, Partitions=[dict(PartitionIndex=partition, Replicas=nodes)])
             for name in (topic, s.name("missing"))])
-    create(s, "reserved", "__consumer_offsets")
 
 
 def delete(s, case, *names, **values):
