@@ -3,10 +3,9 @@
 #
 # The node and drmq-snapshot with a service that is busy, strict or different (service.py).
 
-load cold
+load cold # The comment makes check-cold run this suite once, because it has its own store.
 
 setup() {
-        [ "${DRMQ_COLD_STORE:-file}" = file ] || skip 'This suite has its own store'
         unset "${!AWS_@}"
         cd "$BATS_TEST_TMPDIR" || return
         python3 -B "$BATS_TEST_DIRNAME/service.py" >service.log 2>&1 3>&- &

@@ -149,7 +149,7 @@ END
         done <<END
 400 line.2 {"value":
 400 missing {"key":"k"}
-400 expected.an.object.*octet-stream plain text
+400 expected.an.object plain text
 400 unknown.field {"value":1,"dealy_ms":5}
 400 base64 {"value_base64":"!"}
 400 milliseconds {"value":1,"ttl_ms":-1}
@@ -157,6 +157,8 @@ END
 400 1000.headers {"value":1,"headers":{"a":[$(seq -s , 1001)]}}
 404 no.partition.1 {"value":1,"partition":1}
 END
+        http POST "$produce" --data-binary 'plain text'
+        problem 400 'expected an object.*octet-stream'
         http POST "$produce"
         problem 400 'no message'
         http POST "$produce" "${raw[@]}" --data-binary @<(head -c $(((8 << 20) + 1)) /dev/zero)

@@ -29,7 +29,7 @@ done | rule "each tool has a page"
 
 # Every function of drmq.h has a name, a synopsis and a description on one page of section 3; and no page has another one.
 declared() {
-        echo '#include "drmq.h"' | ${CC:-cc} -E -P -Ilib - | tr '\n' ' ' | grep -oE 'drmq_[a-z0-9_]+ *\([^()]*\)' | sed 's/ *(.*//' | sort -u
+        echo '#include "drmq.h"' | ${CC:-cc} -E -P -Ilib - | tr '\n' ' ' | grep -oE 'drmq_[a-z0-9_]+ *\([^*]' | sed 's/ *(.*//' | sort -u
 }
 {
         declared >"$scratch/declared"

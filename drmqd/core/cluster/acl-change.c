@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/cluster/acl-change.h"
 
-#include <ctype.h>
-
 #include "base/text/parse.h"
 
 /* Each list is in the order of Kafka's numbers, which start at this one. */
@@ -37,7 +35,7 @@ static uint8_t number_of(const char *const *words, const char *text) {
                                 w++;
                                 t += *t == '-' || *t == '_';
                         }
-                        if (*w != tolower((unsigned char) *t))
+                        if (*w != (*t >= 'A' && *t <= 'Z' ? *t - 'A' + 'a' : *t))
                                 break;
                         if (!*w)
                                 return (uint8_t) (i + FIRST);

@@ -38,8 +38,16 @@ static const struct example examples[] = {
           2,
           .members = { VOTER(1), VOTER(2, .lag_usec = 4900000, .lag_entries = 1000000) },
           "" },
-{ 1, 2, 2, .members = { VOTER(1), VOTER(2, .lag_usec = 6000000, .lag_bytes = 2048) }, "node 2 is 6s (2K) behind in shard 1" },
-{ 1, 2, 2, .members = { VOTER(1), MEMBER(2, .incarnation = CURRENT, .is_voter = true) }, "node 2 is not replicating shard 1" },
+        { 1,
+          2,
+          2,
+          .members = { VOTER(1), VOTER(2, .lag_usec = 6000000, .lag_bytes = 2048) },
+          "node 2 is 6s (2K) behind in shard 1" },
+        { 1,
+          2,
+          2,
+          .members = { VOTER(1), MEMBER(2, .incarnation = CURRENT, .is_voter = true) },
+          "node 2 is not replicating shard 1" },
         /* A wiped node: not added yet, a learner, in the joint membership, and before the commit */
         { 1, 3, 3, .members = { VOTER(1), VOTER(2), WIPED(3) }, "shard 1 has 2 of 3 voters" },
         { 1,
@@ -144,7 +152,12 @@ TEST(problems_that_do_not_fit_are_counted_and_hide_no_other_code) {
         char text[64];
 
         for (unsigned i = 0; i < 300; i++)
-                problem_add(&l, PROBLEM_NODE_DOWN, i * 7 % 300 + 1, PROBLEM_NO_SHARD, "node %u is down", i * 7 % 300 + 1);
+                problem_add(&l,
+                            PROBLEM_NODE_DOWN,
+                            i * 7 % 300 + 1,
+                            PROBLEM_NO_SHARD,
+                            "node %u is down",
+                            i * 7 % 300 + 1);
         problem_add_no_leader(&l, 1);
         problem_add_no_leader(&l, 1);
         ASSERT_EQ(l.n, 101);
@@ -184,7 +197,10 @@ TEST(a_code_of_a_later_version_is_shown_as_printable_text) {
         _cleanup_(problem_list_done) struct problem_list sent = {}, received = {};
         _cleanup_(mem_freep) Drmq__Proto__ProblemList *m = NULL;
 
-        problem_list_insert(&sent, &(struct problem){ { "later", SEVERITY_DEGRADED, 0, "Wait." }, 2, 1, "a\033[2J\xff" });
+        problem_list_insert(
+                &sent,
+                &(struct problem){
+                        { "later", SEVERITY_DEGRADED, 0, "Wait." }, 2, 1, "a\033[2J\xff" });
         m = problems_encode(&sent);
         m->problem[0]->severity = 77;
         problems_decode(m, &received);
