@@ -62,7 +62,8 @@ static bool put_run(struct sink *s, const struct run *r) {
                 put(s, r->failure.n_text);
                 if (s->writer)
                         byte_writer_bytes(s->writer, r->failure.text, r->failure.n_text);
-                else if ((text = byte_reader_take(&s->reader, r->failure.n_text)))
+                else if (r->failure.n_text > 0 &&
+                         (text = byte_reader_take(&s->reader, r->failure.n_text)))
                         s->reader.failed = memcmp(text, r->failure.text, r->failure.n_text) != 0;
         }
         return true;
