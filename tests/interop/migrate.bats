@@ -31,7 +31,8 @@ use_scram() {
 dump() { timeout "$limit" kcat -C -E -e -q -b "$1" -t "$2" -X isolation.level=read_committed -f '%p %o %T %K:%k %S:%s %h\n' | sort -n -k 1,1 -k 2,2; }
 is_equal() { dump "$plain" "$1" >kafka.dump && [ -s kafka.dump ] && dump "$KAFKA" "$1" | diff kafka.dump -; }
 newest() { dump "$1" "$2" | awk '{ last[$4] = $0 } END { for (key in last) print last[key] }' | sort; }
-has_gaps() { dump "$plain" "$1" | awk '$1 == 0 && $2 != n++ { found = 1 } END { exit !found }'; }
+# Reads only the first messages, because kcat may never see the end of a topic that is being written.
+has_gaps() { timeout "$limit" kcat -C -q -b "$plain" -t "$1" -p 0 -o beginning -c 20 -f '%o\n' | awk '$1 != n++ { found = 1 } END { exit !found }'; }
 send() { seq "$2" "$3" | timeout "$limit" kcat -P -E -b "$plain" -t "$1" -p "${4:-0}"; } # TOPIC FIRST LAST [PARTITION]
 is_stopped() { drmqctl mirrors list --json | jq -es "any(.topic == \"$1\" and .state == \"stopped\" and (.problem | test(\"$2\")))"; }
 committed() { "$python" "$here/python/migration.py" "$1" committed "$2"; }
