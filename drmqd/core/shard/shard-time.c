@@ -15,7 +15,8 @@
 #include "state/groups/timer-clock.h"
 
 int64_t shard_now_ms(const struct shard *s) {
-        return s->clock ? clock_now_ms(s->clock) : io_wall_ms(s->io);
+        /* A delivery time of 0 means "at once", so it must never be in the future. */
+        return MAX(s->clock ? clock_now_ms(s->clock) : io_wall_ms(s->io), INT64_C(0));
 }
 
 static bool has_line(const struct shard *s) {

@@ -1228,6 +1228,24 @@ TEST(timers_are_on_time_after_the_clock_was_ahead) {
         done(&f, &c);
 }
 
+TEST(a_clock_before_1970_neither_expires_messages_nor_floods_the_log) {
+        struct broker_fixture f;
+        struct broker_client c;
+        uint64_t id, group, index;
+
+        begin(&f, &c, 22);
+        id = broker_client_topic(&c, "t", 1);
+        ASSERT_EQ(join(&c, "g", id, 9, 16, &group), DRMQ_ERROR_NONE);
+        sim_process_shift_wall(f.process, -2 * sim_world_wall_ms(f.world));
+        (void) broker_client_produce(&c, id, 1, 10);
+        ASSERT_EQ(fetch(&c, id, group, 9, 0).n, 1);
+
+        index = shard_log_last_index(broker_find_shard(f.broker, 1)->log);
+        broker_fixture_run(&f, USEC_PER_SEC);
+        ASSERT_LT(shard_log_last_index(broker_find_shard(f.broker, 1)->log), index + 20);
+        done(&f, &c);
+}
+
 TEST(the_lead_of_the_log_is_not_logged_below_its_feature_level) {
         struct broker_fixture f;
         struct broker_client c;
