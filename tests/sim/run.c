@@ -786,6 +786,18 @@ static bool servers_are_settled(struct run *run) {
         return servers_are_ready(run) && (!run->check || sim_cluster_check_is_settled(run->check));
 }
 
+/* A bit that flipped shortly before the end is found only by the scrubber's next pass. */
+static bool packs_are_repaired(struct run *run) {
+        for (unsigned i = 0; run->check && i < run->n_servers; i++) {
+                const struct sim_server *s = run->servers + i;
+
+                if (s->broker && sim_disk_has_flipped(s->disk, ".pack") &&
+                    !sim_store_judge(s->broker, /* verdict= */ NULL))
+                        return false;
+        }
+        return true;
+}
+
 static bool admin_has_looked(struct run *run) {
         return run->admin.n_looks > run->n_looks_before;
 }
@@ -1239,7 +1251,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         if (run->operator.spreads && !run_until(
                     run, cluster_is_balanced, "the cluster is balanced"))
                 return;
-        if (!run_until(run, servers_are_settled, "all replicas have the same"))
+        if (!run_until(run, packs_are_repaired, "corrupt packs are repaired") ||
+            !run_until(run, servers_are_settled, "all replicas have the same"))
                 return;
         for (unsigned i = 0; run->check && i < run->n_servers; i++)
                 if (run->servers[i].broker)

@@ -95,7 +95,7 @@ static uint64_t find_missing(const struct shard *s, const struct partition *p) {
         return UINT64_MAX;
 }
 
-void sim_store_judge(const struct broker *b, struct sim_verdict *verdict) {
+bool sim_store_judge(const struct broker *b, struct sim_verdict *verdict) {
         for (size_t i = 0; i < b->n_shards; i++) {
                 const struct shard *s = b->shards[i];
                 const struct store *store = shard_log_store(s->log);
@@ -106,7 +106,9 @@ void sim_store_judge(const struct broker *b, struct sim_verdict *verdict) {
                         const uint64_t offset =
                                 p && p->id != PARTITION_OUTCOMES ? find_missing(s, p) : UINT64_MAX;
 
-                        if (offset != UINT64_MAX)
+                        if (offset == UINT64_MAX)
+                                continue;
+                        if (verdict)
                                 sim_violation(verdict,
                                               "store",
                                               "offset %" PRIu64 " of partition %" PRIu64
@@ -115,6 +117,8 @@ void sim_store_judge(const struct broker *b, struct sim_verdict *verdict) {
                                               offset,
                                               p->id,
                                               s->node_id);
+                        return false;
                 }
         }
+        return true;
 }

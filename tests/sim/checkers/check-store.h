@@ -16,4 +16,5 @@
 
 /* Whether no purged batch is left in the packs and logs of the broker. */
 bool sim_store_is_erased(const struct broker *b);
-void sim_store_judge(const struct broker *b, struct sim_verdict *verdict);
+/* Returns whether the check passed. If @verdict is NULL, a failure is not reported. */
+bool sim_store_judge(const struct broker *b, struct sim_verdict *verdict);
