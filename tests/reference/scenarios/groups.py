@@ -93,9 +93,9 @@ class Classic:
         return self.s.call(api, case, **self.values | dict(GenerationId=self.generation, since=3) | values)
 
     def sync(self, case, *members, **values):
-        partition = self.subscription[:-4] + struct.pack(">iii", 1, 0, -1)
+        partition = struct.pack(">iii", 1, 0, -1)
         self.call("SyncGroup", case, **dict(ProtocolType="consumer", ProtocolName="range") | values, Assignments=[
-            dict(MemberId=m.values["MemberId"], Assignment=partition) for m in members])
+            dict(MemberId=m.values["MemberId"], Assignment=members[0].subscription[:-4] + partition) for m in members])
 
     def commit(self, case, topic, **values):
         commit(self.s, case, self.values["GroupId"], topic, 1, **dict(
