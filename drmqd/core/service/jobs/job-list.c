@@ -69,6 +69,14 @@ static int visit(struct job_call *call, struct job_item *item, const struct reco
         return 0;
 }
 
+/* Converts a time of the timer clock. The clocks are read one after the other, so a small difference is ignored: it would
+ * change the result from one listing to the next. */
+static int64_t wall_time_ms(struct shard *s, int64_t timer_ms, int64_t now_ms) {
+        const int64_t lead_ms = shard_timer_ms(s) - now_ms;
+
+        return lead_ms >= 0 && lead_ms < 1000 ? timer_ms : timer_ms - lead_ms;
+}
+
 /* Adds what the group knows. Returns false if the job has left the state while it was read. */
 static bool describe(struct job_call *call, struct group *g, struct job_item *item) {
         const Drmq__Proto__JobListRequest *q = call->message;
@@ -87,7 +95,7 @@ static bool describe(struct job_call *call, struct group *g, struct job_item *it
         if (l)
                 row->member_name = l->member->name;
         else if (w && q->state == DRMQ__PROTO__JOB_STATE__JOB_RETRYING)
-                row->time_ms = now_ms + MAX(w->due_ms - shard_timer_ms(call->shard), INT64_C(0));
+                row->time_ms = MAX(now_ms, wall_time_ms(call->shard, w->due_ms, now_ms));
         else if (!job_has_mark(g, MARK_EARLY, item->offset))
                 row->time_ms = item->not_before_ms;
 
