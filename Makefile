@@ -177,6 +177,7 @@ help:
 	@echo 'make check-threads        the I/O threads under ThreadSanitizer; check-threads-library: libdrmq in several threads'
 	@echo 'make check-valgrind       the unit tests under valgrind'
 	@echo 'make soak                 the simulator on further seeds, for SOAK=$(SOAK) from SOAK_FIRST=$(SOAK_FIRST) on (SIM_FLAGS=)'
+	@echo 'make soak-real            an hour (SOAK_SECONDS=) of mixed load on three nodes; memory, descriptors and disk must level off'
 	@echo 'make fuzz                 each fuzz target (FUZZ_TARGETS=) for FUZZ_SECONDS=$(FUZZ_SECONDS), or FUZZ_RUNS= executions (recovery: a thousandth),'
 	@echo '                          with clang; FUZZ_SANITIZE=none is for volume'
 	@echo 'make COVERAGE=1 coverage  all tests, then what they reach of each file'
@@ -195,7 +196,7 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := check check-mirror check-gateway check-kafka check-sqs check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-cold check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-threads check-valgrind coverage fuzz lint soak soaker
+installing_goals := check check-mirror check-gateway check-kafka check-sqs check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-cold check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-threads check-valgrind coverage fuzz lint soak soak-real soaker
 ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% run stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
@@ -387,7 +388,7 @@ unit_programs := $(if $(filter no,$(SWEEPS)),,$(filter $(sweeps),$(unit_tests) $
 check: TEST_JOBS = $(shell echo $$(($$(nproc) + 1)))
 check: extra_jobs = $(if $(filter file,$(origin TEST_JOBS)),--extra-jobs $$(nproc))
 check: deps-check parallel-tests tests
-	$(call run_tests,$(sim_suites) $(tool_suites) $(wildcard tests/runner/*.bats) $(unit_programs))
+	$(call run_tests,$(sim_suites) $(tool_suites) $(wildcard tests/runner/*.bats tests/soak/*.bats) $(unit_programs))
 .PHONY: unit-programs
 unit-programs: $(unit_programs)
 check-unit: deps-check parallel-unit-programs unit-programs
@@ -408,6 +409,9 @@ soaker:
 	$(quiet)[ -e build/profile/is-seen ] || { $(MAKE) --no-print-directory PROFILE=make $(soaker) && \
 	  $(soaker) --count 20 --quiet && touch build/profile/is-seen; }
 	$(quiet)$(MAKE) --no-print-directory PROFILE=use $(soaker)
+.PHONY: soak-real
+soak-real: deps-kafka product
+	$(quiet)tests/soak/real.sh $(SOAK_SECONDS)
 check-crash: deps-more all $(planted_daemon) $(manager)
 	$(call run_tests,$(crash_suites))
 
