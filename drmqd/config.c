@@ -74,6 +74,8 @@ const struct config_key config_keys[] = {
         { "log.direct_io", CONFIG_CHOICE, MEMBER(broker.direct_mode), 0, 0, "auto", false,
           "whether group commits bypass the page cache",
           { { "auto", DIRECT_AUTO }, { "always", DIRECT_ALWAYS }, { "never", DIRECT_NEVER } } },
+        { "log.journal_size", CONFIG_SIZE, MEMBER(broker.journal_bytes), MIB, 64 * MIB, "8M", true,
+          "size of the commit journal, which lets all shards share one sync", { { "off", 0 } } },
         { "log.sync", CONFIG_DURATION, MEMBER(broker.sync_usec), USEC_PER_MSEC, USEC_PER_HOUR, "group", true,
           "when to sync messages: before acknowledging them (group), within an interval, or never",
           { { "group", 0 }, { "never", USEC_INFINITY } } },

@@ -54,6 +54,7 @@
 #include "drmqd/core/service/schedules/scheduler.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/transactions/transactions.h"
+#include "log/journal/journal.h"
 #include "log/recovery.h"
 
 /* Answers that a client does not take at a stop are given up after this. */
@@ -76,6 +77,8 @@ void broker_config_init(struct broker_config *c) {
                 .segment_bytes = SEGMENT_BYTES_DEFAULT,
                 .checkpoint_bytes = CHECKPOINT_BYTES_DEFAULT,
                 .sync_usec = 0,
+                .journal_bytes = JOURNAL_BYTES_DEFAULT,
+                .journal_start_writes = JOURNAL_START_WRITES_DEFAULT,
                 .reserve_bytes = RESERVE_BYTES_DEFAULT,
                 .request_budget_bytes = REQUEST_BUDGET_BYTES_DEFAULT,
                 .fetch_budget_bytes = FETCH_BUDGET_BYTES_DEFAULT,
@@ -238,6 +241,8 @@ static void broker_advance_stop(struct broker *b) {
                 for (size_t i = 0; i < b->n_shards; i++)
                         if (!shard_is_synced(b->shards[i]))
                                 return;
+                if (!journal_close(b->journal))
+                        return;
 
                 broker_say_goodbye(b);
         }
@@ -489,9 +494,30 @@ static struct retention_limits broker_retention(const struct broker_config *conf
         };
 }
 
+static bool journal_is_allowed(void *userdata) {
+        const struct broker *b = userdata;
+
+        return b->stage == BROKER_SERVING &&
+               broker_cluster(b)->feature_level >= FEATURE_LEVEL_JOURNAL;
+}
+
+static const struct journal_events journal_events = {
+        .is_allowed = journal_is_allowed,
+        .on_closed = on_shard_event_done,
+};
+
 /* What shards have in common. */
 static void broker_shard_config(struct broker *b, const struct broker_config *config) {
+        journal_configure(b->journal,
+                          &(struct journal_config){
+                                  .ring_bytes = config->journal_bytes,
+                                  .start_writes = config->journal_start_writes,
+                                  .reserve_bytes = config->reserve_bytes,
+                                  .erase_usec = config->clean_within_usec / 2,
+                                  .is_cached = config->direct_mode == DIRECT_NEVER,
+                          });
         b->shard_config = (struct shard_config){
+                .journal = b->journal,
                 .node_id = datadir_identity(b->datadir)->node_id,
                 .incarnation = identity_incarnation(datadir_identity(b->datadir)),
                 .is_alone_by_default = !b->has_peers,
@@ -550,6 +576,7 @@ static int broker_open_shard(struct broker *b,
         if (number == SHARD_METADATA) {
                 config.segment_bytes = SEGMENT_BYTES_METADATA;
                 config.sync_usec = 0;
+                config.journal = NULL; /* metadata stays readable without the journal */
                 config.retention = (struct retention_limits){ 0 };
         }
         config.recovered = TAKE_PTR(found);
@@ -674,6 +701,8 @@ static int broker_open(struct broker *b, const struct broker_config *config, cha
 
         r = datadir_open(
                 b->io, config->data_dir, config->node_id, b->tracer, &b->datadir, reterr_what);
+        if (r >= 0)
+                r = journal_new(b->io, b->datadir, &journal_events, b, &b->journal);
         if (r >= 0)
                 r = peering_open(b, config, reterr_what);
         if (r < 0)
@@ -964,6 +993,7 @@ struct broker *broker_free(struct broker *b) {
         b->transactions = transaction_service_free(b->transactions);
         b->ordered = ordered_coordinator_free(b->ordered);
         b->mirror_reports = mirror_reports_free(b->mirror_reports);
+        b->journal = journal_free(b->journal);
         b->datadir = datadir_free(b->datadir);
         watch_done(b);
         b->history = history_free(b->history);

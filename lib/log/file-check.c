@@ -620,10 +620,11 @@ struct file_check *file_check_free(struct file_check *c) {
         return mem_free(c);
 }
 
-/* The hard state is checked between its writes. The file "node" can change during a check, but a change
- * writes both copies, and a start takes the newer one. */
+/* The hard state and the file "node" are checked between their writes. */
 void file_check_submit(const struct file_check *c, struct io_job *job) {
-        job->queue = c->kind == FILE_HARDSTATE ? c->shard : CHECK_QUEUE;
+        job->queue = c->kind == FILE_HARDSTATE ? c->shard
+                     : c->kind == FILE_NODE    ? DATADIR_QUEUE
+                                               : CHECK_QUEUE;
         job->n_bytes = STEP_BYTES;
         job->off_loop = true;
         io_submit(c->io, IO_LANE_LOG, job);

@@ -162,6 +162,10 @@ exercised() {
         found skip-fsync crashes acknowledged agree complete damage dense durable topics
 }
 
+@test "planted: the commit journal is reused before the segments are synced" {
+        found journal-skip-seal crashes acknowledged agree complete damage dense durable
+}
+
 @test "planted: durable is reported before the sync" {
         found ack-before-fsync crashes acknowledged agree complete damage dense durable topics
 }

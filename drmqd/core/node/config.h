@@ -91,8 +91,10 @@ struct broker_config {
         usec_t initial_rebalance_usec;
         uint64_t segment_bytes; /* of data shards */
         uint64_t checkpoint_bytes;
-        usec_t sync_usec;     /* of data shards: see struct shard_log_config */
-        uint64_t direct_mode; /* enum direct_mode */
+        usec_t sync_usec;       /* of data shards: see struct shard_log_config */
+        uint64_t direct_mode;   /* enum direct_mode */
+        uint64_t journal_bytes; /* see struct journal_config */
+        uint64_t journal_start_writes;
         uint64_t reserve_bytes;
         /* of data shards: what is more, or older, goes, the oldest segments first; 0: off */
         uint64_t log_max_bytes;

@@ -95,6 +95,7 @@ struct broker {
         size_t n_settings;
 
         struct datadir *datadir;
+        struct journal *journal;
         struct shard **shards; /* of which this node holds a replica; ascending by number */
         size_t n_shards;
         size_t n_shards_allocated;

@@ -142,6 +142,7 @@ static void note_short(struct shard_log *l, bool is_refused) {
                                  : "No disk space is left for shard %" PRIu64
                                    "; new log entries are rejected",
                       l->config.shard);
+        (void) journal_close(l->config.journal); /* frees its space */
         l->is_below_reserve = true;
         l->is_short_of_space =
                 !is_refused || (was_short_of_space && l->free_bytes < ROOM_BYTES_MIN);
