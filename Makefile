@@ -66,11 +66,11 @@ our_cflags += -O0 --coverage
 our_ldflags += --coverage
 endif
 
-# PROFILE=make: what runs notes what it does; PROFILE=use, in the same folder: programs are made for that.
+# PROFILE=make builds programs that record a profile. PROFILE=use, in the same directory, optimizes them with it.
 ifneq ($(PROFILE),)
 profile_flags := $(if $(filter make,$(PROFILE)),-fprofile-generate,-fprofile-use -fprofile-correction -flto=auto)
-our_cflags += -w -fno-pic -fprofile-partial-training $(profile_flags)
-our_ldflags += -w -no-pie $(profile_flags)
+our_cflags += -w -fPIE -fprofile-partial-training $(profile_flags)
+our_ldflags += -w -pie $(profile_flags)
 endif
 
 compile = $(CC) $(our_cppflags) $(CPPFLAGS) $(our_cflags) $(CFLAGS) $(test_cflags) -MMD -MP -c -o $@ $<
@@ -136,6 +136,13 @@ tool_suites := $(sort $(wildcard tests/tools/*/*.bats))
 manager := $(B)/tests/manager/manager
 benches := $(patsubst tests/bench/%.c,$(B)/bench/%,$(sort $(wildcard tests/bench/*.c)))
 
+# PGO=yes installs a daemon that is built with a profile and link-time optimization, which needs GCC.
+ifneq ($(filter-out yes no,$(PGO)),)
+$(error PGO must be yes or no)
+endif
+optimized_daemon := $(B)/optimized/drmqd
+installed_tools := $(if $(filter yes,$(PGO)),$(optimized_daemon),$(B)/bin/drmqd) $(addprefix $(B)/bin/,$(filter-out drmqd,$(tools)))
+
 # ---- Goals ----
 
 .PHONY: all product help clean
@@ -145,7 +152,7 @@ benches := $(patsubst tests/bench/%.c,$(B)/bench/%,$(sort $(wildcard tests/bench
 all: product $(programs) $(private_lib) $(core_lib)
 
 # Everything that is installed, which excludes the simulator.
-product: $(addprefix $(B)/bin/,$(tools)) $(shared_lib) $(completions) $(pages)
+product: $(installed_tools) $(shared_lib) $(completions) $(pages)
 
 help:
 	@echo 'make                      everything, to build/bin and build/lib'
@@ -173,6 +180,7 @@ help:
 	@echo 'make check-containers     the image under runc, the compose file and the Kubernetes manifests; needs root and'
 	@echo '                          micromamba; DRMQ_PREBUILT=1 puts the current build into the image'
 	@echo 'make check-package        lintian, make uninstall, and builds from the tarball and from a git clone'
+	@echo 'make check-optimized      the packages with their profile-guided daemon, which CI does not build'
 	@echo 'make check-long           the crash tests, the simulator, the sanitizers and the fuzzers at full volume'
 	@echo 'make check-threads        the I/O threads under ThreadSanitizer; check-threads-library: libdrmq in several threads'
 	@echo 'make check-valgrind       the unit tests under valgrind'
@@ -188,7 +196,7 @@ help:
 	@echo '                          ROWS= and BENCH_FLAGS= are described in tests/bench/README.md'
 	@echo 'make deb                  install missing build tools, then build the Debian packages in build/deb'
 	@echo 'make dist                 the source tarball, build/drmq-$(VERSION).tar.gz'
-	@echo 'make install              DESTDIR= PREFIX=$(PREFIX)'
+	@echo 'make install              DESTDIR= PREFIX=$(PREFIX); PGO=yes optimizes the daemon with a profile'
 	@echo 'make uninstall            remove the installed files (same variables); data and configuration stay'
 	@echo 'V=1 shows commands; DEVELOPER=1 adds -Werror; SANITIZE=address,undefined and COVERAGE=1 build below build/'
 
@@ -197,7 +205,7 @@ clean:
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
 installing_goals := check check-mirror check-gateway check-kafka check-sqs check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-cold check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-threads check-valgrind coverage fuzz lint soak soak-real soaker
-ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% run stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
+ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% run stop deb dist uninstall check-package check-optimized install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
 
@@ -273,6 +281,16 @@ $(B)/bin/$(1): $(call objects,$(filter-out drmqd/core/%,$(call c_files,$(1)))) $
 endef
 $(foreach t,$(tools),$(eval $(call tool,$(t))))
 $(addprefix $(B)/bin/,$(tools)): $(if $(CRASH_LOG),$(B)/obj/tests/runner/crash-log.o)
+
+# A profile fits only the code that recorded it, so any change to the plain daemon starts the whole process again.
+profiled := $(B)/optimized/work
+$(optimized_daemon): $(B)/bin/drmqd debian/train.sh | $(B)/bin/drmq-bench
+	$(quiet)rm -rf $(profiled)
+	$(quiet)$(MAKE) --no-print-directory B=$(profiled) PROFILE=make $(profiled)/bin/drmqd
+	$(call say,TRAIN)debian/train.sh $(profiled)/bin/drmqd $(B)/bin
+	$(quiet)test -s $(profiled)/obj/drmqd/main.gcda || { echo 'The daemon wrote no profile. PGO=yes needs GCC.' >&2; exit 1; }
+	$(quiet)$(MAKE) --no-print-directory B=$(profiled) PROFILE=use $(profiled)/bin/drmqd
+	$(quiet)cp $(profiled)/bin/drmqd $@
 
 # The gateway embeds the parts of its OpenAPI document. A newer directory alone must not recompile it.
 $(B)/obj/drmq-gateway/api/openapi.o: $(B)/gen/gateway-openapi.inc
@@ -621,7 +639,7 @@ functions_in_page := sed -n '/^\.Sh NAME/,/^\.Nd/s/^\.Nm \(drmq_[a-z0-9_]*\).*/\
 # What is built, without a look at whether it is: what the tests install.
 install-built: $(pages) $(if $(filter install,$(MAKECMDGOALS)),product)
 	install -d $(DESTDIR)$(BINDIR) $(DESTDIR)$(LIBDIR)/pkgconfig $(DESTDIR)$(INCLUDEDIR)
-	$(if $(tools),install $(addprefix $(B)/bin/,$(tools)) $(DESTDIR)$(BINDIR)/)
+	$(if $(tools),install $(installed_tools) $(DESTDIR)$(BINDIR)/)
 	install -m 644 $(B)/lib/libdrmq.so.0 $(filter %.a,$(shared_lib)) $(DESTDIR)$(LIBDIR)/
 	ln -sf libdrmq.so.0 $(DESTDIR)$(LIBDIR)/libdrmq.so
 	install -m 644 lib/drmq.h $(DESTDIR)$(INCLUDEDIR)/
@@ -687,7 +705,7 @@ stop:
 
 # ---- Packages ----
 
-.PHONY: deb dist check-package
+.PHONY: deb dist check-package check-optimized
 deb:
 	$(quiet)tests/lib/deps.sh build deb
 	$(quiet)debian/build.sh
@@ -704,5 +722,9 @@ dist:
 check-package: deb
 	$(quiet)tests/lib/deps.sh check package
 	$(call run_tests,$(sort $(wildcard tests/package/*.bats)))
+
+check-optimized: deb
+	$(quiet)tests/lib/deps.sh check package
+	$(call run_tests,tests/package/packages.bats tests/package/optimized/daemon.bats)
 
 -include $(shell find $(B)/obj $(P)/obj $(F)/obj -name '*.d' 2>/dev/null)
