@@ -518,7 +518,7 @@ check-upgrade: deps-kafka all release
 # Each suite runs in its own container; see tests/systemd/README.md.
 DRMQ_INSTALL ?= deb
 from_build := $(filter make,$(DRMQ_INSTALL))
-systemd_suites := $(filter-out $(if $(from_build),%/packages.bats),$(sort $(wildcard tests/systemd/*.bats)))
+systemd_suites := $(filter-out $(if $(from_build),%/packages.bats %/production.sh),$(sort $(wildcard tests/systemd/*.bats)) tests/systemd/production.sh)
 .PHONY: check-systemd deps-systemd
 deps-systemd: deps-check
 	@tests/lib/deps.sh systemd

@@ -443,12 +443,14 @@ static int read_node(struct datadir *d, uint64_t node_id, char **reterr_what) {
                 return r;
 
         if (node_id > 0 && node_id != d->node.identity.node_id)
-                return refuse(reterr_what,
-                              -EXDEV,
-                              "%s belongs to node %" PRIu64 ", not to node %" PRIu64,
-                              d->path,
-                              d->node.identity.node_id,
-                              node_id);
+                return refuse(
+                        reterr_what,
+                        -EXDEV,
+                        "%s belongs to node %" PRIu64 ", not to node %" PRIu64
+                        ". Remove node.id to keep its data. To put this machine into another cluster, use \"drmqctl cluster join\" or an empty data directory",
+                        d->path,
+                        d->node.identity.node_id,
+                        node_id);
         return 0;
 }
 

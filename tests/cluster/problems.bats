@@ -290,6 +290,23 @@ overwrite() {
         everywhere certificate-invalid 'the new TLS certificate files were rejected'
 }
 
+@test "an expiring certificate, and changed configuration files" {
+        tls_setup
+        tls_certificate node DNS:localhost,IP:127.0.0.1 ca 5
+        : >node.conf
+        cluster_start 1 "${tls_options[@]}" --config "$PWD/node.conf"
+        everywhere certificate-expiring 'expires in less than two weeks'
+        tls_certificate node DNS:localhost,IP:127.0.0.1
+        printf '[topics]\npartitions=2\n' >node.conf
+        everywhere config-changed 'topics.partitions has changed.*reload'
+        drmqd --reload "$(cluster_pid 1)"
+        drmqctl status --json | jq -e '.problems == []'
+        printf '[topics]\npartitions=many\n' >node.conf
+        in_tools config-changed 'a restart would fail'
+        printf '[cluster]\njoin=127.0.0.1:1\n' >node.conf
+        in_tools peers-ignored 'a cluster of its own'
+}
+
 @test "suspended logins, which admit no caller of the gateway" {
         echo 0123456789abcdef0123456789abcdef >token
         chmod 600 token

@@ -20,7 +20,7 @@ dashboard=(esbuild node-react node-react-dom)
 browser=(chromium nginx-light)
 # Node.js from elsewhere includes npm, and conflicts with Debian's.
 command -v npm >/dev/null || browser+=(npm)
-kafka=(kcat python3-confluent-kafka python3-kafka python3-lz4 python3-snappy python3-zstandard libestr0 libfastjson4)
+kafka=(kcat python3-boto3 python3-confluent-kafka python3-kafka python3-lz4 python3-snappy python3-zstandard libestr0 libfastjson4)
 command -v npm >/dev/null || kafka+=(npm)
 sqs=(kcat python3-venv python3-boto3 php-cli php-xml php-symfony-amazon-sqs-messenger nginx-light)
 command -v npm >/dev/null || sqs+=(npm)

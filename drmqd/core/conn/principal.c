@@ -162,9 +162,16 @@ static struct grants login_grants(const struct conn *c, const struct access_user
         return (struct grants){ .is_admitted = true, .role = ROLE_USER, .user = u, .limit = t };
 }
 
-bool conn_lacks_certificate(const struct conn *c) {
-        return c->broker->auth->requires_certificate && c->stream && !c->stream->is_local &&
-               !c->stream->is_encrypted;
+const char *conn_transport_error(const struct conn *c) {
+        const struct auth *a = c->broker->auth;
+
+        if (!c->stream || c->stream->is_local || c->stream->is_encrypted)
+                return NULL;
+        if (a->requires_certificate)
+                return "This node requires a client certificate (tls.require_client_certificate); "
+                       "use its tls:// address";
+        return a->requires_tls ? "This node requires TLS (tls.required); use its tls:// address"
+                               : NULL;
 }
 
 const char *conn_certificate_note(const struct conn *c, char dest[static CERTIFICATE_NOTE_MAX]) {
@@ -204,7 +211,7 @@ static struct grants grants_without_acls(struct conn *c) {
                 u = valid_user(c);
                 return u ? login_grants(c, u) : (struct grants){ 0 };
         case PRINCIPAL_ANONYMOUS:
-                if (anonymous == ANONYMOUS_NONE || conn_lacks_certificate(c))
+                if (anonymous == ANONYMOUS_NONE || conn_transport_error(c))
                         break;
                 return grants_of(anonymous == ANONYMOUS_ADMIN ? ROLE_ADMIN : ROLE_USER,
                                  RIGHT_READ | RIGHT_WRITE,

@@ -282,6 +282,11 @@ void broker_security_problems(const struct broker *b, struct problem_list *l) {
         problem_list_insert(l, &other);
 }
 
+static void check_process(const struct broker *b, struct problem_list *l) {
+        if (b->events->find_problems)
+                b->events->find_problems(b->userdata, b->shard_config.node_id, l);
+}
+
 static void (*const checks[])(const struct broker *b, struct problem_list *l) = {
         check_placement,
         check_schedules,
@@ -290,6 +295,7 @@ static void (*const checks[])(const struct broker *b, struct problem_list *l) = 
         transactions_find_problems,
         cold_find_problems,
         broker_security_problems,
+        check_process,
 };
 
 static void find_problems(const struct broker *b, bool is_merged, struct problem_list *l) {
