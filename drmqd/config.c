@@ -47,6 +47,8 @@ const struct config_key config_keys[] = {
           "lowest severity that is logged",
           { { "err", LOG_ERR }, { "warning", LOG_WARNING }, { "notice", LOG_NOTICE },
             { "info", LOG_INFO }, { "debug", LOG_DEBUG } } },
+        { "node.require_data", CONFIG_BOOL, MEMBER(requires_data), 0, 1, "no", true,
+          "do not create a new cluster if the data directory is empty", {} },
         { "node.io_threads", CONFIG_COUNT, MEMBER(n_io_threads), 0, STREAM_THREADS_MAX, "0", false,
           "number of threads for the sockets and TLS of clients", {} },
 
@@ -292,6 +294,7 @@ void config_done(struct config *c) {
         c->tls.key_file = mem_free(c->tls.key_file);
         c->tls.client_ca_file = mem_free(c->tls.client_ca_file);
         c->tls.node_ca_file = mem_free(c->tls.node_ca_file);
+        c->tls.issuer_file = mem_free(c->tls.issuer_file);
         c->tls.advertise = mem_free(c->tls.advertise);
         c->cold.url = mem_free(c->cold.url);
         c->cold.region = mem_free(c->cold.region);

@@ -28,6 +28,7 @@
 #include "drmqd/usage.h"
 #include "io/fd-cache.h"
 #include "io/io-posix.h"
+#include "log/datadir.h"
 #include "loop/io-loop.h"
 #include "loop/journal.h"
 #include "loop/notify.h"
@@ -646,6 +647,26 @@ static int refuse_to_connect(_unused_ struct io *io,
         return -ENETUNREACH;
 }
 
+static int check_data(const struct config *c, struct io *io) {
+        struct datadir_info info;
+        int r;
+
+        if (!c->requires_data || is_to_be_member(c))
+                return EX_OK;
+        r = datadir_read(io, c->data_dir, &info);
+        if (r != -ENOENT && r != -ENOTDIR)
+                return EX_OK;
+
+        log_event(
+                LOG_ERR,
+                DRMQ_MESSAGE_START_FAILED,
+                FIELDS(FIELD_FILE(c->data_dir)),
+                "%s has no data. Check that its disk is mounted. If the disk is lost, run "
+                "\"drmqctl cluster join\" with --replace. To create a new cluster, remove node.require_data",
+                c->data_dir);
+        return EX_CONFIG;
+}
+
 static int shell_start(struct shell *s) {
         usec_t started_usec = now_monotonic_usec();
         sigset_t signals;
@@ -681,6 +702,9 @@ static int shell_start(struct shell *s) {
                 r = io_loop_watch_signals(s->loop, &signals, on_signal, s);
         if (r < 0)
                 return start_failed(r, "Cannot create the event loop");
+        r = check_data(s->config, io_loop_io(s->loop));
+        if (r != EX_OK)
+                return r;
         io_loop_set_node_tls(s->loop, s->certificates.nodes);
         r = stream_threads_start(s->loop, (unsigned) s->config->n_io_threads);
         if (r < 0)

@@ -179,3 +179,17 @@ int machine_write(const struct machine *m, const struct machine_keys *k, const c
                         r = write_file(m, files + i);
         return r;
 }
+
+int machine_require_data(const struct machine *m) {
+        const struct file f = { setup_text("%s.d/51-created.conf", m->config),
+                                HEADING "[node]\nrequire_data=yes\n",
+                                SETTINGS };
+        int r = write_file(m, &f);
+
+        if (r < 0 || m->is_dry_run)
+                return r;
+        r = machine_reload(m);
+        if (r >= 0)
+                (void) unlink(machine_file(m, "restart-needed"));
+        return r;
+}

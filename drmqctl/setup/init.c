@@ -40,7 +40,7 @@ static int obtain_ca(const struct machine *m, bool has_others, struct machine_ke
                                        "%s has lost ca.pem or secret. Copy them from another node",
                                        m->files);
         if (m->certificates)
-                return has_others && !streq(old, k->ca)
+                return has_others && k->ca && !streq(old, k->ca)
                                ? log_error_errno(
                                          -EINVAL,
                                          "The other nodes use another ca.pem. To change the CA, see tls.md in the manual")
@@ -111,11 +111,13 @@ static int create_admin(const struct machine *m, drmq_client *c) {
 int setup_init(struct machine *m, struct view *v, usec_t lifetime_usec) {
         int r = configure(m);
 
+        if (r >= 0 && !m->is_dry_run)
+                r = machine_start(m);
+        if (r >= 0)
+                r = machine_require_data(m);
         if (r < 0 || m->is_dry_run)
                 return r;
-        r = machine_start(m);
-        if (r >= 0)
-                r = machine_connect(m, v);
+        r = machine_connect(m, v);
         if (r >= 0)
                 r = create_admin(m, v->client);
         if (r < 0)

@@ -155,16 +155,16 @@ int machine_inspect(struct machine *m, struct machine_data *ret) {
 /* A rename is atomic, so an interruption cannot leave half a directory. */
 static int replace_with_empty(const char *dir) {
         char path[PATH_MAX];
-        const char *old;
+        const char *unused;
         struct stat st;
 
         if (!realpath(dir, path) || stat(path, &st) < 0)
                 return -errno;
-        old = setup_text("%s.unused-%.8s", path, setup_random());
-        if (rename(path, old) < 0 || mkdir(path, st.st_mode & 0777) < 0 ||
+        unused = setup_text("%s.unused-%.8s", path, setup_random());
+        if (rename(path, unused) < 0 || mkdir(path, st.st_mode & 0777) < 0 ||
             lchown(path, st.st_uid, st.st_gid) < 0)
                 return -errno;
-        return fs_remove_tree(old);
+        return fs_remove_tree(unused);
 }
 
 int machine_discard_data(struct machine *m) {

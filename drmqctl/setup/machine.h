@@ -62,6 +62,8 @@ int machine_discard_data(struct machine *m);
 int machine_read_certificates(const char *dir, struct machine_keys *k);
 int machine_certify(const struct machine *m, struct machine_keys *k);
 int machine_write(const struct machine *m, const struct machine_keys *k, const char *join);
+/* Keeps the first node from creating a second cluster if it loses its disk. Call it once the node runs. */
+int machine_require_data(const struct machine *m);
 
 /* services.c */
 int machine_get(const struct machine *m, const char *key, const char **ret);
@@ -69,3 +71,4 @@ const char *machine_gateway_options(const struct machine *m);
 const char *machine_log(const struct machine *m);
 int machine_stop(const struct machine *m);
 int machine_start(const struct machine *m);
+int machine_reload(const struct machine *m);

@@ -202,3 +202,9 @@ int machine_start(const struct machine *m) {
                 (void) unlink(marker);
         return r;
 }
+
+int machine_reload(const struct machine *m) {
+        return run(m->dir ? setup_text("drmqd --reload=%d", (int) find_process(m, "drmqd"))
+                          : setup_text("systemctl reload drmqd@%s.service", m->name),
+                   STDERR_FILENO);
+}

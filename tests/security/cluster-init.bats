@@ -45,7 +45,8 @@ alone() {
         echo $! >"$1/alone.pid"
         wait_until on "$1" status >/dev/null
         DRMQ_BROKERS=unix:$top/$1/node1.sock "${@:2}"
-        kill $! && wait $!
+        kill $!
+        wait $!
         rm "$1/alone.pid"
 }
 
@@ -77,7 +78,8 @@ alone() {
 
         drmqctl cluster token --dir 2 --json | jq -r .token >token
         crash 1
-        rm -r 1
+        rm -r 1/data
+        fails 'has no data' timeout 20 drmqd --config 1/node1.conf
         wait_until fails 'add --replace 1' set_up 1 join "$(secure 2)" token
         set_up 1 join "$(secure 2)" token --replace 1
         wait_until on 1 status

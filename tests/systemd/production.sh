@@ -3,7 +3,7 @@
 #
 # Follows docs/production.md on three containers. This script has a network of its own, and is the machine of the
 # application and of Prometheus. It prints TAP.
-set -euo pipefail
+set -Eeuo pipefail
 cd "$(dirname "$0")/../.."
 tree=$PWD
 page=$tree/docs/production.md
@@ -40,6 +40,7 @@ finish() {
         cd / && umount -l "$work" && rmdir "$work"
 }
 trap finish EXIT
+trap 'echo "Line $LINENO has failed"' ERR
 trap 'exit 143' HUP INT TERM
 
 passed() { echo "ok $((++n_passed)) - $1" >&3; }
@@ -49,7 +50,7 @@ await() {
 
         until "$@"; do
                 [ "$SECONDS" -lt "$deadline" ] || { echo "Timed out: $*" && return 1; }
-                sleep 0.2
+                read -r -t 0.2 _ <> <(:) || true
         done
 }
 
@@ -67,6 +68,7 @@ boot() { # MACHINE
         pid=$!
         container[$1]=$pid
         await test -s "$1.state"
+        pid=$(pgrep -P "$pid" -x unshare)
         until [ "$(<"/proc/$pid/comm")" = systemd ]; do pid=$(pgrep -o -P "$pid"); done
         init[$1]=$pid
 

@@ -144,7 +144,8 @@ void handle_nodes(struct request *r) {
         }
 
         /* A joining machine needs the addresses that the nodes use among themselves. */
-        for (size_t i = 0; r->conn && !streq(r->conn->principal.name, JOIN_USER) && i < view->n; i++)
+        for (size_t i = 0; r->conn && !streq(r->conn->principal.name, JOIN_USER) && i < view->n;
+             i++)
                 view->pointers[i]->address = (char *) listeners_translate(
                         b, r->conn->listener, view->pointers[i]->address);
         answer.node_id = id->node_id;
