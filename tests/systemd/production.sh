@@ -31,7 +31,7 @@ finish() {
                 echo "not ok $((n_passed + 1)) - the next step of production.md"
                 {
                         tail -n 40 log
-                        for name in "${!init[@]}"; do on "$name" 'journalctl -q -n 15'; done
+                        for name in "${!init[@]}"; do on "$name" 'journalctl -q -n 15 -u "drmq*"'; done
                 } | sed 's/^/# /'
         fi >&3
         touch stop
@@ -130,7 +130,7 @@ await on c 'drmqctl status'
 on c 'drmqctl shards --json' | jq -es 'length >= 6 and all(.votes == "yes") and (group_by(.shard) | all(length == 3))'
 on c 'drmqd --check-config; systemctl is-enabled drmqd@node1; systemctl is-enabled drmq-gateway@8443.socket'
 on c 'cd /etc/drmq/node1.cluster
-        openssl req -x509 -key node.key -subj /CN=short -CA issuer.pem -days 5 -out short \
+        openssl req -x509 -config /dev/null -key node.key -subj /CN=short -CA issuer.pem -days 5 -out short \
                 -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:c.example.org
         mv short live/node.pem
         systemctl reload drmqd@node1; openssl x509 -in live/node.pem -checkend 5000000'
