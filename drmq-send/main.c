@@ -229,7 +229,7 @@ static int parse_milliseconds(const struct options *o, const char *value, int64_
 static int parse_at(const struct options *o, const char *value) {
         int r;
 
-        r = parse_time_ms(value, now_wall_ms(), &arg_config.times.deliver_at_ms);
+        r = parse_nearest_time_ms(value, now_wall_ms(), 1, &arg_config.times.deliver_at_ms);
         if (r < 0 || arg_config.times.deliver_at_ms <= 0)
                 return options_error(
                         o, "Option --at: '%s' is not a time such as 2026-12-24T08:00:00Z", value);
