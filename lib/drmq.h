@@ -1824,6 +1824,15 @@ struct drmq_schedule_info {
 /* @ret_next_ms may be NULL. Return: 0; -EEXIST the name is in use; -EINVAL the error names the field;
  * -EMSGSIZE; -ENOBUFS the cluster's limit is reached; -ENOENT no such topic; -EOPNOTSUPP. */
 int drmq_schedule_add(drmq_client *c, const struct drmq_schedule *s, int64_t *ret_next_ms);
+enum drmq_declared {
+        DRMQ_DECLARED_SAME,
+        DRMQ_DECLARED_CHANGED,
+        DRMQ_DECLARED_ADDED,
+};
+/* Adds a schedule, or changes it in place and keeps its pause. Return: enum drmq_declared; as above. */
+int drmq_schedule_declare(drmq_client *c, const struct drmq_schedule *s);
+/* Like drmq_schedule_declare(), but returns -ENOENT instead of adding one. */
+int drmq_schedule_alter(drmq_client *c, const struct drmq_schedule *s);
 /* Lists the schedule @name, or all if it is NULL, by name. This and the following functions return -ENOENT if
  * there is no schedule of that name. */
 int drmq_schedules_list(drmq_client *c,
@@ -1834,6 +1843,8 @@ int drmq_schedules_list(drmq_client *c,
 int drmq_schedule_pause(drmq_client *c, const char *name);
 int drmq_schedule_resume(drmq_client *c, const char *name);
 int drmq_schedule_remove(drmq_client *c, const char *name);
+/* Makes the user @owner, or the caller if it is NULL, the schedule's owner. Only an administrator may. */
+int drmq_schedule_take_over(drmq_client *c, const char *name, const char *owner);
 /* Appends the message once now, also if the schedule is paused. The results may be NULL. */
 int drmq_schedule_run(drmq_client *c,
                       const char *name,

@@ -50,6 +50,8 @@ const struct problem_type problem_types[_PROBLEM_MAX] = {
                 "Add a data node in a suitable rack, and check that \"drmqctl balance\" is not paused." },
         [PROBLEM_SCHEDULES_STUCK] = { "schedules-stuck", SEVERITY_DEGRADED, LOCAL,
                 "Run \"drmqctl schedules list\" for the cause." },
+        [PROBLEM_REDRIVE_DENIED] = { "redrive-denied", SEVERITY_DEGRADED, LOCAL,
+                "Run \"drmqctl groups describe sqs\" for the queue, and set its RedrivePolicy again." },
         [PROBLEM_TRANSACTION_OVERDUE] = { "transaction-overdue", SEVERITY_DEGRADED, 0,
                 "Bring back the nodes of the shard that has no leader. The transaction then ends by itself." },
         [PROBLEM_TRANSACTION_IDS_LIMIT] = { "transaction-ids-limit", SEVERITY_DEGRADED, 0,

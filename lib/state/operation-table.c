@@ -94,6 +94,8 @@ static const struct operation_type schedule_rows[] = {
                 { LE64(call), LE64(id), ULEB(time_ms), ULEB(min_ms) }, .text = "resume schedule {id}" },
         [SCHEDULE_OP_REMOVE] = { FEATURE_LEVEL_SCHEDULES, schedule_apply,
                 { LE64(call), LE64(id), ULEB(time_ms), ULEB(min_ms) }, .text = "remove schedule {id}" },
+        [SCHEDULE_OP_REPLACE] = { FEATURE_LEVEL_SCHEDULE_REPLACE, schedule_apply, { LE64(call), LE64(id), ULEB(index) },
+                .text = "replace schedule {id}: ", .describe = text_of_schedule },
 };
 static const struct operation_table schedule_operations = { schedule_rows, ELEMENTSOF(schedule_rows) };
 

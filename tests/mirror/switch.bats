@@ -206,6 +206,10 @@ differs_until_copied() {
         differs_until_copied gone
         a drmqctl schedules add nightly "$topic" --cron '0 3 29 2 *' --zone UTC
         differs_until_copied nightly
+        a drmqctl schedules alter nightly --header a=b
+        differs_until_copied nightly
+        a drmqctl schedules alter nightly --every 30d
+        differs_until_copied nightly
         b drmqctl metrics | grep -x 'drmq_schedules{state="blocked"} 0'
         mirror --promote
         b drmqctl groups resume "$topic"

@@ -60,6 +60,7 @@ GET /topics/{topic}/partitions/{partition}/stream 403 200
 GET /topics/{topic}/consume 403 200
 GET /topics/{topic}/messages 403 200
 GET /topics/{topic}/stream 403 200
+GET /topics/{topic}/ingest 200 200
 POST /topics/{topic}/ingest 403 200 {"order":42}
 POST /topics/{topic}/tokens 403 201 {"right":"read"}
 DELETE /tokens/{token_id} 403 204
@@ -94,6 +95,8 @@ GET /mirrors 200 200
 POST /mirrors/{topic}/promote 403 400
 GET /schedules 200 200
 GET /schedules/{schedule} 404 200
+PUT /schedules/{schedule} 403 200 {"topic":"orders-2","every":"2h"}
+POST /schedules/{schedule}/take-over 404 403
 POST /schedules/{schedule}/pause 404 204
 POST /schedules/{schedule}/resume 404 204
 POST /schedules/{schedule}/run 404 200

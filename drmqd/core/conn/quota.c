@@ -116,8 +116,8 @@ static void sweep_accounts(struct broker *b) {
 
 static void on_timer(struct io_timer *t, void *userdata);
 
-static struct quota_account *account_get(struct broker *b, const struct principal *p) {
-        struct map_node *n = map_find(&b->auth->accounts, &p->user_id);
+static struct quota_account *account_get(struct broker *b, uint64_t user_id, const char *name) {
+        struct map_node *n = map_find(&b->auth->accounts, &user_id);
         struct quota_account *a;
 
         if (n)
@@ -127,9 +127,9 @@ static struct quota_account *account_get(struct broker *b, const struct principa
         if (!a)
                 return NULL;
         a->broker = b;
-        a->user_id = p->user_id;
+        a->user_id = user_id;
         a->version = UINT64_MAX;
-        memcpy(a->name, p->name, sizeof(a->name));
+        memcpy(a->name, name, strlen(name) + 1);
         a->timer = (struct io_timer){ .on_timer = on_timer, .userdata = a };
         for (unsigned i = 0; i < QUOTA_RATES; i++)
                 list_init(&a->buckets[i].waiting);
@@ -147,7 +147,7 @@ int quota_attach(struct conn *c) {
         if (!is_user)
                 return 0;
 
-        a = account_get(c->broker, &c->principal);
+        a = account_get(c->broker, c->principal.user_id, c->principal.name);
         if (!a)
                 return -ENOMEM;
         quota_refresh(a);
@@ -191,6 +191,8 @@ static void on_gone(struct request *r) {
 }
 
 static void pass(struct quota_account *a, enum access_quota quota, const struct request *r) {
+        if (quota == QUOTA_PRODUCE)
+                a->turn_bytes = r->frame.body.size;
         if (quota != QUOTA_CONSUME)
                 charge(a, quota, quota == QUOTA_PRODUCE ? r->frame.body.size : 1);
 }
@@ -316,6 +318,30 @@ int quota_admit(struct request *r,
         enqueue(a, quota, w);
         schedule(a);
         return 0;
+}
+
+bool quota_allows_write(struct broker *b, const struct access_user *u) {
+        const struct quota_bucket *k;
+        struct quota_account *a;
+
+        if (!u || u->quotas[QUOTA_PRODUCE] == 0)
+                return true;
+        a = account_get(b, u->id, u->name);
+        if (!a)
+                return false;
+        quota_refresh(a);
+        k = a->buckets + QUOTA_PRODUCE;
+        return a->turn_bytes > 0 || (k->balance >= 0 && list_is_empty(&k->waiting));
+}
+
+void quota_charge_write(struct broker *b, const struct access_user *u, size_t n_bytes) {
+        struct quota_account *a = u ? account_get(b, u->id, u->name) : NULL;
+
+        if (!a)
+                return;
+        quota_refresh(a);
+        charge(a, QUOTA_PRODUCE, n_bytes);
+        a->turn_bytes -= MIN(a->turn_bytes, n_bytes);
 }
 
 void quota_charge_response(struct request *r, const struct slice *body, size_t n_body) {

@@ -478,13 +478,15 @@ void check_ordered_member(struct check *k, const void *message) {
                 need(k, RIGHT_READ, RESOURCE_TOPIC, q->topic[i]);
 }
 
-/* To pause, resume or remove a schedule, the handler requires its owner or the manage right. */
+/* To change an existing schedule, the handler requires its owner or the manage right. */
 void check_schedule_change(struct check *k, const void *message) {
         const Drmq__Proto__ScheduleChangeRequest *q = message;
 
         if (q->schedule && q->mirror_epoch != 0)
                 need(k, RIGHT_MANAGE, RESOURCE_TOPIC, q->schedule->topic);
-        if (q->schedule && q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_ADD)
+        if (q->schedule && (q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_ADD ||
+                            q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_DECLARE ||
+                            q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_ALTER))
                 need(k, RIGHT_WRITE, RESOURCE_TOPIC, q->schedule->topic);
         else if (q->schedule && q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_RUN)
                 need_partition(k, RIGHT_WRITE, q->schedule->partition_id);
@@ -734,7 +736,8 @@ void describe_job_change(const struct broker *b, const void *message, char *dest
 }
 
 void describe_schedule_change(const struct broker *b, const void *message, char *dest, size_t n) {
-        static const char *const verbs[] = { "run", "add", "pause", "resume", "remove" };
+        static const char *const verbs[] = { "run",    "add",     "pause", "resume",
+                                             "remove", "declare", "alter", "take over" };
         const Drmq__Proto__ScheduleChangeRequest *q = message;
 
         (void) b;

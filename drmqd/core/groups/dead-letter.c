@@ -20,6 +20,7 @@
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/envelopes.h"
 #include "drmqd/core/groups/letter.h"
+#include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/mirrored.h"
@@ -237,7 +238,9 @@ find_partition(struct dead_letters *d, const char *group, uint64_t partition_id,
 }
 
 static uint64_t find_target(struct dead_letters *d, struct group *g) {
-        const uint64_t target = find_partition(d, g->name, g->partition->id, g);
+        const uint64_t target = redrive_may_write(d->broker, g)
+                                        ? find_partition(d, g->name, g->partition->id, g)
+                                        : 0;
 
         if (target != 0)
                 g->lacks_topic = false;
@@ -436,8 +439,10 @@ static void on_read(struct dead_letters *d, int r) {
                 give_up(d, OUTCOME_LOSE); /* I2 */
                 return;
         }
-        if (r >= 0)
+        if (r >= 0) {
+                redrive_charge(d->broker, g, batch.size);
                 r = bury(d, target, batch);
+        }
         if (r < 0)
                 try_again(d);
 }

@@ -165,6 +165,7 @@ struct broker {
         struct ordered_coordinator *ordered;
         struct mirror_reports *mirror_reports; /* service/mirrors/mirrors.h */
         struct zone_cache *zones;              /* service/schedules/schedule-times.h */
+        size_t n_proposed_schedules, proposed_schedule_bytes; /* not yet applied */
         struct transaction_service *transactions;
         struct classic_coordinator *classic; /* kafka/classic.h */
         struct kafka_rejections *rejections; /* kafka/rejections.h */

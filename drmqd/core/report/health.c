@@ -6,6 +6,7 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/conn/auth.h"
+#include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
@@ -211,6 +212,24 @@ static void check_schedules(const struct broker *b, struct problem_list *l) {
                             n == 1 ? "" : "s");
 }
 
+static void check_redrives(const struct broker *b, struct problem_list *l) {
+        for (size_t i = 0; i < b->n_shards; i++) {
+                const struct shard *s = b->shards[i];
+
+                if (!shard_is_writable(s))
+                        continue;
+                LIST_FOREACH(&s->state->groups.dying, g, struct group, dying)
+                        if (redrive_is_denied(b, g)) {
+                                problem_add(l,
+                                            PROBLEM_REDRIVE_DENIED,
+                                            b->shard_config.node_id,
+                                            PROBLEM_NO_SHARD,
+                                            "dead letters wait for the owner of a redrive policy");
+                                return;
+                        }
+        }
+}
+
 static void check_mirrors(const struct broker *b, struct problem_list *l) {
         struct mirror_status status;
         uint64_t n = 0;
@@ -288,13 +307,10 @@ static void check_process(const struct broker *b, struct problem_list *l) {
 }
 
 static void (*const checks[])(const struct broker *b, struct problem_list *l) = {
-        check_placement,
-        check_schedules,
-        check_mirrors,
-        check_dedup,
-        transactions_find_problems,
-        cold_find_problems,
-        broker_security_problems,
+        check_placement,    check_schedules,
+        check_redrives,     check_mirrors,
+        check_dedup,        transactions_find_problems,
+        cold_find_problems, broker_security_problems,
         check_process,
 };
 

@@ -21,6 +21,7 @@
 #include "drmqd/core/cluster/assignment.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/plan.h"
+#include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/listeners.h"
@@ -56,6 +57,7 @@ struct change {
         enum drmq_error *errors; /* per topic that is named */
         size_t n_errors;
         const char *invalid_settings; /* why the settings of an alter request were rejected */
+        struct principal author;      /* it outlives the connection */
         enum admin_op op;
         const char *names[TRACED_MAX]; /* the first topics that it concerns; of the message */
         size_t n_topics;
@@ -196,6 +198,8 @@ static void fill_configs(const struct state *state, Drmq__Proto__Topic *answer, 
         const struct topic *t = state_topic(state, answer->name);
         char *text = t ? t->policy.configs : NULL;
 
+        if (text && redrive_is_owner_line(text))
+                text = strchr(text, '\n') + 1;
         if (text)
                 answer->configs = (ProtobufCBinaryData){
                         .len = with_tags ? strlen(text) : queue_tags_offset(text),
@@ -657,12 +661,14 @@ static uint32_t change_reach(struct change *c,
 
 /* The settings were validated when the request arrived. They are in the entry that creates the topic. */
 static void
-write_settings(const struct broker *b, struct byte_writer *w, const Drmq__Proto__NewTopic *t) {
+write_settings(const struct change *c, struct byte_writer *w, const Drmq__Proto__NewTopic *t) {
         struct topic_draft d;
 
         topic_draft_init(&d, /* t= */ NULL);
-        if (!policy_change(b, &d, t->setting, t->n_setting))
-                topic_draft_write(w, t->name, /* t= */ NULL, &d);
+        if (policy_change(c->broker, &d, t->setting, t->n_setting))
+                return;
+        (void) redrive_set_owner(c->broker, &d, t->setting, t->n_setting, owner_of(&c->author));
+        topic_draft_write(w, t->name, /* t= */ NULL, &d);
 }
 
 static void change_create(struct change *c, struct byte_writer *w) {
@@ -706,7 +712,7 @@ static void change_create(struct change *c, struct byte_writer *w) {
                         c->errors[i] = DRMQ_ERROR_UNPLACEABLE;
                 else {
                         write_create(c, w, q->topic[i]->name, with, k, n, &next_id);
-                        write_settings(c->broker, w, q->topic[i]);
+                        write_settings(c, w, q->topic[i]);
                         if (q->topic[i]->mirror)
                                 mirror_write_new(
                                         w, q->topic[i]->name, next_id - n, q->topic[i]->mirror);
@@ -747,7 +753,10 @@ static void change_alter(struct change *c, struct byte_writer *w) {
 
         n = q->partitions == 0 && q->n_setting > 0 ? t->n_partitions : q->partitions;
         topic_draft_init(&d, t);
-        c->invalid_settings = policy_change(c->broker, &d, q->setting, q->n_setting);
+        c->invalid_settings =
+                policy_change(c->broker, &d, q->setting, q->n_setting)
+                        ?: redrive_set_owner(
+                                   c->broker, &d, q->setting, q->n_setting, owner_of(&c->author));
         if (c->invalid_settings || n < t->n_partitions || n > PARTITIONS_PER_TOPIC_MAX)
                 c->errors[0] = DRMQ_ERROR_INVALID_ARGUMENT;
         else if (q->mirror_epoch != 0 && (!t->mirror || t->mirror->epoch != q->mirror_epoch ||
@@ -1407,6 +1416,7 @@ static void change_begin(struct request *r, void *message, size_t n_topics, char
         c->broker = b;
         c->message = message;
         c->n_errors = n_topics;
+        c->author = r->conn ? r->conn->principal : (struct principal){};
         c->deadline_usec = usec_add(io_now(b->io), CLASS_WAIT_USEC);
         list_append(&b->topic_changes, &c->link);
         TAKE_PTR(c);
@@ -1448,6 +1458,9 @@ static bool settings_are_valid(struct request *r, const Drmq__Proto__NewTopic *t
 
         topic_draft_init(&d, /* t= */ NULL);
         problem = policy_change(r->broker, &d, t->setting, t->n_setting);
+        if (!problem && r->conn)
+                problem = redrive_set_owner(
+                        r->broker, &d, t->setting, t->n_setting, owner_of(&r->conn->principal));
         if (!problem)
                 return t->n_setting == 0 || policies_are_known(r);
         request_fail(r, DRMQ_ERROR_INVALID_ARGUMENT, "The settings are not valid: %s", problem);

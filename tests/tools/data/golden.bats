@@ -522,6 +522,16 @@ is_after() { [ "$(date +%s%3N)" -gt "$1" ]; }
         done
 }
 
+@test "a directory with a schedule that was replaced is read" {
+        mkdir "$(drmqd_dir owners)"
+        tar -C "$(drmqd_dir owners)" -xzf "$golden/owners/killed.tar.gz"
+        drmqctl log dump "$(drmqd_dir owners)/data" | grep 'replace schedule'
+        start_drmqd_as owners
+        run drmqctl -b "unix:$(drmqd_dir owners)/socket" schedules list --json
+        stop_drmqd owners
+        jq -e '[.state, .cron, .value, .owner] == ["paused", "@daily", "new", "ann"]' <<<"$output"
+}
+
 @test "a directory with schedules is read" {
         local data socket
         data=$(drmqd_dir schedules)/data

@@ -11,6 +11,7 @@
 #include "base/text/parse.h"
 #include "drmqd/core/conn/filter.h"
 #include "drmqd/core/groups/dead-letter.h"
+#include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
@@ -34,6 +35,7 @@ struct group_row {
 };
 
 struct listing {
+        const struct broker *broker;
         const struct shard *shard;
         usec_t now;
         struct group_row *rows;
@@ -120,6 +122,9 @@ static int listing_add_group(struct listing *l, struct group *g) {
                     coordinator_dead_letters(l->shard->coordinator), g->name, g->partition->id))
                 row->status.why_dying =
                         (char *) "the dead-letter topic is a mirror until drmqctl mirrors promote";
+        else if (row->status.n_dying > 0 && redrive_is_denied(l->broker, g))
+                row->status.why_dying =
+                        (char *) "the user who set the RedrivePolicy has lost the rights for it; set it again";
         else if (g->lacks_topic && row->status.n_dying > 0)
                 row->status.why_dying =
                         (char *) "the partition limit is reached (limits.partitions)";
@@ -313,7 +318,8 @@ static int listing_gather_positions(struct listing *l,
 void handle_groups(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__GroupsRequest *q = NULL;
         Drmq__Proto__GroupsResponse answer = DRMQ__PROTO__GROUPS_RESPONSE__INIT;
-        _cleanup_(listing_done) struct listing l = { .now = io_now(r->broker->io) };
+        _cleanup_(listing_done) struct listing l = { .broker = r->broker,
+                                                     .now = io_now(r->broker->io) };
         enum drmq_error error = DRMQ_ERROR_NOT_LEADER;
 
         if (!request_unpack(r, &drmq__proto__groups_request__descriptor, (void **) &q))
