@@ -186,9 +186,20 @@ static int listing_add_leases(struct listing *l, struct group *g, uint32_t n_max
         return 0;
 }
 
-static bool group_is_asked_for(const struct group *g, const Drmq__Proto__GroupsRequest *q) {
-        return (!q->group[0] || streq(q->group, g->name)) &&
-               (q->partition_id == 0 || q->partition_id == g->partition->id);
+/* Returns the group with the lowest id from @id on that the request may ask for, or NULL. */
+static struct group *
+next_candidate(const struct groups *gs, const Drmq__Proto__GroupsRequest *q, uint64_t id) {
+        struct map_node *n;
+
+        if (q->group[0] && q->partition_id != 0) {
+                struct group *g = groups_find(gs, q->partition_id, q->group);
+
+                return g && g->id >= id ? g : NULL;
+        }
+        if (q->group[0])
+                return group_next_named(gs, q->group, id);
+        n = map_find_ge(&gs->by_id, &id);
+        return n ? CONTAINER_OF(n, struct group, by_id) : NULL;
 }
 
 /* Return: 0; -ENOMEM. */
@@ -196,18 +207,16 @@ static int listing_gather(struct listing *l,
                           const Drmq__Proto__GroupsRequest *q,
                           Drmq__Proto__GroupsResponse *answer) {
         const struct groups *gs = &l->shard->state->groups;
-        struct map_node *n = map_find_ge(&gs->by_id, &q->from_group_id);
+        struct group *g = next_candidate(gs, q, q->from_group_id);
         int r = 0;
 
         answer->has_leases = q->max_leases > 0;
-        for (size_t i = 0; n; i++, n = map_next(n)) {
-                struct group *g = CONTAINER_OF(n, struct group, by_id);
-
+        for (size_t i = 0; g; i++, g = next_candidate(gs, q, g->id + 1)) {
                 if (i == LOOKED_AT_MAX || listing_is_full(l)) {
                         answer->next_group_id = g->id;
                         return 0;
                 }
-                if (!group_is_asked_for(g, q))
+                if (q->partition_id != 0 && q->partition_id != g->partition->id)
                         continue;
                 r = listing_add(l,
                                 g,
