@@ -48,6 +48,7 @@
 #include "drmqd/core/report/quorum.h"
 #include "drmqd/core/report/watch.h"
 #include "drmqd/core/service/enforcer.h"
+#include "drmqd/core/service/fetch-session.h"
 #include "drmqd/core/service/mirrors/mirrors.h"
 #include "drmqd/core/service/groups/ordered.h"
 #include "drmqd/core/service/produce-open.h"
@@ -846,6 +847,7 @@ int broker_new(struct io *io,
         list_init(&b->paused_conns);
         list_init(&b->paused_small_conns);
         list_init(&b->all_fetches);
+        fetch_sessions_init(b);
         list_init(&b->waiting_fetches);
         list_init(&b->waiting_jobs);
         list_init(&b->all_queries);

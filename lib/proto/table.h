@@ -87,6 +87,11 @@ struct fetch_want {
 };
 static_assert(sizeof(struct fetch_want) == 24, "layout");
 
+/* This offset removes a partition from a fetch session. */
+#define FETCH_FORGET UINT64_MAX
+/* With fewer partitions, a fetch session saves nothing. */
+#define FETCH_SESSION_PARTITIONS_MIN 16u
+
 /* What becomes of messages that a member has a lease on. */
 enum settle_kind {
         SETTLE_ACK = 1,     /* done */

@@ -64,9 +64,11 @@ struct coordinator {
         struct io_timer due;         /* something delayed is */
         struct io_timer deadline;    /* a look at the leases */
         bool watches_deadlines;
-        usec_t put_off_usec; /* since then some have no room to say anything; 0: all have */
-        bool has_recalled;   /* something, since an entry was refused */
-        usec_t return_usec;  /* when who is at no connection is gone; 0: that has been looked at */
+        usec_t earliest_usec;   /* no lease ends before this time */
+        uint64_t checked_index; /* of the state, when all groups were last checked */
+        usec_t put_off_usec;    /* since then some have no room to say anything; 0: all have */
+        bool has_recalled;      /* something, since an entry was refused */
+        usec_t return_usec; /* when who is at no connection is gone; 0: that has been looked at */
         struct dead_letters *dead_letters;
         struct admission *admission;
         struct claim {
@@ -545,6 +547,7 @@ void coordinator_extend(struct coordinator *c, struct lease *l) {
         struct list *deadlines = &l->member->group->deadlines, *behind = deadlines;
 
         l->deadline_usec = usec_add(io_now(c->broker->io), lease_usec(c, l));
+        c->earliest_usec = MIN(c->earliest_usec, l->deadline_usec);
         if (l->begun_usec == 0)
                 l->begun_usec = io_now(c->broker->io);
         list_remove(&l->by_deadline);
@@ -638,6 +641,8 @@ static bool coordinator_check_group(struct coordinator *c, struct group *g, usec
                         coordinator_miss(c, l->member, now);
                 coordinator_extend(c, l); /* until that is applied */
         }
+        if (l)
+                c->earliest_usec = MIN(c->earliest_usec, l->deadline_usec);
         return !list_is_empty(&g->deadlines);
 }
 
@@ -666,6 +671,10 @@ static bool coordinator_check_groups(struct coordinator *c) {
         const usec_t now = io_now(c->broker->io);
         bool has_leases = false;
 
+        if (now < c->earliest_usec && c->checked_index == c->shard->state->index)
+                return c->earliest_usec != USEC_INFINITY;
+        c->earliest_usec = USEC_INFINITY;
+        c->checked_index = c->shard->state->index;
         MAP_FOREACH(&c->shard->state->groups.by_id, n)
                 has_leases =
                         coordinator_check_group(c, CONTAINER_OF(n, struct group, by_id), now) ||
@@ -794,6 +803,7 @@ void coordinator_on_applied(struct coordinator *c) {
                                 break;
                         coordinator_extend(c, l); /* I3 */
                 }
+                watches_wake(&c->shard->member_watches, watch_key_of_member(m->id, m->group->id));
                 if (woken[m->id % ELEMENTSOF(woken)] == m->id)
                         continue;
                 woken[m->id % ELEMENTSOF(woken)] = m->id;

@@ -129,6 +129,7 @@ struct broker {
         struct budget polls;     /* fetches that wait for messages: they hold nothing of requests */
         struct list all_fetches; /* fetch.c */
         struct hint *hints;      /* where fetches ended, by partition and offset; NULL: none did */
+        struct map fetch_sessions;
         struct excerpts *excerpts;   /* service/excerpts.c; NULL: no batch is cached */
         struct list waiting_fetches; /* for the fetch budget, oldest first */
         struct list waiting_jobs;    /* fetches that have their charge, and wait for a job */
