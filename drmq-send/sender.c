@@ -166,7 +166,7 @@ int sender_init(struct sender *s, drmq_client *c, const struct sender_config *co
                 .has_offsets = config->has_offsets,
                 .rate = config->rate,
                 .times = config->times,
-                .ids = { .client = c, .partitioner = config->partitioner },
+                .ids = { .client = c, .options.partitioner = config->partitioner },
                 .is_compressed = config->codec != DRMQ_CODEC_NONE,
         };
         r = writer_init(&s->offsets, STDOUT_FILENO, OFFSETS_BYTES);
@@ -294,7 +294,7 @@ static int send_with_id(struct sender *s, const struct drmq_outgoing *m) {
         }
         if (s->ids.n == 0)
                 (void) drmq_producer_flush(s->producer); /* on_delivery() gets the errors */
-        while (!id_queue_has_room(&s->ids, m))
+        while (!id_queue_has_room(&s->ids))
                 (void) take_id_result(s, /* may_wait= */ true);
 
         /* After an error, each further request could take the whole timeout to fail. */

@@ -2,16 +2,18 @@
 
 /*
  * Operations: requests that keep no state in the client once they have finished. Each wraps one of
- * client/once.h, client/receiver.h and client/receipts.h.
+ * client/once.h, client/id-batcher.h, client/receiver.h and client/receipts.h.
  *
  * I1: A receive that is freed early stays in client.operations, without a reference to the client, until its
  *     member has left the group.
+ * I2: A send with an id is in client.operations only while its callback is due, because there can be thousands.
  */
 
 #include <stdio.h>
 #include <unistd.h>
 
 #include "api/api.h"
+#include "api/send-id.h"
 #include "api/sqs-messages.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
@@ -34,6 +36,7 @@ struct drmq_operation {
         size_t n;       /* messages that are sent, or receipts */
         /* Exactly one of these is set. */
         struct once *once;
+        struct id_send *send;
         struct receiver *receiver;
         struct receipts *receipts;
 };
@@ -41,6 +44,7 @@ struct drmq_operation {
 static void operation_destroy(drmq_operation *op) {
         list_remove(&op->link);
         once_free(op->once);
+        id_send_free(op->send);
         receiver_free(op->receiver);
         receipts_free(op->receipts);
         mem_free(op);
@@ -74,15 +78,34 @@ static int operation_publish(drmq_operation *op, int r, drmq_operation **ret) {
 }
 
 static int operation_result(const drmq_operation *op) {
+        if (op->send)
+                return id_send_result(op->send);
         if (op->once)
                 return once_result(op->once);
         return op->receiver ? receiver_result(op->receiver) : receipts_result(op->receipts);
 }
 
 static const char *operation_error(const drmq_operation *op) {
+        if (op->send)
+                return id_send_error(op->send);
         if (op->once)
                 return once_error(op->once);
         return op->receiver ? receiver_error(op->receiver) : receipts_error(op->receipts);
+}
+
+/* I2 */
+static void send_relink(void *userdata) {
+        drmq_operation *op = userdata;
+
+        if (!op->send)
+                return;
+        list_remove(&op->link);
+        if (op->on_ready && operation_result(op) != -EINPROGRESS)
+                list_append(&op->client->operations, &op->link);
+}
+
+bool operation_would_block(const drmq_operation *op) {
+        return op->client->is_nonblocking && operation_result(op) == -EINPROGRESS;
 }
 
 static drmq_operation *operation_to_call(const drmq_client *c) {
@@ -112,6 +135,7 @@ bool operations_call(drmq_client *c) {
                 const drmq_ready_callback on_ready = op->on_ready;
 
                 op->on_ready = NULL;
+                send_relink(op);
                 on_ready(op->userdata);
         }
         return true;
@@ -120,6 +144,7 @@ bool operations_call(drmq_client *c) {
 void operations_free_orphans(drmq_client *c) {
         LIST_FOREACH(&c->operations, op, struct drmq_operation, link)
                 operation_destroy(op);
+        id_batcher_done(&c->id_batcher);
 }
 
 _public_ int drmq_operation_set_ready_callback(drmq_operation *op,
@@ -129,6 +154,7 @@ _public_ int drmq_operation_set_ready_callback(drmq_operation *op,
 
         op->on_ready = callback;
         op->userdata = userdata;
+        send_relink(op);
         return 0;
 }
 
@@ -245,9 +271,10 @@ static void outgoing_convert(const struct drmq_outgoing *m,
         };
 }
 
-/* @config has the key and its kind. */
+/* @config has the key and its kind. @chain: see id_send_new(). */
 static int once_start(drmq_client *c,
                       struct once_config config,
+                      const void *chain,
                       enum drmq_partitioner partitioner,
                       const struct drmq_outgoing *messages,
                       const uint8_t *priorities,
@@ -288,7 +315,13 @@ static int once_start(drmq_client *c,
                 partitioner == DRMQ_PARTITIONER_CRC32 ? PARTITIONER_CRC32 : PARTITIONER_MURMUR2;
         config.ignores_keys = partitioner == DRMQ_PARTITIONER_ROUND_ROBIN;
         config.deadline_usec = client_deadline(c);
-        return operation_publish(op, once_new(c->roster, &config, &op->once), ret);
+        if (!id_send_is_possible(&config))
+                return operation_publish(op, once_new(c->roster, &config, &op->once), ret);
+        config.on_done = send_relink;
+        config.userdata = op;
+        list_remove(&op->link); /* I2 */
+        return operation_publish(
+                op, id_send_new(&c->id_batcher, c->roster, &config, chain, &op->send), ret);
 }
 
 _public_ int drmq_send_once(drmq_client *c,
@@ -323,6 +356,7 @@ _public_ int drmq_send_once_prioritized(drmq_client *c,
 
         return once_start(c,
                           (struct once_config){ .key = idempotency_key },
+                          /* chain= */ NULL,
                           partitioner,
                           messages,
                           priorities,
@@ -342,6 +376,7 @@ _public_ int drmq_send_with_id(drmq_client *c,
 
         return once_start(c,
                           (struct once_config){ .key = id, .is_id = true },
+                          /* chain= */ NULL,
                           partitioner,
                           message,
                           &byte,
@@ -349,33 +384,40 @@ _public_ int drmq_send_with_id(drmq_client *c,
                           ret);
 }
 
-int operation_send_within(drmq_client *c,
-                          const char *id,
-                          uint32_t window_ms,
-                          const struct drmq_outgoing *message,
-                          drmq_operation **ret) {
-        return once_start(
-                c,
-                (struct once_config){
-                        .key = id, .is_id = true, .needs_topic = true, .max_age_ms = window_ms },
-                DRMQ_PARTITIONER_MURMUR2,
-                message,
-                /* priorities= */ NULL,
-                1,
-                ret);
+int operation_send_with_id(drmq_client *c,
+                           const struct id_options *options,
+                           const char *id,
+                           const struct drmq_outgoing *message,
+                           uint8_t priority,
+                           drmq_operation **ret) {
+        const struct once_config config = { .key = id,
+                                            .is_id = true,
+                                            .needs_topic = options->needs_topic,
+                                            .max_age_ms = options->window_ms };
+
+        return once_start(c, config, options, options->partitioner, message, &priority, 1, ret);
 }
 
 _public_ int drmq_operation_position(const drmq_operation *op,
                                      size_t i,
                                      uint32_t *ret_partition,
                                      uint64_t *ret_offset) {
-        assert_return(op && op->once && once_result(op->once) == 0 && i < op->n, -EINVAL);
+        assert_return(op && (op->once || op->send) && operation_result(op) == 0 && i < op->n,
+                      -EINVAL);
         assert_return(ret_partition && ret_offset, -EINVAL);
 
-        once_position(op->once, i, ret_partition, ret_offset);
-        if (!once_is_duplicate(op->once))
+        if (op->once) {
+                once_position(op->once, i, ret_partition, ret_offset);
+                return once_is_duplicate(op->once) ? DRMQ_DUPLICATE_SAME : DRMQ_DUPLICATE_NONE;
+        }
+
+        const struct id_outcome *o = id_send_outcome(op->send);
+
+        *ret_partition = o->partition;
+        *ret_offset = o->offset;
+        if (!o->is_duplicate)
                 return DRMQ_DUPLICATE_NONE;
-        return once_is_different(op->once) ? DRMQ_DUPLICATE_DIFFERENT : DRMQ_DUPLICATE_SAME;
+        return o->is_different ? DRMQ_DUPLICATE_DIFFERENT : DRMQ_DUPLICATE_SAME;
 }
 
 /* ---- Receiving ---- */

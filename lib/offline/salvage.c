@@ -1337,7 +1337,7 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
                 r = append_gates(&l, messages, /* is_end= */ true);
         /* The id of a lost message would keep its sender from storing it again. */
         if (s->sums.n_lost_places > n_lost_before)
-                s->sums.n_forgotten_ids += messages->keys.by_hash.n_nodes;
+                s->sums.n_forgotten_ids += messages->keys.n_keys;
         else if (r >= 0)
                 r = append_keys(&l, &messages->keys);
         if (r >= 0 && has_cold)

@@ -681,7 +681,7 @@ static void report_states(struct report *r) {
                   "drmq_dedup_ids",
                   GAUGE,
                   "De-duplication ids and idempotency keys that the shard remembers.",
-                  s->state->keys.by_hash.n_nodes);
+                  s->state->keys.n_keys);
         PER_SHARD(r,
                   "drmq_dedup_ids_limit",
                   GAUGE,

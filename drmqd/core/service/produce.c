@@ -63,7 +63,7 @@ struct produce {
         const struct settle_row *settles; /* that it acknowledges; of the request's message */
         size_t n_settles;
         const Drmq__Proto__ProduceKey *once; /* of the message; NULL: no idempotency key */
-        struct key_hash key;
+        struct produce_keys *keys;
         const Drmq__Proto__ProducerTransaction *transaction; /* of the message; NULL: none */
         void *message;                                       /* message_free() */
         unsigned n_results;
@@ -94,6 +94,7 @@ static struct produce *produce_free(struct produce *p) {
                 return NULL;
 
         message_free(p->message);
+        mem_free(p->keys);
         return mem_free(p);
 }
 DEFINE_CLEANUP(struct produce *, produce_free)
@@ -603,7 +604,7 @@ static void produce_propose(struct produce *p,
                                          part,
                                          n_accepted,
                                          p->n_settles > 0 || p->once);
-        if (proposal && p->once && once_add(proposal, n_accepted, s, p->once, &p->key, time_ms) < 0)
+        if (proposal && p->once && once_add(proposal, n_accepted, s, p->keys, time_ms) < 0)
                 proposal = proposal_free(proposal);
         if (proposal && p->n_settles > 0 &&
             produce_add_settles(p, proposal, n_accepted, s, ticket, time_ms) < 0)
@@ -939,14 +940,14 @@ void produce_judge(struct request *r) {
         const struct produce_slice *rows = (const void *) r->frame.table.data;
         size_t n = r->frame.table.size / sizeof(struct produce_slice);
         const bool is_once = r->type == FRAME_PRODUCE_ONCE;
-        struct key_hash key = {};
+        _cleanup_(mem_freep) struct produce_keys *keys = NULL;
 
         request_take_up(r);
         if (produce_awaits_opening(r, produce_judge))
                 return;
         if (!request_unpack(r, &drmq__proto__produce_request__descriptor, (void **) &q))
                 return;
-        if (is_once && !once_admit(r, q, &key))
+        if (is_once && !once_admit(r, q, &keys))
                 return;
         if (r->frame.table.size % sizeof(struct produce_slice) != 0 || n == 0 ||
             n > ENTRY_SLICES_MAX - (q->settle.len > 0)) { /* outcomes_add() needs one */
@@ -965,7 +966,7 @@ void produce_judge(struct request *r) {
                 return;
         }
         p->once = is_once ? q->once : NULL;
-        p->key = key;
+        p->keys = TAKE_PTR(keys);
         p->is_silent = q->acks == DRMQ__PROTO__ACKS__ACKS_NONE;
         p->is_weak = q->acks == DRMQ__PROTO__ACKS__ACKS_LEADER && !q->transaction;
         p->transaction = q->transaction;

@@ -97,6 +97,7 @@ enum group_op {
         GROUP_OP_PASS = 6,
         GROUP_OP_CALL = 7,
         GROUP_OP_KEY = 8,
+        GROUP_OP_OWNED_KEY = 47,
         GROUP_OP_HOLD = 9,
         GROUP_OP_INDEX_DELAYS = 10,
         GROUP_OP_METADATA = 11, /* state/groups/position-metadata.h */
