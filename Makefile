@@ -332,6 +332,7 @@ $(B)/tests/unit/tools/test-gather: $(B)/obj/drmqctl/gather.o $(B)/obj/drmqctl/me
 $(B)/tests/unit/tools/test-bench: $(call objects,drmq-bench/audit.c drmq-bench/samples.c)
 $(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/subscription.o
 $(B)/tests/unit/tools/test-live $(B)/tests/fuzz/replay-live-meter: $(B)/obj/drmq-gateway/live/live-meter.o
+$(B)/tests/unit/tools/test-pool: $(call objects,drmq-gateway/server/pool.c drmq-gateway/backend/credential.c)
 $(B)/tests/fuzz/replay-cursor: $(B)/obj/drmq-gateway/api/cursor.o
 $(B)/tests/unit/tools/test-lease-token $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/api/lease-token.o
 $(B)/tests/fuzz/replay-signature: $(B)/obj/drmq-gateway/backend/signature.o

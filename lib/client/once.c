@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "batch/builder.h"
+#include "proto/id-list.h"
 
 #define FNV_OFFSET UINT64_C(0xcbf29ce484222325)
 #define FNV_PRIME UINT64_C(0x100000001b3)
@@ -421,15 +422,15 @@ static void once_list_ids(struct once *o, struct byte_writer *w) {
 
         for (size_t i = 0; i < o->n_sorted; i++) {
                 struct item *item = o->sorted[i];
-                const size_t length = strlen(item->id);
+                const struct listed_id id = { .fingerprint = item->fingerprint | item->partition,
+                                              .has_message = is_on_shard(o, item),
+                                              .length = (uint8_t) strlen(item->id),
+                                              .text = item->id };
 
-                if (item->is_pinned && !is_on_shard(o, item))
+                if (item->is_pinned && !id.has_message)
                         continue;
                 o->sorted[n++] = item;
-                byte_writer_le64(w, item->fingerprint | item->partition);
-                byte_writer_u8(w, is_on_shard(o, item));
-                byte_writer_u8(w, (uint8_t) length);
-                byte_writer_bytes(w, item->id, length);
+                listed_id_write(w, &id);
         }
         o->n_sorted = n;
 }

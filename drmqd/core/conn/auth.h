@@ -60,6 +60,7 @@ struct auth {
         unsigned n_password_jobs;
         struct audit_window failed_logins, denials, commits_past_end;
         struct map accounts; /* quota.h */
+        struct map holdings; /* reserve.h */
 };
 
 /* Return: 0; -ENOMEM. */

@@ -3,6 +3,7 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/conn/auth.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/hooks.h"
 
 #define UNIT ((int64_t) USEC_PER_SEC)
@@ -90,9 +91,11 @@ static void account_free(struct quota_account *a) {
 
 void quota_init(struct broker *b) {
         map_init(&b->auth->accounts, account_compare);
+        reserves_init(b);
 }
 
 void quota_done(struct broker *b) {
+        reserves_done(b);
         MAP_FOREACH(&b->auth->accounts, n)
                 account_free(CONTAINER_OF(n, struct quota_account, by_user));
 }
@@ -137,6 +140,15 @@ static struct quota_account *account_get(struct broker *b, uint64_t user_id, con
         return a;
 }
 
+/* Without a quota, a user still leaves an eighth of the node's connections to others. */
+static uint64_t connections_max(struct conn *c, const struct quota_account *a) {
+        const uint64_t n = c->broker->connections_max;
+
+        return a->limits[QUOTA_CONNECTIONS]
+                       ?: conn_grants(c).role == ROLE_ADMIN ? UINT64_MAX
+                                                            : n - n / 8;
+}
+
 int quota_attach(struct conn *c) {
         const bool is_user = c->principal.kind == PRINCIPAL_USER;
         struct quota_account *a;
@@ -151,7 +163,7 @@ int quota_attach(struct conn *c) {
         if (!a)
                 return -ENOMEM;
         quota_refresh(a);
-        if (a->limits[QUOTA_CONNECTIONS] != 0 && a->n_conns >= a->limits[QUOTA_CONNECTIONS]) {
+        if (a->n_conns >= connections_max(c, a)) {
                 a->n_rejected_conns += !c->is_over_quota;
                 return -EUSERS;
         }
@@ -191,10 +203,13 @@ static void on_gone(struct request *r) {
 }
 
 static void pass(struct quota_account *a, enum access_quota quota, const struct request *r) {
+        /* Ids are logged too, even without their messages. */
+        const size_t n_ids = r->type == FRAME_PRODUCE_ONCE ? r->frame.header.size : 0;
+
         if (quota == QUOTA_PRODUCE)
                 a->turn_bytes = r->frame.body.size;
         if (quota != QUOTA_CONSUME)
-                charge(a, quota, quota == QUOTA_PRODUCE ? r->frame.body.size : 1);
+                charge(a, quota, quota == QUOTA_PRODUCE ? r->frame.body.size + n_ids : 1);
 }
 
 /* Passes as many of *@quotas as possible. Returns the one that the request must wait for, or QUOTA_RATES.

@@ -30,6 +30,7 @@
 #include "base/bug.h"
 #include "batch/filler.h"
 #include "drmqd/core/conn/quota.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/envelopes.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
@@ -603,7 +604,7 @@ static void fetch_park(struct fetch *f) {
         f->charged_bytes = 0;
         fetch_end_turn(f);
         f->stage = FETCH_PARKED;
-        if (budget_charge(&f->broker->polls, f->memory_bytes) < 0) {
+        if (reserve_charge_poll(f->broker, fetch_conn(f), f->memory_bytes) < 0) {
                 f->is_due = true;
                 fetch_answer(f);
                 return;

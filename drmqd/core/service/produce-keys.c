@@ -7,9 +7,8 @@
 #include "base/text/parse.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "proto/id-list.h"
 #include "proto/table.h"
-
-#define LISTED_ID_BYTES_MIN 11u
 
 /* Owned keys are hashed with the topic's name, and its id is added afterwards, so that a mirror can exchange it.
  * Earlier ones are hashed with the id. */
@@ -103,16 +102,14 @@ static int add_list(struct produce_keys *ks,
 
         byte_reader_init(&b, ids.data, ids.len);
         while (byte_reader_left(&b) > 0) {
-                const uint64_t fingerprint = byte_reader_le64(&b);
-                const uint8_t has_message = byte_reader_u8(&b), n = byte_reader_u8(&b);
-                const uint8_t *text = byte_reader_take(&b, n);
+                struct listed_id id;
 
-                if (b.failed || n == 0 || has_message > 1 || ks->n == PRODUCE_IDS_MAX)
+                if (!listed_id_read(&b, &id) || ks->n == PRODUCE_IDS_MAX)
                         return -EBADMSG;
-                ks->keys[ks->n] = (struct produce_key){ .fingerprint = fingerprint,
-                                                        .has_message = has_message };
-                n_messages -= has_message;
-                add_key(ks, h, text, n);
+                ks->keys[ks->n] = (struct produce_key){ .fingerprint = id.fingerprint,
+                                                        .has_message = id.has_message };
+                n_messages -= id.has_message;
+                add_key(ks, h, id.text, id.length);
         }
         return n_messages == 0 ? 0 : -EBADMSG;
 }

@@ -22,6 +22,7 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/text/format.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/delay-limits.h"
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/core.h"
@@ -782,6 +783,43 @@ static bool produce_exceeds_limits(struct produce *p,
         return false;
 }
 
+/* Whether the delayed messages exceed the user's share of limits.delayed. The request then ends here. */
+static bool produce_exceeds_reserve(const struct produce *p,
+                                    const struct produce_slice *rows,
+                                    const struct judged *judged) {
+        struct request *r = p->request;
+        uint64_t n = 0, ticket;
+
+        for (unsigned i = 0; i < p->n_results; i++) {
+                const int64_t due_ms = (int64_t) le64_get(rows[i].not_before_ms);
+                const struct judged *j = judged + i;
+                struct producer_batch duplicate;
+                struct batch_view v;
+
+                if (due_ms == 0 || !j->shard ||
+                    p->parts[p->part_of[i]].refusal != DRMQ_ERROR_NONE ||
+                    due_ms <= coordinator_now_ms(r->broker, j->shard) ||
+                    batch_view_init(j->batch, j->batch_bytes, &v) != 0 || v.n_records <= 0 ||
+                    head_judge(&j->shard->head, j->partition_id, &v, &duplicate, &ticket) ==
+                            PRODUCER_DUPLICATE)
+                        continue;
+                n += (uint64_t) v.n_records;
+                if (reserve_allows(r->conn,
+                                   RESERVE_DELAYED,
+                                   j->shard_number,
+                                   groups_n_delayed(&j->shard->state->groups),
+                                   n,
+                                   r->broker->delayed_max))
+                        continue;
+                if (p->is_silent)
+                        request_drop(r);
+                else
+                        reserve_reject(r, RESERVE_DELAYED);
+                return true;
+        }
+        return false;
+}
+
 /* Takes @p: from here on there is an outcome for each batch. */
 static void produce_go(struct produce *p,
                        const struct produce_slice *rows,
@@ -994,6 +1032,7 @@ void produce_judge(struct request *r) {
                 return;
         }
         if (!produce_is_refused(p, judged, q->atomic) && !produce_exceeds_limits(p, rows, judged) &&
+            !produce_exceeds_reserve(p, rows, judged) &&
             (!q->transaction || transaction_admit_produce(r, q->transaction, produce_judge))) {
                 const bool is_atomic = q->atomic;
 

@@ -21,6 +21,7 @@
 #include "drmqd/core/cluster/assignment.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/plan.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
@@ -120,6 +121,7 @@ static void fill_partition(const struct broker *b,
 
 /* What a metadata answer is made of; one allocation each, freed together. */
 struct metadata {
+        const struct request *request;
         Drmq__Proto__Topic *topics;
         Drmq__Proto__Topic **topic_pointers;
         Drmq__Proto__Partition *partitions;
@@ -153,6 +155,7 @@ static void metadata_done(struct metadata *m) {
 static int metadata_init(
         struct metadata *m, size_t n_topics, size_t n_partitions, size_t n_shards, size_t n_nodes) {
         *m = (struct metadata){
+                .request = m->request,
                 .topics = new (Drmq__Proto__Topic, n_topics + 1),
                 .topic_pointers = new (Drmq__Proto__Topic *, n_topics + 1),
                 .partitions = new (Drmq__Proto__Partition, n_partitions + 1),
@@ -208,10 +211,16 @@ static void fill_configs(const struct state *state, Drmq__Proto__Topic *answer, 
 }
 
 /* Whether so many partitions may be made (limits.partitions). */
-static bool has_room(const struct broker *b, uint64_t n_new) {
+static bool has_room(const struct broker *b, const struct request *r, uint64_t n_new) {
         const struct state *metadata = broker_metadata(b)->state;
 
-        return n_new == 0 || metadata->topic_partitions.n_nodes + n_new <= b->partitions_max;
+        return n_new == 0 || (metadata->topic_partitions.n_nodes + n_new <= b->partitions_max &&
+                              reserve_allows(r ? r->conn : NULL,
+                                             RESERVE_PARTITIONS,
+                                             0,
+                                             metadata->topic_partitions.n_nodes,
+                                             n_new,
+                                             b->partitions_max));
 }
 
 /* What is refused for want of room for partitions says of what. */
@@ -267,8 +276,9 @@ static void metadata_add(struct metadata *m,
                                           broker_metadata(b), /* index= */ 0, io_now(b->io))
                                           ? DRMQ_ERROR_NOT_LEADER
                                           : DRMQ_ERROR_DAMAGED)
-                       : creates && !has_room(b, b->default_partitions) ? DRMQ_ERROR_TOO_MANY
-                                                                        : DRMQ_ERROR_UNKNOWN_TOPIC;
+                       : creates && !has_room(b, m->request, b->default_partitions)
+                               ? DRMQ_ERROR_TOO_MANY
+                               : DRMQ_ERROR_UNKNOWN_TOPIC;
                 if (code == DRMQ_ERROR_UNKNOWN_TOPIC && creates && !default_class_is_possible(b))
                         code = DRMQ_ERROR_UNPLACEABLE;
                 if (code == DRMQ_ERROR_UNKNOWN_TOPIC && creates && topic_name_is_reserved(name))
@@ -361,7 +371,7 @@ static void metadata_answer(struct request *r, const Drmq__Proto__MetadataReques
         const struct state *state = broker_metadata(b)->state;
         const struct node_identity *id = datadir_identity(b->datadir);
         Drmq__Proto__MetadataResponse answer = DRMQ__PROTO__METADATA_RESPONSE__INIT;
-        _cleanup_(metadata_done) struct metadata m = {};
+        _cleanup_(metadata_done) struct metadata m = { .request = r };
         size_t n_topics = q->all ? state->topics.n_nodes : q->n_topic, n_partitions = 0;
 
         if (q->all)
@@ -649,7 +659,7 @@ static uint32_t change_reach(struct change *c,
              queue_dead_target(broker_metadata_state(c->broker), with) != t))
                 return 0;
         n = partitions_to_reach(t, with);
-        if (!has_room(c->broker, n_new + n - t->n_partitions)) {
+        if (!has_room(c->broker, c->request, n_new + n - t->n_partitions)) {
                 *error = DRMQ_ERROR_TOO_MANY;
                 return 0;
         }
@@ -701,7 +711,7 @@ static void change_create(struct change *c, struct byte_writer *w) {
                         c->errors[i] = DRMQ_ERROR_UNKNOWN_TOPIC;
                 else if (n_new + n > PARTITIONS_PER_REQUEST_MAX)
                         c->errors[i] = DRMQ_ERROR_TOO_LARGE;
-                else if (!has_room(c->broker, n_new + n))
+                else if (!has_room(c->broker, c->request, n_new + n))
                         c->errors[i] = DRMQ_ERROR_TOO_MANY;
                 else if (q->topic[i]->n_node_id > 0 ? !change_assign(c,
                                                                      /* t= */ NULL,
@@ -733,7 +743,7 @@ static void change_create_missing(struct change *c, struct byte_writer *w) {
                 return;
         for (size_t i = 0; i < q->n_topic; i++)
                 if (topic_name_is_creatable(q->topic[i]) && !state_topic(state, q->topic[i]) &&
-                    has_room(c->broker, n_new + n)) {
+                    has_room(c->broker, c->request, n_new + n)) {
                         write_create(c, w, q->topic[i], /* with= */ NULL, k, n, &next_id);
                         n_new += n;
                 }
@@ -764,7 +774,7 @@ static void change_alter(struct change *c, struct byte_writer *w) {
                 c->errors[0] = DRMQ_ERROR_NOT_MIRRORING;
         else if (q->mirror_epoch == 0 && n > t->n_partitions && topic_is_mirrored(t))
                 c->errors[0] = DRMQ_ERROR_MIRRORED;
-        else if (!has_room(c->broker, n - t->n_partitions))
+        else if (!has_room(c->broker, c->request, n - t->n_partitions))
                 c->errors[0] = DRMQ_ERROR_TOO_MANY;
         else if (!change_assign(c, t, q->node_id, q->n_node_id, n - t->n_partitions))
                 c->errors[0] = DRMQ_ERROR_UNPLACEABLE;
@@ -1547,7 +1557,9 @@ int topics_make_internal(struct broker *b,
         void *message;
         int k;
 
-        if (!has_room(b, t ? partitions_to_reach(t, source) - t->n_partitions : n_partitions))
+        if (!has_room(b,
+                      /* r= */ NULL,
+                      t ? partitions_to_reach(t, source) - t->n_partitions : n_partitions))
                 return -ENOSPC;
 
         topic.name = (char *) name;

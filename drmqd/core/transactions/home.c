@@ -6,6 +6,7 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/text/format.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/producer-ids.h"
 #include "drmqd/core/transactions/internal.h"
 
@@ -263,7 +264,12 @@ static void create_id(const struct change *c) {
                        " transactional ids (transactions.max_ids)",
                        c->shard->number,
                        n_max);
-        else
+        else if (reserve_admit(c->request,
+                               RESERVE_TRANSACTION_IDS,
+                               c->shard->number,
+                               c->shard->state->transactions.ids.n_nodes,
+                               1,
+                               n_max))
                 log_status(c,
                            &(struct transaction_status){
                                    .current = { producer_id_issue(c->broker), 0 },

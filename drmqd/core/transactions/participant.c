@@ -5,6 +5,7 @@
 
 #include "base/alloc.h"
 #include "base/bug.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/transactions/internal.h"
 
 /* Of the offsets that wait for their transactions in one shard. */
@@ -267,6 +268,19 @@ bool transaction_admit_commit(struct request *r,
                              shard);
                 return false;
         }
+        if (!reserve_admit(r,
+                           RESERVE_PENDING_OFFSETS,
+                           shard,
+                           ts->pending_offsets.n_nodes,
+                           q->n_position,
+                           r->broker->positions_max) ||
+            !reserve_admit(r,
+                           RESERVE_PENDING_BYTES,
+                           shard,
+                           ts->pending_bytes,
+                           r->frame.header.size + q->n_position * strlen(q->group),
+                           PENDING_BYTES_MAX))
+                return false;
         if (is_open(s, q->transaction, /* partition_id= */ 0))
                 return true;
 

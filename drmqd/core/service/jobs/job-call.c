@@ -5,6 +5,7 @@
 
 #include "base/alloc.h"
 #include "batch/envelope.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -265,12 +266,12 @@ void job_call_read(struct job_call *call) {
 
 /* ---- Beginning ---- */
 
-static bool has_room(struct broker *b) {
+static bool has_room(struct broker *b, struct conn *c) {
         unsigned n = 0;
 
         LIST_FOREACH(&b->job_calls, call, struct job_call, link)
                 n++;
-        return n < JOB_CALLS_MAX;
+        return n < JOB_CALLS_MAX && reserve_allows(c, RESERVE_JOB_CALLS, 0, n, 1, JOB_CALLS_MAX);
 }
 
 struct job_call *job_call_new(struct request *r,
@@ -294,7 +295,7 @@ struct job_call *job_call_new(struct request *r,
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request about jobs is malformed");
                 return NULL;
         }
-        if (!has_room(r->broker)) {
+        if (!has_room(r->broker, r->conn)) {
                 request_fail(r, DRMQ_ERROR_BUSY, "Too many requests about jobs are in progress");
                 return NULL;
         }
