@@ -30,6 +30,7 @@
         X(JOURNAL_TRUST_CACHE, "journal-trust-cache") /* replay reads the page cache */            \
         X(JOURNAL_UNSEEN, "journal-unseen")           /* offline tools ignore the journal */       \
         X(JOURNAL_KEEP, "journal-keep")               /* the journal is never erased */            \
+        X(SKIP_RESERVE, "skip-reserve")               /* no space is reserved for a write */       \
         X(FORGET_PRODUCERS, "forget-producers")       /* a checkpoint leaves producers out */      \
         X(DROP_EARLY, "drop-early")         /* segments go before a checkpoint has all */          \
         X(DROP_SILENTLY, "drop-silently")   /* first offsets are not logged */                     \

@@ -553,19 +553,25 @@ static int warn_if_cow(const struct datadir *d, const struct tracer *tracer) {
 }
 
 static int recover_journal(struct datadir *d, char **reterr_what) {
-        const int r = journal_replay(d->io, d->path);
+        _cleanup_(mem_freep) char *path = mem_asprintf("%s/" JOURNAL_FILE_NAME, d->path);
+        struct io_stat st;
+        int r;
 
         d->written = d->node;
         d->node.has_journal = false;
+        r = path ? io_stat(d->io, path, &st) : -ENOMEM;
         if (r == -ENOENT && !d->written.has_journal)
                 return 0;
+        /* Without the mark, the file may be left from an earlier copy of the directory. */
+        if (r >= 0 && d->written.has_journal)
+                r = journal_replay(d->io, d->path);
         if (r == -ENOENT || r == -EBADMSG)
                 return refuse(reterr_what,
                               -EBADMSG,
-                              "%s/" JOURNAL_FILE_NAME " %s, so the newest messages may be lost",
+                              "%s/" JOURNAL_FILE_NAME " is %s, so the newest messages may be lost "
+                              "(put the file back, or keep the rest with \"drmqctl log salvage\")",
                               d->path,
-                              r == -ENOENT ? "is missing"
-                                           : "is corrupt or does not match the segments");
+                              r == -ENOENT ? "missing" : "corrupt");
         if (r < 0)
                 return refuse(reterr_what, r, "cannot replay %s/" JOURNAL_FILE_NAME, d->path);
 
@@ -650,7 +656,7 @@ struct datadir *datadir_free(struct datadir *d) {
 }
 
 void datadir_encode_node(const struct datadir *d, uint8_t *p) {
-        node_encode(&d->node, p);
+        node_encode(&d->written, p);
 }
 
 const struct node_identity *datadir_identity(const struct datadir *d) {

@@ -138,7 +138,13 @@ int offline_node_open(struct io *io,
 
         r = overlay_new(io, path, &n->overlay);
         if (r < 0)
-                return refuse(reterr_what, r, path, "/journal cannot be read");
+                return refuse(
+                        reterr_what,
+                        r,
+                        path,
+                        r == -EBADMSG
+                                ? "/journal is corrupt or missing (keep the rest with \"drmqctl log salvage\")"
+                                : "/journal cannot be read");
 
         if (n->info.n_shards > 0 && n->info.shards[0] == 0) {
                 r = load_topics(n);

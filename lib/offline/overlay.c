@@ -7,6 +7,8 @@
 #include "log/datadir.h"
 #include "log/journal/replay.h"
 
+#define READ_ATTEMPTS 3u
+
 struct patched_file {
         const struct io_file *file;
         const struct journal_patch *patch;
@@ -59,15 +61,36 @@ static void overlay_close(struct io_file *f) {
         o->inner->close(f);
 }
 
+static uint64_t patch_end(const struct journal_patch *patch) {
+        return patch->row.run_pos + patch->n_bytes;
+}
+
+/* Replay extends a segment that was shortened. */
+static int overlay_size(struct io_file *f, uint64_t *ret) {
+        const struct overlay *o = overlay_of(f->io);
+        const struct patched_file *found = find_file(o, f);
+        const int r = o->inner->size(f, ret);
+
+        if (r >= 0 && found)
+                *ret = MAX(*ret, patch_end(found->patch));
+        return r;
+}
+
 static ssize_t overlay_pread(struct io_file *f, void *p, size_t n, uint64_t pos, unsigned flags) {
         const struct overlay *o = overlay_of(f->io);
         const struct patched_file *found = find_file(o, f);
-        const ssize_t k = o->inner->pread(f, p, n, pos, flags);
+        ssize_t k = o->inner->pread(f, p, n, pos, flags);
 
+        if (found && k >= 0 && (size_t) k < n && pos + (uint64_t) k < patch_end(found->patch)) {
+                const size_t n_patched = (size_t) MIN((uint64_t) n, patch_end(found->patch) - pos);
+
+                memset((uint8_t *) p + k, 0, n_patched - (size_t) k);
+                k = (ssize_t) n_patched;
+        }
         if (found && k > 0) {
                 const uint64_t run_pos = found->patch->row.run_pos;
                 const uint64_t from = MAX(pos, run_pos);
-                const uint64_t to = MIN(pos + (uint64_t) k, run_pos + found->patch->n_bytes);
+                const uint64_t to = MIN(pos + (uint64_t) k, patch_end(found->patch));
 
                 if (from < to)
                         memcpy((uint8_t *) p + (from - pos),
@@ -77,17 +100,22 @@ static ssize_t overlay_pread(struct io_file *f, void *p, size_t n, uint64_t pos,
         return k;
 }
 
-/* A running node may be creating or removing its journal, so the mark is read before and after the check. */
-static int check_absence(const struct overlay *o, const char *dir) {
-        struct datadir_info info;
-        int r;
+/* A running node may remove its journal after the mark was read, so a missing file is looked for again. */
+static int read_if_marked(struct overlay *o, const char *dir) {
+        for (unsigned i = 0; i < READ_ATTEMPTS; i++) {
+                struct datadir_info info;
+                int r;
 
-        r = datadir_read(o->io, dir, &info);
-        if (r < 0 || !info.has_journal || !overlay_is_stale(o))
-                return r;
-
-        r = datadir_read(o->io, dir, &info);
-        return r >= 0 && info.has_journal ? -EBADMSG : r;
+                r = datadir_read(o->io, dir, &info);
+                if (r < 0 || !(info.has_journal || info.is_guessed))
+                        return r;
+                r = journal_read(o->io, dir, &o->patches);
+                if (r != -ENOENT)
+                        return r;
+                if (info.is_guessed)
+                        return 0;
+        }
+        return -EBADMSG;
 }
 
 int overlay_new(struct io *io, const char *dir, struct overlay **ret) {
@@ -105,9 +133,9 @@ int overlay_new(struct io *io, const char *dir, struct overlay **ret) {
         o->io = io;
         o->inner = io->ops;
         o->journal_path = mem_asprintf("%s/" JOURNAL_FILE_NAME, dir);
-        r = o->journal_path ? journal_read(io, dir, &o->patches) : -ENOMEM;
+        r = o->journal_path ? read_if_marked(o, dir) : -ENOMEM;
         if (r < 0)
-                return r == -ENOENT ? check_absence(o, dir) : r;
+                return r;
         for (size_t i = 0; i < o->patches.n; i++)
                 differs |= o->patches.items[i].differs;
         if (!differs)
@@ -117,6 +145,7 @@ int overlay_new(struct io *io, const char *dir, struct overlay **ret) {
         o->ops.open = overlay_open;
         o->ops.close = overlay_close;
         o->ops.pread = overlay_pread;
+        o->ops.size = overlay_size;
         io->ops = &o->ops;
         *ret = TAKE_PTR(o);
         return 0;
@@ -134,7 +163,15 @@ struct overlay *overlay_free(struct overlay *o) {
 }
 
 bool overlay_is_stale(const struct overlay *o) {
-        struct io_stat st;
+        _cleanup_(io_file_unrefp) struct io_file *file = NULL;
+        const int r = io_open(o->io, o->journal_path, IO_OPEN_READ, &file);
+        uint8_t block[JOURNAL_BLOCK_BYTES] = {};
+        uint32_t salt;
 
-        return io_stat(o->io, o->journal_path, &st) == -ENOENT;
+        if (r < 0)
+                return r == -ENOENT;
+
+        /* The node may already have created its next journal. */
+        return io_pread(file, block, sizeof(block), 0, /* flags= */ 0) >= 0 &&
+               journal_header_decode(block, &salt) >= 0 && salt != o->patches.salt;
 }

@@ -1474,9 +1474,12 @@ int salvage_run(struct io *io,
                 return r;
         s.sums.n_lost_places += info->is_guessed;
         r = overlay_new(io, from, &overlay);
-        if (r == -EBADMSG)
+        if (r == -EBADMSG) {
                 s.sums.n_lost_places++;
-        else if (r < 0)
+                if (events->on_warning)
+                        events->on_warning(
+                                "The commit journal is corrupt or missing. The copy may lack the newest messages, and then uses their offsets again");
+        } else if (r < 0)
                 return r;
 
         /* Until the copy is complete, `node` has another name, so that drmqd rejects the directory.

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Replays arbitrary records of the commit journal onto a segment, which must keep its size. Each 256 bytes
+/* Replays arbitrary records of the commit journal onto a segment, which must not shrink. Each 256 bytes
  * of the input begin one block of the ring, and get a valid checksum if their lengths allow it. */
 
 #include "base/alloc.h"
@@ -46,9 +46,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n) {
             ?: io_pwrite(journal, file, sizeof(file), 0);
         assert(r == 0);
 
+        sim_disk_set_capacity(disk, sim_disk_used_bytes(disk) + SEGMENT_BYTES);
         r = journal_replay(io, "d");
-        assert(r == 0 || r == -EBADMSG);
+        assert(r == 0 || r == -EBADMSG || r == -ENOSPC);
         r = io_file_size(segment, &size);
-        assert(r == 0 && size == SEGMENT_BYTES);
+        assert(r == 0 && size >= SEGMENT_BYTES);
         return 0;
 }

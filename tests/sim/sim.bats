@@ -84,6 +84,10 @@ exercised() {
         exercised mirrors 'batches mirrored' 'mirrored batches at a wrong offset' 'mirrored batches after a promotion began' 'power cut'
 }
 
+@test "power cuts leave writes only in the commit journal" {
+        exercised crashes 'segments completed from the commit journal'
+}
+
 @test "schedules fire under faults" {
         exercised schedules 'occurrences of schedules' 'occurrences that followed missed ones' 'power cut'
 }

@@ -75,7 +75,7 @@ next_record(const struct ring *ring, const uint8_t *previous, struct journal_rec
         return NULL;
 }
 
-/* Reads what the segment has of the run, and the sector after it. */
+/* Reads what the segment has of the run, and the sector after it. A shortened file reads as zeroes. */
 static int load_patch(struct io *io, const char *dir, unsigned flags, struct journal_patch *patch) {
         const struct journal_row *row = &patch->row;
         const uint64_t end = journal_row_end(row);
@@ -83,13 +83,10 @@ static int load_patch(struct io *io, const char *dir, unsigned flags, struct jou
         _cleanup_(io_file_unrefp) struct io_file *file = NULL;
         uint8_t block[SEGMENT_HEADER_BYTES] = {};
         struct segment_header header;
-        uint64_t size;
         int r;
 
         patch->path = shard_dir ? segment_path(shard_dir, row->first_index, ".log") : NULL;
         r = patch->path ? io_open(io, patch->path, flags, &file) : -ENOMEM;
-        if (r >= 0)
-                r = io_file_size(file, &size);
         if (r >= 0)
                 r = read_blocks(file, block, sizeof(block), 0);
         if (r < 0)
@@ -97,8 +94,6 @@ static int load_patch(struct io *io, const char *dir, unsigned flags, struct jou
         if (segment_header_decode(block, &header) >= 0 && header.salt != row->salt &&
             !BUG(JOURNAL_ANY_FILE))
                 return 0; /* the shard was removed and created again */
-        if (size < end + LOG_SECTOR_BYTES)
-                return -EBADMSG; /* this space was synced before the group was written */
 
         patch->sector_bytes = io_sector_size(file);
         patch->n_bytes = (size_t) (end - row->run_pos);
@@ -162,6 +157,7 @@ read_patches(struct io *io, const char *dir, unsigned flags, struct journal_patc
         if (r < 0)
                 return r;
 
+        patches->salt = ring.salt;
         for (const uint8_t *p = NULL; (p = next_record(&ring, p, &record));)
                 if (record.sequence >= newest.sequence || BUG(JOURNAL_OLD_LAP)) {
                         newest = record;
@@ -175,8 +171,10 @@ read_patches(struct io *io, const char *dir, unsigned flags, struct journal_patc
                 return -ENOMEM;
         patches->n = newest.n_rows;
         for (size_t i = 0; i < patches->n; i++) {
-                if (!journal_row_decode(&newest, newest_data, i, &patches->items[i].row))
+                if (!journal_row_decode(&newest, newest_data, i, &row) ||
+                    journal_row_end(&row) - row.run_pos > ring.n)
                         return -EBADMSG;
+                patches->items[i].row = row;
                 r = load_patch(io, dir, flags, patches->items + i);
                 if (r < 0)
                         return r;

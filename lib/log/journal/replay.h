@@ -25,6 +25,7 @@ struct journal_patch {
 struct journal_patches {
         struct journal_patch *items;
         size_t n;
+        uint32_t salt; /* of the journal */
 };
 
 void journal_patches_done(struct journal_patches *patches);

@@ -56,12 +56,41 @@ syncs_after_load() {
         for how in 'truncate -s 0' rm; do
                 $how data/journal
                 run ! drmq-recv last -e --dir data
-                [[ $output = *data/journal* ]]
+                [[ $output = *data/journal*"drmqctl log salvage"* ]]
+                run ! timeout 60 drmqd --data-dir data --port 0 --listen "$DRMQ_BROKERS"
+                [[ $output = *data/journal*"drmqctl log salvage"* ]]
                 run ! drmqctl log verify data
                 [[ $output = *"commit journal is corrupt or missing"* ]]
                 run ! drmqctl log salvage data --to "salvaged by $how"
+                [[ $output = *"may lack the newest messages"* ]]
                 [ "$(drmq-recv load -e --dir "salvaged by $how" -f '%o\n' | wc -l)" -gt 256 ]
         done
+        mv "salvaged by rm" "$data"
+        start_drmqd_as "$node"
+        echo more | drmq-send load
+}
+
+@test "the journal completes a shortened segment, and what it lacks is corruption" {
+        segment=data/shard-1/00000000000000000254.log # the journal has all from 48K on
+        truncate -s 48K "$segment"
+        has_all --dir data
+        drmqctl log verify data
+        cp -a data "$data"
+        start_drmqd_as "$node"
+        has_all
+        echo more | drmq-send load
+        stop_drmqd "$node"
+        drmqctl log verify "$data"
+
+        truncate -s 16K "$segment"
+        run -7 drmqctl log salvage data --to salvaged
+        has_all --dir salvaged
+        rm -r "$data"
+        mv data "$data"
+        run ! drmqctl log verify "$data"
+        run drmqctl log accept-loss "$data" --yes
+        start_drmqd_as "$node"
+        has_all
 }
 
 @test "a busy node uses the journal, and a clean stop removes it" {

@@ -6,8 +6,10 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "log/datadir.h"
+#include "log/file-check.h"
 #include "log/journal/journal.h"
 #include "offline/offline.h"
+#include "offline/overlay.h"
 #include "tests/lib/log-fixture.h"
 #include "tests/lib/test.h"
 
@@ -57,7 +59,7 @@ static int node_open(struct node *n) {
                         .term = 1,
                         .config = { .dir = dirs[i],
                                     .shard = i + 1,
-                                    .segment_bytes = SEGMENT_BYTES_MIN,
+                                    .segment_bytes = 4 * SEGMENT_BYTES_MIN,
                                     .group_bytes = GROUP_BYTES_DEFAULT,
                                     .append_budget_bytes = APPEND_BUDGET_BYTES_DEFAULT,
                                     .journal = n->journal },
@@ -211,6 +213,15 @@ static bool seal_fails(struct node *n) {
         return survives(n);
 }
 
+/* The log outgrows its first step of zeroed space. Any entry may be rejected, but the log must not fail. */
+static bool disk_fills_up(struct node *n) {
+        write_rounds(n, N_LOGS, 2);
+        sim_disk_set_capacity(n->disk, sim_disk_used_bytes(n->disk));
+        for (unsigned i = 0; i < 1000 && log_fixture_append(n->logs, 4) >= 0; i++)
+                advance(n, 0);
+        return n->logs[0].error == 0 && survives(n);
+}
+
 static bool tool_reads(struct node *n) {
         _cleanup_(offline_node_freep) struct offline_node *node = NULL;
         _cleanup_(offline_log_freep) struct offline_log *log = NULL;
@@ -298,6 +309,10 @@ TEST(a_failed_sync_of_a_segment_loses_nothing) {
         check(seal_fails, "journal-trust-cache");
 }
 
+TEST(space_is_reserved_before_the_acknowledgement) {
+        check(disk_fills_up, "skip-reserve");
+}
+
 TEST(offline_tools_see_the_ring) {
         check(tool_reads, "journal-unseen");
 }
@@ -356,6 +371,57 @@ TEST(a_full_disk_neither_stops_writes_nor_replay) {
                 ASSERT_EQ(n.logs[0].synced_index, n_before + 9);
                 ASSERT_TRUE(survives(&n));
         }
+}
+
+/* rsync without --delete leaves such a file. */
+TEST(the_journal_of_an_earlier_copy_is_ignored) {
+        _cleanup_(node_done) struct node n;
+        struct overlay *overlay;
+
+        node_init(&n, 3);
+        write_rounds(&n, N_LOGS, 9);
+        ASSERT_OK(io_link(n.io, JOURNAL, "aside"));
+        n.is_forbidden = true;
+        ASSERT_OK(shard_log_truncate(n.logs[0].log, 4));
+        advance(&n, 0);
+        write_rounds(&n, 1, 2);
+        ASSERT_OK(io_link(n.io, "aside", JOURNAL));
+        ASSERT_OK(io_sync_dir(n.io, "data"));
+        ASSERT_OK(overlay_new(n.io, "data", &overlay));
+        ASSERT_TRUE(!overlay);
+        ASSERT_TRUE(survives(&n));
+        ASSERT_EQ(n.logs[0].report.last_index, 6);
+}
+
+TEST(an_overlay_does_not_outlive_its_journal) {
+        _cleanup_(node_done) struct node n;
+        _cleanup_(overlay_freep) struct overlay *overlay = NULL;
+
+        node_init(&n, 1);
+        write_rounds(&n, N_LOGS, 9);
+        crash(&n, sim_disk_power_cut);
+        ASSERT_OK(overlay_new(n.io, "data", &overlay));
+        ASSERT_FALSE(overlay_is_stale(overlay));
+        ASSERT_OK(node_open(&n));
+        write_rounds(&n, N_LOGS, 3);
+        ASSERT_TRUE(has_file(&n));
+        ASSERT_TRUE(overlay_is_stale(overlay));
+}
+
+TEST(the_scrubber_restores_the_mark) {
+        _cleanup_(node_done) struct node n;
+        _cleanup_(file_check_freep) struct file_check *c = NULL;
+        struct file_check_order order = { .kind = FILE_NODE };
+
+        node_init(&n, 1);
+        order.log = n.logs[0].log;
+        order.datadir = n.dir;
+        ASSERT_EQ(file_check_new(n.io, &order, &c), 1);
+        write_rounds(&n, N_LOGS, 9);
+        ASSERT_OK(sim_disk_flip_bit(n.disk, "data/node", 100, 0));
+        ASSERT_OK(sim_disk_flip_bit(n.disk, "data/node", NODE_COPY_BYTES + 100, 0));
+        ASSERT_OK(file_check_step(c));
+        ASSERT_TRUE(survives(&n));
 }
 
 TEST(a_lost_journal_stops_the_start) {
