@@ -58,6 +58,8 @@
 #include "log/journal/journal.h"
 #include "log/recovery.h"
 
+/* With no more shards than this, a survey costs less than the timer that would defer it. */
+#define SURVEY_SHARDS_FEW 4u
 /* Answers that a client does not take at a stop are given up after this. */
 #define GOODBYE_USEC (2 * USEC_PER_SEC)
 /* A disk that is full never takes what is in flight; what it has not taken by then was never
@@ -296,7 +298,39 @@ static bool broker_resume_conns(struct broker *b) {
         return has_resumed;
 }
 
+/* A survey checks every shard for background work and for changes to report. With many shards, the events
+ * of one turn of the loop share a survey, unless the metadata or the role of a replica has changed. */
+static bool survey_is_due(struct broker *b) {
+        if (b->n_shards <= SURVEY_SHARDS_FEW || b->stage != BROKER_SERVING)
+                return true;
+        if (!b->must_survey && b->surveyed_index == broker_metadata_state(b)->index)
+                return !heap_node_is_linked(&b->survey_timer.node) &&
+                       io_timer_set(b->io, &b->survey_timer, 0) < 0;
+
+        b->must_survey = false;
+        b->surveyed_index = broker_metadata_state(b)->index;
+        return true;
+}
+
+static void on_survey_timer(_unused_ struct io_timer *t, void *userdata) {
+        struct broker *b = userdata;
+
+        b->must_survey = true;
+        broker_settle(b);
+}
+
+static void schedule_background_work(struct broker *b) {
+        for (size_t i = 0; i < b->n_shards; i++)
+                enforcer_settle(b->shards[i]->enforcer);
+        for (size_t i = 0; i < b->n_shards; i++)
+                settings_sync_settle(b->shards[i]->settings);
+        for (size_t i = 0; i < b->n_shards; i++)
+                tiering_settle(b->shards[i]->tiering);
+        transaction_service_settle(b->transactions);
+}
+
 static void on_settle(struct broker *b) {
+        const bool surveys = survey_is_due(b);
         struct conn *c;
 
         if (b->stage == BROKER_FAILED)
@@ -304,7 +338,8 @@ static void on_settle(struct broker *b) {
 
         topics_settle(b);
         mirror_reports_settle(b);
-        watch_settle(b);
+        if (surveys)
+                watch_settle(b);
         history_settle(b);
         /* Before the answers go out: they are among them. */
         if (b->stage == BROKER_DRAINING && !b->has_handed_over && broker_hand_over(b))
@@ -320,22 +355,20 @@ static void on_settle(struct broker *b) {
                 classic_settle(b->classic);
                 for (size_t i = 0; i < b->n_shards; i++) {
                         scheduler_settle(b->shards[i]->scheduler);
+                        if (surveys)
+                                coordinator_follow_window(b->shards[i]->coordinator);
                         coordinator_settle(b->shards[i]->coordinator);
                 }
                 peering_settle(b);
                 /* What was freed makes room: once more, as long as somebody has it. */
         } while (broker_resume_conns(b) || !list_is_empty(&b->dirty_conns));
 
-        for (size_t i = 0; i < b->n_shards; i++)
-                enforcer_settle(b->shards[i]->enforcer);
-        for (size_t i = 0; i < b->n_shards; i++)
-                settings_sync_settle(b->shards[i]->settings);
-        for (size_t i = 0; i < b->n_shards; i++)
-                tiering_settle(b->shards[i]->tiering);
-        transaction_service_settle(b->transactions);
+        if (surveys)
+                schedule_background_work(b);
         if (b->stage >= BROKER_DRAINING)
                 broker_advance_stop(b);
-        quorum_settle(b);
+        if (surveys)
+                quorum_settle(b);
         if (b->events->on_event_done)
                 b->events->on_event_done(b->userdata);
 }
@@ -348,6 +381,7 @@ static void on_shard_groups(void *userdata, struct shard *s) {
 static void on_shard_ready(void *userdata, struct shard *s) {
         struct broker *b = userdata;
 
+        b->must_survey = true;
         coordinator_on_leader(s->coordinator, shard_is_writable(s));
         if (b->stage == BROKER_SERVING)
                 (void) topics_reconcile(b); /* what the leader before did not finish */
@@ -400,6 +434,7 @@ static void on_shard_rolled(void *userdata, struct shard *s, uint64_t last_index
 static void on_shard_changed(void *userdata, struct shard *s, unsigned changes) {
         struct broker *b = userdata;
 
+        b->must_survey = true;
         if (!shard_is_writable(s) && s->coordinator)
                 coordinator_on_leader(s->coordinator, /* is_leader= */ false);
         cluster_on_shard_changed(b, s, changes);
@@ -839,6 +874,7 @@ int broker_new(struct io *io,
         b->protocols = protocols;
         b->pid = config->pid;
         b->started_usec = config->started_usec;
+        b->survey_timer = (struct io_timer){ .on_timer = on_survey_timer, .userdata = b };
         b->stop_timer = (struct io_timer){ .on_timer = broker_on_stop_timer, .userdata = b };
         list_init(&b->conns);
         share_sessions_init(&b->share_sessions);
@@ -995,6 +1031,7 @@ struct broker *broker_free(struct broker *b) {
         b->transactions = transaction_service_free(b->transactions);
         b->ordered = ordered_coordinator_free(b->ordered);
         b->mirror_reports = mirror_reports_free(b->mirror_reports);
+        io_timer_cancel(b->io, &b->survey_timer);
         b->journal = journal_free(b->journal);
         b->datadir = datadir_free(b->datadir);
         watch_done(b);

@@ -48,6 +48,8 @@ compare "8 shards against 1, 200 producers" ">=0.8" "$node_address" "$one" 8 25
 start_shards 64 64
 compare "64 shards against 1, 192 producers" ">=0.6" "$node_address" "$one" 64 3
 kill_node TERM
+start_node fresh
+one=$node_address
 with_baseline start_node baseline
 compare "one in flight against the baseline" - "$one" "$node_address" 1 1
 

@@ -348,11 +348,13 @@ static void on_window_logged(struct group_ask *ask, int error, _unused_ const ui
 
 /* Logs limits.dedup_ids and limits.dedup_age, so that all replicas adopt them at the same entry. A leader
  * whose replica of shard 0 lags must not bring back older settings: a smaller window would evict keys. */
-static void coordinator_follow_window(struct coordinator *c) {
+void coordinator_follow_window(struct coordinator *c) {
         const struct key_window *logged = &c->shard->state->keys.window;
         const struct broker *b = c->broker;
         const struct state *metadata;
 
+        if (!c->is_leading)
+                return;
         if (logged->n_max == b->dedup_ids && logged->age_ms == b->dedup_age_ms)
                 return;
         metadata = broker_metadata_state(b);
@@ -376,7 +378,6 @@ void coordinator_settle(struct coordinator *c) {
                         coordinator_refuse(c, -ESTALE);
                 return;
         }
-        coordinator_follow_window(c);
         if (BUG(EXPIRE_FIRST))
                 (void) coordinator_check_groups(c);
         if (c->n_ops == 0)

@@ -88,6 +88,8 @@ bool coordinator_is_at_rest(const struct coordinator *c);
 void coordinator_on_leader(struct coordinator *c, bool is_leader);
 /* An entry was applied that touched groups. */
 void coordinator_on_applied(struct coordinator *c);
+/* Gathers a change of the de-duplication limits for coordinator_settle(). */
+void coordinator_follow_window(struct coordinator *c);
 /* At the end of every event: what has gathered goes into the log. */
 void coordinator_settle(struct coordinator *c);
 

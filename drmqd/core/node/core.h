@@ -204,4 +204,9 @@ struct broker {
         struct list waiting_topic_changes; /* for on-demand shards */
         bool topics_are_changing, topic_changes_go_on;
         uint64_t n_partitions_gone; /* that topics had, when shards were last compared with them */
+
+        /* See survey_is_due(). */
+        struct io_timer survey_timer;
+        uint64_t surveyed_index; /* of the metadata */
+        bool must_survey;
 };
