@@ -350,7 +350,7 @@ $(manager): $(B)/obj/tests/manager/main.o $(private_lib)
 	@mkdir -p $(@D)
 	$(call say,LINK)$(link)
 
-$(B)/tests/fuzz/replay-%: $(B)/obj/tests/fuzz/fuzz-%.o $(B)/obj/tests/fuzz/replay-main.o $(test_lib) $(core_lib) $(private_lib)
+$(B)/tests/fuzz/replay-%: $(B)/obj/tests/fuzz/fuzz-%.o $(B)/obj/tests/fuzz/driver/replay-main.o $(test_lib) $(core_lib) $(private_lib)
 	@mkdir -p $(@D)
 	$(call say,LINK)$(link)
 
@@ -583,7 +583,7 @@ fuzz_coverage := $(if $(filter none,$(FUZZ_SANITIZE)),-fsanitize-coverage=inline
 # What a target does not reach does not count: the fuzzer looks through all counters after each execution.
 fuzz_coverage += $(if $(filter none,$(FUZZ_SANITIZE)),-ffunction-sections)
 fuzz_link := -fsanitize=fuzzer $(if $(filter none,$(FUZZ_SANITIZE)),-Wl$(comma)--gc-sections$(comma)-z$(comma)start-stop-gc)
-fuzz_obj := $(patsubst $(B)/obj/%,$(F)/obj/%,$(lib_obj) $(core_obj) $(test_obj)) $(F)/obj/tests/fuzz/plant.o
+fuzz_obj := $(patsubst $(B)/obj/%,$(F)/obj/%,$(lib_obj) $(core_obj) $(test_obj)) $(F)/obj/tests/fuzz/driver/plant.o
 
 # What the fuzzer is to find new ways in is the code under test, not the world that is simulated around it.
 $(F)/obj/tests/sim/%.o $(F)/obj/tests/lib/%.o: fuzz_coverage := -ffunction-sections
@@ -598,7 +598,7 @@ $(F)/obj/%.o: %.c $(B)/packages.mk | $(proto_header)
 	$(call say,CLANG)$(CLANG) $(our_cppflags) $(our_cflags) $(fuzz_flags) $(fuzz_coverage) $(FUZZ_CFLAGS) -MMD -MP -c -o $@ $<
 $(F)/libdrmq-fuzz.a: $(fuzz_obj)
 	$(call say,AR)rm -f $@ && ar rcs $@ $^
-$(F)/fuzz-%: $(F)/obj/tests/fuzz/fuzz-%.o $(F)/obj/tests/fuzz/plant.o $(F)/libdrmq-fuzz.a
+$(F)/fuzz-%: $(F)/obj/tests/fuzz/fuzz-%.o $(F)/obj/tests/fuzz/driver/plant.o $(F)/libdrmq-fuzz.a
 	$(call say,LINK)$(CLANG) $(our_ldflags) $(fuzz_flags) $(fuzz_link) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(libs)
 $(F)/fuzz-credential: $(F)/obj/drmq-gateway/backend/credential.o
 $(F)/fuzz-cursor: $(F)/obj/drmq-gateway/api/cursor.o
