@@ -170,6 +170,7 @@ help:
 	@echo 'make check-gateway        the HTTP API, and the dashboard in Chromium, against real nodes'
 	@echo 'make check-kafka          real Kafka clients against real nodes'
 	@echo 'make check-sqs            real SQS clients against real nodes, and schemathesis'
+	@echo 'make clients              the Python and Node packages, to build/clients; check-clients tests and lints them'
 	@echo 'make check-matrix         every kind of message, in and out by every way'
 	@echo 'make check-reference      the same requests to Apache Kafka and to DRMQ, compared'
 	@echo 'make check-interop        Kafka tools, clients, Streams, Connect, MirrorMaker and Flink; needs Go 1.26;'
@@ -204,8 +205,8 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := check check-mirror check-gateway check-kafka check-sqs check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-cold check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-threads check-valgrind coverage fuzz lint soak soak-real soaker
-ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% run stop deb dist uninstall check-package check-optimized install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
+installing_goals := check check-mirror check-gateway check-kafka check-sqs check-clients check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-cold check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-threads check-valgrind coverage fuzz lint soak soak-real soaker
+ifneq ($(filter-out clean help format clients dashboard dashboard-files build/web/% run stop deb dist uninstall check-package check-optimized install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
 
@@ -451,6 +452,14 @@ check-kafka: deps-kafka all build/kafka-node/installed
 check-sqs: product
 	@tests/sqs/install.sh
 	$(call run_tests,$(sort $(wildcard tests/sqs/*.bats)))
+
+.PHONY: clients check-clients
+clients: build/clients/built
+build/clients/built: tests/clients/install.sh tests/clients/requirements.txt \
+  $(wildcard $(addprefix clients/,python/*.toml python/drmq/*.py node/*.js* node/src/* node/test/*))
+	$(quiet)tests/clients/install.sh && touch $@
+check-clients: deps-check clients $(addprefix $(B)/bin/,$(tools))
+	$(call run_tests,$(sort $(wildcard tests/clients/*.bats)))
 
 .PHONY: check-matrix
 check-matrix: deps-kafka product

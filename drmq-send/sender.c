@@ -38,6 +38,8 @@ void sender_print_offsets(struct sender *s, const struct drmq_delivery *d) {
 static void on_delivery(void *userdata, const struct drmq_delivery *d) {
         struct sender *s = userdata;
 
+        if (d->error == 0 && s->results)
+                results_note(s->results, d);
         if (d->error == 0 && s->has_offsets && !s->atomic.is_transaction)
                 sender_print_offsets(s, d);
         if (s->error < 0)
@@ -164,6 +166,7 @@ int sender_init(struct sender *s, drmq_client *c, const struct sender_config *co
                 .is_atomic = config->is_atomic,
                 .atomic = { .timeout_usec = config->transaction_timeout_usec },
                 .has_offsets = config->has_offsets,
+                .results = config->results,
                 .rate = config->rate,
                 .times = config->times,
                 .ids = { .client = c, .options.partitioner = config->partitioner },

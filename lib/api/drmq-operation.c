@@ -2,7 +2,7 @@
 
 /*
  * Operations: requests that keep no state in the client once they have finished. Each wraps one of
- * client/once.h, client/id-batcher.h, client/receiver.h and client/receipts.h.
+ * client/once.h, client/id-batcher.h, client/receiver.h, client/receipts.h and client/result-wait.h.
  *
  * I1: A receive that is freed early stays in client.operations, without a reference to the client, until its
  *     member has left the group.
@@ -13,12 +13,14 @@
 #include <unistd.h>
 
 #include "api/api.h"
+#include "api/results.h"
 #include "api/send-id.h"
 #include "api/sqs-messages.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "client/once.h"
 #include "client/receiver.h"
+#include "client/result-wait.h"
 
 #define LEASE_USEC_MAX (12 * USEC_PER_HOUR)
 #define DELAY_USEC_MAX (30 * USEC_PER_DAY)
@@ -39,6 +41,7 @@ struct drmq_operation {
         struct id_send *send;
         struct receiver *receiver;
         struct receipts *receipts;
+        struct result_wait *wait;
 };
 
 static void operation_destroy(drmq_operation *op) {
@@ -47,6 +50,7 @@ static void operation_destroy(drmq_operation *op) {
         id_send_free(op->send);
         receiver_free(op->receiver);
         receipts_free(op->receipts);
+        result_wait_free(op->wait);
         mem_free(op);
 }
 
@@ -82,6 +86,8 @@ static int operation_result(const drmq_operation *op) {
                 return id_send_result(op->send);
         if (op->once)
                 return once_result(op->once);
+        if (op->wait)
+                return op->wait->result;
         return op->receiver ? receiver_result(op->receiver) : receipts_result(op->receipts);
 }
 
@@ -90,6 +96,8 @@ static const char *operation_error(const drmq_operation *op) {
                 return id_send_error(op->send);
         if (op->once)
                 return once_error(op->once);
+        if (op->wait)
+                return op->wait->text;
         return op->receiver ? receiver_error(op->receiver) : receipts_error(op->receipts);
 }
 
@@ -510,6 +518,7 @@ static int receipts_start(drmq_client *c,
                           size_t n,
                           uint64_t usec,
                           const char *reason,
+                          const struct job_result *results,
                           drmq_operation **ret) {
         _cleanup_(mem_freep) struct receipt *converted = NULL;
         drmq_operation *op;
@@ -553,6 +562,7 @@ static int receipts_start(drmq_client *c,
                                  .n = n,
                                  .kind = kind,
                                  .reason = reason,
+                                 .results = results,
                                  .n_reason = reason ? client_reason_length(reason) : 0,
                                  .time_ms = (uint32_t) ((usec + USEC_PER_MSEC - 1) / USEC_PER_MSEC),
                                  .deadline_usec = client_deadline(c),
@@ -577,7 +587,14 @@ _public_ int drmq_receipts_settle(drmq_client *c,
         assert_return(c && receipts && ret, -EINVAL);
         assert_return((unsigned) outcome < ELEMENTSOF(kinds), -EINVAL);
 
-        return receipts_start(c, kinds[outcome], receipts, n, delay_usec, /* reason= */ NULL, ret);
+        return receipts_start(c,
+                              kinds[outcome],
+                              receipts,
+                              n,
+                              delay_usec,
+                              /* reason= */ NULL,
+                              /* results= */ NULL,
+                              ret);
 }
 
 _public_ int drmq_receipts_nack_with_reason(drmq_client *c,
@@ -589,8 +606,14 @@ _public_ int drmq_receipts_nack_with_reason(drmq_client *c,
                                             drmq_operation **ret) {
         assert_return(c && receipts && reason && ret, -EINVAL);
 
-        return receipts_start(
-                c, reject ? SETTLE_REJECT : SETTLE_NACK, receipts, n, delay_usec, reason, ret);
+        return receipts_start(c,
+                              reject ? SETTLE_REJECT : SETTLE_NACK,
+                              receipts,
+                              n,
+                              delay_usec,
+                              reason,
+                              /* results= */ NULL,
+                              ret);
 }
 
 _public_ int drmq_receipts_extend(drmq_client *c,
@@ -602,25 +625,76 @@ _public_ int drmq_receipts_extend(drmq_client *c,
 
         if (!lease_is_valid(c, lease_usec))
                 return -EINVAL;
-        return receipts_start(c, SETTLE_EXTEND, receipts, n, lease_usec, /* reason= */ NULL, ret);
+        return receipts_start(c,
+                              SETTLE_EXTEND,
+                              receipts,
+                              n,
+                              lease_usec,
+                              /* reason= */ NULL,
+                              /* results= */ NULL,
+                              ret);
 }
 
 int operation_delete(drmq_client *c,
                      const struct drmq_receipt *receipts,
                      size_t n,
                      drmq_operation **ret) {
-        return receipts_start(c, SETTLE_DELETE, receipts, n, 0, /* reason= */ NULL, ret);
+        return receipts_start(
+                c, SETTLE_DELETE, receipts, n, 0, /* reason= */ NULL, /* results= */ NULL, ret);
 }
 
 int operation_abandon(drmq_client *c,
                       const struct drmq_receipt *receipts,
                       size_t n,
                       drmq_operation **ret) {
-        return receipts_start(c, SETTLE_ABANDON, receipts, n, 0, /* reason= */ NULL, ret);
+        return receipts_start(
+                c, SETTLE_ABANDON, receipts, n, 0, /* reason= */ NULL, /* results= */ NULL, ret);
 }
 
 _public_ int drmq_operation_receipt_result(const drmq_operation *op, size_t i) {
         assert_return(op && op->receipts && i < op->n, -EINVAL);
 
         return receipts_result_of(op->receipts, i);
+}
+
+/* ---- Results ---- */
+
+int operation_complete(drmq_client *c,
+                       const struct drmq_receipt *receipts,
+                       const struct job_result *results,
+                       size_t n,
+                       drmq_operation **ret) {
+        return receipts_start(c, SETTLE_ACK, receipts, n, 0, /* reason= */ NULL, results, ret);
+}
+
+int operation_await_result(drmq_client *c,
+                           const char *topic,
+                           uint32_t partition,
+                           uint64_t offset,
+                           uint64_t wait_usec,
+                           drmq_operation **ret) {
+        drmq_operation *op;
+        const int r = operation_new(c, 0, &op);
+
+        if (r < 0)
+                return r;
+        op->wait = new (struct result_wait, 1);
+        if (!op->wait)
+                return operation_publish(op, -ENOMEM, ret);
+        *op->wait = (struct result_wait){
+                .roster = c->roster,
+                .topic = mem_strdup(topic),
+                .partition = partition,
+                .offset = offset,
+                .wait_usec = wait_usec,
+                .timeout_usec = c->timeout_usec,
+        };
+        return operation_publish(op, result_wait_start(op->wait), ret);
+}
+
+const void *
+operation_job_result(const drmq_operation *op, size_t *ret_size, uint32_t *ret_exit_status) {
+        *ret_size = op->wait->value.size;
+        *ret_exit_status = op->wait->exit_status;
+        return op->wait->value.data ?: (const void *) "";
 }

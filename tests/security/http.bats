@@ -80,10 +80,12 @@ GET /transactions 200 200
 POST /transactions/abort 403 403 {"id":"t1"}
 PATCH /topics/{topic}/settings 403 204 {"retention_ms":86400000}
 POST /consumer-groups/{group}/topics/{topic}/receive 403 200
+POST /consumer-groups/{group}/topics/{topic}/release 403 200 {"lease":"LEASE"}
 POST /consumer-groups/{group}/topics/{topic}/extend 403 200 {"lease":"LEASE","lease_ms":60000}
 POST /consumer-groups/{group}/topics/{topic}/ack 403 200 {"lease":"LEASE"}
 POST /consumer-groups/{group}/topics/{topic}/nack 403 200 {"lease":"LEASE","reject":true}
 GET /consumer-groups/{group}/topics/{topic}/partitions/{partition}/messages/{offset} 403 200
+GET /topics/{topic}/partitions/{partition}/results/{offset} 403 200
 GET /consumer-groups/{group}/topics/{topic}/dead-letters 403 200
 POST /consumer-groups/{group}/topics/{topic}/dead-letters/delete 403 200 {"jobs":["0:0"]}
 POST /consumer-groups/{group}/topics/{topic}/dead-letters/retry 403 200 {"jobs":["0:0"]}

@@ -7,6 +7,7 @@
 
 #include "auth/access-key.h"
 #include "base/text/parse.h"
+#include "base/job-result.h"
 #include "base/text/text.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/conn.h"
@@ -366,6 +367,13 @@ rights_without_limit(const struct grants *g, enum access_resource resource, cons
 
         if (g->role == ROLE_ADMIN)
                 return rights;
+        origin = resource == RESOURCE_TOPIC ? result_topic_origin(name) : NULL;
+        if (origin)
+                return combine(g,
+                               rights | expand(combine(g, 0, resource, origin) & RIGHT_READ),
+                               resource,
+                               name) &
+                       ~(acl_rights(g, ACL_DENY, ACL_TOPIC, origin) & RIGHT_READ);
         origin = resource == RESOURCE_TOPIC ? dead_letter_split(name, group) : NULL;
         if (!origin)
                 return combine(g, rights, resource, name);

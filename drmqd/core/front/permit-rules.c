@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/job-result.h"
 #include "drmqd/core/cluster/acl-change.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/route.h"
@@ -415,6 +416,20 @@ void check_group_why(struct check *k, const void *message) {
         const Drmq__Proto__GroupWhyRequest *q = message;
 
         need_group(k, RIGHT_DESCRIBE, q->group, q->partition_id);
+}
+
+/* The right to read a topic includes its results, so a denial names that topic. */
+void check_result_get(struct check *k, const void *message) {
+        const uint64_t id = ((const Drmq__Proto__ResultGetRequest *) message)->partition_id;
+        const struct topic_partition *tp;
+        char name[RESULT_NAME_SIZE];
+
+        need_partition(k, RIGHT_DESCRIBE, id);
+        tp = is_settled(k, RIGHT_READ) ? NULL : find_partition(k, id);
+        if (tp &&
+            !(grants_rights(&k->grants, RESOURCE_TOPIC, result_topic_name(tp->topic->name, name)) &
+              RIGHT_READ))
+                deny(k, RIGHT_READ, RESOURCE_TOPIC, tp->topic->name);
 }
 
 /* A listing shows the start of each message. */

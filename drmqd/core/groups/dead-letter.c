@@ -247,6 +247,10 @@ static uint64_t find_target(struct dead_letters *d, struct group *g) {
         return target;
 }
 
+void dead_letters_make_topic(struct dead_letters *d, const char *name, const struct topic *source) {
+        make_topic(d, /* g= */ NULL, name, source);
+}
+
 uint64_t dead_letters_target(struct dead_letters *d, const char *group, uint64_t partition_id) {
         return find_partition(d, group, partition_id, /* g= */ NULL);
 }

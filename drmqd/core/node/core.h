@@ -141,8 +141,9 @@ struct broker {
         struct list openings;            /* produce-open.c */
         struct list rejects;             /* ordered-reject.c */
         struct list job_calls;           /* job-call.c */
-        struct list cold_calls;          /* cold/control.c */
-        uint64_t producer_counter;       /* producer-ids.c */
+        struct result_index *result_index;
+        struct list cold_calls;    /* cold/control.c */
+        uint64_t producer_counter; /* producer-ids.c */
 
         struct metrics metrics;
         struct chronicle chronicle;

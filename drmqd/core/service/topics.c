@@ -14,6 +14,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "base/job-result.h"
 #include "base/messages.h"
 #include "base/text/parse.h"
 #include "base/text/topic-names.h"
@@ -656,6 +657,7 @@ static uint32_t change_reach(struct change *c,
 
         if (!with || topic_is_mirrored(t) ||
             (strncmp(t->name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0 &&
+             !result_topic_origin(t->name) &&
              queue_dead_target(broker_metadata_state(c->broker), with) != t))
                 return 0;
         n = partitions_to_reach(t, with);
@@ -675,6 +677,9 @@ write_settings(const struct change *c, struct byte_writer *w, const Drmq__Proto_
         struct topic_draft d;
 
         topic_draft_init(&d, /* t= */ NULL);
+        if (t->with[0] && t->n_setting == 0 && result_topic_origin(t->name) &&
+            broker_metadata_state(c->broker)->cluster.feature_level >= FEATURE_LEVEL_RESULTS)
+                d.policy.values[POLICY_RETENTION_MS] = RESULT_KEEP_MS_MAX;
         if (policy_change(c->broker, &d, t->setting, t->n_setting))
                 return;
         (void) redrive_set_owner(c->broker, &d, t->setting, t->n_setting, owner_of(&c->author));

@@ -9,6 +9,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/result-index.h"
 #include "state/groups/dead-letter.h"
 
 /* Items that are at most this far apart share a read. */
@@ -30,11 +31,13 @@ struct job_call *job_call_free(struct job_call *call) {
         cold_waiter_cancel(&call->cold);
         log_read_free(call->read);
         message_free(call->message);
+        mem_free(call->extra);
         return mem_free(call);
 }
 
 /* A call that waits for the log ends when its shard is freed. */
 void job_calls_free(struct broker *b) {
+        b->result_index = result_index_free(b->result_index);
         LIST_FOREACH(&b->job_calls, call, struct job_call, link)
                 if (call->read) {
                         io_cancel(b->io, &call->job);
