@@ -11,6 +11,7 @@
 #include "base/fs.h"
 #include "base/logging.h"
 #include "base/replace-file.h"
+#include "base/text/text.h"
 #include "cli/connect.h"
 #include "drmqctl/setup/setup.h"
 
@@ -43,9 +44,37 @@ static const char *escape(const char *text, const char *special) {
         return result;
 }
 
+/* Java reads a properties file as Latin-1, so other characters become escaped UTF-16 units. */
+static const char *escape_unicode(const char *text) {
+        const size_t size = 3 * strlen(text) + 1;
+        char *result = (char *) setup_keep(mem_alloc0(size));
+
+        for (size_t at = 0; *text;) {
+                const size_t n = *text & 0x80 ? utf8_sequence_length(text, strlen(text)) : 0;
+                unsigned code;
+
+                if (n == 0) {
+                        result[at++] = *text++;
+                        continue;
+                }
+                code = (uint8_t) *text++ & (0x7fu >> n);
+                for (size_t i = 1; i < n; i++)
+                        code = code << 6 | ((uint8_t) *text++ & 0x3fu);
+                if (code > 0xffff) {
+                        at += (size_t) snprintf(result + at,
+                                                size - at,
+                                                "\\u%04x",
+                                                0xd800 + ((code - 0x10000) >> 10));
+                        code = 0xdc00 + (code & 0x3ff);
+                }
+                at += (size_t) snprintf(result + at, size - at, "\\u%04x", code);
+        }
+        return result;
+}
+
 /* A JAAS string inside a properties file is unescaped twice. */
 static const char *escape_java(const char *text) {
-        return escape(escape(text, "\\\""), "\\");
+        return escape_unicode(escape(escape(text, "\\\""), "\\"));
 }
 
 static int save_aws(const struct machine *m, drmq_client *admin, const struct client *c) {
@@ -142,7 +171,7 @@ static int save_settings(const struct client *c, enum client_format format) {
                                 "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule "
                                 "required username=\"%s\" password=\"%s\";\n",
                                 kafka,
-                                c->dir,
+                                escape_unicode(c->dir),
                                 escape_java(c->user),
                                 escape_java(c->password)));
         return save(c,
@@ -153,6 +182,21 @@ static int save_settings(const struct client *c, enum client_format format) {
                                escape(c->user, "\\\"$`"),
                                c->dir,
                                c->dir));
+}
+
+/* The directory may hold the only copy of another user's password. */
+static int claim_directory(const struct client *c) {
+        const char *line = setup_text("%s\n", c->user), *old;
+        const int r = setup_read(setup_text("%s/user", c->dir), true, &old);
+
+        if (r < 0)
+                return r;
+        if (old && !streq(old, line))
+                return log_error_errno(
+                        -EEXIST,
+                        "%s has the settings of another user. Give each user its own directory",
+                        c->dir);
+        return save(c, "user", line);
 }
 
 int setup_client(const struct machine *m,
@@ -172,7 +216,7 @@ int setup_client(const struct machine *m,
                 return log_error_errno(
                         -ENOENT,
                         "There is no such user. Create it with: drmqctl users add NAME --no-password");
-        if (setup_path(dir, &c.dir) < 0 ||
+        if (setup_path(dir, &c.dir) < 0 || claim_directory(&c) < 0 ||
             setup_read(machine_file(m, "ca.pem"), false, &c.ca) < 0 || save(&c, "ca.pem", c.ca) < 0)
                 return -EIO;
         if (format == CLIENT_AWS)

@@ -152,8 +152,40 @@ static int prepare_directory(const struct machine *m, const struct machine_keys 
         return r < 0 ? log_error_errno(r, "Cannot prepare %s: %m", m->files) : 0;
 }
 
+/* A later file may undo the drop-in, and so leave the node open on its new addresses. That is an error in the first
+ * run. Afterwards it is the operator's choice. */
+static int check_overrides(const struct machine *m, bool is_first) {
+        const struct {
+                const char *key, *value;
+        } needed[] = {
+                { "auth.anonymous", "none" },
+                { "tls.required", "yes" },
+                { "tls.certificate_file", machine_file(m, "live/node.pem") },
+                { "cluster.secret_file", machine_file(m, "secret") },
+                { "node.advertise", setup_address(m->advertise.host, m->advertise.port) },
+        };
+
+        for (size_t i = 0; i < ELEMENTSOF(needed); i++) {
+                const char *value, *text;
+
+                if (machine_get(m, needed[i].key, &value) < 0)
+                        return -EINVAL;
+                if (streq(value, needed[i].value))
+                        continue;
+                text = setup_text("%s=%s overrides %s", needed[i].key, value, m->drop_in);
+                if (is_first)
+                        return log_error_errno(
+                                -EEXIST,
+                                "%s. Remove that setting from the later files, and repeat this command",
+                                text);
+                log_warning("%s", text);
+        }
+        return 0;
+}
+
 int machine_write(const struct machine *m, const struct machine_keys *k, const char *join) {
         const bool needs_config = m->dir && access(m->config, F_OK) < 0;
+        const bool is_first = access(m->drop_in, F_OK) < 0;
         /* The node's drop-in is last, because it refers to the others. */
         const struct file files[] = {
                 { machine_file(m, "issuer.pem"), k->issuer, SECRET },
@@ -177,6 +209,12 @@ int machine_write(const struct machine *m, const struct machine_keys *k, const c
         for (size_t i = 0; r >= 0 && i < ELEMENTSOF(files); i++)
                 if (files[i].text)
                         r = write_file(m, files + i);
+        if (r < 0 || m->is_dry_run)
+                return r;
+
+        r = check_overrides(m, is_first);
+        if (r < 0 && is_first && unlink(m->drop_in) < 0)
+                return log_error_errno(-errno, "Cannot remove %s: %m", m->drop_in);
         return r;
 }
 

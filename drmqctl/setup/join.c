@@ -24,7 +24,7 @@ struct place {
 };
 
 static int read_token(const char *argument, struct join_token *ret) {
-        char text[PASSWORD_BYTES_MAX + 1];
+        char text[PASSWORD_BYTES_MAX + 1], *word;
 
         if (!strstr(argument, "drmq_") || access(argument, F_OK) >= 0) {
                 const int r = password_read(streq(argument, "-") ? "/dev/stdin" : argument, text);
@@ -34,7 +34,11 @@ static int read_token(const char *argument, struct join_token *ret) {
                                 -EINVAL,
                                 "TOKEN is neither a join token nor a file with one: %s",
                                 password_error(r));
-                argument = text;
+                /* The file may hold the whole command that "cluster token" prints. */
+                word = strstr(text, " drmq_");
+                if (word)
+                        *strchrnul(word + 1, ' ') = '\0';
+                argument = word ? word + 1 : text;
         }
         if (join_token_parse(argument, strlen(argument), ret) < 0)
                 return log_error_errno(

@@ -4,6 +4,8 @@
 
 #include "drmqctl/setup/setup.h"
 
+#include <glob.h>
+#include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -40,6 +42,33 @@ static const char *default_listen(const char *host) {
         return strchr(host, ':') ? "::" : "0.0.0.0";
 }
 
+/* The gateway connects to this name, and a member cannot correct a misspelled one. */
+static int check_resolves(const char *host) {
+        struct addrinfo *all;
+        const int r =
+                getaddrinfo(host, NULL, &(struct addrinfo){ .ai_socktype = SOCK_STREAM }, &all);
+
+        if (r != 0)
+                return log_error_errno(
+                        -EINVAL,
+                        "Cannot resolve %s: %s. Correct --advertise, or add the name to DNS or /etc/hosts",
+                        host,
+                        gai_strerror(r));
+        freeaddrinfo(all);
+        return 0;
+}
+
+/* Two nodes in one directory would share the data and the PID files. */
+static bool has_other_node(const struct machine *m) {
+        glob_t found;
+
+        if (!m->dir || access(m->files, F_OK) >= 0 ||
+            glob(setup_text("%s/*.cluster/live", m->dir), 0, NULL, &found) != 0)
+                return false;
+        globfree(&found);
+        return true;
+}
+
 int setup_check(struct machine *m, bool is_member) {
         const char *certificate, *address;
 
@@ -67,7 +96,12 @@ int setup_check(struct machine *m, bool is_member) {
                         -EINVAL,
                         "The other nodes know this one as %s; use that for --advertise",
                         address);
-        return 0;
+        if (has_other_node(m))
+                return log_error_errno(
+                        -EEXIST,
+                        "%s belongs to a node with another name. Give each node its own --dir",
+                        m->dir);
+        return m->is_dry_run ? 0 : check_resolves(m->advertise.host);
 }
 
 int setup_connect_tls(struct view *v, const char *address, const char *ca) {

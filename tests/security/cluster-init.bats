@@ -93,6 +93,10 @@ alone() {
         [ ! -e 1 ]
         init
         join 2 --dry-run | grep -x "join=$(plain 1)"
+        drmqctl cluster token --dir 1 | set_up 2 join "$(secure 1)" - --dry-run
+        fails 'its own --dir' set_up 1 init --node second
+        # The resolver rejects an empty label without a query.
+        fails 'Cannot resolve' drmqctl cluster join "$(secure 1)" token --dir 2 --advertise b..invalid --bind 127.0.0.1
         alone 3 drmq-send orders mine
         fails 'has stored data.*move that directory' join 3
         [ "$(drmq-recv --dir 3/data orders -e)" = mine ]
@@ -126,6 +130,19 @@ alone() {
         rmdir 2/drmqd.pid
         join 2
         [ "$(on 2 nodes | wc -l)" = 2 ]
+}
+
+@test "an existing override cannot leave a new cluster open" {
+        mkdir -p 1/node1.conf.d
+        printf '[auth]\nanonymous=admin\n' >1/node1.conf.d/local.conf
+        fails 'auth.anonymous=admin overrides' init
+        [ ! -e 1/node1.conf.d/50-cluster.conf ]
+        [ ! -e 1/drmqd.pid ]
+        rm 1/node1.conf.d/local.conf
+        init
+        printf '[tls]\nrequired=no\n' >1/node1.conf.d/local.conf
+        init 2>warning
+        grep 'tls.required=no overrides' warning
 }
 
 serves_for_days() { # PORT DAYS
@@ -166,6 +183,11 @@ expires_soon() { ! serves_for_days "$1" 10 && serves_for_days "$1" 1; }
         [ -z "$(find app -perm /077)" ]
         fails 'already has a password' drmqctl cluster client app second --dir 1
         fails 'Cannot log in' drmqctl cluster client app second --dir 1 --password-file token
+        on 1 users add other --no-password
+        fails 'another user' drmqctl cluster client other app --dir 1
+        echo 'long-enough-ä€😀' >unicode
+        drmqctl cluster client other other --dir 1 --format java --password-file unicode
+        grep -F 'password="long-enough-\u00e4\u20ac\ud83d\ude00";' other/client.properties
 
         sh -ac '. app/drmq.env && drmq-send orders hello'
         [ "$(timeout 60 kcat -F app/librdkafka.conf -C -t orders -c 1)" = hello ]
