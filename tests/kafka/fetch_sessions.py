@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Fetch sessions (KIP-227), with single requests."""
+import os
 import random
+import signal
 import struct
 import subprocess
 from collections.abc import Sequence
@@ -113,6 +115,19 @@ def rights() -> None:
     assert anna.end() == {} and anna.error == NOT_FOUND
     anna.epoch = 0
     assert not any(anna.fetch(ALL).values()) and anna.errors == {NOT_AUTHORIZED}
+
+
+def revoked_while_opening(follower_pid: str) -> None:
+    """An offset beyond the end makes the fetch wait until the only follower confirms the leader."""
+    anna = Reader("anna")
+    anna.fetch(ALL)
+    anna.epoch = 0
+    os.kill(int(follower_pid), signal.SIGSTOP)
+    anna.begin({**ALL, 0: 99})
+    subprocess.run(["drmqctl", "acl", "add", "anna", "deny", "read", "--topic", "t"], check=True)
+    os.kill(int(follower_pid), signal.SIGCONT)
+    anna.end()
+    assert anna.fetch({}) == {} and anna.error == NOT_FOUND
 
 
 def limit() -> None:

@@ -1128,6 +1128,8 @@ static bool is_beyond_end(const struct broker *b, const struct fetch_want *want)
         return le64_get(want->offset) > next && le64_get(want->offset) != FETCH_FORGET;
 }
 
+static void resume_fetch(struct request *r);
+
 /* Partitions that are not known here yet; for a linearizable read, and before it is said that an
  * offset lies behind the end, what the leader has applied when it is asked (while it leads). */
 static bool fetch_awaits(struct request *r,
@@ -1159,9 +1161,9 @@ static bool fetch_awaits(struct request *r,
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return true;
         }
-        if (is_unknown && request_await_metadata(r, handle_fetch))
+        if (is_unknown && request_await_metadata(r, resume_fetch))
                 return true;
-        return request_await(r, AWAITED_SHARDS, shards.numbers, shards.n, handle_fetch);
+        return request_await(r, AWAITED_SHARDS, shards.numbers, shards.n, resume_fetch);
 }
 
 /* Applies the request's rows to the session that it opens or continues. Returns NULL if there is none. */
@@ -1249,7 +1251,21 @@ static void fetch_begin(struct fetch *f, uint32_t wait_ms) {
         fetch_try(f);
 }
 
-void handle_fetch(struct request *r) {
+static bool may_read_all(struct conn *c, const struct fetch_want *wants, size_t n) {
+        const struct state *metadata = broker_metadata_state(c->broker);
+        const struct grants g = conn_grants(c);
+
+        for (size_t i = 0; g.role != ROLE_ADMIN && i < n; i++) {
+                const struct topic_partition *tp =
+                        state_topic_partition(metadata, le64_get(wants[i].partition_id));
+
+                if (!tp || !(grants_rights(&g, RESOURCE_TOPIC, tp->topic->name) & RIGHT_READ))
+                        return false;
+        }
+        return true;
+}
+
+static void serve_fetch(struct request *r, bool has_waited) {
         _cleanup_(message_freep) Drmq__Proto__FetchRequest *q = NULL;
         const struct fetch_want *wants = (const void *) r->frame.table.data;
         size_t n = r->frame.table.size / sizeof(struct fetch_want);
@@ -1272,14 +1288,18 @@ void handle_fetch(struct request *r) {
                                    n,
                                    q->from_leader,
                                    continues ? fetch_session_find(r->conn, q->session) : NULL)
-                    : q->from_leader && broker_hold(r->broker, r, handle_fetch))
+                    : q->from_leader && broker_hold(r->broker, r, resume_fetch))
                 return;
         if (!r->conn) {
                 request_drop(r); /* the client has gone while it waited */
                 return;
         }
 
-        session = session_of(r, q->session, q->opens_session, /* member= */ 0);
+        /* A new session would preserve a right that was revoked during the wait. */
+        if (has_waited && q->opens_session && !may_read_all(r->conn, wants, n))
+                session = NULL;
+        else
+                session = session_of(r, q->session, q->opens_session, /* member= */ 0);
         if (session || continues)
                 n = 0;
         f = fetch_new(r, n, q->max_bytes, session);
@@ -1296,6 +1316,14 @@ void handle_fetch(struct request *r) {
                 starts_note_fetch(r, f->items[i].partition_id, f->items[i].offset);
         }
         fetch_begin(f, q->wait_ms);
+}
+
+static void resume_fetch(struct request *r) {
+        serve_fetch(r, /* has_waited= */ true);
+}
+
+void handle_fetch(struct request *r) {
+        serve_fetch(r, /* has_waited= */ false);
 }
 
 void handle_group_fetch(struct request *r) {
