@@ -5,6 +5,9 @@
 #include "base/alloc.h"
 
 #define BATCH_BYTES ((size_t) 1 << 20)
+/* Below feature level 9, each message of a batch is a request of its own, and up to this many run at once. If one
+ * is retried or rejected, I1 then holds only for messages with the same key. */
+#define REQUESTS_MAX 128u
 
 struct queue {
         struct map_node node;
@@ -13,7 +16,8 @@ struct queue {
         struct once_config options;
         struct list sends; /* unfinished, oldest first; those in flight are at the front */
         struct io_timer timer;
-        struct once *once;
+        struct once *requests[REQUESTS_MAX]; /* one for the batch, or one for each message */
+        size_t n_requests, n_running;
         size_t n_sent, n_max; /* the sizes of this batch and the next */
         usec_t success_usec;
         char topic[];
@@ -54,10 +58,16 @@ void id_batcher_init(struct id_batcher *b) {
         map_init(&b->queues, queue_compare);
 }
 
+static void free_requests(struct queue *q) {
+        while (q->n_requests > 0)
+                once_free(q->requests[--q->n_requests]);
+        q->n_running = 0;
+}
+
 static void queue_free(struct queue *q) {
         io_timer_cancel(roster_io(q->roster), &q->timer);
         map_remove(&q->batcher->queues, &q->node);
-        once_free(q->once);
+        free_requests(q);
         mem_free(q);
 }
 
@@ -99,30 +109,38 @@ static void fail_no_memory(struct queue *q) {
                 finish(s, -ENOMEM, /* text= */ NULL);
 }
 
+static const struct once *first_failed(const struct queue *q) {
+        for (size_t i = 0; i < q->n_requests; i++)
+                if (once_result(q->requests[i]) < 0)
+                        return q->requests[i];
+        return NULL;
+}
+
 static void take_results(struct queue *q) {
         const usec_t now = io_now(roster_io(q->roster));
-        const int r = once_result(q->once);
+        const struct once *failed = first_failed(q);
         bool has_failed = false;
 
         LIST_FOREACH(&q->sends, s, struct id_send, link) {
                 if (s->index == SIZE_MAX)
                         break;
-                if (once_id_outcome(q->once, s->index, &s->outcome))
+                if (q->n_requests > 1 ? once_id_outcome(q->requests[s->index], 0, &s->outcome)
+                                      : once_id_outcome(q->requests[0], s->index, &s->outcome))
                         finish(s, 0, /* text= */ NULL);
                 else
                         has_failed = true;
                 s->index = SIZE_MAX;
         }
-        if (r == 0) {
+        if (!failed) {
                 q->success_usec = now;
                 q->n_max = MIN(2 * q->n_max, (size_t) PRODUCE_IDS_MAX);
                 return;
         }
         q->n_max = (q->n_sent + 1) / 2; /* I2 */
         if (has_failed && q->n_sent == 1)
-                fail_oldest(q, r, once_error(q->once));
+                fail_oldest(q, once_result(failed), once_error(failed));
         while (oldest_of(q) && deadline_of(q, oldest_of(q)) <= now)
-                fail_oldest(q, r, once_error(q->once));
+                fail_oldest(q, once_result(failed), once_error(failed));
 }
 
 /* The timer lets callers add messages first, and a request cannot be freed within its own callback. */
@@ -132,20 +150,40 @@ static int queue_wake(struct queue *q) {
         return io_timer_set(io, &q->timer, io_now(io));
 }
 
-static void on_batch_done(void *userdata) {
-        take_results(userdata);
-        if (queue_wake(userdata) < 0)
-                fail_no_memory(userdata);
+static void on_request_done(void *userdata) {
+        struct queue *q = userdata;
+
+        if (--q->n_running > 0)
+                return;
+        take_results(q);
+        if (queue_wake(q) < 0)
+                fail_no_memory(q);
 }
 
-static size_t count_batch(const struct queue *q) {
-        const uint32_t level = roster_feature_level(q->roster);
-        const size_t n_max = level > 0 && level < ONCE_LEVEL_ID_LISTS ? 1 : q->n_max;
+static bool have_same_key(const struct producer_message *a, const struct producer_message *b) {
+        return a->key && b->key && a->key_size == b->key_size &&
+               memcmp(a->key, b->key, a->key_size) == 0;
+}
+
+/* Whether @s may be in flight beside all older messages. The first goes alone, because it may create the topic. */
+static bool may_overtake(const struct queue *q, const struct id_send *s) {
+        LIST_FOREACH(&q->sends, older, struct id_send, link) {
+                if (older == s)
+                        break;
+                if (streq(older->id, s->id) || have_same_key(&older->message, &s->message))
+                        return false;
+        }
+        return q->success_usec > 0;
+}
+
+static size_t count_batch(const struct queue *q, bool is_split) {
+        const size_t n_max = is_split ? MIN(q->n_max, (size_t) REQUESTS_MAX) : q->n_max;
         size_t n = 0, n_bytes = 0;
 
         LIST_FOREACH(&q->sends, s, struct id_send, link) {
                 n_bytes += s->n_bytes;
-                if (n > 0 && (n == n_max || n_bytes > BATCH_BYTES))
+                if (n > 0 &&
+                    (n == n_max || n_bytes > BATCH_BYTES || (is_split && !may_overtake(q, s))))
                         break;
                 n++;
         }
@@ -153,7 +191,9 @@ static size_t count_batch(const struct queue *q) {
 }
 
 static int send_batch(struct queue *q, const struct id_send *oldest) {
-        const size_t n = count_batch(q);
+        const uint32_t level = roster_feature_level(q->roster);
+        const bool is_split = level > 0 && level < ONCE_LEVEL_ID_LISTS;
+        const size_t n = count_batch(q, is_split);
         _cleanup_(mem_freep) struct producer_message *messages = new (struct producer_message, n);
         _cleanup_(mem_freep) const char **ids = new (const char *, n);
         struct once_config config = q->options;
@@ -168,24 +208,30 @@ static int send_batch(struct queue *q, const struct id_send *oldest) {
                 messages[s->index] = s->message;
                 ids[s->index] = s->id;
         }
-        config.key = oldest->id;
-        config.ids = ids;
-        config.messages = messages;
-        config.n_messages = n;
+        config.n_messages = is_split ? 1 : n;
         config.deadline_usec = deadline_of(q, oldest);
-        config.on_done = on_batch_done;
+        config.on_done = on_request_done;
         config.userdata = q;
-        return once_new(q->roster, &config, &q->once);
+        for (size_t i = 0; i < q->n_sent; i += config.n_messages) {
+                config.key = ids[i];
+                config.ids = ids + i;
+                config.messages = messages + i;
+                if (once_new(q->roster, &config, q->requests + i) < 0)
+                        return -ENOMEM;
+                q->n_requests++;
+                q->n_running += once_result(q->requests[i]) == -EINPROGRESS;
+        }
+        return 0;
 }
 
 static void on_timer(_unused_ struct io_timer *t, void *userdata) {
         struct queue *q = userdata;
 
         for (const struct id_send *oldest; (oldest = oldest_of(q));) {
-                q->once = once_free(q->once);
+                free_requests(q);
                 if (send_batch(q, oldest) < 0)
                         fail_no_memory(q);
-                else if (once_result(q->once) == -EINPROGRESS)
+                else if (q->n_running > 0)
                         return;
                 else
                         take_results(q);

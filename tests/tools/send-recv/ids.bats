@@ -115,6 +115,19 @@ window_is() { drmqctl dedup --json 2>/dev/null | jq -e "$1" >/dev/null; }
         drmq-recv "$topic" -e | cmp - <(seq 30)
 }
 
+@test "at feature level 8, several ids are in flight, and each key stays in order" {
+        own_daemon --set cluster.feature_level=8
+        jobs_with_ids 1 50 | sed '0~5p' >input
+        drmq-send "$topic" --json --offsets <input >offsets
+        drmq-recv "$topic" -e -f '%v %t\t%p\t%o\n' | sort -n | cut -d ' ' -f 2 | sed '0~5p' | cmp - offsets
+
+        # Message 3 is rejected. Message 4 is in flight beside it, but message 10 has the same key.
+        jobs_with_ids 1 10 | jq -c 'if .dedup_id == 3 then .value *= 2000 else . end' >input
+        drmqctl topics create small --max-message-bytes 1K
+        run ! drmq-send small --json <input
+        drmq-recv small -e --json | jq -se 'any(.value == "4") and all(.key != "3")'
+}
+
 @test "the ids of the golden fixture are evicted from the larger topic" {
         mkdir "$(drmqd_dir "$topic")"
         tar -C "$(drmqd_dir "$topic")" -xzf "$BATS_TEST_DIRNAME/../../golden/key-owners/stopped.tar.gz"
