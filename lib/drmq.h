@@ -1450,6 +1450,17 @@ int drmq_groups_survey(drmq_client *c,
                        const char *group,
                        uint64_t wait_usec,
                        const struct drmq_groups_survey **ret);
+struct drmq_backlog {
+        const char *group, *topic;
+        uint64_t n_due;           /* messages that are due and wait for a consumer */
+        uint64_t n_retrying;      /* the delayed messages that are in a back-off */
+        uint64_t oldest_due_usec; /* how long the oldest has been due */
+        bool is_known;            /* false if a shard did not respond, or its leader is too old */
+};
+/* Returns the backlogs of a survey, one for each group and topic, sorted by both. */
+int drmq_groups_survey_backlogs(const struct drmq_groups_survey *survey,
+                                const struct drmq_backlog **ret,
+                                size_t *ret_n);
 /* What follows is of all of a group's topics where @topic is NULL. -ENOENT there is no such group, or it
  * does not read that topic. */
 /* Members keep what they have, and get nothing more, until it is off again. -EBUSY the group reads alone

@@ -62,10 +62,11 @@
         X(COMPACT_LATEST, "compact-latest") /* a message supersedes itself */                      \
         X(LOWEST_FIRST, "lowest-first")     /* the lowest priority is leased first */              \
         X(KEY_OVERRUN, "key-overrun")       /* a key may exceed its limit by one */                \
-        X(FREE_RETRY, "free-retry")         /* a retry takes no token of the rate */               \
-        X(CANCEL_RETRIES, "cancel-retries") /* a cancelled job is still retried */                 \
-        X(FORGET_IDS, "forget-ids")         /* a checkpoint leaves ids out */                      \
-        X(FIRE_APART, "fire-apart")         /* an occurrence and its progress are two entries */   \
+        X(DELAYED_AS_READY, "delayed-as-ready") /* a delayed job counts as ready */                \
+        X(FREE_RETRY, "free-retry")             /* a retry takes no token of the rate */           \
+        X(CANCEL_RETRIES, "cancel-retries")     /* a cancelled job is still retried */             \
+        X(FORGET_IDS, "forget-ids")             /* a checkpoint leaves ids out */                  \
+        X(FIRE_APART, "fire-apart")     /* an occurrence and its progress are two entries */       \
         X(DECIDE_EARLY, "decide-early") /* a commit is confirmed before its decision is logged */  \
         X(LATE_OPEN, "late-open")       /* a transaction is opened after its end */                \
         X(STABLE_INCLUSIVE, "stable-inclusive")     /* a fetch reads the last stable offset too */ \

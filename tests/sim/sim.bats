@@ -214,6 +214,10 @@ exercised() {
         found key-overrun job-restarts per-key
 }
 
+@test "planted: a delayed job counts as ready" {
+        found delayed-as-ready job-restarts state
+}
+
 @test "planted: a retry takes no token of the rate" {
         found free-retry job-restarts rate
 }

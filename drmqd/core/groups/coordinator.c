@@ -10,6 +10,7 @@
 #include "base/messages.h"
 #include "drmqd/core/conn/conn.h"
 #include "drmqd/core/groups/admission.h"
+#include "drmqd/core/groups/ages.h"
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/groups/removed.h"
 #include "drmqd/core/node/core.h"
@@ -71,6 +72,7 @@ struct coordinator {
         usec_t return_usec; /* when who is at no connection is gone; 0: that has been looked at */
         struct dead_letters *dead_letters;
         struct admission *admission;
+        struct ages *ages;
         struct claim {
                 uint64_t group_id;
                 struct offsets offsets;
@@ -98,8 +100,10 @@ int coordinator_new(struct broker *b, struct shard *s, struct coordinator **ret)
         list_init(&c->window_ask.link);
         c->due = (struct io_timer){ .on_timer = coordinator_on_due, .userdata = c };
         c->deadline = (struct io_timer){ .on_timer = coordinator_on_deadline, .userdata = c };
-        if (dead_letters_new(b, s, c, &c->dead_letters) < 0 ||
+        c->ages = ages_new(b, s);
+        if (!c->ages || dead_letters_new(b, s, c, &c->dead_letters) < 0 ||
             admission_new(b, s, c, &c->admission) < 0) {
+                ages_free(c->ages);
                 dead_letters_free(c->dead_letters);
                 mem_free(c);
                 return -ENOMEM;
@@ -863,6 +867,10 @@ struct dead_letters *coordinator_dead_letters(const struct coordinator *c) {
         return c->dead_letters;
 }
 
+struct ages *coordinator_ages(const struct coordinator *c) {
+        return c->ages;
+}
+
 struct coordinator *coordinator_free(struct coordinator *c) {
         struct flight *f;
 
@@ -882,6 +890,7 @@ struct coordinator *coordinator_free(struct coordinator *c) {
                 flight_on_done(&f->waiter, -ECANCELED);
         }
         coordinator_refuse(c, -ECANCELED);
+        ages_free(c->ages);
         dead_letters_free(c->dead_letters);
         admission_free(c->admission);
         claims_clear(c);

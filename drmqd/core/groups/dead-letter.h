@@ -6,7 +6,7 @@
  * reads the message, packs it with what is to be known of its end as headers, and logs both, the new
  * message and that the old one is done with, in one entry. So it is never in both, nor in none.
  *
- * One after the other. The topic is made when it is first needed, on the source's shards.
+ * Messages that die together share an entry. The topic is made when it is first needed, on the source's shards.
  */
 
 #include "base/macro.h"
