@@ -105,6 +105,27 @@ with_ids() { seq "$1" "$2" | jq -c "{topic: $3, dedup_id: ., value: tostring}"; 
         replies 200 '.user == "greedy"'
 }
 
+@test "a user leaves gateway connections to others" {
+        local token socket line
+
+        request() {
+                exec {socket}<>"/dev/tcp/127.0.0.1/${url##*:}"
+                printf 'GET /session HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer %s\r\n\r\n' "$token" >&"$socket"
+        }
+        start_gateway --max-connections 16
+        token=$(drmqctl tokens create greedy)
+        for _ in {1..14}; do
+                request
+                read -r -t 30 -u "$socket" line
+                [[ $line == *' 200 '* ]]
+        done
+        request
+        timeout 30 cat <&"$socket" >response
+        grep -q 'This user has too many connections' response
+        http GET /session -u 'modest:the secret of modest'
+        replies 200
+}
+
 @test "a user leaves live feeds to others" {
         local upgrade=(-H 'Upgrade: websocket' -H 'Connection: Upgrade' -H 'Sec-WebSocket-Version: 13' -H 'Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==')
 

@@ -22,6 +22,9 @@ static const struct {
                                       DRMQ_ERROR_TOO_MANY },
         [RESERVE_PENDING_OFFSETS] = { "offsets in open transactions", DRMQ_ERROR_BUSY },
         [RESERVE_PENDING_BYTES] = { "offset metadata in open transactions", DRMQ_ERROR_BUSY },
+        [RESERVE_OPEN_PARTITIONS] = { "partitions in open transactions", DRMQ_ERROR_BUSY },
+        [RESERVE_ABORTED] = { "aborted transactions (transactions.max_aborted)",
+                              DRMQ_ERROR_TOO_MANY },
         [RESERVE_WATCHERS] = { "clients that watch the cluster", DRMQ_ERROR_BUSY },
 };
 
