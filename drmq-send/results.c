@@ -31,6 +31,19 @@ void results_done(struct results *rs) {
         mem_free(rs->runs);
 }
 
+/* Each result begins on a new line. Otherwise the JSON results 1 and 2 would read as 12. */
+static int print_value(const char *p, size_t n) {
+        static bool is_in_line;
+
+        if (n == 0)
+                return 0;
+        if ((is_in_line && putchar('\n') == EOF) || fwrite(p, 1, n, stdout) != n ||
+            fflush(stdout) != 0)
+                return log_error_errno(-errno, "Cannot write to stdout: %m");
+        is_in_line = p[n - 1] != '\n';
+        return 0;
+}
+
 /* Return: 0 the result is printed; 1 the job has none; a negative errno. Both are logged. */
 static int print_one(drmq_client *c, const char *job, drmq_operation *op) {
         const int r = drmq_operation_wait(op);
@@ -46,9 +59,7 @@ static int print_one(drmq_client *c, const char *job, drmq_operation *op) {
                         -ETIMEDOUT, "%s has not ended within --timeout, and stays queued", job);
         p = operation_job_result(op, &n, &exit_status);
         if (r == RESULT_DONE)
-                return fwrite(p, 1, n, stdout) == n && fflush(stdout) == 0
-                               ? 0
-                               : log_error_errno(-errno, "Cannot write to stdout: %m");
+                return print_value(p, n);
 
         if (exit_status > 0)
                 (void) snprintf(status, sizeof(status), " with exit status %" PRIu32, exit_status);

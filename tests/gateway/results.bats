@@ -77,7 +77,7 @@ result_is() { result "$1" && replies 200 "(.value // .state) == \"$2\""; }
         [ "$status" -eq 4 ] || { expect 7 && says 'Job 0:0 '; }
         drmq-recv "$topic" -g g --tries 1 --exec sh >/dev/null 2>&1 3>&- &
         worker=$!
-        drmq-send "$topic" --wait-result 'echo a' true 'printf "\0\377"' | cmp - <(printf 'a\n\0\377')
+        drmq-send "$topic" --wait-result 'echo a' 'printf b' true 'printf "\0\377"' | cmp - <(printf 'a\nb\n\0\377')
         run_timeout drmq-send "$topic" --wait-result 'echo broken >&2; exit 9' 'echo b' 'head -c 1048577 /dev/zero'
         expect 3
         prints b

@@ -142,6 +142,8 @@ class Queue:
 
     def send_many(self, jobs: Iterable[Any]) -> list[SentJob]:
         """Each item is a job's data, or a NewJob. After an error, some of them may be stored."""
+        if isinstance(jobs, str | bytes | dict):
+            raise TypeError("send_many takes a list of jobs; use send for a single one")
         new = [job if isinstance(job, NewJob) else NewJob(job) for job in jobs]
         # Either ids or an idempotency key make a request safe to repeat, and it cannot have both.
         has_ids = any(job.id is not None for job in new)

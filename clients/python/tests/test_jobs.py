@@ -67,6 +67,18 @@ def test_options_of_a_job(queue: drmq.Queue) -> None:
             queue.send(1, keep_result=keep)
     with pytest.raises(drmq.GatewayError, match="priority"):
         queue.send(1, priority=9)
+    with pytest.raises(TypeError, match="list of jobs"):
+        queue.send_many({"path": "a.png"})
+
+
+def test_a_delayed_job_reaches_an_idle_worker(queue: drmq.Queue) -> None:
+    ctl("topics create q")
+    with subprocess.Popen(["drmq-recv", "q", "-g", "workers", "--exec", "cat"]) as worker:
+        try:
+            for n in range(3):
+                assert queue.send(n, delay="300ms", keep_result="1h").result(WAIT) == n
+        finally:
+            worker.terminate()
 
 
 def test_a_lost_response_stores_the_job_once(queue: drmq.Queue, drmq_node: TemporaryNode) -> None:
