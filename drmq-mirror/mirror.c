@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/job-result.h"
+#include "base/text/job-result.h"
 #include "base/logging.h"
 #include "state/groups/dead-letter.h"
 #include "state/topics/mirrors.h"

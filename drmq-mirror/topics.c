@@ -7,7 +7,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/job-result.h"
+#include "base/text/job-result.h"
 #include "base/text/format.h"
 #include "base/logging.h"
 #include "base/text/plural.h"

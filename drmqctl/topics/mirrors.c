@@ -3,7 +3,7 @@
 #include <fnmatch.h>
 
 #include "base/alloc.h"
-#include "base/job-result.h"
+#include "base/text/job-result.h"
 #include "base/logging.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"

@@ -3,7 +3,7 @@
 
 /* The results of jobs, for the tools and drmq-gateway. libdrmq does not export these functions. */
 
-#include "base/job-result.h"
+#include "base/text/job-result.h"
 #include "drmq.h"
 
 /* As in drmq.proto. */

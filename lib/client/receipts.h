@@ -7,7 +7,7 @@
  * receipt has a result of its own.
  */
 
-#include "base/job-result.h"
+#include "base/text/job-result.h"
 #include "client/sharer.h"
 
 #define RECEIPTS_MAX 1000u

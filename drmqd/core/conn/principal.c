@@ -7,7 +7,7 @@
 
 #include "auth/access-key.h"
 #include "base/text/parse.h"
-#include "base/job-result.h"
+#include "base/text/job-result.h"
 #include "base/text/text.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/conn.h"

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/job-result.h"
+#include "base/text/job-result.h"
 #include "drmqd/core/cluster/acl-change.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/route.h"

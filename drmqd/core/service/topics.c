@@ -14,7 +14,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "base/job-result.h"
+#include "base/text/job-result.h"
 #include "base/messages.h"
 #include "base/text/parse.h"
 #include "base/text/topic-names.h"

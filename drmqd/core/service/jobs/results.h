@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* Stores and finds the results of jobs (base/job-result.h). */
+/* Stores and finds the results of jobs (base/text/job-result.h). */
 
-#include "base/job-result.h"
+#include "base/text/job-result.h"
 #include "drmqd/core/conn/request.h"
 
 void handle_result_store(struct request *r);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "base/job-result.h"
+#include "base/text/job-result.h"
 
 #include <stdio.h>
 #include <string.h>
