@@ -8,7 +8,6 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/text/job-result.h"
 #include "base/logging.h"
 #include "state/groups/dead-letter.h"
 #include "state/topics/mirrors.h"
@@ -17,10 +16,9 @@ static bool selects_topic(const char *name, void *userdata) {
         const struct engine *m = userdata;
         char group[TOPIC_NAME_MAX + 1];
 
-        /* A topic brings its dead letters and results along. */
+        /* A topic brings its dead letters along. */
         for (; name && !patterns_exclude(&m->topics_wanted, name);
-             name = m->is_native ? dead_letter_split(name, group) ?: result_topic_origin(name)
-                                 : NULL)
+             name = m->is_native ? dead_letter_split(name, group) : NULL)
                 if (patterns_match(&m->topics_wanted, name))
                         return true;
         return false;

@@ -7,7 +7,6 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/text/job-result.h"
 #include "base/text/format.h"
 #include "base/logging.h"
 #include "base/text/plural.h"
@@ -279,10 +278,10 @@ struct creation {
         struct mirrored *mirrored;
 };
 
-/* Dead letters and results are placed on the shards of their topic. */
+/* A dead-letter topic is placed on the shards of its topic. */
 static const struct mirrored *placement_of(const struct mirrored *t) {
         char group[TOPIC_NAME_MAX + 1];
-        const char *name = dead_letter_split(t->name, group) ?: result_topic_origin(t->name);
+        const char *name = dead_letter_split(t->name, group);
 
         return name ? topic_of_node(map_find(&t->mirror->topics, name)) : NULL;
 }

@@ -27,7 +27,6 @@
         X(queue_admin) \
         X(group_settings) \
         X(jobs) \
-        X(results) \
         X(consumer_groups) \
         X(schedules) \
         X(mirrors) \

@@ -43,7 +43,6 @@ struct record {
 
 struct task {
         struct job job;
-        struct list link;
         struct gateway *gateway;
         struct backend *backend;
         sd_event_source *timer;
@@ -55,7 +54,7 @@ struct task {
         struct record record;
 };
 
-static struct list tasks = { &tasks, &tasks };
+static unsigned n_tasks;
 
 /* ---- Records ---- */
 
@@ -270,7 +269,7 @@ static void step_run(struct job *j, drmq_client *c) {
 static void task_free(struct task *t) {
         sd_event_source_disable_unref(t->timer);
         backend_unref(t->backend);
-        list_remove(&t->link);
+        n_tasks--;
         mem_free(t);
 }
 
@@ -413,16 +412,8 @@ static void on_start_ended(struct http_request *q) {
 }
 
 int sqs_start_move(struct http_request *q) {
-        const char *user = backend_user(backend_of(q));
-        unsigned n_tasks = 0, n_own = 0;
         struct task *t;
 
-        LIST_FOREACH(&tasks, other, struct task, link) {
-                n_tasks++;
-                n_own += user && streq(user, other->backend->name);
-        }
-        if (n_own >= RUNNING_MAX - 1)
-                return http_fail(q, 429, "This user already runs %u move tasks.", n_own);
         if (n_tasks >= RUNNING_MAX)
                 return http_fail(q, 429, "This gateway already runs %u move tasks.", RUNNING_MAX);
         t = new (struct task, 1);
@@ -430,7 +421,7 @@ int sqs_start_move(struct http_request *q) {
                 return http_fail_errno(q, -ENOMEM, NULL);
         *t = (struct task){ .gateway = q->gateway, .backend = backend_of(q), .is_finished = true };
         t->backend->n_refs++;
-        list_append(&tasks, &t->link);
+        n_tasks++;
         q->userdata = t;
         q->on_free = on_start_ended;
         return http_work(q, start);

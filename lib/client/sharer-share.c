@@ -58,7 +58,6 @@ void share_leave_fetch(struct share *sh) {
         if (!sh->fetch)
                 return;
         sh->fetch->shares[sh->slot] = NULL;
-        sh->fetch->is_changed = true;
         sh->fetch = NULL;
 }
 

@@ -39,7 +39,9 @@ struct head_idempotency_key {
 };
 
 static int head_hash_compare(const void *hash, const struct map_node *n) {
-        return key_hash_compare(hash, &CONTAINER_OF(n, struct head_idempotency_key, by_hash)->hash);
+        return memcmp(hash,
+                      &CONTAINER_OF(n, struct head_idempotency_key, by_hash)->hash,
+                      sizeof(struct key_hash));
 }
 
 static int head_partition_compare(const void *key, const struct map_node *n) {
@@ -108,10 +110,8 @@ int head_add_key(struct head *h, uint64_t ticket, const struct key_hash *hash) {
                 return -ENOMEM;
         k->hash = *hash;
         k->ticket = ticket;
-        if (map_insert(&h->keys, hash, &k->by_hash, NULL) < 0) {
-                mem_free(k); /* a request has repeated an id */
-                return 0;
-        }
+        (void) map_insert(
+                &h->keys, hash, &k->by_hash, NULL);     /* a key in flight is not proposed again */
         list_append(&h->keys_by_ticket, &k->by_ticket); /* I2 */
         return 0;
 }

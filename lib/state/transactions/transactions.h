@@ -114,9 +114,8 @@ struct transaction_commit {
 
 struct transaction {
         struct map_node by_id;
-        struct list by_use;  /* transactions.ids_by_use */
-        struct list active;  /* transactions.active */
-        struct list decided; /* transactions.decided */
+        struct list by_use; /* transactions.ids_by_use */
+        struct list active; /* transactions.active */
         char *id;
         struct transaction_status status;
         int64_t begun_ms, used_ms;          /* append times */
@@ -209,9 +208,7 @@ struct transactions {
         struct map ids;
         struct list ids_by_use; /* the longest unused first */
         struct list active;     /* ongoing or decided */
-        struct list decided;
-        int64_t check_ms; /* no transaction or writer times out before this time; not stored */
-        size_t n_members; /* of all ids */
+        size_t n_members;       /* of all ids */
 
         struct map writers;
         struct list open_writers, idle_writers; /* the oldest first */
@@ -316,8 +313,3 @@ int transaction_writers_decode(struct state *s, struct byte_reader *b);
 bool transaction_dependencies_are_used(const struct state *s);
 void transaction_dependencies_encode(const struct state *s, struct byte_writer *w);
 int transaction_dependencies_decode(struct state *s, struct byte_reader *b);
-
-static inline void
-transactions_note_timeout(struct transactions *ts, int64_t begun_ms, uint32_t timeout_ms) {
-        ts->check_ms = MIN(ts->check_ms, MIN(begun_ms, INT64_MAX - timeout_ms) + timeout_ms);
-}
