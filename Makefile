@@ -66,11 +66,11 @@ our_cflags += -O0 --coverage
 our_ldflags += --coverage
 endif
 
-# PROFILE=make: what runs notes what it does; PROFILE=use, in the same folder: programs are made for that.
+# PROFILE=make builds programs that record a profile. PROFILE=use, in the same directory, optimizes them with it.
 ifneq ($(PROFILE),)
 profile_flags := $(if $(filter make,$(PROFILE)),-fprofile-generate,-fprofile-use -fprofile-correction -flto=auto)
-our_cflags += -w -fno-pic -fprofile-partial-training $(profile_flags)
-our_ldflags += -w -no-pie $(profile_flags)
+our_cflags += -w -fPIE -fprofile-partial-training $(profile_flags)
+our_ldflags += -w -pie $(profile_flags)
 endif
 
 compile = $(CC) $(our_cppflags) $(CPPFLAGS) $(our_cflags) $(CFLAGS) $(test_cflags) -MMD -MP -c -o $@ $<
@@ -136,6 +136,13 @@ tool_suites := $(sort $(wildcard tests/tools/*/*.bats))
 manager := $(B)/tests/manager/manager
 benches := $(patsubst tests/bench/%.c,$(B)/bench/%,$(sort $(wildcard tests/bench/*.c)))
 
+# PGO=yes installs a daemon that is built with a profile and link-time optimization, which needs GCC.
+ifneq ($(filter-out yes no,$(PGO)),)
+$(error PGO must be yes or no)
+endif
+optimized_daemon := $(B)/optimized/drmqd
+installed_tools := $(if $(filter yes,$(PGO)),$(optimized_daemon),$(B)/bin/drmqd) $(addprefix $(B)/bin/,$(filter-out drmqd,$(tools)))
+
 # ---- Goals ----
 
 .PHONY: all product help clean
@@ -145,7 +152,7 @@ benches := $(patsubst tests/bench/%.c,$(B)/bench/%,$(sort $(wildcard tests/bench
 all: product $(programs) $(private_lib) $(core_lib)
 
 # Everything that is installed, which excludes the simulator.
-product: $(addprefix $(B)/bin/,$(tools)) $(shared_lib) $(completions) $(pages)
+product: $(installed_tools) $(shared_lib) $(completions) $(pages)
 
 help:
 	@echo 'make                      everything, to build/bin and build/lib'
@@ -163,6 +170,7 @@ help:
 	@echo 'make check-gateway        the HTTP API, and the dashboard in Chromium, against real nodes'
 	@echo 'make check-kafka          real Kafka clients against real nodes'
 	@echo 'make check-sqs            real SQS clients against real nodes, and schemathesis'
+	@echo 'make clients              the Python and Node packages, to build/clients; check-clients tests and lints them'
 	@echo 'make check-matrix         every kind of message, in and out by every way'
 	@echo 'make check-reference      the same requests to Apache Kafka and to DRMQ, compared'
 	@echo 'make check-interop        Kafka tools, clients, Streams, Connect, MirrorMaker and Flink; needs Go 1.26;'
@@ -173,10 +181,12 @@ help:
 	@echo 'make check-containers     the image under runc, the compose file and the Kubernetes manifests; needs root and'
 	@echo '                          micromamba; DRMQ_PREBUILT=1 puts the current build into the image'
 	@echo 'make check-package        lintian, make uninstall, and builds from the tarball and from a git clone'
+	@echo 'make check-optimized      the packages with their profile-guided daemon, which CI does not build'
 	@echo 'make check-long           the crash tests, the simulator, the sanitizers and the fuzzers at full volume'
 	@echo 'make check-threads        the I/O threads under ThreadSanitizer; check-threads-library: libdrmq in several threads'
 	@echo 'make check-valgrind       the unit tests under valgrind'
 	@echo 'make soak                 the simulator on further seeds, for SOAK=$(SOAK) from SOAK_FIRST=$(SOAK_FIRST) on (SIM_FLAGS=)'
+	@echo 'make soak-real            an hour (SOAK_SECONDS=) of mixed load on three nodes; memory, descriptors and disk must level off'
 	@echo 'make fuzz                 each fuzz target (FUZZ_TARGETS=) for FUZZ_SECONDS=$(FUZZ_SECONDS), or FUZZ_RUNS= executions (recovery: a thousandth),'
 	@echo '                          with clang; FUZZ_SANITIZE=none is for volume'
 	@echo 'make COVERAGE=1 coverage  all tests, then what they reach of each file'
@@ -187,7 +197,7 @@ help:
 	@echo '                          ROWS= and BENCH_FLAGS= are described in tests/bench/README.md'
 	@echo 'make deb                  install missing build tools, then build the Debian packages in build/deb'
 	@echo 'make dist                 the source tarball, build/drmq-$(VERSION).tar.gz'
-	@echo 'make install              DESTDIR= PREFIX=$(PREFIX)'
+	@echo 'make install              DESTDIR= PREFIX=$(PREFIX); PGO=yes optimizes the daemon with a profile'
 	@echo 'make uninstall            remove the installed files (same variables); data and configuration stay'
 	@echo 'V=1 shows commands; DEVELOPER=1 adds -Werror; SANITIZE=address,undefined and COVERAGE=1 build below build/'
 
@@ -195,8 +205,8 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := check check-mirror check-gateway check-kafka check-sqs check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-cold check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-threads check-valgrind coverage fuzz lint soak soaker
-ifneq ($(filter-out clean help format dashboard dashboard-files build/web/% run stop deb dist uninstall check-package install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
+installing_goals := check check-mirror check-gateway check-kafka check-sqs check-clients check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-cold check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-threads check-valgrind coverage fuzz lint soak soak-real soaker
+ifneq ($(filter-out clean help format clients dashboard dashboard-files build/web/% run stop deb dist uninstall check-package check-optimized install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
 
@@ -273,6 +283,16 @@ endef
 $(foreach t,$(tools),$(eval $(call tool,$(t))))
 $(addprefix $(B)/bin/,$(tools)): $(if $(CRASH_LOG),$(B)/obj/tests/runner/crash-log.o)
 
+# A profile fits only the code that recorded it, so any change to the plain daemon starts the whole process again.
+profiled := $(B)/optimized/work
+$(optimized_daemon): $(B)/bin/drmqd debian/train.sh | $(B)/bin/drmq-bench
+	$(quiet)rm -rf $(profiled)
+	$(quiet)$(MAKE) --no-print-directory B=$(profiled) PROFILE=make $(profiled)/bin/drmqd
+	$(call say,TRAIN)debian/train.sh $(profiled)/bin/drmqd $(B)/bin
+	$(quiet)test -s $(profiled)/obj/drmqd/main.gcda || { echo 'The daemon wrote no profile. PGO=yes needs GCC.' >&2; exit 1; }
+	$(quiet)$(MAKE) --no-print-directory B=$(profiled) PROFILE=use $(profiled)/bin/drmqd
+	$(quiet)cp $(profiled)/bin/drmqd $@
+
 # The gateway embeds the parts of its OpenAPI document. A newer directory alone must not recompile it.
 $(B)/obj/drmq-gateway/api/openapi.o: $(B)/gen/gateway-openapi.inc
 $(B)/gen/gateway-openapi.inc: $(sort $(wildcard drmq-gateway/openapi/*.json)) drmq-gateway/openapi/.
@@ -304,7 +324,7 @@ $(B)/tests/unit/%: $(B)/obj/tests/unit/%.o $(test_lib) $(core_lib) $(private_lib
 	$(call say,LINK)$(link)
 
 # With the bugs that it must find.
-$(B)/tests/unit/raft/test-raft-random: $(B)/obj/tests/unit/raft/test-raft-random.o $(planted_lib)
+$(B)/tests/unit/raft/test-raft-random $(B)/tests/unit/log/test-commit-journal: $(B)/%: $(B)/obj/%.o $(planted_lib)
 	@mkdir -p $(@D)
 	$(call say,LINK)$(link)
 
@@ -313,6 +333,7 @@ $(B)/tests/unit/tools/test-gather: $(B)/obj/drmqctl/gather.o $(B)/obj/drmqctl/me
 $(B)/tests/unit/tools/test-bench: $(call objects,drmq-bench/audit.c drmq-bench/samples.c)
 $(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/subscription.o
 $(B)/tests/unit/tools/test-live $(B)/tests/fuzz/replay-live-meter: $(B)/obj/drmq-gateway/live/live-meter.o
+$(B)/tests/unit/tools/test-pool: $(call objects,drmq-gateway/server/pool.c drmq-gateway/backend/credential.c)
 $(B)/tests/fuzz/replay-cursor: $(B)/obj/drmq-gateway/api/cursor.o
 $(B)/tests/unit/tools/test-lease-token $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/api/lease-token.o
 $(B)/tests/fuzz/replay-signature: $(B)/obj/drmq-gateway/backend/signature.o
@@ -330,7 +351,7 @@ $(manager): $(B)/obj/tests/manager/main.o $(private_lib)
 	@mkdir -p $(@D)
 	$(call say,LINK)$(link)
 
-$(B)/tests/fuzz/replay-%: $(B)/obj/tests/fuzz/fuzz-%.o $(B)/obj/tests/fuzz/replay-main.o $(test_lib) $(core_lib) $(private_lib)
+$(B)/tests/fuzz/replay-%: $(B)/obj/tests/fuzz/fuzz-%.o $(B)/obj/tests/fuzz/driver/replay-main.o $(test_lib) $(core_lib) $(private_lib)
 	@mkdir -p $(@D)
 	$(call say,LINK)$(link)
 
@@ -387,7 +408,7 @@ unit_programs := $(if $(filter no,$(SWEEPS)),,$(filter $(sweeps),$(unit_tests) $
 check: TEST_JOBS = $(shell echo $$(($$(nproc) + 1)))
 check: extra_jobs = $(if $(filter file,$(origin TEST_JOBS)),--extra-jobs $$(nproc))
 check: deps-check parallel-tests tests
-	$(call run_tests,$(sim_suites) $(tool_suites) $(wildcard tests/runner/*.bats) $(unit_programs))
+	$(call run_tests,$(sim_suites) $(tool_suites) $(wildcard tests/runner/*.bats tests/soak/*.bats) $(unit_programs))
 .PHONY: unit-programs
 unit-programs: $(unit_programs)
 check-unit: deps-check parallel-unit-programs unit-programs
@@ -408,6 +429,9 @@ soaker:
 	$(quiet)[ -e build/profile/is-seen ] || { $(MAKE) --no-print-directory PROFILE=make $(soaker) && \
 	  $(soaker) --count 20 --quiet && touch build/profile/is-seen; }
 	$(quiet)$(MAKE) --no-print-directory PROFILE=use $(soaker)
+.PHONY: soak-real
+soak-real: deps-kafka product
+	$(quiet)tests/soak/real.sh $(SOAK_SECONDS)
 check-crash: deps-more all $(planted_daemon) $(manager)
 	$(call run_tests,$(crash_suites))
 
@@ -428,6 +452,14 @@ check-kafka: deps-kafka all build/kafka-node/installed
 check-sqs: product
 	@tests/sqs/install.sh
 	$(call run_tests,$(sort $(wildcard tests/sqs/*.bats)))
+
+.PHONY: clients check-clients
+clients: build/clients/built
+build/clients/built: tests/clients/install.sh tests/clients/requirements.txt \
+  $(wildcard $(addprefix clients/,python/*.toml python/drmq/*.py node/*.js* node/src/* node/test/*))
+	$(quiet)tests/clients/install.sh && touch $@
+check-clients: deps-check clients $(addprefix $(B)/bin/,$(tools))
+	$(call run_tests,$(sort $(wildcard tests/clients/*.bats)))
 
 .PHONY: check-matrix
 check-matrix: deps-kafka product
@@ -496,7 +528,7 @@ check-upgrade: deps-kafka all release
 # Each suite runs in its own container; see tests/systemd/README.md.
 DRMQ_INSTALL ?= deb
 from_build := $(filter make,$(DRMQ_INSTALL))
-systemd_suites := $(filter-out $(if $(from_build),%/packages.bats),$(sort $(wildcard tests/systemd/*.bats)))
+systemd_suites := $(filter-out $(if $(from_build),%/packages.bats %/production.sh),$(sort $(wildcard tests/systemd/*.bats)) tests/systemd/production.sh)
 .PHONY: check-systemd deps-systemd
 deps-systemd: deps-check
 	@tests/lib/deps.sh systemd
@@ -560,7 +592,7 @@ fuzz_coverage := $(if $(filter none,$(FUZZ_SANITIZE)),-fsanitize-coverage=inline
 # What a target does not reach does not count: the fuzzer looks through all counters after each execution.
 fuzz_coverage += $(if $(filter none,$(FUZZ_SANITIZE)),-ffunction-sections)
 fuzz_link := -fsanitize=fuzzer $(if $(filter none,$(FUZZ_SANITIZE)),-Wl$(comma)--gc-sections$(comma)-z$(comma)start-stop-gc)
-fuzz_obj := $(patsubst $(B)/obj/%,$(F)/obj/%,$(lib_obj) $(core_obj) $(test_obj)) $(F)/obj/tests/fuzz/plant.o
+fuzz_obj := $(patsubst $(B)/obj/%,$(F)/obj/%,$(lib_obj) $(core_obj) $(test_obj)) $(F)/obj/tests/fuzz/driver/plant.o
 
 # What the fuzzer is to find new ways in is the code under test, not the world that is simulated around it.
 $(F)/obj/tests/sim/%.o $(F)/obj/tests/lib/%.o: fuzz_coverage := -ffunction-sections
@@ -575,7 +607,7 @@ $(F)/obj/%.o: %.c $(B)/packages.mk | $(proto_header)
 	$(call say,CLANG)$(CLANG) $(our_cppflags) $(our_cflags) $(fuzz_flags) $(fuzz_coverage) $(FUZZ_CFLAGS) -MMD -MP -c -o $@ $<
 $(F)/libdrmq-fuzz.a: $(fuzz_obj)
 	$(call say,AR)rm -f $@ && ar rcs $@ $^
-$(F)/fuzz-%: $(F)/obj/tests/fuzz/fuzz-%.o $(F)/obj/tests/fuzz/plant.o $(F)/libdrmq-fuzz.a
+$(F)/fuzz-%: $(F)/obj/tests/fuzz/fuzz-%.o $(F)/obj/tests/fuzz/driver/plant.o $(F)/libdrmq-fuzz.a
 	$(call say,LINK)$(CLANG) $(our_ldflags) $(fuzz_flags) $(fuzz_link) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(libs)
 $(F)/fuzz-credential: $(F)/obj/drmq-gateway/backend/credential.o
 $(F)/fuzz-cursor: $(F)/obj/drmq-gateway/api/cursor.o
@@ -617,7 +649,7 @@ functions_in_page := sed -n '/^\.Sh NAME/,/^\.Nd/s/^\.Nm \(drmq_[a-z0-9_]*\).*/\
 # What is built, without a look at whether it is: what the tests install.
 install-built: $(pages) $(if $(filter install,$(MAKECMDGOALS)),product)
 	install -d $(DESTDIR)$(BINDIR) $(DESTDIR)$(LIBDIR)/pkgconfig $(DESTDIR)$(INCLUDEDIR)
-	$(if $(tools),install $(addprefix $(B)/bin/,$(tools)) $(DESTDIR)$(BINDIR)/)
+	$(if $(tools),install $(installed_tools) $(DESTDIR)$(BINDIR)/)
 	install -m 644 $(B)/lib/libdrmq.so.0 $(filter %.a,$(shared_lib)) $(DESTDIR)$(LIBDIR)/
 	ln -sf libdrmq.so.0 $(DESTDIR)$(LIBDIR)/libdrmq.so
 	install -m 644 lib/drmq.h $(DESTDIR)$(INCLUDEDIR)/
@@ -683,7 +715,7 @@ stop:
 
 # ---- Packages ----
 
-.PHONY: deb dist check-package
+.PHONY: deb dist check-package check-optimized
 deb:
 	$(quiet)tests/lib/deps.sh build deb
 	$(quiet)debian/build.sh
@@ -700,5 +732,9 @@ dist:
 check-package: deb
 	$(quiet)tests/lib/deps.sh check package
 	$(call run_tests,$(sort $(wildcard tests/package/*.bats)))
+
+check-optimized: deb
+	$(quiet)tests/lib/deps.sh check package
+	$(call run_tests,tests/package/packages.bats tests/package/optimized/daemon.bats)
 
 -include $(shell find $(B)/obj $(P)/obj $(F)/obj -name '*.d' 2>/dev/null)

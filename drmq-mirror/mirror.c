@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/text/job-result.h"
 #include "base/logging.h"
 #include "state/groups/dead-letter.h"
 #include "state/topics/mirrors.h"
@@ -16,9 +17,10 @@ static bool selects_topic(const char *name, void *userdata) {
         const struct engine *m = userdata;
         char group[TOPIC_NAME_MAX + 1];
 
-        /* A topic brings its dead letters along. */
+        /* A topic brings its dead letters and results along. */
         for (; name && !patterns_exclude(&m->topics_wanted, name);
-             name = m->is_native ? dead_letter_split(name, group) : NULL)
+             name = m->is_native ? dead_letter_split(name, group) ?: result_topic_origin(name)
+                                 : NULL)
                 if (patterns_match(&m->topics_wanted, name))
                         return true;
         return false;

@@ -22,7 +22,10 @@ struct native_shard {
         struct call fetch;
         struct slice wants;
         struct io_timer retry;
-        int error; /* of the last fetch */
+        int error;           /* of the last fetch */
+        uint32_t session_id; /* of the node's fetch session; 0: none */
+        bool is_changed;     /* the next fetch must list all partitions */
+        size_t n_served; /* the last response moved this many partitions to the end of the list */
         /* The connection of the last response. */
         const struct session *session;
         uint64_t n_connections;
@@ -222,12 +225,18 @@ static int take_batches(struct native *n,
         }
 }
 
+static bool is_fetched(const struct native_partition *p) {
+        return p->base.is_wanted && !p->base.topic->problem;
+}
+
 /* Returns false if the next fetch should wait a moment. */
 static bool take_response(struct native_shard *shard, const Drmq__Proto__FetchResponse *m) {
         struct source *s = &shard->native->base;
         struct byte_reader table, body;
         bool is_clean = true;
 
+        shard->session_id = m->session;
+        shard->n_served = 0;
         byte_reader_init(&table, shard->fetch.table.data, shard->fetch.table.size);
         byte_reader_init(&body, shard->fetch.body.data, shard->fetch.body.size);
         for (size_t i = 0; i < m->n_partition; i++) {
@@ -257,37 +266,40 @@ static bool take_response(struct native_shard *shard, const Drmq__Proto__FetchRe
                 if (code != DRMQ_ERROR_NONE)
                         f.text = row->error->text;
                 if (f.next > p->asked_offset) {
+                        shard->n_served++;
                         list_remove(&p->link);
                         list_append(&shard->partitions, &p->link);
                 }
                 deliver(p, s, &f);
+                /* The session still has the old offset of a partition that had no messages. */
+                if (f.next == f.from && f.error == 0 && is_fetched(p) && p->base.offset == f.from)
+                        p->asked_offset = f.from;
+                else if (f.next <= f.from || f.error != 0)
+                        shard->is_changed = true;
         }
         return is_clean;
 }
 
 static void shard_retry(struct native_shard *shard) {
+        shard->is_changed = true;
         (void) io_timer_set(
                 shard->native->client->io, &shard->retry, now_monotonic_usec() + RETRY_USEC);
 }
 
-static bool is_fetched(const struct native_partition *p) {
-        return p->base.is_wanted && !p->base.topic->problem;
-}
-
 static void shard_fetch(struct native_shard *shard) {
         Drmq__Proto__FetchRequest q = DRMQ__PROTO__FETCH_REQUEST__INIT;
+        const bool continues = shard->session_id != 0 && !shard->is_changed;
         const struct source *s = &shard->native->base;
+        struct list *first = &shard->partitions;
         struct fetch_want *wants;
         size_t n = 0;
 
         if (call_is_pending(&shard->fetch))
                 return;
-        LIST_FOREACH(&shard->partitions, p, struct native_partition, link)
-                n += is_fetched(p);
-        if (n == 0)
-                return;
+        for (; first->prev != &shard->partitions && (!continues || n < shard->n_served); n++)
+                first = first->prev;
         slice_done(&shard->wants);
-        shard->wants.buf = buf_new(n * sizeof(*wants));
+        shard->wants.buf = buf_new((n + 1) * sizeof(*wants));
         if (!shard->wants.buf) {
                 shard_retry(shard);
                 return;
@@ -295,15 +307,25 @@ static void shard_fetch(struct native_shard *shard) {
 
         wants = (struct fetch_want *) shard->wants.buf->data;
         n = 0;
-        LIST_FOREACH(&shard->partitions, p, struct native_partition, link) {
+        for (struct list *i = first; i != &shard->partitions; i = i->next) {
+                struct native_partition *p = list_entry(i, struct native_partition, link);
+
                 p->asked_offset = is_fetched(p) && n < FETCH_PARTITIONS_MAX ? p->base.offset : -1;
-                if (p->asked_offset >= 0)
+                if (p->asked_offset >= 0 || continues)
                         wants[n++] = (struct fetch_want){
                                 .partition_id = le64_of(p->id),
-                                .offset = le64_of((uint64_t) p->asked_offset),
+                                .offset = le64_of(p->asked_offset < 0 ? FETCH_FORGET
+                                                                      : (uint64_t) p->asked_offset),
                                 .max_bytes = le32_of(SOURCE_PARTITION_BYTES),
                         };
         }
+        if (n == 0 && !continues)
+                return;
+        /* A partition beyond the limit gets its turn only in a later complete fetch. */
+        q.opens_session =
+                !continues && n >= FETCH_SESSION_PARTITIONS_MIN && n < FETCH_PARTITIONS_MAX;
+        q.session = continues || q.opens_session ? shard->session_id : 0;
+        shard->is_changed = false;
         shard->wants.data = shard->wants.buf->data;
         shard->wants.size = n * sizeof(*wants);
         q.wait_ms = s->wait_ms;
@@ -355,8 +377,10 @@ static void on_fetched(
 }
 
 static void wake(struct source *s) {
-        LIST_FOREACH(&native_from(s)->shards, shard, struct native_shard, link)
+        LIST_FOREACH(&native_from(s)->shards, shard, struct native_shard, link) {
+                shard->is_changed = true;
                 shard_fetch(shard);
+        }
 }
 
 /* ---- Topics ---- */

@@ -58,6 +58,29 @@ static Drmq__Proto__Schedule *listing_find(const struct listing *l,
         return found && (*found)->id == x->id ? *found : NULL;
 }
 
+static bool bytes_equal(bool has_a, ProtobufCBinaryData a, bool has_b, ProtobufCBinaryData b) {
+        return has_a == has_b && a.len == b.len &&
+               (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
+}
+
+static bool was_altered(const Drmq__Proto__Schedule *a, const Drmq__Proto__Schedule *b) {
+        if (a->is_message_hidden || b->is_message_hidden)
+                return false;
+        if (!streq(a->cron, b->cron) ||
+            !streq(a->zone[0] ? a->zone : "UTC", b->zone[0] ? b->zone : "UTC") ||
+            a->every_ms != b->every_ms || a->priority != b->priority || a->n_header != b->n_header)
+                return true;
+        for (size_t i = 0; i < a->n_header; i++) {
+                const Drmq__Proto__ScheduleHeader *x = a->header[i], *y = b->header[i];
+
+                if (!streq(x->name, y->name) ||
+                    !bytes_equal(x->has_value, x->value, y->has_value, y->value))
+                        return true;
+        }
+        return !bytes_equal(a->has_key, a->key, b->has_key, b->key) ||
+               !bytes_equal(a->has_value, a->value, b->has_value, b->value);
+}
+
 /* Returns NULL unless the schedule's partition is being copied. */
 static struct pair *pair_of(const struct source *s, const Drmq__Proto__Schedule *x) {
         const struct native_partition *p = x ? native_partition_find(s, x->partition_id) : NULL;
@@ -147,13 +170,15 @@ int schedules_sync(struct engine *m) {
         r = r ?: native_visit(m->source, /* selects= */ NULL, add_statuses, &wanted);
         for (size_t i = 0; r >= 0 && i < present.n; i++) {
                 Drmq__Proto__Schedule *x = present.all[i];
-                const Drmq__Proto__Schedule *original = listing_find(&wanted, x);
+                Drmq__Proto__Schedule *original = listing_find(&wanted, x);
                 struct pair *p = pair_of(m->target, x);
 
                 if (p && !original)
                         r = change(p, ACTION(REMOVE), x, &n_changes);
                 else if (p && original->is_paused != x->is_paused)
                         r = change(p, x->is_paused ? ACTION(RESUME) : ACTION(PAUSE), x, &n_changes);
+                if (r >= 0 && p && original && was_altered(original, x))
+                        r = change(p, ACTION(ALTER), original, &n_changes);
         }
         for (size_t i = 0; r >= 0 && i < wanted.n; i++) {
                 struct pair *p = pair_of(m->source, wanted.all[i]);

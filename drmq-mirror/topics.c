@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/text/job-result.h"
 #include "base/text/format.h"
 #include "base/logging.h"
 #include "base/text/plural.h"
@@ -278,10 +279,10 @@ struct creation {
         struct mirrored *mirrored;
 };
 
-/* A dead-letter topic is placed on the shards of its topic. */
+/* Dead letters and results are placed on the shards of their topic. */
 static const struct mirrored *placement_of(const struct mirrored *t) {
         char group[TOPIC_NAME_MAX + 1];
-        const char *name = dead_letter_split(t->name, group);
+        const char *name = dead_letter_split(t->name, group) ?: result_topic_origin(t->name);
 
         return name ? topic_of_node(map_find(&t->mirror->topics, name)) : NULL;
 }

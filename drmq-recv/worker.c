@@ -21,7 +21,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "api/results.h"
 #include "base/text/plural.h"
+#include "base/bytes.h"
 #include "base/alloc.h"
 #include "base/text/format.h"
 #include "base/fs.h"
@@ -93,6 +95,8 @@ struct job {
         struct drmq_header
                 *headers; /* with config.keeps_headers; names and values follow the array */
         size_t n_headers;
+        uint64_t keep_result_ms;   /* 0: the sender wants no result */
+        struct byte_writer result; /* a copy of the output */
 };
 
 struct worker {
@@ -199,6 +203,7 @@ struct worker *worker_free(struct worker *w) {
                 mem_free(w->jobs[i].output);
                 mem_free(w->jobs[i].key);
                 mem_free(w->jobs[i].headers);
+                byte_writer_done(&w->jobs[i].result);
         }
         guard_done(&w->guard);
         relay_done(&w->relay);
@@ -431,7 +436,34 @@ static int forward_empty(struct worker *w, struct job *j) {
         return settled(w, j, report(w, &j->lease, DRMQ_OUTCOME_ACK));
 }
 
+/* The output is stored, so the acknowledgement does not wait for the outlet. */
+static int ack_with_result(struct worker *w, struct job *j) {
+        char what[400];
+        int r;
+
+        if (j->result.failed)
+                return fail_because(w, j, "printed more than the 1M limit for a result");
+        r = member_complete(
+                w->member,
+                &j->lease,
+                &(struct job_result){ j->result.data, j->result.size, j->keep_result_ms });
+        if (r == -ESTALE)
+                tell_failure(
+                        w, j, "finished after the lease expired, so its result was not stored");
+        if (r >= 0 || r == -ESTALE)
+                return 0;
+        if (r == -ECANCELED)
+                return settled(w, j, r);
+        (void) snprintf(what,
+                        sizeof(what),
+                        "has a result that cannot be stored: %.300s",
+                        drmq_client_error(w->client));
+        return fail_because(w, j, what);
+}
+
 static int succeed(struct worker *w, struct job *j) {
+        if (j->keep_result_ms > 0)
+                return ack_with_result(w, j);
         if (w->config->to && j->n_output > 0)
                 return ack_with_output(w, j);
         if (w->config->to && j->is_empty)
@@ -502,6 +534,7 @@ static void job_forget_message(struct worker *w, struct job *j) {
         j->key = mem_free(j->key);
         j->headers = mem_free(j->headers);
         j->n_key = j->n_headers = 0;
+        byte_writer_done(&j->result);
 }
 
 static void job_clear(struct worker *w, struct job *j) {
@@ -545,6 +578,8 @@ static int job_speak(struct worker *w, struct job *j) {
 
 static int job_print(struct worker *w, struct job *j, const char *p, size_t n) {
         j->has_printed = true;
+        if (j->keep_result_ms > 0)
+                byte_writer_bytes(&j->result, p, n);
         if (w->speaker == j) { /* I3 */
                 writer_put(&w->outlet->text, p, n);
                 return w->outlet->text.error < 0 ? log_oom() : 0;
@@ -813,6 +848,19 @@ static int job_spawn(struct worker *w, struct job *j, const struct shown *m) {
         return r;
 }
 
+static uint64_t keep_result_ms(const struct shown *m) {
+        uint64_t ms;
+
+        for (size_t i = m->n_headers; i-- > 0;) {
+                const struct shown_header *h = m->headers + i;
+
+                if (h->n_name == strlen(RESULT_HEADER_KEEP) &&
+                    memcmp(h->name, RESULT_HEADER_KEEP, h->n_name) == 0)
+                        return result_parse_number(h->value, h->n_value, &ms) ? ms : 0;
+        }
+        return 0;
+}
+
 int worker_start(struct worker *w, const struct shown *m, const struct drmq_lease *lease) {
         struct job *j = w->jobs;
         int r;
@@ -842,6 +890,8 @@ int worker_start(struct worker *w, const struct shown *m, const struct drmq_leas
 
         j->is_busy = true;
         j->lease = *lease;
+        j->keep_result_ms = w->config->on_outcome || w->config->to ? 0 : keep_result_ms(m);
+        byte_writer_init(&j->result, RESULT_BYTES_MAX);
         j->partition = m->partition;
         j->priority = m->priority;
         j->is_tombstone = !m->value;

@@ -4,6 +4,8 @@
  * sender.c. */
 
 #include <fcntl.h>
+#include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -39,12 +41,15 @@ enum {
         ARG_ATOMIC,
         ARG_TRANSACTION_TIMEOUT,
         ARG_OFFSETS,
+        ARG_KEEP_RESULT,
+        ARG_WAIT_RESULT,
         ARG_PROGRESS,
         ARG_TIMEOUT,
 };
 
 /* A hundred years: longer is a mistake, and sums of times stay in range. */
 #define DELAY_MAX_USEC (36500 * USEC_PER_DAY)
+#define KEEP_RESULT_MS_DEFAULT INT64_C(3600000)
 
 static const struct option_spec options[] = {
         { '0', "null", NULL, "split the input at NUL instead of newline", NULL },
@@ -120,6 +125,12 @@ static const struct option_spec options[] = {
           NULL,
           "print the topic, partition and offset of each message once it is stored",
           NULL },
+        { ARG_KEEP_RESULT,
+          "keep-result",
+          "TIME",
+          "have workers store the result of each job for TIME",
+          NULL },
+        { ARG_WAIT_RESULT, "wait-result", NULL, "wait for each job, and print its result", NULL },
         { ARG_PROGRESS, "progress", NULL, "show rates and totals on stderr", NULL },
         { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", NULL },
         OPTIONS_TLS,
@@ -158,12 +169,16 @@ static usec_t arg_timeout_usec = CONNECT_TIMEOUT_USEC;
 static struct sender_config arg_config = { .linger_usec = USEC_INFINITY };
 static char **arg_messages;
 static size_t arg_n_messages;
+static int64_t arg_keep_result_ms;
+static usec_t arg_wait_result_usec = USEC_INFINITY;
+static struct results results;
+static volatile sig_atomic_t awaits_results;
 
 /* The second signal interrupts it; with --atomic, the first does. */
 static drmq_client *client;
 
 static void on_signal(unsigned n) {
-        if ((n > 1 || arg_config.is_atomic) && client)
+        if ((n > 1 || arg_config.is_atomic || awaits_results) && client)
                 drmq_client_interrupt(client);
 }
 
@@ -229,7 +244,7 @@ static int parse_milliseconds(const struct options *o, const char *value, int64_
 static int parse_at(const struct options *o, const char *value) {
         int r;
 
-        r = parse_time_ms(value, now_wall_ms(), &arg_config.times.deliver_at_ms);
+        r = parse_nearest_time_ms(value, now_wall_ms(), 1, &arg_config.times.deliver_at_ms);
         if (r < 0 || arg_config.times.deliver_at_ms <= 0)
                 return options_error(
                         o, "Option --at: '%s' is not a time such as 2026-12-24T08:00:00Z", value);
@@ -329,6 +344,11 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_OFFSETS:
                 arg_config.has_offsets = true;
                 return 0;
+        case ARG_KEEP_RESULT:
+                return parse_milliseconds(o, value, &arg_keep_result_ms);
+        case ARG_WAIT_RESULT:
+                arg_config.results = &results;
+                return 0;
         case ARG_PROGRESS:
                 arg_config.progress = PROGRESS_ALWAYS;
                 return 0;
@@ -399,6 +419,24 @@ static int check_options(const struct options *o) {
         return 0;
 }
 
+static int ask_for_results(const struct options *o) {
+        static char header[sizeof(RESULT_HEADER_KEEP) + 32];
+
+        if (!arg_config.results && arg_keep_result_ms == 0)
+                return 0;
+        if (arg_config.results && arg_config.acks == DRMQ_ACKS_NONE)
+                return options_error(o, "--wait-result cannot be used with --acks=none");
+        if ((uint64_t) arg_keep_result_ms > RESULT_KEEP_MS_MAX)
+                return options_error(o, "Option --keep-result must be at most 30 days");
+        if (options_has(o, ARG_TIMEOUT))
+                arg_wait_result_usec = arg_timeout_usec;
+        (void) snprintf(header,
+                        sizeof(header),
+                        RESULT_HEADER_KEEP "=%" PRIi64,
+                        arg_keep_result_ms ?: KEEP_RESULT_MS_DEFAULT);
+        return parse_header(o, header);
+}
+
 static int parse_argv(int argc, char **argv) {
         struct options o;
         const char *value;
@@ -421,7 +459,8 @@ static int parse_argv(int argc, char **argv) {
                         &o, "'%.249s' is not a valid topic name: " TOPIC_NAME_RULE, arg_topic);
         arg_messages = o.args + 1;
         arg_n_messages = o.n_args - 1;
-        return check_options(&o);
+        r = check_options(&o);
+        return r < 0 ? r : ask_for_results(&o);
 }
 
 /* What the bar goes up to: messages, files, or bytes of a file that is stdin; 0: nobody knows. */
@@ -450,6 +489,7 @@ static int send_all(struct sender *s) {
                 .delimiter = "\n",
                 .n_delimiter = 1,
                 .is_json = arg_json,
+                .asks_for_result = arg_config.results || arg_keep_result_ms > 0,
                 .is_tombstone = arg_tombstone,
                 .ignore_topic = arg_ignore_topic,
                 .key_separator = arg_key_separator,
@@ -492,6 +532,12 @@ static int run(void) {
         if (r >= 0)
                 r = sender_finish(&s, send_all(&s));
         sender_done(&s);
+        if (r == EXIT_DONE && arg_config.results) {
+                awaits_results = true;
+                interrupt_hold(false);
+                r = results_print(&results, client, arg_wait_result_usec);
+        }
+        results_done(&results);
         return r;
 }
 

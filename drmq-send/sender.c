@@ -38,6 +38,8 @@ void sender_print_offsets(struct sender *s, const struct drmq_delivery *d) {
 static void on_delivery(void *userdata, const struct drmq_delivery *d) {
         struct sender *s = userdata;
 
+        if (d->error == 0 && s->results)
+                results_note(s->results, d);
         if (d->error == 0 && s->has_offsets && !s->atomic.is_transaction)
                 sender_print_offsets(s, d);
         if (s->error < 0)
@@ -164,9 +166,10 @@ int sender_init(struct sender *s, drmq_client *c, const struct sender_config *co
                 .is_atomic = config->is_atomic,
                 .atomic = { .timeout_usec = config->transaction_timeout_usec },
                 .has_offsets = config->has_offsets,
+                .results = config->results,
                 .rate = config->rate,
                 .times = config->times,
-                .ids = { .client = c, .partitioner = config->partitioner },
+                .ids = { .client = c, .options.partitioner = config->partitioner },
                 .is_compressed = config->codec != DRMQ_CODEC_NONE,
         };
         r = writer_init(&s->offsets, STDOUT_FILENO, OFFSETS_BYTES);
@@ -294,7 +297,7 @@ static int send_with_id(struct sender *s, const struct drmq_outgoing *m) {
         }
         if (s->ids.n == 0)
                 (void) drmq_producer_flush(s->producer); /* on_delivery() gets the errors */
-        while (!id_queue_has_room(&s->ids, m))
+        while (!id_queue_has_room(&s->ids))
                 (void) take_id_result(s, /* may_wait= */ true);
 
         /* After an error, each further request could take the whole timeout to fail. */

@@ -9,6 +9,7 @@
 #include "cli/progress.h"
 #include "cli/writer.h"
 #include "drmq-send/atomic.h"
+#include "drmq-send/results.h"
 #include "drmq.h"
 #include "input/id-queue.h"
 #include "input/times.h"
@@ -23,6 +24,7 @@ struct sender {
         struct atomic atomic;
         bool has_offsets;
         struct writer offsets;
+        struct results *results; /* borrowed; NULL without --wait-result */
         struct progress progress;
         double rate;                /* messages a second; 0: as fast as it goes */
         struct message_times times; /* as in the configuration */
@@ -57,6 +59,7 @@ struct sender_config {
         unsigned priority;
         const char *id;
         bool is_atomic, has_offsets;
+        struct results *results;
         usec_t transaction_timeout_usec; /* 0: the library's default */
         enum progress_when progress;
         uint64_t total; /* progress_init() */

@@ -304,6 +304,18 @@ static int send_object(struct sender *s, struct json_source *j) {
         return sender_send(s, &m->outgoing, &m->times);
 }
 
+/* An object's headers replace those of the options, but it must still ask for its result. */
+static int keep_result_header(const struct source *src, struct json_message *m) {
+        if (!src->asks_for_result ||
+            (m->outgoing.n_headers > 0 && m->outgoing.headers == src->message.headers))
+                return 0;
+        if (!grow(m->headers, m->n_headers_allocated, m->outgoing.n_headers + 1))
+                return log_oom();
+        m->headers[m->outgoing.n_headers++] = src->message.headers[src->message.n_headers - 1];
+        m->outgoing.headers = m->headers;
+        return 0;
+}
+
 /* Like send_buffered(), for JSON. */
 static int
 send_objects(const struct source *src, struct sender *s, struct input *in, struct json_source *j) {
@@ -315,6 +327,8 @@ send_objects(const struct source *src, struct sender *s, struct input *in, struc
                 if (r < 0)
                         return bad_object(s, j, r, j->message.error);
                 r = check_origin(src, s, j);
+                if (r >= 0)
+                        r = keep_result_header(src, &j->message);
                 if (r < 0)
                         return r;
 

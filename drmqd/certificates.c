@@ -5,7 +5,10 @@
 #include <sysexits.h>
 #include <unistd.h>
 
+#include "auth/authority.h"
 #include "base/alloc.h"
+#include "base/fs.h"
+#include "base/replace-file.h"
 #include "base/text/format.h"
 #include "base/logging.h"
 #include "base/messages.h"
@@ -142,6 +145,15 @@ static const char *check_files(const struct config *c, const struct files *f, bo
                 return "tls.node_ca_file needs feature level 7 (cluster.feature_level)";
         if (!f->certificate && f->key)
                 return "tls.key_file is set, but tls.certificate_file is not";
+        if (c->broker.requires_tls && !first_tls_address(c))
+                return "tls.required is set, but node.listen has no tls:// address";
+        if (c->broker.requires_tls && !has_secret && (c->peers || c->join))
+                return "in a cluster, tls.required needs a secret (cluster.secret_file)";
+        if (c->tls.issuer_file && (!c->tls.certificate_file || !c->tls.key_file ||
+                                   streq(c->tls.certificate_file, c->tls.key_file)))
+                return "tls.issuer_file needs tls.certificate_file and a separate tls.key_file";
+        if (c->tls.issuer_file && access(c->tls.issuer_file, R_OK) < 0)
+                return "tls.issuer_file cannot be read";
         if (c->tls.requires_certificate && !f->client_ca)
                 return "tls.require_client_certificate needs tls.client_ca_file";
         if (c->tls.advertise && !is_reachable(c->tls.advertise))
@@ -264,4 +276,43 @@ void certificates_report(struct certificates *t, struct broker_usage *usage) {
 
 const char *certificates_problem(struct certificates *t) {
         return tls_context_problem(t->clients) ?: tls_context_problem(t->nodes);
+}
+
+bool certificates_expire_soon(struct certificates *t) {
+        int64_t left;
+
+        if (!tls_context_config(main_context(t))->certificate_file)
+                return false;
+        tls_context_refresh(main_context(t));
+        left = tls_context_expiry(main_context(t)) - now_wall_ms() / 1000;
+        return left > 0 && left < EXPIRY_WARNING_DAYS * SECONDS_PER_DAY;
+}
+
+void certificates_renew(const struct config *c) {
+        _cleanup_(mem_freep) char *issuer = NULL, *old = NULL, *renewed = NULL;
+        const char *path = c->tls.certificate_file;
+        int r;
+
+        if (!c->tls.issuer_file || !path || !c->tls.key_file || streq(path, c->tls.key_file))
+                return;
+
+        r = fs_read_file(c->tls.issuer_file, PEM_BYTES_MAX, &issuer, NULL);
+        if (r >= 0)
+                r = fs_read_file(path, PEM_BYTES_MAX, &old, NULL);
+        if (r >= 0)
+                r = authority_renew(issuer, old, &renewed);
+        if (r == 0)
+                return;
+        if (r > 0)
+                r = replace_file(path, renewed, 0644, OWNER_UNCHANGED);
+        if (r >= 0)
+                log_info("Renewed the certificate in %s", path);
+        else
+                log_event(LOG_WARNING,
+                          DRMQ_MESSAGE_CERTIFICATE_PROBLEM,
+                          FIELDS(FIELD_FILE(path)),
+                          "Cannot renew the certificate in %s with %s: %s",
+                          path,
+                          c->tls.issuer_file,
+                          r == -EKEYREJECTED ? "another CA has signed it" : strerrordesc_np(-r));
 }

@@ -39,3 +39,6 @@ int certificates_reload(struct certificates *t);
 void certificates_report(struct certificates *t, struct broker_usage *usage);
 /* Why the certificates need attention, or NULL. */
 const char *certificates_problem(struct certificates *t);
+bool certificates_expire_soon(struct certificates *t);
+/* With tls.issuer_file, replaces a certificate file that is due for renewal. The contexts then reload it. */
+void certificates_renew(const struct config *c);

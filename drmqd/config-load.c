@@ -828,6 +828,19 @@ static bool stays_default(const struct config *c, const struct config *fresh, si
         return c->origins[i].source == CONFIG_DEFAULT && fresh->origins[i].source == CONFIG_DEFAULT;
 }
 
+bool config_differs(const struct config *c,
+                    const struct config *fresh,
+                    const struct config_key *k) {
+        _cleanup_(mem_freep) char *before = NULL, *after = NULL;
+        const size_t i = (size_t) (k - config_keys);
+
+        if (c->origins[i].source <= CONFIG_CLUSTER && fresh->origins[i].source <= CONFIG_CLUSTER)
+                return false;
+        before = config_format(c, k);
+        after = config_format(fresh, k);
+        return before && after && !streq(before, after);
+}
+
 static int changes_find(struct changes *changes,
                         const struct config *c,
                         const struct config *fresh,

@@ -102,3 +102,6 @@ int config_reload(struct config *c, struct config *fresh, struct config_notes *n
  * As config_reload(), and no file is read: only keys change of which the node says nothing itself.
  */
 int config_follow(struct config *c, const struct cluster *cluster, struct config_notes *notes);
+
+/* Whether @fresh, which was just loaded, gives @k another value than the one in use. */
+bool config_differs(const struct config *c, const struct config *fresh, const struct config_key *k);

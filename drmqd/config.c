@@ -47,6 +47,8 @@ const struct config_key config_keys[] = {
           "lowest severity that is logged",
           { { "err", LOG_ERR }, { "warning", LOG_WARNING }, { "notice", LOG_NOTICE },
             { "info", LOG_INFO }, { "debug", LOG_DEBUG } } },
+        { "node.require_data", CONFIG_BOOL, MEMBER(requires_data), 0, 1, "no", true,
+          "do not create a new cluster if the data directory is empty", {} },
         { "node.io_threads", CONFIG_COUNT, MEMBER(n_io_threads), 0, STREAM_THREADS_MAX, "0", false,
           "number of threads for the sockets and TLS of clients", {} },
 
@@ -74,6 +76,8 @@ const struct config_key config_keys[] = {
         { "log.direct_io", CONFIG_CHOICE, MEMBER(broker.direct_mode), 0, 0, "auto", false,
           "whether group commits bypass the page cache",
           { { "auto", DIRECT_AUTO }, { "always", DIRECT_ALWAYS }, { "never", DIRECT_NEVER } } },
+        { "log.journal_size", CONFIG_SIZE, MEMBER(broker.journal_bytes), MIB, 64 * MIB, "8M", true,
+          "size of the commit journal, which lets all shards share one sync", { { "off", 0 } } },
         { "log.sync", CONFIG_DURATION, MEMBER(broker.sync_usec), USEC_PER_MSEC, USEC_PER_HOUR, "group", true,
           "when to sync messages: before acknowledging them (group), within an interval, or never",
           { { "group", 0 }, { "never", USEC_INFINITY } } },
@@ -165,6 +169,8 @@ const struct config_key config_keys[] = {
           "nodes that a new node contacts to join a cluster", {} },
         { "cluster.auto_join", CONFIG_BOOL, MEMBER(broker.auto_join), 0, 1, "no", true,
           "admit a new node without \"drmqctl node add\"", {} },
+        { "cluster.join_tokens", CONFIG_BOOL, MEMBER(accepts_join_tokens), 0, 1, "no", false,
+          "send the cluster's secrets to holders of a join token", {} },
         { "cluster.secret_file", CONFIG_FILENAME, MEMBER(secret_file), 0, 0, "none", false,
           "the secret that the nodes of the cluster share", {} },
         { "cluster.election_timeout", CONFIG_DURATION, MEMBER(broker.election_timeout_usec),
@@ -198,6 +204,10 @@ const struct config_key config_keys[] = {
           "address that TLS clients connect to", {} },
         { "tls.client_ca_file", CONFIG_FILENAME, MEMBER(tls.client_ca_file), 0, 0, "none", false,
           "the CAs that sign client certificates", {} },
+        { "tls.issuer_file", CONFIG_FILENAME, MEMBER(tls.issuer_file), 0, 0, "none", false,
+          "the CA certificate and key with which the node renews its certificate", {} },
+        { "tls.required", CONFIG_BOOL, MEMBER(broker.requires_tls), 0, 1, "no", false,
+          "reject TCP clients that do not use TLS", {} },
         { "tls.require_client_certificate", CONFIG_BOOL, MEMBER(tls.requires_certificate), 0, 1, "no", false,
           "reject TLS clients that have no certificate", {} },
         { "tls.node_ca_file", CONFIG_FILENAME, MEMBER(tls.node_ca_file), 0, 0, "none", false,
@@ -284,6 +294,7 @@ void config_done(struct config *c) {
         c->tls.key_file = mem_free(c->tls.key_file);
         c->tls.client_ca_file = mem_free(c->tls.client_ca_file);
         c->tls.node_ca_file = mem_free(c->tls.node_ca_file);
+        c->tls.issuer_file = mem_free(c->tls.issuer_file);
         c->tls.advertise = mem_free(c->tls.advertise);
         c->cold.url = mem_free(c->cold.url);
         c->cold.region = mem_free(c->cold.region);

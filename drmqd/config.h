@@ -93,9 +93,10 @@ struct config {
         char *peers; /* "2:host:port,3:host:port" */
         char *join;  /* "host:port,host:port" */
         char *secret_file;
+        bool accepts_join_tokens, requires_data;
         char *admin_user, *admin_password_file, *metrics_token_file;
         struct {
-                char *certificate_file, *key_file, *client_ca_file, *node_ca_file;
+                char *certificate_file, *key_file, *client_ca_file, *node_ca_file, *issuer_file;
                 char *advertise;
                 bool requires_certificate;
         } tls;

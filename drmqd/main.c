@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <malloc.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sysexits.h>
 #include <unistd.h>
@@ -33,6 +34,7 @@ enum {
         OPTION_JOIN = OPTION_LONG(12),
         OPTION_RELOAD = OPTION_LONG(13),
         OPTION_DRILL = OPTION_LONG(14),
+        OPTION_GET = OPTION_LONG(15),
 };
 
 static const struct option_spec option_specs[] = {
@@ -78,6 +80,7 @@ static const struct option_spec option_specs[] = {
           "join an existing cluster through one of these nodes",
           NULL },
         { OPTION_SET, "set", "KEY=VALUE", "set a configuration key; may be repeated", "CONFIG=" },
+        { OPTION_GET, "get", "KEY", "print the configured value of a key and exit", "CONFIG" },
         { OPTION_CHECK_CONFIG,
           "check-config",
           NULL,
@@ -109,6 +112,7 @@ static const struct program program = {
 static struct config_argument *arg_arguments;
 static size_t arg_n_arguments, arg_n_allocated;
 static const char *arg_file;
+static const struct config_key *arg_get;
 static bool arg_check, arg_drill;
 static uint64_t arg_reload_pid;
 
@@ -214,6 +218,9 @@ static int parse_option(const struct options *o, int id, const char *value) {
         switch (id) {
         case OPTION_SET:
                 return set_key(o, value);
+        case OPTION_GET:
+                arg_get = config_key_find(value, strlen(value));
+                return arg_get ? 0 : options_error(o, "--get: there is no key \"%s\"", value);
         case OPTION_CONFIG:
                 arg_file = value;
                 return 0;
@@ -256,7 +263,8 @@ static int parse_argv(int argc, char **argv) {
                 return options_error(&o,
                                      "--peers and --join cannot be combined: use --peers to "
                                      "bootstrap a new cluster, or --join to join an existing one");
-        if (arg_reload_pid > 0 && (arg_n_arguments > 0 || arg_file || arg_check || arg_drill))
+        if (arg_reload_pid > 0 &&
+            (arg_n_arguments > 0 || arg_file || arg_check || arg_drill || arg_get))
                 return options_error(&o, "--reload cannot be combined with other options");
         if (o.n_args > 0)
                 return options_error(&o, "No arguments are expected: \"%s\"", o.args[0]);
@@ -269,6 +277,14 @@ static bool has_read_a_file(const struct config_notes *notes) {
                 if (notes->notes[i].file)
                         return true;
         return false;
+}
+
+static int print_key(const struct config *c, const struct config_key *k) {
+        _cleanup_(mem_freep) char *value = config_format(c, k);
+
+        if (!value)
+                return EX_OSERR;
+        return puts(value) < 0 || fflush(stdout) != 0 ? EX_IOERR : EX_OK;
 }
 
 static int run(int argc, char **argv) {
@@ -308,7 +324,9 @@ static int run(int argc, char **argv) {
                 return r == -EINVAL ? EX_CONFIG : EX_OSERR;
 
         c.is_drill = arg_drill;
-        r = arg_check ? shell_check(&c) : shell_run(&c, &sources);
+        r = arg_get     ? print_key(&c, arg_get)
+            : arg_check ? shell_check(&c)
+                        : shell_run(&c, &sources);
         config_done(&c);
         return r;
 }

@@ -3,11 +3,13 @@
 #include "drmqd/secret.h"
 
 #include <fcntl.h>
+#include <pwd.h>
 #include <sys/stat.h>
 #include <sysexits.h>
 #include <unistd.h>
 
 #include "auth/auth.h"
+#include "auth/authority.h"
 #include "base/alloc.h"
 #include "base/fs.h"
 #include "base/logging.h"
@@ -31,6 +33,16 @@ static int no_memory(void) {
         return EX_OSERR;
 }
 
+/* Root checks the configuration on behalf of the service's user. */
+static bool is_trusted_owner(uid_t uid) {
+        const struct passwd *service;
+
+        if (uid == 0 || uid == geteuid())
+                return true;
+        service = geteuid() == 0 ? getpwnam("drmq") : NULL;
+        return service && service->pw_uid == uid;
+}
+
 /* Return: NULL; what is wrong with it. */
 static const char *check_file(int fd) {
         struct stat st;
@@ -39,7 +51,7 @@ static const char *check_file(int fd) {
                 return strerrordesc_np(errno);
         if (!S_ISREG(st.st_mode))
                 return "it is not a file";
-        if (st.st_uid != 0 && st.st_uid != geteuid())
+        if (!is_trusted_owner(st.st_uid))
                 return "it must be owned by root or by the user that the node runs as";
         if ((st.st_mode & 077) != 0)
                 return "it is accessible to users other than its owner (run chmod 600)";
@@ -146,4 +158,26 @@ int secret_check(const struct secret *s,
                 return EX_CONFIG;
         }
         return EX_OK;
+}
+
+int secret_read_for_join(const struct config *c, struct join_secrets *ret) {
+        const char *const paths[] = { c->secret_file, c->metrics_token_file, c->tls.issuer_file };
+        char **const texts[] = { &ret->secret, &ret->metrics_token, &ret->issuer };
+
+        if (!c->accepts_join_tokens)
+                return -EPERM;
+        for (size_t i = 0; i < ELEMENTSOF(paths); i++) {
+                const int r = paths[i] ? fs_read_file(paths[i], PEM_BYTES_MAX, texts[i], NULL) : 0;
+
+                if (r < 0) {
+                        log_event(LOG_WARNING,
+                                  DRMQ_MESSAGE_CERTIFICATE_PROBLEM,
+                                  FIELDS(FIELD_FILE(paths[i])),
+                                  "Cannot read %s for a joining node: %s",
+                                  paths[i],
+                                  strerrordesc_np(-r));
+                        return -EIO;
+                }
+        }
+        return 0;
 }

@@ -40,3 +40,6 @@ int secret_check(const struct secret *s,
                  size_t n,
                  bool is_member,
                  bool *ret_is_open);
+
+/* Implements read_join_secrets of struct broker_events. */
+int secret_read_for_join(const struct config *c, struct join_secrets *ret);

@@ -19,6 +19,7 @@
 #include "drmqd/bucket.h"
 #include "drmqd/certificates.h"
 #include "drmqd/config-cluster.h"
+#include "drmqd/config-drift.h"
 #include "drmqd/config-listeners.h"
 #include "drmqd/reload.h"
 #include "drmqd/secret.h"
@@ -27,6 +28,7 @@
 #include "drmqd/usage.h"
 #include "io/fd-cache.h"
 #include "io/io-posix.h"
+#include "log/datadir.h"
 #include "loop/io-loop.h"
 #include "loop/journal.h"
 #include "loop/notify.h"
@@ -41,6 +43,7 @@
 #define PROGRESS_EXTEND_USEC (60 * USEC_PER_SEC)
 /* How often people are told that a start takes its time. */
 #define PROGRESS_LOG_USEC (10 * USEC_PER_SEC)
+#define RENEWAL_CHECK_USEC (3600 * USEC_PER_SEC)
 
 struct shell {
         struct config *config;
@@ -48,6 +51,7 @@ struct shell {
         struct broker_setting *settings; /* what the broker tells of the configuration */
         struct secret secret;
         struct certificates certificates;
+        struct config_drift drift;
         struct io_bucket *bucket;
         struct broker_peer *nodes; /* that the configuration names */
         size_t n_nodes;
@@ -67,7 +71,7 @@ struct shell {
         bool lets_in; /* other nodes are named: they come before it is ready */
         bool is_stopping;
         struct tracer tracer;
-        struct io_timer watchdog_timer;
+        struct io_timer watchdog_timer, renewal_timer;
         struct status_line status;
         usec_t progress_usec, progress_log_usec; /* when progress is told next */
 };
@@ -82,8 +86,10 @@ static void shell_done(struct shell *s) {
                 io_stream_close(s->early[i].stream);
         sockets_close(&s->sockets);
         passed_fds_free(s->passed, s->n_passed);
-        if (s->loop)
+        if (s->loop) {
                 io_timer_cancel(io_loop_io(s->loop), &s->watchdog_timer);
+                io_timer_cancel(io_loop_io(s->loop), &s->renewal_timer);
+        }
         io_loop_free(s->loop);
         s3_close(s->bucket);
         certificates_done(&s->certificates);
@@ -242,6 +248,31 @@ static const char *broker_certificate_problem(void *userdata) {
         return certificates_problem(&((struct shell *) userdata)->certificates);
 }
 
+static void broker_find_problems(void *userdata, uint64_t node_id, struct problem_list *l) {
+        struct shell *s = userdata;
+
+        if (certificates_expire_soon(&s->certificates))
+                problem_add(l,
+                            PROBLEM_CERTIFICATE_EXPIRING,
+                            node_id,
+                            PROBLEM_NO_SHARD,
+                            "the TLS certificate expires in less than two weeks");
+        config_drift_update(&s->drift, s->config, s->sources);
+        config_drift_report(&s->drift, node_id, !broker_has_others(s->broker), l);
+}
+
+static int broker_read_join_secrets(void *userdata, struct join_secrets *ret) {
+        return secret_read_for_join(((struct shell *) userdata)->config, ret);
+}
+
+static void on_renewal_timer(struct io_timer *t, void *userdata) {
+        struct shell *s = userdata;
+
+        certificates_renew(s->config);
+        /* This cannot fail, because the timer was set before. */
+        (void) io_timer_set(io_loop_io(s->loop), t, now_monotonic_usec() + RENEWAL_CHECK_USEC);
+}
+
 static void on_broker_usage(void *userdata, struct broker_usage *ret) {
         struct shell *s = userdata;
 
@@ -357,6 +388,8 @@ static const struct broker_events broker_events = {
         .on_fatal = on_broker_fatal,
         .on_usage = on_broker_usage,
         .certificate_problem = broker_certificate_problem,
+        .find_problems = broker_find_problems,
+        .read_join_secrets = broker_read_join_secrets,
         .on_judge_setting = on_broker_judge_setting,
         .on_settings = on_broker_settings,
         .on_event_done = on_broker_event_done,
@@ -388,6 +421,8 @@ static void on_reload(struct shell *s, const struct signalfd_siginfo *si) {
                           FIELDS(FIELD_ERROR(r)),
                           "Reload failed, keeping the old configuration: %s",
                           r == -EINVAL ? "the new configuration is invalid" : strerrordesc_np(-r));
+        s->drift = (struct config_drift){};
+        certificates_renew(s->config);
         if (certificates_reload(&s->certificates) < 0)
                 r = -EINVAL;
         if (s->is_ready)
@@ -612,6 +647,26 @@ static int refuse_to_connect(_unused_ struct io *io,
         return -ENETUNREACH;
 }
 
+static int check_data(const struct config *c, struct io *io) {
+        struct datadir_info info;
+        int r;
+
+        if (!c->requires_data || is_to_be_member(c))
+                return EX_OK;
+        r = datadir_read(io, c->data_dir, &info);
+        if (r != -ENOENT && r != -ENOTDIR)
+                return EX_OK;
+
+        log_event(
+                LOG_ERR,
+                DRMQ_MESSAGE_START_FAILED,
+                FIELDS(FIELD_FILE(c->data_dir)),
+                "%s has no data. Check that its disk is mounted. If the disk is lost, run "
+                "\"drmqctl cluster join\" with --replace. To create a new cluster, remove node.require_data",
+                c->data_dir);
+        return EX_CONFIG;
+}
+
 static int shell_start(struct shell *s) {
         usec_t started_usec = now_monotonic_usec();
         sigset_t signals;
@@ -622,6 +677,7 @@ static int shell_start(struct shell *s) {
         if (r < 0)
                 return start_failed(r, "Cannot use the sockets passed by the service manager");
 
+        certificates_renew(s->config);
         r = secret_read(s->config, getenv("CREDENTIALS_DIRECTORY"), &s->secret);
         if (r == EX_OK)
                 r = certificates_open(&s->certificates,
@@ -646,6 +702,9 @@ static int shell_start(struct shell *s) {
                 r = io_loop_watch_signals(s->loop, &signals, on_signal, s);
         if (r < 0)
                 return start_failed(r, "Cannot create the event loop");
+        r = check_data(s->config, io_loop_io(s->loop));
+        if (r != EX_OK)
+                return r;
         io_loop_set_node_tls(s->loop, s->certificates.nodes);
         r = stream_threads_start(s->loop, (unsigned) s->config->n_io_threads);
         if (r < 0)
@@ -653,6 +712,10 @@ static int shell_start(struct shell *s) {
 
         s->watchdog_timer = (struct io_timer){ .on_timer = on_watchdog_timer, .userdata = s };
         r = set_watchdog_timer(s);
+        s->renewal_timer = (struct io_timer){ .on_timer = on_renewal_timer, .userdata = s };
+        if (r >= 0 && s->config->tls.issuer_file)
+                r = io_timer_set(
+                        io_loop_io(s->loop), &s->renewal_timer, started_usec + RENEWAL_CHECK_USEC);
         if (r < 0)
                 return start_failed(r, "Cannot set a timer");
 

@@ -1450,6 +1450,17 @@ int drmq_groups_survey(drmq_client *c,
                        const char *group,
                        uint64_t wait_usec,
                        const struct drmq_groups_survey **ret);
+struct drmq_backlog {
+        const char *group, *topic;
+        uint64_t n_due;           /* messages that are due and wait for a consumer */
+        uint64_t n_retrying;      /* the delayed messages that are in a back-off */
+        uint64_t oldest_due_usec; /* how long the oldest has been due */
+        bool is_known;            /* false if a shard did not respond, or its leader is too old */
+};
+/* Returns the backlogs of a survey, one for each group and topic, sorted by both. */
+int drmq_groups_survey_backlogs(const struct drmq_groups_survey *survey,
+                                const struct drmq_backlog **ret,
+                                size_t *ret_n);
 /* What follows is of all of a group's topics where @topic is NULL. -ENOENT there is no such group, or it
  * does not read that topic. */
 /* Members keep what they have, and get nothing more, until it is off again. -EBUSY the group reads alone
@@ -1824,6 +1835,15 @@ struct drmq_schedule_info {
 /* @ret_next_ms may be NULL. Return: 0; -EEXIST the name is in use; -EINVAL the error names the field;
  * -EMSGSIZE; -ENOBUFS the cluster's limit is reached; -ENOENT no such topic; -EOPNOTSUPP. */
 int drmq_schedule_add(drmq_client *c, const struct drmq_schedule *s, int64_t *ret_next_ms);
+enum drmq_declared {
+        DRMQ_DECLARED_SAME,
+        DRMQ_DECLARED_CHANGED,
+        DRMQ_DECLARED_ADDED,
+};
+/* Adds a schedule, or changes it in place and keeps its pause. Return: enum drmq_declared; as above. */
+int drmq_schedule_declare(drmq_client *c, const struct drmq_schedule *s);
+/* Like drmq_schedule_declare(), but returns -ENOENT instead of adding one. */
+int drmq_schedule_alter(drmq_client *c, const struct drmq_schedule *s);
 /* Lists the schedule @name, or all if it is NULL, by name. This and the following functions return -ENOENT if
  * there is no schedule of that name. */
 int drmq_schedules_list(drmq_client *c,
@@ -1834,6 +1854,8 @@ int drmq_schedules_list(drmq_client *c,
 int drmq_schedule_pause(drmq_client *c, const char *name);
 int drmq_schedule_resume(drmq_client *c, const char *name);
 int drmq_schedule_remove(drmq_client *c, const char *name);
+/* Makes the user @owner, or the caller if it is NULL, the schedule's owner. Only an administrator may. */
+int drmq_schedule_take_over(drmq_client *c, const char *name, const char *owner);
 /* Appends the message once now, also if the schedule is paused. The results may be NULL. */
 int drmq_schedule_run(drmq_client *c,
                       const char *name,

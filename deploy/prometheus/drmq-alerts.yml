@@ -296,8 +296,8 @@ groups:
     rules:
       - alert: DrmqGroupLagGrowing
         expr: |-
-          sum by (cluster, group, topic) (drmq_group_lag_messages{job="drmq"}) > 10000
-          and deriv(sum by (cluster, group, topic) (drmq_group_lag_messages{job="drmq"})[10m:1m]) > 0
+          sum by (cluster, group, topic) (drmq_group_due_messages{job="drmq"}) > 10000
+          and deriv(sum by (cluster, group, topic) (drmq_group_due_messages{job="drmq"})[10m:1m]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -306,6 +306,17 @@ groups:
             Group {{ $labels.group }} is falling behind on topic {{ $labels.topic }}.
           description: >-
             Run "drmqctl groups describe" to see whether the group is paused or has no members. Otherwise add consumers.
+
+      - alert: DrmqGroupStalled
+        expr: max by (cluster, group, topic) (drmq_group_oldest_due_seconds{job="drmq"}) > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-growing-backlog
+          summary: >-
+            A message in topic {{ $labels.topic }} has waited more than 10 minutes for group {{ $labels.group }}.
+          description: >-
+            Run "drmqctl groups describe" to see whether its consumers are running. Delete the group if it is no longer used.
 
       - alert: DrmqSchedulesStuck
         expr: sum by (cluster) (drmq_schedules{job="drmq",state=~"blocked|suspended"}) > 0

@@ -39,7 +39,7 @@ struct browse {
         struct http_request *request;
         struct scan_query query;
         uint64_t limit, partition, scanned_max;
-        char text[SCAN_TEXT_MAX + 1];
+        struct search text;
         struct part *parts;
         struct row *rows;
         size_t n_parts, n_rows;
@@ -63,17 +63,14 @@ static int parse_filter(struct browse *b) {
 
         b->query.filter = (struct scan_filter){
                 .key = http_query(q, "key"),
-                .text = text ? b->text : NULL,
+                .text = text ? &b->text : NULL,
                 .header = http_query(q, "header"),
                 .header_value = http_query(q, "header_value"),
         };
         if (b->query.filter.header_value && !b->query.filter.header)
                 return http_fail(q, 400, "\"header_value\" needs \"header\".");
-        if (text && (!text[0] || strlen(text) > SCAN_TEXT_MAX))
-                return http_fail(q, 400, "\"text\" must have 1 to %u bytes.", SCAN_TEXT_MAX);
-        for (size_t i = 0; text && text[i]; i++)
-                b->text[i] =
-                        (char) (text[i] >= 'A' && text[i] <= 'Z' ? text[i] + ('a' - 'A') : text[i]);
+        if (text && !search_init(&b->text, text))
+                return http_fail(q, 400, "\"text\" must have 1 to %u bytes.", SEARCH_TEXT_MAX);
         return 0;
 }
 

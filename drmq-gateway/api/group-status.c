@@ -217,15 +217,37 @@ static int sum_ordered(drmq_client *c, json_t *rows, json_t *uncommitted) {
 /* The state of a list while it is built. The last three are objects whose values do not matter. */
 struct listing {
         json_t *rows, *unavailable_shards;
+        json_t *backlogs; /* by group and topic: more fields for the rows */
         json_t *unavailable_topics, *committed, *uncommitted;
 };
 
 static void listing_done(struct listing *l) {
         json_decref(l->rows);
+        json_decref(l->backlogs);
         json_decref(l->unavailable_shards);
         json_decref(l->unavailable_topics);
         json_decref(l->committed);
         json_decref(l->uncommitted);
+}
+
+static void set_backlog(json_t *row, const struct drmq_backlog *b, int *r) {
+        set(row, "due", b->is_known ? number(b->n_due) : json_null(), r);
+        set(row,
+            "oldest_due_ms",
+            b->is_known ? number(b->oldest_due_usec / USEC_PER_MSEC) : json_null(),
+            r);
+        set(row, "retrying", b->is_known ? number(b->n_retrying) : json_null(), r);
+}
+
+static int note_backlogs(const struct drmq_groups_survey *s, json_t *backlogs) {
+        const struct drmq_backlog *all;
+        size_t n;
+        int r = drmq_groups_survey_backlogs(s, &all, &n);
+
+        for (size_t i = 0; r >= 0 && i < n; i++)
+                set_backlog(
+                        child(child(backlogs, all[i].group, &r), all[i].topic, &r), all + i, &r);
+        return r;
 }
 
 static int sum_survey(drmq_client *c, struct listing *l) {
@@ -240,6 +262,8 @@ static int sum_survey(drmq_client *c, struct listing *l) {
         for (size_t i = 0; i < s->n_unavailable_topics; i++)
                 set(l->unavailable_topics, s->unavailable_topics[i], json_true(), &r);
         if (r >= 0)
+                r = note_backlogs(s, l->backlogs);
+        if (r >= 0)
                 r = sum_queues(s, l->rows);
         return r < 0 ? r : sum_offsets(s, l->rows, l->committed);
 }
@@ -249,9 +273,16 @@ static int complete_row(drmq_client *c, const struct listing *l, json_t *row) {
         const char *group = json_string_value(json_object_get(row, "group"));
         const char *topic = json_string_value(json_object_get(row, "topic"));
         json_t *numbers = json_object_get(json_object_get(l->uncommitted, group), topic), *value;
+        json_t *backlog = json_object_get(json_object_get(l->backlogs, group), topic);
         const char *key;
         int r = 0;
 
+        set_backlog(row,
+                    &(struct drmq_backlog){
+                            .is_known = !json_object_get(l->unavailable_topics, topic) },
+                    &r);
+        if (r < 0 || (backlog && json_object_update(row, backlog) < 0))
+                return -ENOMEM;
         if (json_object_get(l->unavailable_topics, topic)) {
                 for (size_t i = 0; i < ELEMENTSOF(sums); i++)
                         if (json_object_get(row, sums[i]))
@@ -266,7 +297,8 @@ static int complete_row(drmq_client *c, const struct listing *l, json_t *row) {
 
 static int list_groups(struct http_request *q, drmq_client *c) {
         _cleanup_(listing_done) struct listing l = {
-                json_object(), json_array(), json_object(), json_object(), json_object(),
+                json_object(), json_array(),  json_object(),
+                json_object(), json_object(), json_object(),
         };
         json_t *list, *row;
         const char *key;

@@ -66,14 +66,14 @@ static void pump_ids(void *userdata) {
                 if (id_queue_take(p->queue, &result)) {
                         if (result.error < 0)
                                 produce_set_error(p, result.error, drmq_client_error(c));
+                        p->n_stored += result.error == 0;
                         p->results[p->n_finished++] = (struct produce_result){
                                 .offset = result.offset,
                                 .partition = result.partition,
                                 .is_stored = result.error == 0,
                                 .duplicate = result.duplicate,
                         };
-                } else if (p->error == 0 && i < p->n_messages &&
-                           id_queue_has_room(p->queue, p->messages + i)) {
+                } else if (p->error == 0 && i < p->n_messages && id_queue_has_room(p->queue)) {
                         const int r = id_queue_send(
                                 p->queue, p->ids[i], p->messages + i, p->priorities[i]);
 
@@ -97,7 +97,9 @@ int produce_with_ids(struct produce *p) {
                 return http_fail(q, 503, "The gateway is at its memory limit (--max-memory).");
         *p->queue = (struct id_queue){
                 .client = backend_of(q)->client,
-                .partitioner = p->partitioner,
+                .options = { .partitioner = p->partitioner,
+                             .window_ms = p->id_window_ms,
+                             .needs_topic = p->needs_topic },
                 .on_ready = pump_ids,
                 .userdata = p,
         };

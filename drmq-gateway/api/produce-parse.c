@@ -182,10 +182,9 @@ static int parse_query(struct parser *s) {
         const char *partitioner = http_query(q, "partitioner") ?: "murmur2";
         uint64_t partition = DRMQ_PARTITION_ANY, priority = 0;
 
-        if (http_query_allow(q,
-                             s->produce->is_ingest
-                                     ? "keep split key_header dedup_header " PARAMETERS
-                                     : PARAMETERS) < 0 ||
+        if ((s->produce->is_ingest
+                     ? http_query_tolerate(q, "keep split key_header dedup_header " PARAMETERS)
+                     : http_query_allow(q, PARAMETERS)) < 0 ||
             http_query_uint(q, "priority", 0, DRMQ_PRIORITY_MAX, &priority) < 0 ||
             http_query_uint(q, "partition", 0, DRMQ_PARTITION_ANY - 1, &partition) < 0 ||
             parse_query_duration(s, "delay", "delay_ms", &times->delay_ms) < 0 ||

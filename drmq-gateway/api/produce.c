@@ -6,6 +6,7 @@
 
 #include "base/alloc.h"
 
+#include "drmq-gateway/api/ingest-verify.h"
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/backend/sender.h"
@@ -165,12 +166,14 @@ static int produce(struct http_request *q) {
 }
 
 static int ingest(struct http_request *q) {
-        return start(q, /* is_ingest= */ true);
+        return ingest_is_verification(q) ? http_work(q, ingest_verify)
+                                         : start(q, /* is_ingest= */ true);
 }
 
 static const struct route routes[] = {
         { "POST", "/topics/{topic}/produce", .handle = produce, .takes_url_token = true },
         { "POST", "/topics/{topic}/ingest", .handle = ingest, .takes_url_token = true },
+        { "GET", "/topics/{topic}/ingest", .work = ingest_verify, .takes_url_token = true },
         {},
 };
 

@@ -357,9 +357,11 @@ static int explain_message(struct http_request *q, drmq_client *c) {
                 return http_fail(
                         q, 400, "The offset must be an integer from 0 to %" PRId64 ".", INT64_MAX);
         r = drmq_group_why_with_order(c, q->group, q->topic, q->partition, offset, &why, &order);
-        if (r >= 0 && streq(why.state, "done")) {
+        if (r >= 0 && (streq(why.state, "done") || streq(why.state, "gone"))) {
+                const char *state = streq(why.state, "done") ? "done" : "gone";
+
                 r = is_dead(q, c, offset, &dead); /* this invalidates the strings of why */
-                why = (struct drmq_group_why){ .state = r > 0 ? "dead" : "done",
+                why = (struct drmq_group_why){ .state = r > 0 ? "dead" : state,
                                                .n_deliveries = dead.n_deliveries,
                                                .n_failures = dead.n_failures,
                                                .member_name = "" };

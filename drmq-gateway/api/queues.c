@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
 /*
- * Work queues: receive, ack, nack and extend. They run on the event loop as libdrmq operations, so a long poll
+ * Work queues: receive, ack, nack, release and extend. They run on the event loop as libdrmq operations, so a long poll
  * occupies no thread.
  */
 
+#include "api/results.h"
+#include "api/sqs-messages.h"
+#include "base/alloc.h"
 #include "base/settings.h"
 #include "base/text/parse.h"
 
@@ -53,16 +56,15 @@ static void on_released(void *userdata) {
 
 /* Returns the messages from @first on to the group, without counting a failure. If that fails, their
  * leases run out. */
-static void release_from(struct http_request *q, size_t first) {
+static void release_from(drmq_client *c, const drmq_operation *received, size_t first) {
         struct drmq_receipt receipts[DRMQ_RECEIPTS_MAX];
         drmq_operation *op;
         size_t n = 0;
 
         while (n < ELEMENTSOF(receipts) &&
-               drmq_operation_message(q->userdata, first + n, receipts + n))
+               drmq_operation_message(received, first + n, receipts + n))
                 n++;
-        if (n > 0 &&
-            drmq_receipts_settle(client_of(q), DRMQ_OUTCOME_RELEASE, receipts, n, 0, &op) >= 0)
+        if (n > 0 && drmq_receipts_settle(c, DRMQ_OUTCOME_RELEASE, receipts, n, 0, &op) >= 0)
                 (void) drmq_operation_set_ready_callback(op, on_released, op);
 }
 
@@ -91,7 +93,30 @@ static int parse_wait(struct http_request *q, usec_t *ret) {
         return 0;
 }
 
-static void on_receive_interrupted(struct http_request *q, _unused_ enum http_wakeup why) {
+/* A receive whose client has gone. It may be about to hold messages, which must not wait for their leases to end. */
+struct abandoned {
+        drmq_client *client; /* the operation has a reference */
+        drmq_operation *op;
+};
+
+static void on_abandoned(void *userdata) {
+        struct abandoned *a = userdata;
+
+        release_from(a->client, a->op, 0);
+        drmq_operation_free(a->op);
+        mem_free(a);
+}
+
+static void on_receive_interrupted(struct http_request *q, enum http_wakeup why) {
+        struct abandoned *a =
+                why == HTTP_CLIENT_GONE && q->userdata ? new (struct abandoned, 1) : NULL;
+
+        if (a) {
+                a->client = client_of(q);
+                a->op = TAKE_PTR(q->userdata);
+                operation_stop_waiting(a->op);
+                (void) drmq_operation_set_ready_callback(a->op, on_abandoned, a);
+        }
         drop_operation(q);
         (void) http_fail(q, 503, "The request was interrupted before it received messages.");
 }
@@ -150,7 +175,7 @@ static void on_received(void *userdata) {
                 n_charged = w.n;
         }
         server_uncharge(q, n_charged); /* the reply charges them again */
-        release_from(q, (size_t) i);
+        release_from(client_of(q), q->userdata, (size_t) i);
         drop_operation(q);
         if (i == 0 && n > 0) {
                 writer_done(&w);
@@ -281,7 +306,7 @@ static void on_settled(void *userdata) {
         (void) http_reply_problem(q, problem);
 }
 
-static int ack(struct http_request *q) {
+static int release(struct http_request *q) {
         drmq_operation *op = NULL;
         struct leases l;
         int r;
@@ -289,7 +314,47 @@ static int ack(struct http_request *q) {
         r = parse_leases(q, "lease leases", &l);
         if (r < 0)
                 return r;
-        r = drmq_receipts_settle(client_of(q), DRMQ_OUTCOME_ACK, l.receipts, l.n, 0, &op);
+        r = drmq_receipts_settle(client_of(q), DRMQ_OUTCOME_RELEASE, l.receipts, l.n, 0, &op);
+        return await_operation(q, r, op, on_settled);
+}
+
+static int
+parse_results(struct http_request *q, const json_t *list, size_t n, struct job_result *ret) {
+        if (json_array_size(list) != n)
+                return http_fail(
+                        q, 400, "\"results\" must be an array with one item for each lease.");
+        for (size_t i = 0; i < n; i++) {
+                const json_t *item = json_array_get(list, i),
+                             *value = json_object_get(item, "value");
+
+                ret[i] = (struct job_result){ .value = json_string_value(value),
+                                              .size = json_string_length(value) };
+                if (!ret[i].value || json_object_size(item) != 2 ||
+                    !json_get_uint(json_object_get(item, "keep_ms"), &ret[i].keep_ms) ||
+                    ret[i].keep_ms == 0)
+                        return http_fail(
+                                q,
+                                400,
+                                "Result %zu must consist of the string \"value\" and a positive \"keep_ms\". No lease was changed.",
+                                i + 1);
+        }
+        return http_check_quota(q, DRMQ_QUOTA_PRODUCE);
+}
+
+static int ack(struct http_request *q) {
+        struct job_result results[DRMQ_RECEIPTS_MAX];
+        drmq_operation *op = NULL;
+        const json_t *list;
+        struct leases l;
+        int r;
+
+        r = parse_leases(q, "lease leases results", &l);
+        if (r < 0)
+                return r;
+        list = json_object_get(q->json, "results");
+        if (list && parse_results(q, list, l.n, results) < 0)
+                return -EINVAL;
+        r = operation_complete(client_of(q), l.receipts, list ? results : NULL, l.n, &op);
         return await_operation(q, r, op, on_settled);
 }
 
@@ -342,6 +407,7 @@ static const struct route routes[] = {
         { "POST", "/consumer-groups/{group}/topics/{topic}/receive", .handle = receive },
         { "POST", "/consumer-groups/{group}/topics/{topic}/ack", .handle = ack },
         { "POST", "/consumer-groups/{group}/topics/{topic}/nack", .handle = nack },
+        { "POST", "/consumer-groups/{group}/topics/{topic}/release", .handle = release },
         { "POST", "/consumer-groups/{group}/topics/{topic}/extend", .handle = extend },
         {},
 };

@@ -23,24 +23,6 @@ static bool equals(const void *p, size_t n, const char *text) {
         return p && n == strlen(text) && memcmp(p, text, n) == 0;
 }
 
-/* Folds the data to lower case in overlapping pieces, so that memmem() can search them. */
-static bool contains(const char *p, size_t n, const char *text) {
-        const size_t n_text = strlen(text);
-        char piece[16 * SCAN_TEXT_MAX];
-
-        for (size_t at = 0; p && at + n_text <= n; at += sizeof(piece) - SCAN_TEXT_MAX) {
-                const size_t size = MIN(n - at, sizeof(piece));
-
-                for (size_t i = 0; i < size; i++)
-                        piece[i] = (char) (p[at + i] >= 'A' && p[at + i] <= 'Z'
-                                                   ? p[at + i] + ('a' - 'A')
-                                                   : p[at + i]);
-                if (memmem(piece, size, text, n_text))
-                        return true;
-        }
-        return false;
-}
-
 /* Also returns about the number of bytes that @m adds to a response. */
 static bool matches(const struct scan_query *q, const drmq_message *m, uint64_t *ret_bytes) {
         const struct scan_filter *f = &q->filter;
@@ -52,7 +34,8 @@ static bool matches(const struct scan_query *q, const drmq_message *m, uint64_t 
 
         *ret_bytes = FIELD_BYTES + n_key + MIN(n_value, q->value_max);
         if ((f->key && !equals(key, n_key, f->key)) ||
-            (f->text && !contains(value, n_value, f->text) && !contains(key, n_key, f->text)))
+            (f->text && !search_finds(f->text, value, n_value) &&
+             !search_finds(f->text, key, n_key)))
                 return false;
         for (size_t i = 0; i < drmq_message_n_headers(m) &&
                            drmq_message_header(m, i, &name, &n_name, &p, &n) >= 0;

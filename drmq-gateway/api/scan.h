@@ -9,15 +9,14 @@
  * therefore reads windows of offsets, which grow while they are sparse and shrink if they are too dense.
  */
 
+#include "base/text/search.h"
 #include "base/time.h"
 #include "drmq.h"
-
-#define SCAN_TEXT_MAX 256u
 
 /* A NULL field matches every message. */
 struct scan_filter {
         const char *key;
-        const char *text; /* in lower case; a part of the key or the value, in either case */
+        const struct search *text; /* a part of the key or the value */
         const char *header, *header_value;
 };
 

@@ -104,6 +104,20 @@ static int read_timing(struct http_request *q, struct drmq_schedule *s) {
         return 0;
 }
 
+static int declare(struct http_request *q, drmq_client *c, const struct drmq_schedule *s) {
+        const int declared = drmq_schedule_declare(c, s);
+        const struct drmq_schedule_info *info;
+        json_t *json;
+        size_t n;
+        const int r = declared < 0 ? declared : drmq_schedules_list(c, s->name, &info, &n);
+
+        if (r < 0)
+                return r;
+        json = schedule_to_json(info);
+        (void) json_object_set_new(json, "changed", json_boolean(declared != DRMQ_DECLARED_SAME));
+        return http_reply_json(q, declared == DRMQ_DECLARED_ADDED ? 201 : 200, json);
+}
+
 static int add_schedule(struct http_request *q, drmq_client *c) {
         static const struct drmq_outgoing defaults = { .partition = DRMQ_PARTITION_ANY,
                                                        .value = "" };
@@ -135,6 +149,8 @@ static int add_schedule(struct http_request *q, drmq_client *c) {
         s.headers = m.outgoing.headers;
         s.n_headers = m.outgoing.n_headers;
         s.priority = m.priority;
+        if (streq(q->method, "PUT"))
+                return declare(q, c, &s);
         r = drmq_schedule_add(c, &s, &next_ms);
         if (r < 0)
                 return r;
@@ -172,14 +188,24 @@ static int remove_schedule(struct http_request *q, drmq_client *c) {
         return http_reply_done(q, drmq_schedule_remove(c, http_param(q, "schedule")));
 }
 
+static int take_over_schedule(struct http_request *q, drmq_client *c) {
+        const char *owner = NULL;
+
+        if (http_json(q, "owner") < 0 || http_json_text(q, "owner", &owner) < 0)
+                return -EINVAL;
+        return http_reply_done(q, drmq_schedule_take_over(c, http_param(q, "schedule"), owner));
+}
+
 static const struct route routes[] = {
         { "GET", "/schedules", .work = list_schedules },
         { "GET", "/schedules/{schedule}", .work = get_schedule },
         { "POST", "/schedules/{schedule}", .work = add_schedule },
+        { "PUT", "/schedules/{schedule}", .work = add_schedule },
         { "DELETE", "/schedules/{schedule}", .work = remove_schedule },
         { "POST", "/schedules/{schedule}/pause", .work = pause_schedule },
         { "POST", "/schedules/{schedule}/resume", .work = resume_schedule },
         { "POST", "/schedules/{schedule}/run", .work = run_schedule },
+        { "POST", "/schedules/{schedule}/take-over", .work = take_over_schedule },
         {},
 };
 

@@ -352,6 +352,10 @@ static void finish_request(struct job *j, bool has_run) {
                         "Earlier requests are still waiting for the brokers. Nothing was done.");
 }
 
+const char *backend_user(const struct backend *b) {
+        return b && b->is_verified && b->credential.kind != CREDENTIAL_ANONYMOUS ? b->name : NULL;
+}
+
 static int submit(struct http_request *q,
                   const struct credential *credential,
                   struct pool *p,
@@ -360,6 +364,7 @@ static int submit(struct http_request *q,
         q->work = work;
         q->job = (struct job){ .run = run_request,
                                .done = finish_request,
+                               .user = backend_user(q->backend),
                                .credential = credential };
         q->is_in_pool = true;
         if (pool_submit(p, &q->job, timeout_usec) >= 0)
@@ -394,6 +399,7 @@ int backend_submit(struct backend *b, struct job *j) {
         if (!b->all || !b->all->pool)
                 return -EBUSY;
         j->credential = &b->credential;
+        j->user = backend_user(b);
         return pool_submit(b->all->pool, j, b->all->gateway->config.timeout_usec);
 }
 

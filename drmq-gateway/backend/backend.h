@@ -56,6 +56,9 @@ int backend_submit_login(struct backend *b, struct job *j);
 /* How long the brokers would now delay a request because of @quota. */
 usec_t backend_throttle(const struct backend *b, enum drmq_quota quota);
 
+/* The name of the user whose share of the gateway it uses, or NULL without a login. */
+const char *backend_user(const struct backend *b);
+
 /* Not for routes that are open to everybody. */
 struct backend *backend_of(const struct http_request *q);
 

@@ -376,7 +376,8 @@ int caller_check_url_token(struct http_request *q) {
                 q,
                 403,
                 "A token in a URL must be limited to one topic. Revoke this token, because URLs get logged, and create one with: drmqctl tokens create USER --%s %s",
-                streq(q->route->method, "GET") ? "read" : "write",
+                streq(q->route->method, "GET") && !strstr(q->route->path, "/ingest") ? "read"
+                                                                                     : "write",
                 q->topic);
 }
 

@@ -34,6 +34,7 @@ struct feed {
         struct live_collector *collector; /* NULL: unused */
         uint8_t digest[CREDENTIAL_DIGEST_BYTES];
         struct credential credential; /* while it has viewers */
+        char user[CREDENTIAL_USER_MAX + 1];
         struct list viewers;
         usec_t used_usec;
 };
@@ -206,6 +207,7 @@ static struct feed *feed_open(const struct backend *b) {
                 return NULL;
         if (memcmp(f->digest, b->digest, sizeof(f->digest)) != 0)
                 f->collector = live_collector_free(f->collector);
+        memcpy(f->user, b->name, sizeof(f->user));
         memcpy(f->digest, b->digest, sizeof(f->digest));
         if (!f->collector &&
             live_collector_new(
@@ -307,6 +309,22 @@ static int accept_viewer(struct http_request *q, drmq_client *c) {
         return http_reply_response(q, MHD_HTTP_SWITCHING_PROTOCOLS, response);
 }
 
+/* A user leaves an eighth of the feeds and viewers to others, however many logins it has. */
+static bool has_used_share(const struct backend *b) {
+        const struct feed *own = feed_find(b);
+        const char *user = backend_user(b);
+        unsigned n_feeds = 0, n_viewers = 0;
+
+        for (struct feed *f = live.feeds; user && f < live.feeds + FEEDS_MAX; f++) {
+                if (!streq(f->user, user))
+                        continue;
+                n_feeds += f != own && !list_is_empty(&f->viewers);
+                LIST_FOREACH(&f->viewers, v, struct viewer, link)
+                        n_viewers++;
+        }
+        return n_feeds >= FEEDS_MAX - FEEDS_MAX / 8 || n_viewers >= VIEWERS_MAX - VIEWERS_MAX / 8;
+}
+
 static int get_live(struct http_request *q) {
         if (!streq(q->method, "GET") ||
             strcasecmp(http_header(q, "Upgrade") ?: "", "websocket") != 0 ||
@@ -320,6 +338,8 @@ static int get_live(struct http_request *q) {
         if (!feed_find(backend_of(q)))
                 return http_fail(
                         q, 503, "The live feed already has its limit of %u logins.", FEEDS_MAX);
+        if (has_used_share(backend_of(q)))
+                return http_fail(q, 503, "This user has too many live feeds open.");
         return backend_probe(q, accept_viewer);
 }
 

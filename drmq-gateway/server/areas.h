@@ -27,6 +27,7 @@
         X(queue_admin) \
         X(group_settings) \
         X(jobs) \
+        X(results) \
         X(consumer_groups) \
         X(schedules) \
         X(mirrors) \

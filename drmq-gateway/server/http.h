@@ -125,6 +125,9 @@ const char *http_query(const struct http_request *q, const char *name);
 /* Rejects query parameters that are not in @names, a list separated by spaces. A name that ends
  * with "*" is a prefix. "_", which defeats caches, and the token of a route that takes one are always allowed. */
 int http_query_allow(struct http_request *q, const char *names);
+/* For a URL to which its user adds parameters of its own. It rejects only what looks like a mistake: a name that is
+ * one letter away from one of @names, or a token. */
+int http_query_tolerate(struct http_request *q, const char *names);
 /* These return 1 if the parameter is present, and 0 without changing *@value if it is absent. */
 int http_query_uint(
         struct http_request *q, const char *name, uint64_t min, uint64_t max, uint64_t *value);

@@ -19,6 +19,7 @@ struct idle_client {
 struct worker {
         struct pool *pool;
         drmq_client *client; /* while it runs a job */
+        const struct job *job;
         pthread_t thread;
         bool is_started;
 };
@@ -94,19 +95,57 @@ return_client(struct pool *p, const struct job *j, drmq_client *c, uint64_t gene
         p->idle[p->n_idle++] = (struct idle_client){ j->credential, c };
 }
 
+static bool have_same_user(const struct job *a, const struct job *b) {
+        return b && a->user && b->user && streq(a->user, b->user);
+}
+
+/* Takes the oldest job of the users with the fewest running. A user leaves an eighth of the threads to others. */
+static struct job *take_job(struct pool *p) {
+        unsigned n_best = p->n_workers - p->n_workers / 8;
+        struct job *best = NULL;
+
+        LIST_FOREACH(&p->queued, j, struct job, link) {
+                unsigned n = 0;
+
+                for (unsigned i = 0; i < p->n_workers; i++)
+                        n += have_same_user(j, p->workers[i].job);
+                if (n < n_best) {
+                        best = j;
+                        n_best = n;
+                }
+                if (n == 0)
+                        break;
+        }
+        if (best)
+                list_remove(&best->link);
+        return best;
+}
+
+/* Whether the user of @j has as many jobs queued as the queue has room left. */
+static bool has_used_share(struct pool *p, const struct job *j) {
+        unsigned n = 0;
+
+        pthread_mutex_lock(&p->lock);
+        LIST_FOREACH(&p->queued, other, struct job, link)
+                n += have_same_user(j, other);
+        pthread_mutex_unlock(&p->lock);
+        return n >= JOBS_MAX - p->n_jobs;
+}
+
 static void *worker_main(void *userdata) {
         struct worker *w = userdata;
         struct pool *p = w->pool;
 
         pthread_mutex_lock(&p->lock);
         while (!p->is_stopping) {
-                struct job *j = list_pop(&p->queued, struct job, link);
+                struct job *j = take_job(p);
                 const uint64_t generation = p->generation;
 
                 if (!j) {
                         pthread_cond_wait(&p->has_work, &p->lock);
                         continue;
                 }
+                w->job = j;
                 w->client = borrow_client(p, j->credential);
                 if (w->client) {
                         pthread_mutex_unlock(&p->lock);
@@ -114,6 +153,7 @@ static void *worker_main(void *userdata) {
                         pthread_mutex_lock(&p->lock);
                         return_client(p, j, TAKE_PTR(w->client), generation);
                 }
+                w->job = NULL;
                 list_append(&p->finished, &j->link);
                 (void) eventfd_write(p->wake_fd, 1);
         }
@@ -222,7 +262,8 @@ void pool_forget(struct pool *p, const struct credential *credential) {
 }
 
 int pool_submit(struct pool *p, struct job *j, usec_t timeout_usec) {
-        if (p->n_jobs >= JOBS_MAX || p->is_stopping)
+        if (p->n_jobs >= JOBS_MAX || p->is_stopping ||
+            (p->n_jobs >= JOBS_MAX / 8 * 7 && has_used_share(p, j)))
                 return -EBUSY;
 
         p->n_jobs++;

@@ -19,6 +19,7 @@ struct job {
         void (*done)(struct job *j, bool has_run);
         /* Valid until pool_forget(). NULL stands for the gateway's own identity. */
         const struct credential *credential;
+        const char *user;     /* it cannot take all threads or the whole queue; NULL: no limit */
         bool discards_client; /* run() may set it */
 
         struct list link;

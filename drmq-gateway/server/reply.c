@@ -9,6 +9,7 @@
 #include "api/denial.h"
 #include "auth/token.h"
 #include "base/alloc.h"
+#include "base/text/text.h"
 
 #include "drmq-gateway/server/server.h"
 
@@ -92,7 +93,7 @@ json_t *http_problem(unsigned status, const char *detail) {
         const char *advice = status == 403 ? strstr(detail, ". Log in with DRMQ_USER") : NULL;
         char text[DETAIL_MAX];
 
-        (void) snprintf(text, sizeof(text), "%s", detail);
+        (void) snprintf(text, sizeof(text), "%s%s", detail, text_invisible_note(detail));
         if (advice) {
                 status = 401;
                 (void) snprintf(text,

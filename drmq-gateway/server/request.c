@@ -4,7 +4,9 @@
 
 #include <inttypes.h>
 
+#include "auth/token.h"
 #include "base/text/format.h"
+#include "base/text/nearest.h"
 #include "base/text/parse.h"
 
 #include "drmq-gateway/server/http.h"
@@ -36,26 +38,39 @@ static bool list_has(const char *list, const char *name) {
         return false;
 }
 
+static bool is_mistake(const char *list, const char *name, const char *value) {
+        while (*list) {
+                const size_t n = strcspn(list, " ");
+                char known[NEAREST_NAME_MAX + 1] = {};
+
+                if (nearest_distance(name, memcpy(known, list, MIN(n, sizeof(known) - 1)), 1) <= 1)
+                        return true;
+                list += n + (list[n] == ' ');
+        }
+        return token_find_secret(name) || (value && token_find_secret(value));
+}
+
 struct query_check {
         const char *allowed, *unknown;
-        bool has_url_token;
+        bool has_url_token, is_tolerant;
 };
 
-static enum MHD_Result check_query(void *userdata,
-                                   _unused_ enum MHD_ValueKind kind,
-                                   const char *name,
-                                   _unused_ const char *value) {
+static enum MHD_Result
+check_query(void *userdata, _unused_ enum MHD_ValueKind kind, const char *name, const char *value) {
         struct query_check *check = userdata;
 
         if (!*name || streq(name, "_") || (check->has_url_token && streq(name, "token")) ||
-            list_has(check->allowed, name))
+            list_has(check->allowed, name) ||
+            (check->is_tolerant && !is_mistake(check->allowed, name, value)))
                 return MHD_YES;
         check->unknown = name;
         return MHD_NO;
 }
 
-int http_query_allow(struct http_request *q, const char *names) {
-        struct query_check check = { .allowed = names, .has_url_token = q->has_url_token };
+static int check_names(struct http_request *q, const char *names, bool is_tolerant) {
+        struct query_check check = { .allowed = names,
+                                     .has_url_token = q->has_url_token,
+                                     .is_tolerant = is_tolerant };
 
         (void) MHD_get_connection_values(q->connection, MHD_GET_ARGUMENT_KIND, check_query, &check);
         if (!check.unknown)
@@ -65,6 +80,14 @@ int http_query_allow(struct http_request *q, const char *names) {
                          "Unknown query parameter \"%.64s\". Known parameters: %s.",
                          check.unknown,
                          *names ? names : "none");
+}
+
+int http_query_allow(struct http_request *q, const char *names) {
+        return check_names(q, names, /* is_tolerant= */ false);
+}
+
+int http_query_tolerate(struct http_request *q, const char *names) {
+        return check_names(q, names, /* is_tolerant= */ true);
 }
 
 static int fail_range(struct http_request *q, const char *name, uint64_t min, uint64_t max) {
@@ -129,8 +152,9 @@ int http_query_time(struct http_request *q, const char *name, int64_t *ms) {
 
         if (!text)
                 return 0;
-        if (parse_int64(text, ms) >= 0 ? *ms == 0 || *ms >= ms_min
-                                       : parse_time_ms(text, now_wall_ms(), ms) >= 0 && *ms >= 0)
+        if (parse_int64(text, ms) >= 0
+                    ? *ms == 0 || *ms >= ms_min
+                    : parse_nearest_time_ms(text, now_wall_ms(), -1, ms) >= 0 && *ms >= 0)
                 return 1;
         return http_fail(
                 q,

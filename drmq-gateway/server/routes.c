@@ -9,6 +9,7 @@
 
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/backend/caller.h"
+#include "drmq-gateway/server/server.h"
 
 #define AREA_ADDRESS(name) &name##_area,
 static const struct area *const areas[] = { AREAS(AREA_ADDRESS) };
@@ -92,6 +93,8 @@ static int call(struct http_request *q, const struct route *route) {
 int routes_run(struct http_request *q) {
         if (caller_check_url_token(q) < 0)
                 return -EPERM;
+        if (!server_admit_user(q))
+                return http_fail(q, 503, "This user has too many connections (--max-connections).");
         if (http_check_quota(q, DRMQ_QUOTA_REQUESTS) < 0)
                 return -EAGAIN;
         return q->route->handle ? q->route->handle(q) : http_work(q, q->route->work);

@@ -49,6 +49,8 @@ struct connection {
         struct server *server;
         usec_t deadline_usec;
         struct http_request *request;
+        char user[CREDENTIAL_USER_MAX + 1]; /* of the last request with a login */
+        bool is_over_share;
 };
 
 /* One instance of libmicrohttpd serves either plain HTTP or HTTPS. */
@@ -436,7 +438,8 @@ static enum MHD_Result send_response(struct http_request *q) {
                 return reject(q, 503, "The gateway is out of memory.");
 
         guard_add_headers(q);
-        if (q->gateway->is_stopping && q->status != MHD_HTTP_SWITCHING_PROTOCOLS)
+        if ((q->gateway->is_stopping || q->peer->is_over_share) &&
+            q->status != MHD_HTTP_SWITCHING_PROTOCOLS)
                 (void) MHD_add_response_header(q->response, "Connection", "close");
         q->gateway->responses[q->status]++;
         if (q->status == MHD_HTTP_SWITCHING_PROTOCOLS)
@@ -490,6 +493,23 @@ static enum MHD_Result on_request(_unused_ void *userdata,
 }
 
 /* ---- Connections ---- */
+
+bool server_admit_user(struct http_request *q) {
+        const struct gateway *g = q->gateway;
+        const uint64_t share = g->config.max_connections - g->config.max_connections / 8;
+        const char *user = backend_user(q->backend);
+        uint64_t n = 0;
+
+        if (!user || streq(q->peer->user, user))
+                return true;
+        if (g->n_connections > share)
+                LIST_FOREACH(&g->server->connections, c, struct connection, link)
+                        n += streq(c->user, user);
+        q->peer->is_over_share = n >= share;
+        if (n < share)
+                memcpy(q->peer->user, user, strlen(user) + 1);
+        return n < share;
+}
 
 static void on_connection(void *userdata,
                           struct MHD_Connection *connection,

@@ -21,6 +21,9 @@ void server_stop(struct server *s);
 /* Makes libmicrohttpd run soon. Call it after MHD_upgrade_action(). */
 void server_kick(struct server *s);
 
+/* Counts the connection for the user of @q. Returns false if the user has too many; the reply then closes it. */
+bool server_admit_user(struct http_request *q);
+
 /* Sends the reply that @q holds. */
 void server_on_reply(struct http_request *q);
 

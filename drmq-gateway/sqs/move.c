@@ -43,6 +43,7 @@ struct record {
 
 struct task {
         struct job job;
+        struct list link;
         struct gateway *gateway;
         struct backend *backend;
         sd_event_source *timer;
@@ -54,7 +55,7 @@ struct task {
         struct record record;
 };
 
-static unsigned n_tasks;
+static struct list tasks = { &tasks, &tasks };
 
 /* ---- Records ---- */
 
@@ -269,7 +270,7 @@ static void step_run(struct job *j, drmq_client *c) {
 static void task_free(struct task *t) {
         sd_event_source_disable_unref(t->timer);
         backend_unref(t->backend);
-        n_tasks--;
+        list_remove(&t->link);
         mem_free(t);
 }
 
@@ -412,8 +413,16 @@ static void on_start_ended(struct http_request *q) {
 }
 
 int sqs_start_move(struct http_request *q) {
+        const char *user = backend_user(backend_of(q));
+        unsigned n_tasks = 0, n_own = 0;
         struct task *t;
 
+        LIST_FOREACH(&tasks, other, struct task, link) {
+                n_tasks++;
+                n_own += user && streq(user, other->backend->name);
+        }
+        if (n_own >= RUNNING_MAX - 1)
+                return http_fail(q, 429, "This user already runs %u move tasks.", n_own);
         if (n_tasks >= RUNNING_MAX)
                 return http_fail(q, 429, "This gateway already runs %u move tasks.", RUNNING_MAX);
         t = new (struct task, 1);
@@ -421,7 +430,7 @@ int sqs_start_move(struct http_request *q) {
                 return http_fail_errno(q, -ENOMEM, NULL);
         *t = (struct task){ .gateway = q->gateway, .backend = backend_of(q), .is_finished = true };
         t->backend->n_refs++;
-        n_tasks++;
+        list_append(&tasks, &t->link);
         q->userdata = t;
         q->on_free = on_start_ended;
         return http_work(q, start);

@@ -6,7 +6,6 @@
 #include <gnutls/crypto.h>
 #include <stdio.h>
 
-#include "api/sqs-messages.h"
 #include "base/alloc.h"
 
 #include "drmq-gateway/backend/backend.h"
@@ -15,6 +14,7 @@
 #include "drmq-gateway/sqs/batch.h"
 #include "drmq-gateway/sqs/message.h"
 #include "drmq-gateway/sqs/queue.h"
+#include "input/id-queue.h"
 
 #define DEDUPLICATION_MS (5u * 60 * 1000)
 
@@ -24,7 +24,8 @@ struct send {
         struct produce_result results[SQS_BATCH_MAX];
         uint8_t priorities[SQS_BATCH_MAX];
         size_t entry_of[SQS_BATCH_MAX], message_of[SQS_BATCH_MAX];
-        bool deduplicates_per_group;
+        char id_texts[SQS_BATCH_MAX][65];
+        const char *ids[SQS_BATCH_MAX];
 
         size_t n_entries;
         struct sqs_entry *entries;
@@ -36,7 +37,9 @@ static void send_free(struct http_request *q) {
 
         for (size_t i = 0; i < s->n_entries; i++)
                 sqs_outgoing_done(s->outgoing + i);
-        drmq_operation_free(s->produce.operation);
+        if (s->produce.queue)
+                id_queue_done(s->produce.queue);
+        mem_free(s->produce.queue);
         mem_free(s->produce.error_text);
         mem_free(s->entries);
         mem_free(s);
@@ -67,46 +70,22 @@ static void reply(struct produce *p) {
 
 /* ---- FIFO queues ---- */
 
-static int start_fifo(struct send *s, drmq_client *c, size_t i) {
-        const struct sqs_outgoing *m = s->outgoing + s->entry_of[i];
-        char text[2 * DRMQ_ID_MAX], id[65];
-        const int n = snprintf(text,
-                               sizeof(text),
-                               "sqs %s %s",
-                               s->deduplicates_per_group ? m->group_id : "",
-                               m->deduplication_id);
+static int send_fifo(struct send *s, const struct sqs_queue *queue) {
+        for (size_t i = 0; i < s->produce.n_messages; i++) {
+                const struct sqs_outgoing *m = s->outgoing + s->entry_of[i];
+                char text[2 * DRMQ_ID_MAX];
+                const int n = snprintf(text,
+                                       sizeof(text),
+                                       "sqs %s %s",
+                                       queue->deduplicates_per_group ? m->group_id : "",
+                                       m->deduplication_id);
 
-        sqs_hash(text, (size_t) n, id);
-        return operation_send_within(
-                c, id, DEDUPLICATION_MS, s->messages + i, &s->produce.operation);
-}
-
-/* Takes the result of one message, and sends the next. A retried request can be overtaken, so only one is in
- * flight, and none follows a failure. */
-static void pump_fifo(void *userdata) {
-        struct send *s = userdata;
-        struct produce *p = &s->produce;
-        drmq_client *c = backend_of(p->request)->client;
-        int r = p->operation ? drmq_operation_wait(p->operation) : 0;
-
-        if (p->operation && r >= 0) {
-                struct produce_result *result = s->results + p->n_stored++;
-
-                result->is_stored = true;
-                result->duplicate = drmq_operation_position(
-                        p->operation, 0, &result->partition, &result->offset);
-                p->operation = drmq_operation_free(p->operation);
+                sqs_hash(text, (size_t) n, s->id_texts[i]);
+                s->ids[i] = s->id_texts[i];
         }
-        if (r >= 0 && p->n_stored < p->n_messages) {
-                r = start_fifo(s, c, p->n_stored);
-                if (r >= 0) {
-                        (void) drmq_operation_set_ready_callback(p->operation, pump_fifo, s);
-                        return;
-                }
-        }
-        if (r < 0)
-                produce_set_error(p, r, drmq_client_error(c));
-        produce_reply(p);
+        s->produce.ids = s->ids;
+        s->produce.id_window_ms = DEDUPLICATION_MS;
+        return produce_with_ids(&s->produce);
 }
 
 static int
@@ -230,11 +209,10 @@ static int send_to(struct http_request *q, const struct sqs_queue *queue) {
                                 size,
                                 SQS_MESSAGE_BYTES_MAX);
 
-        s->deduplicates_per_group = queue->deduplicates_per_group;
         if (s->produce.n_messages == 0)
                 reply(&s->produce);
         else if (queue->is_fifo)
-                pump_fifo(s);
+                return send_fifo(s, queue);
         else
                 sender_submit(backend_of(q)->sender, &s->produce);
         return 0;

@@ -9,6 +9,7 @@
 #include "base/text/parse.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
+#include "drmqctl/suspended.h"
 #include "state/cluster/acls.h"
 
 /* Longer than a node accepts, so that truncated text is rejected. */
@@ -123,6 +124,8 @@ static int change(const struct view *v, char **args, bool adds) {
         r = (adds ? drmq_acl_add : drmq_acl_remove)(v->client, acls, n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot change the ACLs");
+        if (adds == word_is(args[1], "deny"))
+                warn_of_suspended_schedules(v->client, /* owner= */ NULL);
         if (adds && word_is(args[1], "deny"))
                 warn_if_ineffective(v->client, user);
         if (adds && !streq(arg_host, "*"))

@@ -14,6 +14,7 @@
 #include "cli/exit-code.h"
 #include "cli/prompt.h"
 #include "drmqctl/access/acls.h"
+#include "drmqctl/suspended.h"
 #include "drmqctl/view.h"
 
 static bool arg_if_not_exists;
@@ -144,6 +145,8 @@ static int users_role(char **args, size_t n_args, void *userdata) {
                 if (word_is(args[1], role_names[i])) {
                         const int r = drmq_user_set_role(v->client, args[0], (enum drmq_role) i);
 
+                        if (r >= 0)
+                                warn_of_suspended_schedules(v->client, /* owner= */ NULL);
                         return r < 0 ? connect_error(v->client, r, "Cannot change the role")
                                      : EXIT_DONE;
                 }
@@ -163,6 +166,8 @@ static int users_remove(char **args, size_t n_args, void *userdata) {
                         return r;
         }
         r = drmq_user_remove(v->client, args[0]);
+        if (r >= 0)
+                warn_of_suspended_schedules(v->client, /* owner= */ NULL);
         return r < 0 ? connect_error(v->client, r, "Cannot remove the user") : EXIT_DONE;
 }
 
@@ -263,6 +268,8 @@ static int change_rules(const struct view *v, char **args, bool allows) {
         for (size_t i = 0; i < arg_n_rules; i++)
                 arg_rules[i].rights = rights;
         r = (allows ? drmq_acl_allow : drmq_acl_revoke)(v->client, args[0], arg_rules, arg_n_rules);
+        if (r >= 0 && !allows)
+                warn_of_suspended_schedules(v->client, /* owner= */ NULL);
         return r < 0 ? connect_error(v->client, r, "Cannot change the permissions") : EXIT_DONE;
 }
 

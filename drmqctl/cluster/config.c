@@ -12,6 +12,7 @@
 #include "base/time.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
+#include "drmqctl/suspended.h"
 #include "drmqctl/view.h"
 
 /* A node that does not answer so soon is not waited for. */
@@ -192,6 +193,8 @@ static int config_set(char **args, size_t n_args, void *userdata) {
 
         respell_size(args[1]);
         is_restricted = restricts_caller(v->client, args[0], args[1]);
+        if (streq(args[0], "auth.anonymous") && word_is(args[1], "none"))
+                warn_of_suspended_schedules(v->client, "anonymous");
         r = drmq_config_set(v->client, args[0], args[1]);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot set %s", args[0]);

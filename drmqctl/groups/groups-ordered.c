@@ -21,6 +21,7 @@ struct fact {
         bool is_unknown;             /* the lag cannot be determined */
         uint64_t offset, end_offset; /* of an owned partition: its first and its next offset */
         uint64_t lag;                /* of an owned partition: 0 if it has a committed offset */
+        struct drmq_backlog backlog; /* only in the list of backlogs; its strings are invalid */
 };
 
 struct facts {
@@ -168,14 +169,45 @@ static int add_all_members(const struct view *v, struct facts *fs) {
         return r;
 }
 
+void output_due(struct output *o, const struct drmq_backlog *b) {
+        output_number_if_known(o, b->is_known, b->n_due);
+        output_number_if_known(o, b->is_known, b->oldest_due_usec / USEC_PER_SEC * USEC_PER_SEC);
+}
+
+static int add_backlogs(struct facts *fs, const struct drmq_groups_survey *survey) {
+        const struct drmq_backlog *all;
+        size_t n;
+        int r = drmq_groups_survey_backlogs(survey, &all, &n);
+
+        for (size_t i = 0; r >= 0 && i < n; i++)
+                r = facts_add(
+                        fs, all[i].group, all[i].topic, NULL, (struct fact){ .backlog = all[i] });
+        return r;
+}
+
+static void
+output_due_of(struct output *o, const struct facts *backlogs, const struct fact *f, uint64_t lag) {
+        const struct fact key = { .group = f->group, .topic = f->topic };
+        const struct fact *found =
+                backlogs->n > 0
+                        ? bsearch(&key, backlogs->all, backlogs->n, sizeof(key), fact_compare)
+                        : NULL;
+
+        output_due(o,
+                   found ? &found->backlog
+                         : &(struct drmq_backlog){ .is_known = !f->is_unknown && lag == 0 });
+}
+
 int offset_groups_list(const struct view *v,
                        const struct drmq_groups_survey *survey,
                        struct output *o) {
-        _cleanup_(facts_done) struct facts fs = {}, unavailable = {};
+        _cleanup_(facts_done) struct facts fs = {}, unavailable = {}, backlogs = {};
         bool lacks_members;
         int r;
 
         r = add_survey(&fs, &unavailable, survey);
+        if (r >= 0)
+                r = add_backlogs(&backlogs, survey);
         if (r >= 0)
                 r = add_all_members(v, &fs);
         lacks_members = r > 0;
@@ -199,8 +231,10 @@ int offset_groups_list(const struct view *v,
                 else
                         output_none(o);
                 output_number_if_known(o, !fs.all[i].is_unknown, n_left);
-                for (unsigned k = 0; k < 5; k++) /* the other columns are about leases */
+                for (unsigned k = 0; k < 5; k++) /* these columns are about leases */
                         output_none(o);
+                output_due_of(o, &backlogs, fs.all + i, n_left);
+                output_none(o);
         }
         return r < 0 ? r : lacks_members;
 }

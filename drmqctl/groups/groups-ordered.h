@@ -19,3 +19,5 @@ int ordered_group_check_empty(const struct view *v,
                               const char *verb,
                               const char *group,
                               const char *topic);
+/* Adds the cells for the due messages and their age. */
+void output_due(struct output *o, const struct drmq_backlog *b);

@@ -60,10 +60,12 @@ static void sum_add(struct sum *s, const struct drmq_group_info *g) {
 }
 
 static void list_shared(const struct drmq_groups_survey *survey, struct output *o) {
+        const struct drmq_backlog *backlog;
         const struct drmq_group_info *infos = survey->queues;
         const size_t n = survey->n_queues;
-        size_t next;
+        size_t next, n_backlogs;
 
+        (void) drmq_groups_survey_backlogs(survey, &backlog, &n_backlogs);
         for (size_t i = 0; i < n; i = next) {
                 const bool is_known = survey_knows_topic(survey, infos[i].topic);
                 struct sum s = { 0 };
@@ -82,6 +84,11 @@ static void list_shared(const struct drmq_groups_survey *survey, struct output *
                 output_number_if_known(o, is_known, s.n_redelivered);
                 output_number_if_known(o, is_known, s.n_dead);
                 output_number(o, s.why_paused != NULL);
+                while (!streq(backlog->group, infos[i].group) ||
+                       !streq(backlog->topic, infos[i].topic))
+                        backlog++; /* every queue has one, in the same order */
+                output_due(o, backlog);
+                output_number_if_known(o, backlog->is_known, backlog->n_retrying);
         }
 }
 
@@ -97,6 +104,9 @@ static int groups_list(char **args, size_t n_args, void *userdata) {
                 { "REDELIVERED", "redelivered", OUTPUT_NUMBER },
                 { "DEAD", "dead", OUTPUT_NUMBER },
                 { "PAUSED", "paused", OUTPUT_YES_NO },
+                { "DUE", "due", OUTPUT_NUMBER },
+                { "OLDEST", "oldest_due_usec", OUTPUT_DURATION },
+                { NULL, "retrying", OUTPUT_NUMBER },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct drmq_groups_survey *survey;
@@ -477,6 +487,7 @@ static int find_end(const struct view *v,
                     uint64_t offset,
                     struct drmq_group_why *why,
                     struct dead_match *dead) {
+        const bool is_gone = streq(why->state, "gone");
         const int r = dead_letters_find(v->client, names[0], names[1], partition, offset, dead);
 
         *why = (struct drmq_group_why){ .state = "dead",
@@ -485,7 +496,9 @@ static int find_end(const struct view *v,
                                         .member_name = "" };
         if (r != 0)
                 return MIN(r, 0);
-        return find_end_by_sums(v, names, partition, offset, dead->n_seen, &why->state);
+        why->state = "gone";
+        return is_gone ? 0
+                       : find_end_by_sums(v, names, partition, offset, dead->n_seen, &why->state);
 }
 
 /* Only a listing reads the batch, so only it can tell a job from a marker or an aborted message. If the listing
@@ -612,7 +625,7 @@ static int groups_why(char **args, size_t n_args, void *userdata) {
         } else if (r < 0)
                 return connect_error(
                         v->client, r, "Cannot get the state of the message in group %s", args[0]);
-        else if (streq(why.state, "done")) {
+        else if (streq(why.state, "done") || streq(why.state, "gone")) {
                 r = find_end(v, args, partition, offset, &why, &dead);
                 if (r < 0)
                         return r;

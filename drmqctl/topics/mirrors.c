@@ -3,6 +3,7 @@
 #include <fnmatch.h>
 
 #include "base/alloc.h"
+#include "base/text/job-result.h"
 #include "base/logging.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
@@ -118,7 +119,8 @@ static int select_topics(drmq_client *client, char **args, size_t n_args, struct
                                             : names_add(ret, args[i]);
         for (size_t i = 0; r >= 0 && i < n; i++) {
                 char group[TOPIC_NAME_MAX + 1];
-                const char *origin = dead_letter_split(all[i].topic, group);
+                const char *origin =
+                        dead_letter_split(all[i].topic, group) ?: result_topic_origin(all[i].topic);
 
                 if (origin && names_have(ret, origin) && !streq(all[i].state, "promoted"))
                         r = names_add(ret, all[i].topic);

@@ -13,7 +13,8 @@
 #include "drmqctl/view.h"
 #include "state/topics/schedules.h"
 
-static bool arg_if_not_exists, arg_has_partition;
+static bool arg_if_not_exists, arg_or_alter, arg_has_partition, arg_has_priority, arg_has_value;
+static const char *arg_owner;
 static uint32_t arg_partition;
 
 #define HEADER_NAME_MAX 255u
@@ -62,6 +63,7 @@ static int parse_option(const struct options *o, int id, const char *value) {
                 arg_schedule.key_size = strlen(value);
                 return 0;
         default:
+                arg_has_value = true;
                 arg_schedule.value = value;
                 arg_schedule.value_size = strlen(value);
                 return 0;
@@ -100,7 +102,7 @@ static const char *find_difference(const struct drmq_schedule *old,
         if (!streq(old->cron ?: "", wanted->cron ?: "") ||
             old->every_usec / USEC_PER_MSEC != wanted->every_usec / USEC_PER_MSEC)
                 return "cron expression or interval";
-        if (!streq(old->zone ?: "UTC", wanted->zone ?: "UTC"))
+        if (strcasecmp(old->zone ?: "UTC", wanted->zone ?: "UTC") != 0)
                 return "zone";
         if (old->priority != wanted->priority)
                 return "priority";
@@ -131,7 +133,7 @@ static int check_existing(const struct view *v, int64_t *ret_next_ms) {
         if (difference)
                 return log_error_errno(
                         -EEXIST,
-                        "Schedule %s already exists with a different %s. To change it, remove it and add it again",
+                        "Schedule %s already exists with a different %s. To change it, use --or-alter",
                         arg_schedule.name,
                         difference);
         if (info->problem)
@@ -143,12 +145,46 @@ static int check_existing(const struct view *v, int64_t *ret_next_ms) {
         return 0;
 }
 
-static int schedules_add(char **args, _unused_ size_t n_args, void *userdata) {
+static int show_next(const struct view *v, const char *name, int64_t next_ms) {
         static const struct output_column columns[] = {
                 { "SCHEDULE", "name", OUTPUT_TEXT },
                 { "NEXT", "next", OUTPUT_TIME },
         };
         _cleanup_(output_freep) struct output *o = NULL;
+
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+        output_text(o, name);
+        output_time(o, next_ms);
+        return view_show(v, o);
+}
+
+/* After a change, warns if the schedule does not fire. Return: enum drmq_schedule_state; negative errno, logged. */
+static int check_state(const struct view *v, const char *name, int64_t *ret_next_ms) {
+        const struct drmq_schedule_info *info;
+        size_t n;
+        const int r = drmq_schedules_list(v->client, name, &info, &n);
+
+        if (r < 0)
+                return connect_error(
+                        v->client, r, "The change is stored, but the schedule cannot be read");
+        if (info->state != DRMQ_SCHEDULE_ACTIVE)
+                log_warning("Schedule %s is %s: %s",
+                            name,
+                            schedule_state_name(info->state),
+                            info->problem ?: "continue it with drmqctl schedules resume");
+        *ret_next_ms = info->next_ms;
+        return (int) info->state;
+}
+
+static int show_changed(const struct view *v, const char *name) {
+        int64_t next_ms = 0;
+        const int r = check_state(v, name, &next_ms);
+
+        return r < 0 ? r : show_next(v, name, next_ms);
+}
+
+static int schedules_add(char **args, _unused_ size_t n_args, void *userdata) {
         const struct view *v = userdata;
         int64_t next_ms = 0;
         int r;
@@ -157,22 +193,81 @@ static int schedules_add(char **args, _unused_ size_t n_args, void *userdata) {
                 log_error("schedules add needs either --cron or --every");
                 return EXIT_USAGE;
         }
+        if (arg_or_alter && arg_if_not_exists) {
+                log_error("--or-alter and --if-not-exists cannot be used together");
+                return EXIT_USAGE;
+        }
         arg_schedule.name = args[0];
         arg_schedule.topic = args[1];
         arg_schedule.partition = arg_has_partition ? arg_partition : DRMQ_PARTITION_ANY;
+        if (arg_or_alter) {
+                r = drmq_schedule_declare(v->client, &arg_schedule);
+                return r < 0 ? fail(v, r, "add") : show_changed(v, args[0]);
+        }
         r = drmq_schedule_add(v->client, &arg_schedule, &next_ms);
-        if (r == -EEXIST && arg_if_not_exists) {
-                r = check_existing(v, &next_ms);
-                if (r < 0)
-                        return r;
-        } else if (r < 0)
-                return fail(v, r, "add");
+        if (r == -EEXIST && arg_if_not_exists)
+                return check_existing(v, &next_ms) ?: show_next(v, args[0], next_ms);
+        return r < 0 ? fail(v, r, "add") : show_next(v, args[0], next_ms);
+}
 
-        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
-                return log_oom();
-        output_text(o, args[0]);
-        output_time(o, next_ms);
-        return view_show(v, o);
+/* Takes from @old what no option has set. */
+static void complete_schedule(struct drmq_schedule *s, const struct drmq_schedule *old) {
+        if (!s->cron && s->every_usec == 0) {
+                s->cron = old->cron;
+                s->every_usec = old->every_usec;
+        }
+        if (s->cron && !s->zone)
+                s->zone = old->zone;
+        if (!s->key) {
+                s->key = old->key;
+                s->key_size = old->key_size;
+        }
+        if (!arg_has_value) {
+                s->value = old->value;
+                s->value_size = old->value_size;
+        }
+        if (s->n_headers == 0) {
+                s->headers = old->headers;
+                s->n_headers = old->n_headers;
+        }
+        if (!arg_has_priority)
+                s->priority = old->priority;
+}
+
+static int schedules_alter(char **args, size_t n_args, void *userdata) {
+        struct drmq_schedule s = arg_schedule;
+        const struct drmq_schedule_info *old;
+        const struct view *v = userdata;
+        size_t n;
+        int r = drmq_schedules_list(v->client, args[0], &old, &n);
+
+        if (r < 0)
+                return fail(v, r, "alter");
+        if (old->is_message_hidden)
+                return log_error_errno(
+                        -EPERM,
+                        "Schedule %s belongs to %s. Altering it needs the read, write and manage rights on topic %s",
+                        args[0],
+                        old->owner,
+                        old->schedule.topic);
+        s.name = args[0];
+        s.topic = n_args > 1 ? args[1] : old->schedule.topic;
+        s.partition = arg_has_partition ? arg_partition : DRMQ_PARTITION_ANY;
+        complete_schedule(&s, &old->schedule);
+        r = drmq_schedule_alter(v->client, &s);
+        return r < 0 ? fail(v, r, "alter") : show_changed(v, args[0]);
+}
+
+static int schedules_take_over(char **args, _unused_ size_t n_args, void *userdata) {
+        const struct view *v = userdata;
+        const int r = drmq_schedule_take_over(v->client, args[0], arg_owner);
+
+        return r < 0 ? fail(v, r, "take over") : show_changed(v, args[0]);
+}
+
+static int parse_owner(const struct options *o, _unused_ int key, const char *value) {
+        arg_owner = value;
+        return value[0] ? 0 : options_error(o, "Option --owner: the name is empty");
 }
 
 /* Fills two cells: the bytes as text, or else in base64. Return: 0; -ENOMEM. */
@@ -289,14 +384,29 @@ static int schedules_pause(char **args, _unused_ size_t n_args, void *userdata) 
 }
 
 static int schedules_resume(char **args, _unused_ size_t n_args, void *userdata) {
-        return change(userdata, args[0], drmq_schedule_resume, "resume");
+        int r = change(userdata, args[0], drmq_schedule_resume, "resume");
+        int64_t next_ms;
+
+        if (r != EXIT_DONE)
+                return r;
+        r = check_state(userdata, args[0], &next_ms);
+        return r < 0 ? r : r == DRMQ_SCHEDULE_ACTIVE ? EXIT_DONE : EXIT_PARTLY;
 }
 
 static int schedules_remove(char **args, _unused_ size_t n_args, void *userdata) {
         return change(userdata, args[0], drmq_schedule_remove, "remove");
 }
 
+static const struct verb_option take_over_options[] = {
+        { "owner", "USER", "the new owner (default: the caller)", .parse = parse_owner },
+        {},
+};
+
+/* "schedules alter" takes the options after these first ones. */
+#define OPTIONS_OF_ADD 2
 static const struct verb_option schedule_options[] = {
+        { "if-not-exists", NULL, "allow a repeat", .flag = &arg_if_not_exists },
+        { "or-alter", NULL, "change the schedule in place if it exists", .flag = &arg_or_alter },
         { "cron",
           "EXPRESSION",
           "fire at these times, such as '0 3 * * *'",
@@ -318,6 +428,7 @@ static const struct verb_option schedule_options[] = {
         { "priority",
           "N",
           "priority from 0 (default) to 3",
+          .flag = &arg_has_priority,
           .u32 = &arg_schedule.priority,
           .max = SCHEDULE_PRIORITY_MAX },
         { "partition",
@@ -326,7 +437,6 @@ static const struct verb_option schedule_options[] = {
           .flag = &arg_has_partition,
           .u32 = &arg_partition,
           .max = VIEW_PARTITIONS_MAX - 1 },
-        { "if-not-exists", NULL, "allow a repeat", .flag = &arg_if_not_exists },
         {},
 };
 
@@ -345,6 +455,21 @@ const struct verb schedules_verbs[] = {
           .details =
                   "Either --cron or --every is required. The fields of --cron are minute, hour, day of month, month and day of week: '0 3 * * *' is 03:00 every day.",
           .options = schedule_options },
+        { "schedules alter",
+          "NAME [TOPIC]",
+          "change a schedule in place",
+          schedules_alter,
+          .example = "schedules alter ping --every 10s",
+          .details = "Parts that are not given keep their values. --header replaces all headers.",
+          .options = schedule_options + OPTIONS_OF_ADD,
+          .completes = "SCHEDULE" },
+        { "schedules take-over",
+          "NAME",
+          "give a schedule another owner",
+          schedules_take_over,
+          .example = "schedules take-over nightly",
+          .options = take_over_options,
+          .completes = "SCHEDULE" },
         { "schedules pause",
           "NAME",
           "stop a schedule until it is resumed",

@@ -48,14 +48,18 @@
 #include "drmqd/core/report/quorum.h"
 #include "drmqd/core/report/watch.h"
 #include "drmqd/core/service/enforcer.h"
+#include "drmqd/core/service/fetch-session.h"
 #include "drmqd/core/service/mirrors/mirrors.h"
 #include "drmqd/core/service/groups/ordered.h"
 #include "drmqd/core/service/produce-open.h"
 #include "drmqd/core/service/schedules/scheduler.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/transactions/transactions.h"
+#include "log/journal/journal.h"
 #include "log/recovery.h"
 
+/* With no more shards than this, a survey costs less than the timer that would defer it. */
+#define SURVEY_SHARDS_FEW 4u
 /* Answers that a client does not take at a stop are given up after this. */
 #define GOODBYE_USEC (2 * USEC_PER_SEC)
 /* A disk that is full never takes what is in flight; what it has not taken by then was never
@@ -76,6 +80,8 @@ void broker_config_init(struct broker_config *c) {
                 .segment_bytes = SEGMENT_BYTES_DEFAULT,
                 .checkpoint_bytes = CHECKPOINT_BYTES_DEFAULT,
                 .sync_usec = 0,
+                .journal_bytes = JOURNAL_BYTES_DEFAULT,
+                .journal_start_writes = JOURNAL_START_WRITES_DEFAULT,
                 .reserve_bytes = RESERVE_BYTES_DEFAULT,
                 .request_budget_bytes = REQUEST_BUDGET_BYTES_DEFAULT,
                 .fetch_budget_bytes = FETCH_BUDGET_BYTES_DEFAULT,
@@ -238,6 +244,8 @@ static void broker_advance_stop(struct broker *b) {
                 for (size_t i = 0; i < b->n_shards; i++)
                         if (!shard_is_synced(b->shards[i]))
                                 return;
+                if (!journal_close(b->journal))
+                        return;
 
                 broker_say_goodbye(b);
         }
@@ -290,7 +298,39 @@ static bool broker_resume_conns(struct broker *b) {
         return has_resumed;
 }
 
+/* A survey checks every shard for background work and for changes to report. With many shards, the events
+ * of one turn of the loop share a survey, unless the metadata or the role of a replica has changed. */
+static bool survey_is_due(struct broker *b) {
+        if (b->n_shards <= SURVEY_SHARDS_FEW || b->stage != BROKER_SERVING)
+                return true;
+        if (!b->must_survey && b->surveyed_index == broker_metadata_state(b)->index)
+                return !heap_node_is_linked(&b->survey_timer.node) &&
+                       io_timer_set(b->io, &b->survey_timer, 0) < 0;
+
+        b->must_survey = false;
+        b->surveyed_index = broker_metadata_state(b)->index;
+        return true;
+}
+
+static void on_survey_timer(_unused_ struct io_timer *t, void *userdata) {
+        struct broker *b = userdata;
+
+        b->must_survey = true;
+        broker_settle(b);
+}
+
+static void schedule_background_work(struct broker *b) {
+        for (size_t i = 0; i < b->n_shards; i++)
+                enforcer_settle(b->shards[i]->enforcer);
+        for (size_t i = 0; i < b->n_shards; i++)
+                settings_sync_settle(b->shards[i]->settings);
+        for (size_t i = 0; i < b->n_shards; i++)
+                tiering_settle(b->shards[i]->tiering);
+        transaction_service_settle(b->transactions);
+}
+
 static void on_settle(struct broker *b) {
+        const bool surveys = survey_is_due(b);
         struct conn *c;
 
         if (b->stage == BROKER_FAILED)
@@ -298,7 +338,8 @@ static void on_settle(struct broker *b) {
 
         topics_settle(b);
         mirror_reports_settle(b);
-        watch_settle(b);
+        if (surveys)
+                watch_settle(b);
         history_settle(b);
         /* Before the answers go out: they are among them. */
         if (b->stage == BROKER_DRAINING && !b->has_handed_over && broker_hand_over(b))
@@ -314,22 +355,20 @@ static void on_settle(struct broker *b) {
                 classic_settle(b->classic);
                 for (size_t i = 0; i < b->n_shards; i++) {
                         scheduler_settle(b->shards[i]->scheduler);
+                        if (surveys)
+                                coordinator_follow_window(b->shards[i]->coordinator);
                         coordinator_settle(b->shards[i]->coordinator);
                 }
                 peering_settle(b);
                 /* What was freed makes room: once more, as long as somebody has it. */
         } while (broker_resume_conns(b) || !list_is_empty(&b->dirty_conns));
 
-        for (size_t i = 0; i < b->n_shards; i++)
-                enforcer_settle(b->shards[i]->enforcer);
-        for (size_t i = 0; i < b->n_shards; i++)
-                settings_sync_settle(b->shards[i]->settings);
-        for (size_t i = 0; i < b->n_shards; i++)
-                tiering_settle(b->shards[i]->tiering);
-        transaction_service_settle(b->transactions);
+        if (surveys)
+                schedule_background_work(b);
         if (b->stage >= BROKER_DRAINING)
                 broker_advance_stop(b);
-        quorum_settle(b);
+        if (surveys)
+                quorum_settle(b);
         if (b->events->on_event_done)
                 b->events->on_event_done(b->userdata);
 }
@@ -342,6 +381,7 @@ static void on_shard_groups(void *userdata, struct shard *s) {
 static void on_shard_ready(void *userdata, struct shard *s) {
         struct broker *b = userdata;
 
+        b->must_survey = true;
         coordinator_on_leader(s->coordinator, shard_is_writable(s));
         if (b->stage == BROKER_SERVING)
                 (void) topics_reconcile(b); /* what the leader before did not finish */
@@ -394,6 +434,7 @@ static void on_shard_rolled(void *userdata, struct shard *s, uint64_t last_index
 static void on_shard_changed(void *userdata, struct shard *s, unsigned changes) {
         struct broker *b = userdata;
 
+        b->must_survey = true;
         if (!shard_is_writable(s) && s->coordinator)
                 coordinator_on_leader(s->coordinator, /* is_leader= */ false);
         cluster_on_shard_changed(b, s, changes);
@@ -489,9 +530,30 @@ static struct retention_limits broker_retention(const struct broker_config *conf
         };
 }
 
+static bool journal_is_allowed(void *userdata) {
+        const struct broker *b = userdata;
+
+        return b->stage == BROKER_SERVING &&
+               broker_cluster(b)->feature_level >= FEATURE_LEVEL_JOURNAL;
+}
+
+static const struct journal_events journal_events = {
+        .is_allowed = journal_is_allowed,
+        .on_closed = on_shard_event_done,
+};
+
 /* What shards have in common. */
 static void broker_shard_config(struct broker *b, const struct broker_config *config) {
+        journal_configure(b->journal,
+                          &(struct journal_config){
+                                  .ring_bytes = config->journal_bytes,
+                                  .start_writes = config->journal_start_writes,
+                                  .reserve_bytes = config->reserve_bytes,
+                                  .erase_usec = config->clean_within_usec / 2,
+                                  .is_cached = config->direct_mode == DIRECT_NEVER,
+                          });
         b->shard_config = (struct shard_config){
+                .journal = b->journal,
                 .node_id = datadir_identity(b->datadir)->node_id,
                 .incarnation = identity_incarnation(datadir_identity(b->datadir)),
                 .is_alone_by_default = !b->has_peers,
@@ -550,6 +612,7 @@ static int broker_open_shard(struct broker *b,
         if (number == SHARD_METADATA) {
                 config.segment_bytes = SEGMENT_BYTES_METADATA;
                 config.sync_usec = 0;
+                config.journal = NULL; /* metadata stays readable without the journal */
                 config.retention = (struct retention_limits){ 0 };
         }
         config.recovered = TAKE_PTR(found);
@@ -674,6 +737,8 @@ static int broker_open(struct broker *b, const struct broker_config *config, cha
 
         r = datadir_open(
                 b->io, config->data_dir, config->node_id, b->tracer, &b->datadir, reterr_what);
+        if (r >= 0)
+                r = journal_new(b->io, b->datadir, &journal_events, b, &b->journal);
         if (r >= 0)
                 r = peering_open(b, config, reterr_what);
         if (r < 0)
@@ -809,6 +874,7 @@ int broker_new(struct io *io,
         b->protocols = protocols;
         b->pid = config->pid;
         b->started_usec = config->started_usec;
+        b->survey_timer = (struct io_timer){ .on_timer = on_survey_timer, .userdata = b };
         b->stop_timer = (struct io_timer){ .on_timer = broker_on_stop_timer, .userdata = b };
         list_init(&b->conns);
         share_sessions_init(&b->share_sessions);
@@ -817,6 +883,7 @@ int broker_new(struct io *io,
         list_init(&b->paused_conns);
         list_init(&b->paused_small_conns);
         list_init(&b->all_fetches);
+        fetch_sessions_init(b);
         list_init(&b->waiting_fetches);
         list_init(&b->waiting_jobs);
         list_init(&b->all_queries);
@@ -964,6 +1031,8 @@ struct broker *broker_free(struct broker *b) {
         b->transactions = transaction_service_free(b->transactions);
         b->ordered = ordered_coordinator_free(b->ordered);
         b->mirror_reports = mirror_reports_free(b->mirror_reports);
+        io_timer_cancel(b->io, &b->survey_timer);
+        b->journal = journal_free(b->journal);
         b->datadir = datadir_free(b->datadir);
         watch_done(b);
         b->history = history_free(b->history);

@@ -11,6 +11,7 @@
 #include <systemd/sd-event.h>
 
 #include "client/call.h"
+#include "client/id-batcher.h"
 #include "drmq.h"
 #include "loop/io-loop.h"
 #include "proto/table.h"
@@ -46,6 +47,7 @@ struct drmq_client {
         unsigned n_refs; /* the caller's, and one of each producer and consumer */
         struct list producers, consumers, members;
         struct list operations;
+        struct id_batcher id_batcher;
         bool is_nonblocking;
         /* The caller's loop, where it is attached to one: its sources for our loop's descriptor and
          * deadline. */

@@ -241,6 +241,7 @@ static int client_new(struct client_shared *s, const drmq_client *from, drmq_cli
         list_init(&c->consumers);
         list_init(&c->members);
         list_init(&c->operations);
+        id_batcher_init(&c->id_batcher);
         c->timeout_usec = from ? from->timeout_usec : CLIENT_TIMEOUT_USEC;
         r = roster_new(c->io, s->addresses, s->n_addresses, &c->roster);
         if (r >= 0) {

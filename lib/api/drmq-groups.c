@@ -119,6 +119,78 @@ static int places_of_sharer(drmq_client *c, const struct sharer *s, struct place
         return 0;
 }
 
+/* ---- Backlogs ---- */
+
+struct backlogs {
+        struct drmq_backlog *all; /* grow(): mem_free() */
+        size_t n, n_allocated;
+};
+
+/* Does nothing if @bs or @place is NULL. */
+static int backlogs_add(drmq_client *c,
+                        struct backlogs *bs,
+                        const struct place *place,
+                        struct drmq_backlog b) {
+        if (!bs || !place)
+                return 0;
+        b.group = client_keep_string(c, b.group);
+        b.topic = place->topic;
+        if (!b.group || !grow(bs->all, bs->n_allocated, bs->n + 1))
+                return client_no_memory(c);
+        bs->all[bs->n++] = b;
+        return 0;
+}
+
+static struct drmq_backlog backlog_of_queue(const Drmq__Proto__GroupStatus *m, bool is_known) {
+        const uint64_t n_left = m->end_offset - m->first_offset - m->n_done - m->n_gone;
+
+        return (struct drmq_backlog){
+                .group = m->group,
+                .n_due = n_left -
+                         MIN(n_left, m->n_leased + m->n_delayed + m->n_dying + m->n_unstable),
+                .n_retrying = m->n_retrying,
+                .oldest_due_usec = m->oldest_due_ms * USEC_PER_MSEC,
+                .is_known = is_known,
+        };
+}
+
+static struct drmq_backlog backlog_of_position(const Drmq__Proto__GroupPosition *m, bool is_known) {
+        return (struct drmq_backlog){
+                .group = m->group,
+                .n_due = m->end_offset - MIN(m->offset + m->n_gone, m->end_offset),
+                .oldest_due_usec = m->oldest_due_ms * USEC_PER_MSEC,
+                .is_known = is_known,
+        };
+}
+
+static int backlog_compare(const void *a, const void *b) {
+        const struct drmq_backlog *x = a, *y = b;
+
+        return strcmp(x->group, y->group) ?: strcmp(x->topic, y->topic);
+}
+
+/* Adds up the partitions of each group and topic into @sums, and returns the number of sums. */
+static size_t backlogs_sum(struct backlogs *bs, struct drmq_backlog *sums) {
+        size_t n = 0;
+
+        if (bs->n > 0)
+                qsort(bs->all, bs->n, sizeof(*bs->all), backlog_compare);
+        for (size_t i = 0; i < bs->n; i++) {
+                const struct drmq_backlog *b = bs->all + i;
+                struct drmq_backlog *sum = n > 0 ? sums + n - 1 : NULL;
+
+                if (!sum || backlog_compare(sum, b) != 0) {
+                        sums[n++] = *b;
+                        continue;
+                }
+                sum->n_due += b->n_due;
+                sum->n_retrying += b->n_retrying;
+                sum->oldest_due_usec = MAX(sum->oldest_due_usec, b->oldest_due_usec);
+                sum->is_known = sum->is_known && b->is_known;
+        }
+        return n;
+}
+
 /* ---- Status ---- */
 
 struct groups {
@@ -127,6 +199,7 @@ struct groups {
         struct drmq_group_info *infos; /* grow(): mem_free() */
         size_t n, n_allocated;
         uint64_t next_group_id, next_member;
+        struct backlogs *backlogs; /* optional */
 };
 
 /* Behind those that are known from the answer before. */
@@ -223,6 +296,11 @@ static int on_groups(int r, const ProtobufCMessage *answer, void *userdata) {
 
         for (size_t i = 0; i < m->n_group; i++) {
                 r = take_group(gs, m->group[i]);
+                if (r >= 0)
+                        r = backlogs_add(gs->client,
+                                         gs->backlogs,
+                                         places_find(gs->places, m->group[i]->partition_id),
+                                         backlog_of_queue(m->group[i], m->has_ages));
                 if (r < 0)
                         return r;
         }
@@ -238,6 +316,7 @@ static int ask_shard(struct groups *gs, uint64_t shard, const char *group, bool 
         m.shard = shard;
         m.group = (char *) (group ?: "");
         m.members = with_members;
+        m.ages = gs->backlogs != NULL;
         gs->next_group_id = gs->next_member = 0;
         do {
                 m.from_group_id = gs->next_group_id;
@@ -494,7 +573,8 @@ struct positions {
         struct position *all; /* grow(): mem_free() */
         size_t n, n_allocated;
         uint64_t next_partition_id;
-        char *next_group; /* mem_free() */
+        char *next_group;          /* mem_free() */
+        struct backlogs *backlogs; /* optional */
 };
 
 static int on_positions(int r, const ProtobufCMessage *answer, void *userdata) {
@@ -514,10 +594,16 @@ static int on_positions(int r, const ProtobufCMessage *answer, void *userdata) {
         for (size_t i = 0; i < m->n_position; i++) {
                 const Drmq__Proto__GroupPosition *p = m->position[i];
                 const struct place *place = places_find(ps->places, p->partition_id);
+                const struct drmq_backlog backlog = backlog_of_position(p, m->has_ages);
                 struct drmq_group_position *info = &ps->all[ps->n].info;
 
                 if (!place)
                         continue; /* its topic is new, or just gone */
+                r = backlogs_add(ps->client, ps->backlogs, place, backlog);
+                if (r < 0)
+                        return r;
+                if (p->is_uncommitted)
+                        continue;
                 *info = (struct drmq_group_position){
                         .group = client_keep_string(ps->client, p->group),
                         .topic = place->topic,
@@ -527,7 +613,7 @@ static int on_positions(int r, const ProtobufCMessage *answer, void *userdata) {
                 };
                 if (!info->group)
                         return client_no_memory(ps->client);
-                ps->all[ps->n].lag = p->end_offset - MIN(p->offset + p->n_gone, p->end_offset);
+                ps->all[ps->n].lag = backlog.n_due;
                 ps->all[ps->n++].place = place;
         }
         mem_free(ps->next_group);
@@ -544,6 +630,7 @@ static int ask_shard_positions(struct positions *ps, uint64_t shard, const char 
         m.shard = shard;
         m.group = (char *) (group ?: "");
         m.positions = true;
+        m.ages = ps->backlogs != NULL;
         ps->next_partition_id = 0;
         ps->next_group = mem_free(ps->next_group);
         do {
@@ -626,6 +713,7 @@ struct survey {
         struct places places;
         struct groups queues;
         struct positions positions;
+        struct backlogs backlogs;
         uint64_t *unavailable; /* kept by the client */
         size_t n_unavailable;
 };
@@ -633,6 +721,7 @@ struct survey {
 static void survey_done(struct survey *s) {
         places_done(&s->places);
         mem_free(s->queues.infos);
+        mem_free(s->backlogs.all);
         mem_free(s->positions.all);
         mem_free(s->positions.next_group);
 }
@@ -641,6 +730,7 @@ static int survey_ask(drmq_client *c, struct survey *s, const char *group, usec_
         const usec_t timeout_usec = c->timeout_usec;
         int r = 0;
 
+        s->queues.backlogs = s->positions.backlogs = &s->backlogs;
         s->unavailable = client_keep(c, (s->places.n_shards + 1) * sizeof(uint64_t));
         if (!s->unavailable)
                 return client_no_memory(c);
@@ -690,9 +780,16 @@ static size_t survey_find_topics(const struct survey *s, const char **topics) {
         return n_unique;
 }
 
+struct kept_survey {
+        struct drmq_groups_survey survey;
+        size_t n_backlogs;
+        struct drmq_backlog backlogs[];
+};
+
 static int survey_keep(drmq_client *c, struct survey *s, const struct drmq_groups_survey **ret) {
         const size_t n_queues = s->queues.n, n_positions = s->positions.n;
-        struct drmq_groups_survey *result = client_keep(c, sizeof(*result));
+        struct kept_survey *result =
+                client_keep(c, sizeof(*result) + s->backlogs.n * sizeof(struct drmq_backlog));
         struct drmq_group_info *queues = client_keep(c, (n_queues + 1) * sizeof(*queues));
         struct drmq_group_position *positions =
                 client_keep(c, (n_positions + 1) * sizeof(*positions));
@@ -711,7 +808,7 @@ static int survey_keep(drmq_client *c, struct survey *s, const struct drmq_group
                 positions[i] = s->positions.all[i].info;
                 lags[i] = s->positions.all[i].lag;
         }
-        *result = (struct drmq_groups_survey){
+        result->survey = (struct drmq_groups_survey){
                 .queues = queues,
                 .n_queues = n_queues,
                 .positions = positions,
@@ -722,7 +819,26 @@ static int survey_keep(drmq_client *c, struct survey *s, const struct drmq_group
                 .unavailable_topics = topics,
                 .n_unavailable_topics = survey_find_topics(s, topics),
         };
-        *ret = result;
+        result->n_backlogs = backlogs_sum(&s->backlogs, result->backlogs);
+        for (struct drmq_backlog *b = result->backlogs; b < result->backlogs + result->n_backlogs;
+             b++)
+                if (bsearch((const void *) &b->topic,
+                            (const void *) topics,
+                            result->survey.n_unavailable_topics,
+                            sizeof(*topics),
+                            name_compare))
+                        b->is_known = false;
+        *ret = &result->survey;
+        return 0;
+}
+
+_public_ int drmq_groups_survey_backlogs(const struct drmq_groups_survey *survey,
+                                         const struct drmq_backlog **ret,
+                                         size_t *ret_n) {
+        assert_return(survey && ret && ret_n, -EINVAL);
+
+        *ret = CONTAINER_OF(survey, struct kept_survey, survey)->backlogs;
+        *ret_n = CONTAINER_OF(survey, struct kept_survey, survey)->n_backlogs;
         return 0;
 }
 

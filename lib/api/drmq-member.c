@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "api/api.h"
+#include "api/results.h"
 #include "base/text/plural.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
@@ -794,6 +795,30 @@ _public_ int drmq_member_ack_with(drmq_member *m,
         is_nonblocking = m->client->is_nonblocking;
         m->client->is_nonblocking = false; /* for this call */
         r = member_send_with(m, &run, messages, n_messages);
+        m->client->is_nonblocking = is_nonblocking;
+        sharer_on_settled(m->sharer, &run, r);
+        return r;
+}
+
+int member_complete(drmq_member *m,
+                    const struct drmq_lease *lease,
+                    const struct job_result *result) {
+        const bool is_nonblocking = m->client->is_nonblocking;
+        const struct sharer_run run = lease_run(lease);
+        struct drmq_receipt receipt = { .lease = *lease };
+        drmq_operation *op = NULL;
+        uint32_t number;
+        int r;
+
+        if (sharer_place(m->sharer, lease->partition_id, &number, &receipt.shard) < 0)
+                return -ESTALE;
+        m->client->is_nonblocking = false; /* for this call */
+        r = operation_complete(m->client, &receipt, result, 1, &op);
+        if (r >= 0)
+                r = drmq_operation_wait(op);
+        if (r >= 0)
+                r = drmq_operation_receipt_result(op, 0);
+        drmq_operation_free(op);
         m->client->is_nonblocking = is_nonblocking;
         sharer_on_settled(m->sharer, &run, r);
         return r;

@@ -2,21 +2,25 @@
 
 /*
  * Operations: requests that keep no state in the client once they have finished. Each wraps one of
- * client/once.h, client/receiver.h and client/receipts.h.
+ * client/once.h, client/id-batcher.h, client/receiver.h, client/receipts.h and client/result-wait.h.
  *
  * I1: A receive that is freed early stays in client.operations, without a reference to the client, until its
  *     member has left the group.
+ * I2: A send with an id is in client.operations only while its callback is due, because there can be thousands.
  */
 
 #include <stdio.h>
 #include <unistd.h>
 
 #include "api/api.h"
+#include "api/results.h"
+#include "api/send-id.h"
 #include "api/sqs-messages.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "client/once.h"
 #include "client/receiver.h"
+#include "client/result-wait.h"
 
 #define LEASE_USEC_MAX (12 * USEC_PER_HOUR)
 #define DELAY_USEC_MAX (30 * USEC_PER_DAY)
@@ -34,15 +38,19 @@ struct drmq_operation {
         size_t n;       /* messages that are sent, or receipts */
         /* Exactly one of these is set. */
         struct once *once;
+        struct id_send *send;
         struct receiver *receiver;
         struct receipts *receipts;
+        struct result_wait *wait;
 };
 
 static void operation_destroy(drmq_operation *op) {
         list_remove(&op->link);
         once_free(op->once);
+        id_send_free(op->send);
         receiver_free(op->receiver);
         receipts_free(op->receipts);
+        result_wait_free(op->wait);
         mem_free(op);
 }
 
@@ -74,15 +82,38 @@ static int operation_publish(drmq_operation *op, int r, drmq_operation **ret) {
 }
 
 static int operation_result(const drmq_operation *op) {
+        if (op->send)
+                return id_send_result(op->send);
         if (op->once)
                 return once_result(op->once);
+        if (op->wait)
+                return op->wait->result;
         return op->receiver ? receiver_result(op->receiver) : receipts_result(op->receipts);
 }
 
 static const char *operation_error(const drmq_operation *op) {
+        if (op->send)
+                return id_send_error(op->send);
         if (op->once)
                 return once_error(op->once);
+        if (op->wait)
+                return op->wait->text;
         return op->receiver ? receiver_error(op->receiver) : receipts_error(op->receipts);
+}
+
+/* I2 */
+static void send_relink(void *userdata) {
+        drmq_operation *op = userdata;
+
+        if (!op->send)
+                return;
+        list_remove(&op->link);
+        if (op->on_ready && operation_result(op) != -EINPROGRESS)
+                list_append(&op->client->operations, &op->link);
+}
+
+bool operation_would_block(const drmq_operation *op) {
+        return op->client->is_nonblocking && operation_result(op) == -EINPROGRESS;
 }
 
 static drmq_operation *operation_to_call(const drmq_client *c) {
@@ -112,6 +143,7 @@ bool operations_call(drmq_client *c) {
                 const drmq_ready_callback on_ready = op->on_ready;
 
                 op->on_ready = NULL;
+                send_relink(op);
                 on_ready(op->userdata);
         }
         return true;
@@ -120,6 +152,7 @@ bool operations_call(drmq_client *c) {
 void operations_free_orphans(drmq_client *c) {
         LIST_FOREACH(&c->operations, op, struct drmq_operation, link)
                 operation_destroy(op);
+        id_batcher_done(&c->id_batcher);
 }
 
 _public_ int drmq_operation_set_ready_callback(drmq_operation *op,
@@ -129,6 +162,7 @@ _public_ int drmq_operation_set_ready_callback(drmq_operation *op,
 
         op->on_ready = callback;
         op->userdata = userdata;
+        send_relink(op);
         return 0;
 }
 
@@ -245,9 +279,10 @@ static void outgoing_convert(const struct drmq_outgoing *m,
         };
 }
 
-/* @config has the key and its kind. */
+/* @config has the key and its kind. @chain: see id_send_new(). */
 static int once_start(drmq_client *c,
                       struct once_config config,
+                      const void *chain,
                       enum drmq_partitioner partitioner,
                       const struct drmq_outgoing *messages,
                       const uint8_t *priorities,
@@ -288,7 +323,13 @@ static int once_start(drmq_client *c,
                 partitioner == DRMQ_PARTITIONER_CRC32 ? PARTITIONER_CRC32 : PARTITIONER_MURMUR2;
         config.ignores_keys = partitioner == DRMQ_PARTITIONER_ROUND_ROBIN;
         config.deadline_usec = client_deadline(c);
-        return operation_publish(op, once_new(c->roster, &config, &op->once), ret);
+        if (!id_send_is_possible(&config))
+                return operation_publish(op, once_new(c->roster, &config, &op->once), ret);
+        config.on_done = send_relink;
+        config.userdata = op;
+        list_remove(&op->link); /* I2 */
+        return operation_publish(
+                op, id_send_new(&c->id_batcher, c->roster, &config, chain, &op->send), ret);
 }
 
 _public_ int drmq_send_once(drmq_client *c,
@@ -323,6 +364,7 @@ _public_ int drmq_send_once_prioritized(drmq_client *c,
 
         return once_start(c,
                           (struct once_config){ .key = idempotency_key },
+                          /* chain= */ NULL,
                           partitioner,
                           messages,
                           priorities,
@@ -342,6 +384,7 @@ _public_ int drmq_send_with_id(drmq_client *c,
 
         return once_start(c,
                           (struct once_config){ .key = id, .is_id = true },
+                          /* chain= */ NULL,
                           partitioner,
                           message,
                           &byte,
@@ -349,33 +392,40 @@ _public_ int drmq_send_with_id(drmq_client *c,
                           ret);
 }
 
-int operation_send_within(drmq_client *c,
-                          const char *id,
-                          uint32_t window_ms,
-                          const struct drmq_outgoing *message,
-                          drmq_operation **ret) {
-        return once_start(
-                c,
-                (struct once_config){
-                        .key = id, .is_id = true, .needs_topic = true, .max_age_ms = window_ms },
-                DRMQ_PARTITIONER_MURMUR2,
-                message,
-                /* priorities= */ NULL,
-                1,
-                ret);
+int operation_send_with_id(drmq_client *c,
+                           const struct id_options *options,
+                           const char *id,
+                           const struct drmq_outgoing *message,
+                           uint8_t priority,
+                           drmq_operation **ret) {
+        const struct once_config config = { .key = id,
+                                            .is_id = true,
+                                            .needs_topic = options->needs_topic,
+                                            .max_age_ms = options->window_ms };
+
+        return once_start(c, config, options, options->partitioner, message, &priority, 1, ret);
 }
 
 _public_ int drmq_operation_position(const drmq_operation *op,
                                      size_t i,
                                      uint32_t *ret_partition,
                                      uint64_t *ret_offset) {
-        assert_return(op && op->once && once_result(op->once) == 0 && i < op->n, -EINVAL);
+        assert_return(op && (op->once || op->send) && operation_result(op) == 0 && i < op->n,
+                      -EINVAL);
         assert_return(ret_partition && ret_offset, -EINVAL);
 
-        once_position(op->once, i, ret_partition, ret_offset);
-        if (!once_is_duplicate(op->once))
+        if (op->once) {
+                once_position(op->once, i, ret_partition, ret_offset);
+                return once_is_duplicate(op->once) ? DRMQ_DUPLICATE_SAME : DRMQ_DUPLICATE_NONE;
+        }
+
+        const struct id_outcome *o = id_send_outcome(op->send);
+
+        *ret_partition = o->partition;
+        *ret_offset = o->offset;
+        if (!o->is_duplicate)
                 return DRMQ_DUPLICATE_NONE;
-        return once_is_different(op->once) ? DRMQ_DUPLICATE_DIFFERENT : DRMQ_DUPLICATE_SAME;
+        return o->is_different ? DRMQ_DUPLICATE_DIFFERENT : DRMQ_DUPLICATE_SAME;
 }
 
 /* ---- Receiving ---- */
@@ -468,6 +518,7 @@ static int receipts_start(drmq_client *c,
                           size_t n,
                           uint64_t usec,
                           const char *reason,
+                          const struct job_result *results,
                           drmq_operation **ret) {
         _cleanup_(mem_freep) struct receipt *converted = NULL;
         drmq_operation *op;
@@ -511,6 +562,7 @@ static int receipts_start(drmq_client *c,
                                  .n = n,
                                  .kind = kind,
                                  .reason = reason,
+                                 .results = results,
                                  .n_reason = reason ? client_reason_length(reason) : 0,
                                  .time_ms = (uint32_t) ((usec + USEC_PER_MSEC - 1) / USEC_PER_MSEC),
                                  .deadline_usec = client_deadline(c),
@@ -535,7 +587,14 @@ _public_ int drmq_receipts_settle(drmq_client *c,
         assert_return(c && receipts && ret, -EINVAL);
         assert_return((unsigned) outcome < ELEMENTSOF(kinds), -EINVAL);
 
-        return receipts_start(c, kinds[outcome], receipts, n, delay_usec, /* reason= */ NULL, ret);
+        return receipts_start(c,
+                              kinds[outcome],
+                              receipts,
+                              n,
+                              delay_usec,
+                              /* reason= */ NULL,
+                              /* results= */ NULL,
+                              ret);
 }
 
 _public_ int drmq_receipts_nack_with_reason(drmq_client *c,
@@ -547,8 +606,14 @@ _public_ int drmq_receipts_nack_with_reason(drmq_client *c,
                                             drmq_operation **ret) {
         assert_return(c && receipts && reason && ret, -EINVAL);
 
-        return receipts_start(
-                c, reject ? SETTLE_REJECT : SETTLE_NACK, receipts, n, delay_usec, reason, ret);
+        return receipts_start(c,
+                              reject ? SETTLE_REJECT : SETTLE_NACK,
+                              receipts,
+                              n,
+                              delay_usec,
+                              reason,
+                              /* results= */ NULL,
+                              ret);
 }
 
 _public_ int drmq_receipts_extend(drmq_client *c,
@@ -560,25 +625,76 @@ _public_ int drmq_receipts_extend(drmq_client *c,
 
         if (!lease_is_valid(c, lease_usec))
                 return -EINVAL;
-        return receipts_start(c, SETTLE_EXTEND, receipts, n, lease_usec, /* reason= */ NULL, ret);
+        return receipts_start(c,
+                              SETTLE_EXTEND,
+                              receipts,
+                              n,
+                              lease_usec,
+                              /* reason= */ NULL,
+                              /* results= */ NULL,
+                              ret);
 }
 
 int operation_delete(drmq_client *c,
                      const struct drmq_receipt *receipts,
                      size_t n,
                      drmq_operation **ret) {
-        return receipts_start(c, SETTLE_DELETE, receipts, n, 0, /* reason= */ NULL, ret);
+        return receipts_start(
+                c, SETTLE_DELETE, receipts, n, 0, /* reason= */ NULL, /* results= */ NULL, ret);
 }
 
 int operation_abandon(drmq_client *c,
                       const struct drmq_receipt *receipts,
                       size_t n,
                       drmq_operation **ret) {
-        return receipts_start(c, SETTLE_ABANDON, receipts, n, 0, /* reason= */ NULL, ret);
+        return receipts_start(
+                c, SETTLE_ABANDON, receipts, n, 0, /* reason= */ NULL, /* results= */ NULL, ret);
 }
 
 _public_ int drmq_operation_receipt_result(const drmq_operation *op, size_t i) {
         assert_return(op && op->receipts && i < op->n, -EINVAL);
 
         return receipts_result_of(op->receipts, i);
+}
+
+/* ---- Results ---- */
+
+int operation_complete(drmq_client *c,
+                       const struct drmq_receipt *receipts,
+                       const struct job_result *results,
+                       size_t n,
+                       drmq_operation **ret) {
+        return receipts_start(c, SETTLE_ACK, receipts, n, 0, /* reason= */ NULL, results, ret);
+}
+
+int operation_await_result(drmq_client *c,
+                           const char *topic,
+                           uint32_t partition,
+                           uint64_t offset,
+                           uint64_t wait_usec,
+                           drmq_operation **ret) {
+        drmq_operation *op;
+        const int r = operation_new(c, 0, &op);
+
+        if (r < 0)
+                return r;
+        op->wait = new (struct result_wait, 1);
+        if (!op->wait)
+                return operation_publish(op, -ENOMEM, ret);
+        *op->wait = (struct result_wait){
+                .roster = c->roster,
+                .topic = mem_strdup(topic),
+                .partition = partition,
+                .offset = offset,
+                .wait_usec = wait_usec,
+                .timeout_usec = c->timeout_usec,
+        };
+        return operation_publish(op, result_wait_start(op->wait), ret);
+}
+
+const void *
+operation_job_result(const drmq_operation *op, size_t *ret_size, uint32_t *ret_exit_status) {
+        *ret_size = op->wait->value.size;
+        *ret_exit_status = op->wait->exit_status;
+        return op->wait->value.data ?: (const void *) "";
 }

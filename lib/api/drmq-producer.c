@@ -17,6 +17,8 @@
 
 /* A send looks for responses at most this often. */
 #define EAGER_POLL_USEC 100u
+/* The interval if only the message that was just sent is pending, so no response can have arrived. */
+#define LONE_POLL_USEC (1 * USEC_PER_MSEC)
 
 static_assert((int) DRMQ_ACKS_ALL == PRODUCER_ACKS_ALL &&
                       (int) DRMQ_ACKS_LEADER == PRODUCER_ACKS_LEADER &&
@@ -386,13 +388,15 @@ static int producer_take_headers(drmq_producer *p, const struct drmq_outgoing *m
  * clock has ticked. */
 static int producer_look_after(drmq_producer *p, bool is_due) {
         drmq_client *c = p->client;
-        usec_t now;
+        usec_t now, interval;
 
         if (!is_due && p->config.linger_usec > 0) /* without linger, every message seals one */
                 return 0;
         now = now_monotonic_usec();
-        if (now < c->shared->polled_usec + EAGER_POLL_USEC &&
-            now < io_loop_deadline(c->shared->loop))
+        interval = producer_n_pending(p->producer) == 1 && p->config.acks != PRODUCER_ACKS_NONE
+                           ? LONE_POLL_USEC
+                           : EAGER_POLL_USEC;
+        if (now < c->shared->polled_usec + interval && now < io_loop_deadline(c->shared->loop))
                 return 0;
         return client_poll(c);
 }

@@ -7,6 +7,8 @@
 #include "api/topics.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
+#include "base/text/text.h"
+#include "io/zone-file.h"
 
 struct row {
         struct drmq_schedule_info info;
@@ -29,7 +31,9 @@ static void listing_done(struct listing *l) {
 static int check_name(drmq_client *c, const char *name) {
         if (topic_name_is_valid(name))
                 return 0;
-        client_say(c, "The schedule name is not valid: " TOPIC_NAME_RULE);
+        client_say(c,
+                   "The schedule name is not valid: " TOPIC_NAME_RULE "%s",
+                   text_invisible_note(name));
         return -EINVAL;
 }
 
@@ -261,10 +265,19 @@ static int send_change(drmq_client *c,
                            &drmq__proto__schedule_change_response__descriptor,
                            on_changed,
                            ret);
+        /* A node before version 0.5.0 takes the later actions for malformed. */
+        if (r == drmq_error_to_errno(DRMQ_ERROR_MALFORMED) &&
+            action >= DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_DECLARE) {
+                client_say(
+                        c,
+                        "A schedule cannot be declared or changed until the nodes run version 0.5.0 or later");
+                return -EOPNOTSUPP;
+        }
         if (r >= 0 && ret->is_taken) {
-                client_say(c,
-                           "A schedule named %s already exists; to change it, remove it first",
-                           m->name);
+                client_say(
+                        c,
+                        "A schedule named %s already exists; its owner can change it with: drmqctl schedules alter",
+                        m->name);
                 return -EEXIST;
         }
         return r >= 0 && ret->is_gone ? not_found(c, m->name) : explain(c, r);
@@ -303,11 +316,11 @@ static int create_topic(drmq_client *c, const char *topic) {
                 c, FRAME_METADATA, &q, &drmq__proto__metadata_response__descriptor, NULL, NULL);
 }
 
-_public_ int
-drmq_schedule_add(drmq_client *c, const struct drmq_schedule *s, int64_t *ret_next_ms) {
-        const Drmq__Proto__ScheduleAction add = DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_ADD;
+static int define(drmq_client *c,
+                  const struct drmq_schedule *s,
+                  Drmq__Proto__ScheduleAction action,
+                  Drmq__Proto__ScheduleChangeResponse *ret) {
         Drmq__Proto__Schedule m = DRMQ__PROTO__SCHEDULE__INIT;
-        Drmq__Proto__ScheduleChangeResponse a = {};
         int r;
 
         assert_return(c, -EINVAL);
@@ -316,7 +329,7 @@ drmq_schedule_add(drmq_client *c, const struct drmq_schedule *s, int64_t *ret_ne
 
         r = client_check_topic_name(c, s->topic);
         if (r >= 0)
-                r = begin(c, s->name);
+                r = check_name(c, s->name);
         if (r >= 0)
                 r = pack_headers(c, s, &m);
         if (r < 0)
@@ -326,7 +339,10 @@ drmq_schedule_add(drmq_client *c, const struct drmq_schedule *s, int64_t *ret_ne
         m.has_partition = s->partition != DRMQ_PARTITION_ANY;
         m.partition = s->partition;
         m.cron = (char *) (s->cron ?: "");
-        m.zone = (char *) (s->zone ?: "");
+        m.zone = (char *) client_keep_string(c, s->zone ?: "");
+        if (!m.zone)
+                return client_no_memory(c);
+        zone_file_respell(m.zone);
         m.every_ms = s->every_usec > 0 ? MAX(s->every_usec / USEC_PER_MSEC, UINT64_C(1)) : 0;
         m.priority = s->priority;
         m.has_key = s->key != NULL;
@@ -335,19 +351,46 @@ drmq_schedule_add(drmq_client *c, const struct drmq_schedule *s, int64_t *ret_ne
         m.value = bytes_of(s->value, s->value_size);
 
         /* The topic is checked last, so a schedule that is not valid creates none. */
-        r = send_change(c, 0, add, &m, &a);
-        if (r == -ENOENT) {
+        r = send_change(c, 0, action, &m, ret);
+        if (r == -ENOENT && !ret->is_gone) {
                 r = create_topic(c, s->topic);
                 if (r >= 0)
-                        r = send_change(c, 0, add, &m, &a);
+                        r = send_change(c, 0, action, &m, ret);
         }
+        /* This comes last, because @s may be the result of a listing. */
+        client_forget(c);
+        if (r < 0)
+                return r;
+        return ret->is_added       ? DRMQ_DECLARED_ADDED
+               : ret->is_unchanged ? DRMQ_DECLARED_SAME
+                                   : DRMQ_DECLARED_CHANGED;
+}
+
+_public_ int
+drmq_schedule_add(drmq_client *c, const struct drmq_schedule *s, int64_t *ret_next_ms) {
+        Drmq__Proto__ScheduleChangeResponse a = {};
+        const int r = define(c, s, DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_ADD, &a);
+
         if (r >= 0 && ret_next_ms)
                 *ret_next_ms = a.next_ms;
-        return r;
+        return MIN(r, 0);
+}
+
+_public_ int drmq_schedule_declare(drmq_client *c, const struct drmq_schedule *s) {
+        Drmq__Proto__ScheduleChangeResponse a = {};
+
+        return define(c, s, DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_DECLARE, &a);
+}
+
+_public_ int drmq_schedule_alter(drmq_client *c, const struct drmq_schedule *s) {
+        Drmq__Proto__ScheduleChangeResponse a = {};
+
+        return define(c, s, DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_ALTER, &a);
 }
 
 static int change(drmq_client *c,
                   const char *name,
+                  const char *owner,
                   Drmq__Proto__ScheduleAction action,
                   Drmq__Proto__ScheduleChangeResponse *ret) {
         const bool is_run = action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_RUN;
@@ -364,6 +407,7 @@ static int change(drmq_client *c,
                 return r;
         m.name = (char *) name;
         m.id = l.rows->id;
+        m.owner = (char *) (owner ?: "");
         m.partition_id = l.rows->partition_id;
         r = send_change(c, is_run ? l.rows->shard : 0, action, &m, ret);
         if (r < 0 || is_run || action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_RESUME)
@@ -386,25 +430,34 @@ static int change(drmq_client *c,
 _public_ int drmq_schedule_pause(drmq_client *c, const char *name) {
         Drmq__Proto__ScheduleChangeResponse a = {};
 
-        return change(c, name, DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_PAUSE, &a);
+        return change(c, name, /* owner= */ NULL, DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_PAUSE, &a);
 }
 
 _public_ int drmq_schedule_resume(drmq_client *c, const char *name) {
         Drmq__Proto__ScheduleChangeResponse a = {};
 
-        return change(c, name, DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_RESUME, &a);
+        return change(
+                c, name, /* owner= */ NULL, DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_RESUME, &a);
 }
 
 _public_ int drmq_schedule_remove(drmq_client *c, const char *name) {
         Drmq__Proto__ScheduleChangeResponse a = {};
 
-        return change(c, name, DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_REMOVE, &a);
+        return change(
+                c, name, /* owner= */ NULL, DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_REMOVE, &a);
+}
+
+_public_ int drmq_schedule_take_over(drmq_client *c, const char *name, const char *owner) {
+        Drmq__Proto__ScheduleChangeResponse a = {};
+
+        return change(c, name, owner, DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_TAKE_OVER, &a);
 }
 
 _public_ int
 drmq_schedule_run(drmq_client *c, const char *name, uint32_t *ret_partition, uint64_t *ret_offset) {
         Drmq__Proto__ScheduleChangeResponse a = {};
-        const int r = change(c, name, DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_RUN, &a);
+        const int r =
+                change(c, name, /* owner= */ NULL, DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_RUN, &a);
 
         if (r >= 0 && ret_partition)
                 *ret_partition = a.partition;

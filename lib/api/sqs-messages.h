@@ -8,13 +8,6 @@
 /* Whether sending to a topic that does not exist fails even with topics.auto_create. Call it at any time. */
 void producer_set_needs_topic(drmq_producer *p, bool on);
 
-/* Like drmq_send_with_id(), but an id counts only for @window_ms, and the topic must exist. */
-int operation_send_within(drmq_client *c,
-                          const char *id,
-                          uint32_t window_ms,
-                          const struct drmq_outgoing *message,
-                          drmq_operation **ret);
-
 /* Makes a drmq_receive() finish soon: with -ECANCELED, or with the messages that it has already taken. */
 void operation_stop_waiting(drmq_operation *op);
 

@@ -14,6 +14,8 @@
  * revokes it. */
 #define SESSION_LABEL "dashboard session"
 #define SESSION_LIFETIME_MS (INT64_C(8) * 60 * 60 * 1000)
+/* The tokens of this administrator are join tokens: they can fetch the cluster's secrets. */
+#define JOIN_USER "cluster-join"
 
 void token_format(char dest[static TOKEN_TEXT_BYTES],
                   uint64_t id,

@@ -20,13 +20,24 @@
         X(NAME_UNSYNCED, "name-unsynced")       /* a header names as durable what is written */    \
         X(TRUST_LATER, "trust-later")           /* a group's being there proves what is before */  \
         X(SKIP_INTERVAL, "skip-interval")       /* what is not synced stays so when its time is */ \
-        X(FORGET_PRODUCERS, "forget-producers") /* a checkpoint leaves producers out */            \
-        X(DROP_EARLY, "drop-early")             /* segments go before a checkpoint has all */      \
-        X(DROP_SILENTLY, "drop-silently")       /* first offsets are not logged */                 \
-        X(TORN_CHUNK, "torn-chunk")             /* what a replica is sent is not synced */         \
-        X(FORGET_VOTE, "forget-vote")           /* a second vote in the same term */               \
-        X(COUNT_OLD_TERM, "count-old-term")     /* replicas of older terms' entries are counted */ \
-        X(COMMIT_EARLY, "commit-early")         /* the leader's disk alone commits */              \
+        X(JOURNAL_MID_SECTOR, "journal-mid-sector")   /* a run begins inside a sector */           \
+        X(JOURNAL_SKIP_SEAL, "journal-skip-seal")     /* a seal does not sync */                   \
+        X(JOURNAL_OVERRUN, "journal-overrun")         /* a full ring is overwritten */             \
+        X(JOURNAL_TRUNCATE, "journal-truncate")       /* records outlive a truncation */           \
+        X(JOURNAL_ANY_FILE, "journal-any-file")       /* replay ignores a segment's salt */        \
+        X(JOURNAL_OLD_LAP, "journal-old-lap")         /* replay ignores the sequence */            \
+        X(JOURNAL_HIDE_LOSS, "journal-hide-loss")     /* a corrupt record goes unnoticed */        \
+        X(JOURNAL_TRUST_CACHE, "journal-trust-cache") /* replay reads the page cache */            \
+        X(JOURNAL_UNSEEN, "journal-unseen")           /* offline tools ignore the journal */       \
+        X(JOURNAL_KEEP, "journal-keep")               /* the journal is never erased */            \
+        X(SKIP_RESERVE, "skip-reserve")               /* no space is reserved for a write */       \
+        X(FORGET_PRODUCERS, "forget-producers")       /* a checkpoint leaves producers out */      \
+        X(DROP_EARLY, "drop-early")         /* segments go before a checkpoint has all */          \
+        X(DROP_SILENTLY, "drop-silently")   /* first offsets are not logged */                     \
+        X(TORN_CHUNK, "torn-chunk")         /* what a replica is sent is not synced */             \
+        X(FORGET_VOTE, "forget-vote")       /* a second vote in the same term */                   \
+        X(COUNT_OLD_TERM, "count-old-term") /* replicas of older terms' entries are counted */     \
+        X(COMMIT_EARLY, "commit-early")     /* the leader's disk alone commits */                  \
         X(TRUNCATE_COMMITTED, "truncate-committed") /* an append that comes again cuts the log */  \
         X(SKIP_PRE_VOTE, "skip-pre-vote")           /* silence begins a campaign at once */        \
         X(STALE_READ, "stale-read")                 /* a read is confirmed by the leader alone */  \
@@ -51,10 +62,11 @@
         X(COMPACT_LATEST, "compact-latest") /* a message supersedes itself */                      \
         X(LOWEST_FIRST, "lowest-first")     /* the lowest priority is leased first */              \
         X(KEY_OVERRUN, "key-overrun")       /* a key may exceed its limit by one */                \
-        X(FREE_RETRY, "free-retry")         /* a retry takes no token of the rate */               \
-        X(CANCEL_RETRIES, "cancel-retries") /* a cancelled job is still retried */                 \
-        X(FORGET_IDS, "forget-ids")         /* a checkpoint leaves ids out */                      \
-        X(FIRE_APART, "fire-apart")         /* an occurrence and its progress are two entries */   \
+        X(DELAYED_AS_READY, "delayed-as-ready") /* a delayed job counts as ready */                \
+        X(FREE_RETRY, "free-retry")             /* a retry takes no token of the rate */           \
+        X(CANCEL_RETRIES, "cancel-retries")     /* a cancelled job is still retried */             \
+        X(FORGET_IDS, "forget-ids")             /* a checkpoint leaves ids out */                  \
+        X(FIRE_APART, "fire-apart")     /* an occurrence and its progress are two entries */       \
         X(DECIDE_EARLY, "decide-early") /* a commit is confirmed before its decision is logged */  \
         X(LATE_OPEN, "late-open")       /* a transaction is opened after its end */                \
         X(STABLE_INCLUSIVE, "stable-inclusive")     /* a fetch reads the last stable offset too */ \

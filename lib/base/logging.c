@@ -119,6 +119,11 @@ static _printf_(5, 0) void log_formatted(int level,
 
         errno = error; /* for %m */
         (void) vsnprintf(text, sizeof(text), format, ap);
+        if (level <= LOG_WARNING)
+                (void) snprintf(text + strlen(text),
+                                sizeof(text) - strlen(text),
+                                "%s",
+                                text_invisible_note(text));
         errno = saved_errno;
         field_strings_make(&strings, fields);
 

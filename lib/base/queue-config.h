@@ -19,6 +19,8 @@
 #define QUEUE_STATE "sqs.state"
 #define QUEUE_VISIBILITY "sqs.VisibilityTimeout" /* in seconds */
 #define QUEUE_DEAD_TARGET "sqs.deadLetterQueue"
+/* The client that set the target, as KIND:NAME (drmqd/core/groups/redrive-owner.h). Only the broker writes it. */
+#define QUEUE_DEAD_OWNER "sqs.redriveOwner"
 #define QUEUE_MAX_RECEIVES "sqs.maxReceiveCount"
 
 #define QUEUE_VISIBILITY_DEFAULT 30u

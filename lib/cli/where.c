@@ -21,7 +21,7 @@ int where_parse(const char *s, enum drmq_from *ret, int64_t *ret_value) {
                         return -EINVAL;
                 from = *s == '-' ? DRMQ_FROM_LAST : DRMQ_FROM_OFFSET;
                 value = value < 0 ? -value : value;
-        } else if (parse_time_ms(s, now_wall_ms(), &value) >= 0)
+        } else if (parse_nearest_time_ms(s, now_wall_ms(), -1, &value) >= 0)
                 from = DRMQ_FROM_TIME;
         else
                 return -EINVAL;

@@ -231,23 +231,27 @@ static void source_on_error(struct source *s,
         }
 }
 
-/* The source that an answer names; @at: where the one before was found, as they come in the order
- * of the request. */
-static struct source *fetch_source(const struct fetch *f, uint64_t partition_id, size_t *at) {
-        for (size_t i = 0; i < f->n; i++) {
-                struct source *s = f->sources[(*at + i) % f->n];
+/* A faulty node may give two partitions one id, so the key is a source and the topic breaks ties. */
+static int source_compare_id(const void *key, const struct map_node *n) {
+        const struct source *a = key, *b = CONTAINER_OF(n, struct source, in_fetch);
 
-                if (s && s->id == partition_id) {
-                        *at = (*at + i) % f->n;
-                        return s;
-                }
-        }
-        return NULL;
+        if (a->id != b->id || !a->subscription)
+                return CMP(a->id, b->id);
+        return strcmp(a->subscription->topic, b->subscription->topic) ?: CMP(a->number, b->number);
 }
+
+static struct source *fetch_source(const struct fetch *f, uint64_t partition_id) {
+        struct map_node *n = map_find(&f->by_id, &(struct source){ .id = partition_id });
+
+        return n ? CONTAINER_OF(n, struct source, in_fetch) : NULL;
+}
+
+static bool source_lags(const struct source *s);
+static bool fetch_continue(struct fetch *f, bool has_data);
 
 /* Return: 0; -EPROTO; -ENOMEM: the sources go on from where they are. */
 static int fetch_take_batches(struct fetch *f, const struct frame *answer) {
-        size_t n = answer->table.size / sizeof(struct fetch_slice), pos = 0, at = 0;
+        size_t n = answer->table.size / sizeof(struct fetch_slice), pos = 0;
         const struct fetch_slice *rows = (const void *) answer->table.data;
         int r;
 
@@ -260,8 +264,12 @@ static int fetch_take_batches(struct fetch *f, const struct frame *answer) {
 
                 if (n_bytes > answer->body.size - pos)
                         return -EPROTO;
-                s = fetch_source(f, le64_get(rows[i].partition_id), &at);
-                f->last = at;
+                s = fetch_source(f, le64_get(rows[i].partition_id));
+                if (s) {
+                        f->last = s->slot;
+                        if (list_is_empty(&s->in_served))
+                                list_append(&f->served, &s->in_served);
+                }
                 if (s && s->error == 0 && !s->has_ended) {
                         r = source_take_batch(s,
                                               &rows[i],
@@ -297,7 +305,6 @@ static void fetch_take_answer(struct fetch *f, const struct frame *answer) {
         _cleanup_(message_freep) Drmq__Proto__FetchResponse *m = NULL;
         char text[CALL_TEXT_MAX];
         uint32_t code = 0;
-        size_t at = 0;
         int r;
 
         r = answer_unpack(answer,
@@ -314,6 +321,7 @@ static void fetch_take_answer(struct fetch *f, const struct frame *answer) {
         else if (r >= 0)
                 r = -EAGAIN;
 
+        f->session_id = r >= 0 ? m->session : 0;
         for (size_t i = 0; r < 0 && i < f->n; i++) {
                 struct source *s = f->sources[i];
 
@@ -335,7 +343,7 @@ static void fetch_take_answer(struct fetch *f, const struct frame *answer) {
         }
 
         for (size_t i = 0; r >= 0 && i < m->n_partition; i++) {
-                struct source *s = fetch_source(f, m->partition[i]->partition_id, &at);
+                struct source *s = fetch_source(f, m->partition[i]->partition_id);
 
                 if (!s || s->error < 0)
                         continue;
@@ -343,8 +351,11 @@ static void fetch_take_answer(struct fetch *f, const struct frame *answer) {
                         source_leave_fetch(s);
                         source_on_error(s, m->partition[i], f->session);
                 } else {
+                        s->failing_usec = s->refused_usec = s->denied_usec = 0;
                         s->is_ahead = m->partition[i]->high_watermark < s->fetch_offset;
                         s->is_cut_off = m->partition[i]->is_cut_off;
+                        f->is_changed =
+                                f->is_changed || ((s->is_ahead || s->is_cut_off) && source_lags(s));
                 }
         }
 }
@@ -378,6 +389,11 @@ on_fetch_done(struct session_request *q, int r, const struct frame *answer, void
         (void) q;
         if (r >= 0)
                 fetch_take_answer(f, answer);
+        if (r >= 0 && answer->body.size > 0)
+                long_poll_on_data(&feed->poll);
+        if (r >= 0 && fetch_continue(f, answer->body.size > 0))
+                return;
+        long_poll_on_end(&feed->poll, f->session_id, r >= 0 ? answer->body.size : 0);
         /* An answer is filled in the order of its request: who had nothing is asked for first next time. */
         for (size_t i = 1; i <= f->n; i++) {
                 struct source *s = f->sources[(f->last + i) % f->n];
@@ -395,8 +411,6 @@ on_fetch_done(struct session_request *q, int r, const struct frame *answer, void
                         source_place(s);
         }
         fetch_free(f);
-        if (r >= 0 && answer->body.size > 0)
-                long_poll_on_data(&feed->poll);
         /* The others are about to come back too, or the connection is not there. */
         goes_on = feed->n_fetches == 0 || io_now(k->io) < feed->poll.round_usec;
         if (r < 0 || answer->body.size > 0 || goes_on)
@@ -487,25 +501,35 @@ static uint32_t feed_wait_ms(struct feed *f, bool knows_more) {
                        : ms;
 }
 
+static void fetch_write_want(struct fetch *f, struct source *s, struct byte_writer *wants) {
+        const struct fetch_want want = { .partition_id = le64_of(s->id),
+                                         .offset = le64_of(s->fetch_offset) };
+
+        byte_writer_bytes(wants, &want, sizeof(want));
+        s->is_behind = source_knows_more(s);
+        f->n_behind += s->is_behind;
+}
+
 static int fetch_send(struct fetch *f) {
         Drmq__Proto__FetchRequest m = DRMQ__PROTO__FETCH_REQUEST__INIT;
-        _cleanup_(mem_freep) struct fetch_want *wants = new0(struct fetch_want, f->n);
+        _cleanup_(byte_writer_done) struct byte_writer wants = {};
         struct consumer *k = f->consumer;
-        bool knows_more = false;
         struct byte_writer w;
         int r;
 
-        if (!wants)
+        for (size_t i = 0; f->session_id == 0 && i < f->n; i++)
+                fetch_write_want(f, f->sources[i], &wants);
+        for (struct source *s; (s = list_pop(&f->served, struct source, in_served));) {
+                f->n_behind -= s->is_behind;
+                fetch_write_want(f, s, &wants);
+        }
+        if (wants.failed)
                 return -ENOMEM;
 
-        for (size_t i = 0; i < f->n; i++) {
-                wants[i] = (struct fetch_want){
-                        .partition_id = le64_of(f->sources[i]->id),
-                        .offset = le64_of(f->sources[i]->fetch_offset),
-                };
-                knows_more = knows_more || source_knows_more(f->sources[i]);
-        }
-        m.wait_ms = feed_wait_ms(f->feed, knows_more);
+        m.session = f->session_id;
+        m.opens_session =
+                m.session == 0 && long_poll_opens_session(&f->feed->poll, f->n, &m.session);
+        m.wait_ms = feed_wait_ms(f->feed, f->n_behind > 0);
         f->due_usec = usec_add(io_now(k->io), m.wait_ms * USEC_PER_MSEC);
         m.max_bytes = (uint32_t) k->config.fetch_bytes;
         m.from_leader = k->config.read_from == CONSUMER_READ_LEADER;
@@ -518,12 +542,33 @@ static int fetch_send(struct fetch *f) {
                                  /* flags= */ 0,
                                  w.data,
                                  w.size,
-                                 wants,
-                                 f->n * sizeof(wants[0]),
+                                 wants.data,
+                                 wants.size,
                                  /* body= */ NULL,
                                  0);
         byte_writer_done(&w);
         return r;
+}
+
+/* Sends the next request of the fetch's session, unless its set of sources should change. An idle fetch also
+ * ends so that it can merge with others, or leave a replica that lags. */
+static bool fetch_continue(struct fetch *f, bool has_data) {
+        struct feed *feed = f->feed;
+        bool is_failing;
+        int r;
+
+        if (f->session_id == 0 || f->is_changed || !list_is_empty(&feed->idle) ||
+            (!has_data && (feed->n_fetches > 1 || f->n_behind > 0)) ||
+            feed_session(feed, &is_failing) != f->session)
+                return false;
+        LIST_FOREACH(&f->served, s, struct source, in_served)
+                if (s->is_paused || !source_has_room(s))
+                        return false;
+        feed->n_fetches--; /* the wait depends on the number of other fetches */
+        r = fetch_send(f);
+        feed->n_fetches++;
+        feed_watch_silence(feed, usec_add(f->due_usec, SILENCE_USEC));
+        return r >= 0;
 }
 
 /* All that may be asked for of one node, in one request. */
@@ -557,6 +602,8 @@ static void feed_pump(struct feed *feed) {
                         .feed = feed,
                         .session = session,
                 };
+                list_init(&f->served);
+                map_init(&f->by_id, source_compare_id);
                 LIST_FOREACH(&feed->idle, s, struct source, in_state)
                         if (source_has_room(s))
                                 f->sources[f->n++] = s;
@@ -577,6 +624,7 @@ static void feed_pump(struct feed *feed) {
         for (size_t i = 0; i < f->n; i++) {
                 f->sources[i]->fetch = f; /* I1 */
                 f->sources[i]->slot = i;
+                (void) map_insert(&f->by_id, f->sources[i], &f->sources[i]->in_fetch, NULL);
                 list_remove(&f->sources[i]->in_state);
         }
         feed_watch_silence(feed, usec_add(f->due_usec, SILENCE_USEC));
@@ -593,7 +641,7 @@ void consumer_drop_fetches(struct consumer *k) {
         LIST_FOREACH(&k->fetches, f, struct fetch, link) {
                 for (size_t i = 0; i < f->n; i++)
                         if (f->sources[i])
-                                f->sources[i]->fetch = NULL;
+                                source_leave_fetch(f->sources[i]);
                 session_cancel(&f->request);
                 fetch_free(f);
         }

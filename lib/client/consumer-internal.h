@@ -47,7 +47,12 @@ struct fetch {
         struct consumer *consumer;
         struct feed *feed;
         struct session *session;
-        usec_t due_usec; /* it is answered by then, whatever comes */
+        usec_t due_usec;     /* it is answered by then, whatever comes */
+        uint32_t session_id; /* of the node's fetch session; 0: none */
+        bool is_changed;     /* a source has left or lags, so the session is not continued */
+        size_t n_behind;     /* sources that are known to have more messages */
+        struct list served;  /* the sources that have received batches */
+        struct map by_id;    /* the sources */
         size_t n;
         size_t last;              /* that the answer had something of */
         struct source *sources[]; /* NULL: it is not wanted for this one any more */
@@ -91,6 +96,9 @@ struct source {
                 resume_offset; /* where to go on after `error` has been told; UINT64_MAX: nowhere */
         struct fetch *fetch;
         size_t slot;
+        struct map_node in_fetch;
+        struct list in_served;
+        bool is_behind; /* it counts in fetch->n_behind */
         struct list chunks;
         size_t buffered_bytes;
         /* it begins here because that was the first there is, and goes with it as long as nothing

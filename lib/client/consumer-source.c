@@ -55,6 +55,9 @@ void source_leave_fetch(struct source *s) {
                 return;
 
         s->fetch->sources[s->slot] = NULL;
+        s->fetch->is_changed = true;
+        map_remove(&s->fetch->by_id, &s->in_fetch);
+        list_remove(&s->in_served);
         s->fetch = NULL;
 }
 
@@ -198,6 +201,7 @@ struct source *source_new(struct subscription *sub, const Drmq__Proto__Partition
         s->shard = p->shard;
         s->begin_offset = s->group_offset = UINT64_MAX;
         list_init(&s->in_state);
+        list_init(&s->in_served);
         list_init(&s->in_ready);
         list_init(&s->in_taken);
         list_init(&s->chunks);

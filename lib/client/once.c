@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "batch/builder.h"
+#include "proto/id-list.h"
 
 #define FNV_OFFSET UINT64_C(0xcbf29ce484222325)
 #define FNV_PRIME UINT64_C(0x100000001b3)
@@ -23,6 +24,13 @@ struct item {
         struct producer_message message; /* points into once.bytes and once.headers */
         uint32_t partition;
         uint64_t offset;
+
+        /* With ids. */
+        const char *id;
+        uint64_t fingerprint, stored_fingerprint;
+        const struct item *original; /* an earlier item with the same id; this one is not sent */
+        bool is_pinned;              /* the home has recorded its partition */
+        bool is_stored, is_duplicate;
 };
 
 struct place {
@@ -39,8 +47,8 @@ struct once {
         bool is_id, ignores_keys, has_priority, needs_topic;
         uint32_t max_age_ms;
         struct item *items;
-        struct item **sorted; /* by partition, then in the caller's order */
-        size_t n_items;
+        struct item **sorted;     /* by partition, then in the caller's order */
+        size_t n_items, n_sorted; /* an item with an id leaves @sorted when it is stored */
         uint8_t *bytes;
         struct record_header *headers;
 
@@ -52,7 +60,9 @@ struct once {
         struct byte_writer table;
         struct slice body;
 
-        bool is_duplicate, is_different;
+        void (*on_done)(void *userdata);
+        void *userdata;
+        bool is_duplicate;
         int result;
         char text[CALL_TEXT_MAX];
 };
@@ -103,8 +113,7 @@ static const void *take_field(struct once *o, uint8_t **at, const void *p, size_
         return memcpy(copy, p, n);
 }
 
-/* Returns the size of the message's fields, or SIZE_MAX if the message is too large. */
-static size_t message_bytes(const struct producer_message *m) {
+size_t once_message_bytes(const struct producer_message *m) {
         const size_t max = MESSAGE_BYTES_MAX + 1;
         size_t n = MIN(m->key_size, max) + MIN(m->value_size, max);
 
@@ -113,17 +122,44 @@ static size_t message_bytes(const struct producer_message *m) {
         return n < max ? n : SIZE_MAX;
 }
 
-static int once_copy(struct once *o, const struct producer_message *messages, size_t n) {
+static void fingerprint_begin(struct once *o) {
+        o->fingerprint = FNV_OFFSET;
+        /* The default adds nothing, so that retries match the keys that earlier releases stored. */
+        if (o->partitioner != PARTITIONER_MURMUR2)
+                fingerprint_number(o, o->partitioner);
+}
+
+static int find_repeated_ids(struct once *o) {
+        const size_t n_slots = 4 * o->n_items + 1;
+        _cleanup_(mem_freep) struct item **slots = new0(struct item *, n_slots);
+
+        if (!slots)
+                return -ENOMEM;
+        for (struct item *item = o->items; item < o->items + o->n_items; item++) {
+                size_t i = fnv(FNV_OFFSET, item->id, strlen(item->id)) % n_slots;
+
+                while (slots[i] && !streq(slots[i]->id, item->id))
+                        i = (i + 1) % n_slots;
+                item->original = slots[i];
+                slots[i] = slots[i] ?: item;
+        }
+        return 0;
+}
+
+static int once_copy(struct once *o,
+                     const struct producer_message *messages,
+                     const char *const *ids,
+                     size_t n) {
         size_t n_bytes = 0, n_headers = 0;
         struct record_header *h;
         uint8_t *at;
 
         for (size_t i = 0; i < n; i++) {
-                const size_t size = message_bytes(messages + i);
+                const size_t size = once_message_bytes(messages + i);
 
                 if (size == SIZE_MAX || n_bytes + size > ONCE_BYTES_MAX)
                         return -EMSGSIZE;
-                n_bytes += size;
+                n_bytes += size + (ids ? strlen(ids[i]) + 1 : 0);
                 n_headers += messages[i].n_headers;
         }
         o->items = new0(struct item, n);
@@ -134,13 +170,12 @@ static int once_copy(struct once *o, const struct producer_message *messages, si
                 return -ENOMEM;
 
         o->n_items = n;
-        o->fingerprint = FNV_OFFSET;
-        /* The default adds nothing, so that retries match the keys that earlier releases stored. */
-        if (o->partitioner != PARTITIONER_MURMUR2)
-                fingerprint_number(o, o->partitioner);
         for (size_t i = 0; i < n; i++) {
                 struct producer_message *m = &o->items[i].message;
 
+                o->items[i].id = ids ? take_field(o, &at, ids[i], strlen(ids[i]) + 1) : o->key;
+                if (i == 0 || o->is_id)
+                        fingerprint_begin(o);
                 *m = messages[i];
                 m->topic = o->topic;
                 m->headers = h;
@@ -154,8 +189,9 @@ static int once_copy(struct once *o, const struct producer_message *messages, si
                         h->key = take_field(o, &at, h->key, h->key_size);
                         h->value = take_field(o, &at, h->value, h->value_size);
                 }
+                o->items[i].fingerprint = o->fingerprint & ~PARTITION_BITS;
         }
-        return 0;
+        return ids ? find_repeated_ids(o) : 0;
 }
 
 /* ---- Placement ---- */
@@ -167,26 +203,37 @@ static int item_compare(const void *a, const void *b) {
         return r != 0 ? r : CMP(x, y); /* both are in one array */
 }
 
+/* Lists the items that are still to be sent. */
+static void once_sort(struct once *o) {
+        o->n_sorted = 0;
+        for (struct item *item = o->items; item < o->items + o->n_items; item++)
+                if (!item->is_stored && !item->original)
+                        o->sorted[o->n_sorted++] = item;
+        if (o->n_places > 1)
+                qsort(o->sorted, o->n_sorted, sizeof(o->sorted[0]), item_compare);
+}
+
 /* I1. Returns a message whose explicit partition does not exist, or NULL. */
 static const struct item *once_place(struct once *o) {
-        const uint32_t keyless =
-                partitioner_pick(PARTITIONER_MURMUR2, o->key, strlen(o->key), o->n_partitions);
-
         for (size_t i = 0; i < o->n_items; i++) {
-                struct item *item = o->sorted[i] = o->items + i;
+                struct item *item = o->items + i;
                 const struct producer_message *m = &item->message;
 
+                if (item->is_stored)
+                        continue;
+                item->is_pinned = false;
                 if (m->partition != PRODUCER_PARTITION_ANY)
                         item->partition = m->partition;
                 else if (m->key && !o->ignores_keys)
                         item->partition = partitioner_pick(
                                 o->partitioner, m->key, m->key_size, o->n_partitions);
                 else
-                        item->partition = keyless;
+                        item->partition = partitioner_pick(
+                                PARTITIONER_MURMUR2, item->id, strlen(item->id), o->n_partitions);
                 if (item->partition >= o->n_partitions)
                         return item;
         }
-        qsort(o->sorted, o->n_items, sizeof(o->sorted[0]), item_compare);
+        once_sort(o);
         return NULL;
 }
 
@@ -265,6 +312,11 @@ static void once_on_metadata(struct once *o, const Drmq__Proto__MetadataResponse
                 return;
         }
 
+        if (o->is_id && o->n_items > 1 && m->feature_level < ONCE_LEVEL_ID_LISTS) {
+                once_fail(o, -EOPNOTSUPP, "a list of de-duplication ids needs feature level 9");
+                return;
+        }
+
         mem_free(o->places);
         o->places = new (struct place, t->n_partition);
         if (!o->places) {
@@ -333,7 +385,7 @@ static int once_pack(struct once *o) {
         builder_init(&b, ONCE_BATCH_BYTES, BATCH_BYTES_MAX);
         byte_writer_done(&o->table);
         slice_done(&o->body);
-        for (size_t i = 0; r >= 0 && i < o->n_items; i++) {
+        for (size_t i = 0; r >= 0 && i < o->n_sorted; i++) {
                 const struct item *item = o->sorted[i];
 
                 if (o->places[item->partition].shard != o->shard)
@@ -360,7 +412,31 @@ static int once_pack(struct once *o) {
         return 0;
 }
 
+static bool is_on_shard(const struct once *o, const struct item *item) {
+        return o->places[item->partition].shard == o->shard;
+}
+
+/* Reduces o->sorted to the ids for o->shard, and writes them. Only the home gets ids that are not pinned. */
+static void once_list_ids(struct once *o, struct byte_writer *w) {
+        size_t n = 0;
+
+        for (size_t i = 0; i < o->n_sorted; i++) {
+                struct item *item = o->sorted[i];
+                const struct listed_id id = { .fingerprint = item->fingerprint | item->partition,
+                                              .has_message = is_on_shard(o, item),
+                                              .length = (uint8_t) strlen(item->id),
+                                              .text = item->id };
+
+                if (item->is_pinned && !id.has_message)
+                        continue;
+                o->sorted[n++] = item;
+                listed_id_write(w, &id);
+        }
+        o->n_sorted = n;
+}
+
 static void once_send(struct once *o, uint64_t shard) {
+        _cleanup_(byte_writer_done) struct byte_writer ids = {};
         Drmq__Proto__ProduceRequest m = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
         Drmq__Proto__ProduceKey key = DRMQ__PROTO__PRODUCE_KEY__INIT;
         int r;
@@ -375,7 +451,12 @@ static void once_send(struct once *o, uint64_t shard) {
         m.atomic = true;
         m.once = &key;
         o->shard = shard;
-        r = once_pack(o);
+        if (o->is_id && o->n_items > 1) {
+                once_list_ids(o, &ids);
+                key.key = (ProtobufCBinaryData){};
+                key.ids = (ProtobufCBinaryData){ .data = ids.data, .len = ids.size };
+        }
+        r = ids.failed ? -ENOMEM : once_pack(o);
         o->call.sent_body = o->body;
         if (r >= 0)
                 r = call_start_with(&o->call,
@@ -395,7 +476,7 @@ static bool once_take_offsets(struct once *o, const Drmq__Proto__ProduceOnceResp
         const struct item *last = NULL;
         size_t k = 0;
 
-        for (size_t i = 0; i < o->n_items; i++) {
+        for (size_t i = 0; i < o->n_sorted; i++) {
                 struct item *item = o->sorted[i];
                 const struct place *p = o->places + item->partition;
 
@@ -452,23 +533,70 @@ static void once_on_produced(struct once *o, const Drmq__Proto__ProduceOnceRespo
                 once_send(o, next);
 }
 
-/* A response without an offset comes from the home, and names the partition of the first attempt. That attempt
+/* An id without an offset comes from the home, and names the partition of the first attempt. That attempt
  * may have ended before it reached the partition, so the message is sent there in any case. */
-static void once_on_id(struct once *o, const Drmq__Proto__ProduceOnceResponse *m) {
-        const uint32_t partition = (uint32_t) (m->fingerprint & PARTITION_BITS);
+static bool once_take_known(struct once *o, const struct known_id *rows, size_t n) {
+        for (size_t i = 0; i < n; i++) {
+                const struct known_id *row = rows + i;
+                struct item *item;
 
-        o->items->partition = partition;
-        if (m->n_offset > 0) {
-                o->items->offset = m->offset[0];
-                o->is_duplicate = m->is_duplicate;
-                o->is_different = ((m->fingerprint ^ o->fingerprint) & ~PARTITION_BITS) != 0;
-                o->result = 0;
-        } else if (partition >= o->n_places)
-                once_begin(o, partition + 1); /* fetches newer metadata */
-        else if (o->places[partition].shard == o->shard)
+                if (le64_get(row->index) >= o->n_sorted)
+                        return false;
+                item = o->sorted[le64_get(row->index)];
+                item->partition = (uint32_t) (le64_get(row->fingerprint) & PARTITION_BITS);
+                item->stored_fingerprint = le64_get(row->fingerprint) & ~PARTITION_BITS;
+                item->is_stored = item->is_duplicate = le64_get(row->end_offset) > 0;
+                item->offset = le64_get(row->end_offset) - 1;
+                if (item->is_pinned && !item->is_stored)
+                        return false;
+                item->is_pinned = true;
+        }
+        return n > 0;
+}
+
+/* Returns false if the response is not valid. */
+static bool once_take_ids(struct once *o, const Drmq__Proto__ProduceOnceResponse *m) {
+        const struct known_id only = { .fingerprint = le64_of(m->fingerprint),
+                                       .end_offset =
+                                               le64_of(m->n_offset > 0 ? m->offset[0] + 1 : 0) };
+
+        if (m->is_duplicate && o->n_items == 1)
+                return once_take_known(o, &only, 1);
+        if (m->is_duplicate)
+                return once_take_known(
+                        o, (const void *) m->known_ids.data, m->known_ids.len / sizeof(only));
+        if (!once_take_offsets(o, m))
+                return false;
+        for (size_t i = 0; i < o->n_sorted; i++) {
+                struct item *item = o->sorted[i];
+
+                item->is_pinned = true;
+                item->is_stored = is_on_shard(o, item);
+                item->stored_fingerprint = item->fingerprint;
+                o->is_duplicate &= !item->is_stored;
+        }
+        return true;
+}
+
+static void once_on_id(struct once *o, const Drmq__Proto__ProduceOnceResponse *m) {
+        uint32_t last = 0;
+        bool needs_home = false;
+
+        if (!once_take_ids(o, m)) {
                 once_fail_locally(o, -EPROTO);
+                return;
+        }
+        once_sort(o);
+        for (size_t i = 0; i < o->n_sorted; i++) {
+                needs_home |= !o->sorted[i]->is_pinned;
+                last = MAX(last, o->sorted[i]->partition);
+        }
+        if (o->n_sorted == 0)
+                o->result = 0;
+        else if (last >= o->n_places)
+                once_begin(o, last + 1); /* fetches newer metadata */
         else
-                once_send(o, o->places[partition].shard);
+                once_send(o, o->places[needs_home ? 0 : o->sorted[0]->partition].shard);
 }
 
 static void on_call_done(
@@ -490,6 +618,8 @@ static void on_call_done(
                 once_fail(o, r, "the node does not support idempotency keys; upgrade drmqd");
         else
                 once_fail(o, r, "%s", text);
+        if (o->result != -EINPROGRESS && o->on_done)
+                o->on_done(o->userdata);
 }
 
 /* ---- Life cycle ---- */
@@ -513,7 +643,7 @@ static void once_start(struct once *o, const struct once_config *config) {
                           o->topic);
                 return;
         }
-        r = once_copy(o, config->messages, config->n_messages);
+        r = once_copy(o, config->messages, config->ids, config->n_messages);
         if (r < 0)
                 once_fail_locally(o, r);
         else
@@ -534,6 +664,8 @@ int once_new(struct roster *c, const struct once_config *config, struct once **r
         o->ignores_keys = config->ignores_keys;
         o->needs_topic = config->needs_topic;
         o->max_age_ms = config->max_age_ms;
+        o->on_done = config->on_done;
+        o->userdata = config->userdata;
         o->is_duplicate = true;
         o->result = -EINPROGRESS;
         call_init(&o->call, on_call_done, o);
@@ -577,8 +709,18 @@ bool once_is_duplicate(const struct once *o) {
         return o->is_duplicate;
 }
 
-bool once_is_different(const struct once *o) {
-        return o->is_different;
+bool once_id_outcome(const struct once *o, size_t i, struct id_outcome *ret) {
+        const struct item *item = i < o->n_items ? o->items[i].original ?: o->items + i : NULL;
+
+        if (!item || !item->is_stored)
+                return false;
+        *ret = (struct id_outcome){
+                .offset = item->offset,
+                .partition = item->partition,
+                .is_duplicate = item->is_duplicate || o->items[i].original,
+                .is_different = item->stored_fingerprint != o->items[i].fingerprint,
+        };
+        return true;
 }
 
 void once_position(const struct once *o, size_t i, uint32_t *ret_partition, uint64_t *ret_offset) {

@@ -12,7 +12,8 @@
  * other shards get their parts.
  *
  * A de-duplication id is a key for one message, and a repetition may have other content. The fingerprint
- * therefore includes the partition of the first attempt, and every repetition goes there.
+ * therefore includes the partition of the first attempt, and every repetition goes there. From feature level 9
+ * on, one request can carry many messages with an id each.
  *
  *  I1  The placement of messages depends only on the key, the messages and the partition count.
  *  I2  Nothing is sent to another shard until the home has confirmed the partition count.
@@ -20,6 +21,8 @@
 
 #include "batch/partitioner.h"
 #include "client/producer.h"
+
+#define ONCE_LEVEL_ID_LISTS 9u
 
 struct once;
 
@@ -33,7 +36,12 @@ struct once_config {
         bool ignores_keys;   /* place all messages like those without a key */
         bool needs_topic;    /* never create the topic */
         uint32_t max_age_ms; /* of an id that makes the message a duplicate; 0: no limit */
+        /* With is_id and several messages: a valid id for each, at most PRODUCE_IDS_MAX. @key is the first. */
+        const char *const *ids;
         usec_t deadline_usec;
+        /* Optional. It is not called within once_new(), and must not free the request. */
+        void (*on_done)(void *userdata);
+        void *userdata;
 };
 
 /* Starts the request. All of @config is copied. @c is borrowed until once_free(). Return: 0; -ENOMEM. Every
@@ -50,5 +58,15 @@ const char *once_error(const struct once *o);
 /* After success: whether all messages had been appended before, and where message @i is. */
 bool once_is_duplicate(const struct once *o);
 void once_position(const struct once *o, size_t i, uint32_t *ret_partition, uint64_t *ret_offset);
-/* For a duplicate id: whether it was first used for other content. */
-bool once_is_different(const struct once *o);
+
+struct id_outcome {
+        uint64_t offset;
+        uint32_t partition;
+        bool is_duplicate;
+        bool is_different; /* the id was first used for other content */
+};
+/* With ids, even after an error: whether message @i is known to be stored. */
+bool once_id_outcome(const struct once *o, size_t i, struct id_outcome *ret);
+
+/* Returns the size of the message's fields, or SIZE_MAX if the message is too large. */
+size_t once_message_bytes(const struct producer_message *m);

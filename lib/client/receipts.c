@@ -13,6 +13,7 @@ struct part {
         struct receipts *receipts;
         struct call call;
         size_t first, n; /* in receipts.rows and receipts.numbers */
+        struct slice body;
 };
 
 struct receipts {
@@ -54,7 +55,9 @@ static void on_part_done(
                 r = -EOPNOTSUPP;
                 text = "the messages were nacked without the reason: reasons" ROSTER_LEVEL_JOBS_ERROR;
         } else if (c->code == DRMQ_ERROR_UNKNOWN_TYPE)
-                text = "the node does not support leases without a member; upgrade drmqd";
+                text = c->type == FRAME_RESULT_STORE
+                               ? "results need feature level 9 (see drmqctl nodes)"
+                               : "the node does not support leases without a member; upgrade drmqd";
         else if (c->code == DRMQ_ERROR_UNKNOWN_PARTITION)
                 r = -ESTALE;
 
@@ -75,6 +78,7 @@ static int part_start(struct receipts *t,
                       uint64_t shard) {
         Drmq__Proto__GroupSettleRequest settle = DRMQ__PROTO__GROUP_SETTLE_REQUEST__INIT;
         Drmq__Proto__GroupHoldRequest hold = DRMQ__PROTO__GROUP_HOLD_REQUEST__INIT;
+        _cleanup_(byte_writer_done) struct byte_writer results = {};
         const bool is_hold = config->kind == SETTLE_EXTEND;
         struct part *p = new0(struct part, 1);
 
@@ -91,6 +95,11 @@ static int part_start(struct receipts *t,
 
                 if (config->receipts[i].shard != shard)
                         continue;
+                if (config->results) {
+                        byte_writer_uleb(&results, config->results[i].keep_ms);
+                        byte_writer_blob(
+                                &results, config->results[i].value, config->results[i].size);
+                }
                 t->results[i] = -EINPROGRESS;
                 t->numbers[t->n_rows] = i;
                 t->rows[t->n_rows++] = (struct settle_row){
@@ -104,6 +113,17 @@ static int part_start(struct receipts *t,
                         .kind = (uint8_t) config->kind,
                 };
         }
+        if (results.failed)
+                return -ENOMEM;
+        if (config->results) {
+                struct buf *b = buf_new(results.size);
+
+                if (!b)
+                        return -ENOMEM;
+                p->call.sent_body = p->body =
+                        slice_of(b, memcpy(b->data, results.data, results.size), results.size);
+                buf_unref(b);
+        }
         p->n = t->n_rows - p->first;
         t->n_pending++;
         hold.member = config->member;
@@ -112,7 +132,9 @@ static int part_start(struct receipts *t,
         return call_start_with(&p->call,
                                c,
                                shard,
-                               is_hold ? FRAME_GROUP_HOLD : FRAME_GROUP_SETTLE,
+                               is_hold           ? FRAME_GROUP_HOLD
+                               : config->results ? FRAME_RESULT_STORE
+                                                 : FRAME_GROUP_SETTLE,
                                is_hold ? (const void *) &hold : &settle,
                                (struct slice){ .data = (void *) (t->rows + p->first),
                                                .size = p->n * sizeof(t->rows[0]) },
@@ -152,6 +174,7 @@ struct receipts *receipts_free(struct receipts *t) {
 
         LIST_FOREACH(&t->parts, p, struct part, link) {
                 call_done(&p->call);
+                slice_done(&p->body);
                 mem_free(p);
         }
         mem_free(t->rows);

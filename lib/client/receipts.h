@@ -7,6 +7,7 @@
  * receipt has a result of its own.
  */
 
+#include "base/text/job-result.h"
 #include "client/sharer.h"
 
 #define RECEIPTS_MAX 1000u
@@ -26,6 +27,7 @@ struct receipts_config {
         size_t n_reason;    /* 0: there is none */
         uint64_t member;    /* that has the messages, if they are to be held for the first time */
         usec_t deadline_usec;
+        const struct job_result *results; /* of SETTLE_ACK: one for each receipt, or NULL */
 };
 
 struct receipts;

@@ -11,16 +11,12 @@
 #include "base/alloc.h"
 #include "batch/excerpt.h"
 
-static struct share *fetch_share(const struct sharer_fetch *f, uint64_t partition_id, size_t *at) {
-        for (size_t i = 0; i < f->n; i++) {
-                struct share *sh = f->shares[(*at + i) % f->n];
+static int fetch_send(struct sharer_fetch *f);
 
-                if (sh && sh->id == partition_id) {
-                        *at = (*at + i) % f->n;
-                        return sh;
-                }
-        }
-        return NULL;
+static struct share *fetch_share(const struct sharer_fetch *f, uint64_t partition_id) {
+        struct share *sh = share_find(f->seat->sharer, partition_id);
+
+        return sh && sh->fetch == f ? sh : NULL;
 }
 
 /* Some runs of one partition in an answer, ascending, and as far as no batch has had them. */
@@ -248,7 +244,7 @@ static uint32_t fetch_take_answer(struct sharer_fetch *f, const struct frame *an
         uint32_t code = DRMQ_ERROR_NONE;
         char text[CALL_TEXT_MAX];
         struct batches b;
-        size_t at = 0;
+        const bool is_complete = f->session_id == 0;
         int r;
 
         r = answer_unpack(answer,
@@ -271,7 +267,7 @@ static uint32_t fetch_take_answer(struct sharer_fetch *f, const struct frame *an
                 .n = answer->table.size / sizeof(struct fetch_slice),
         };
         for (size_t i = 0; r >= 0 && i < m->n_delivery; i += (size_t) r) {
-                struct share *sh = fetch_share(f, m->delivery[i]->partition_id, &at);
+                struct share *sh = fetch_share(f, m->delivery[i]->partition_id);
 
                 r = sh ? share_take_answer(sh, m, i, &b) : 1;
                 if (sh) { /* an answer is filled in the order of its request: others have their turn */
@@ -291,11 +287,11 @@ static uint32_t fetch_take_answer(struct sharer_fetch *f, const struct frame *an
 
         for (size_t i = 0; i < m->n_partition; i++) {
                 const Drmq__Proto__GroupFetchPartition *p = m->partition[i];
-                struct share *sh = fetch_share(f, p->partition_id, &at);
+                struct share *sh = fetch_share(f, p->partition_id);
 
                 if (!sh)
                         continue;
-                sh->is_named = true;
+                sh->is_named = is_complete;
                 if (p->n_removed > 0)
                         share_on_skip(sh,
                                       SHARER_SKIP_REMOVED,
@@ -307,7 +303,16 @@ static uint32_t fetch_take_answer(struct sharer_fetch *f, const struct frame *an
                 else
                         share_on_pause(sh, p->why_paused);
         }
-        for (size_t i = 0; i < f->n; i++)
+        for (size_t i = 0; i < m->n_delivery; i++) {
+                struct share *sh = fetch_share(f, m->delivery[i]->partition_id);
+
+                if (sh && (i == 0 || m->delivery[i - 1]->partition_id != sh->id))
+                        holdings_sweep(&sh->holdings);
+        }
+        /* Only a complete response shows that a pause has ended. */
+        f->is_changed = f->is_changed || m->n_partition > 0;
+        f->session_id = m->session;
+        for (size_t i = 0; is_complete && i < f->n; i++)
                 if (f->shares[i]) {
                         if (!f->shares[i]->is_named)
                                 share_on_pause(f->shares[i], "");
@@ -325,6 +330,24 @@ static void fetch_free(struct sharer_fetch *f) {
         mem_free(f);
 }
 
+static bool seat_may_fetch(const struct seat *t) {
+        return t->is_joined && !t->is_leaving && !t->sharer->is_stopped &&
+               !heap_node_is_linked(&t->retry_timer.node);
+}
+
+/* Sends the next request of the fetch's session, unless its set of shares should change. */
+static bool fetch_continue(struct sharer_fetch *f) {
+        struct seat *t = f->seat;
+        const struct sharer *s = t->sharer;
+
+        if (f->session_id == 0 || f->is_changed || t->has_unfetched || !seat_may_fetch(t) ||
+            s->is_yielding || s->buffered_bytes >= s->config.buffer_bytes || fetch_send(f) < 0)
+                return false;
+        t->asked_usec = io_now(s->io);
+        seat_watch_silence(t);
+        return true;
+}
+
 static void
 on_fetch_done(struct session_request *q, int r, const struct frame *answer, void *userdata) {
         struct sharer_fetch *f = userdata;
@@ -336,6 +359,12 @@ on_fetch_done(struct session_request *q, int r, const struct frame *answer, void
                 code = fetch_take_answer(f, answer);
                 if (answer->body.size > 0)
                         long_poll_on_data(&t->poll);
+                if (code == DRMQ_ERROR_NONE && fetch_continue(f)) {
+                        for (size_t i = 0; answer->body.size == 0 && i < f->n; i++)
+                                holdings_sweep(&f->shares[i]->holdings);
+                        return;
+                }
+                long_poll_on_end(&t->poll, f->session_id, answer->body.size);
                 /* What was settled until now is in none of the next answers. */
                 for (size_t i = 0; i < f->n; i++)
                         if (f->shares[i]) {
@@ -359,7 +388,9 @@ on_fetch_done(struct session_request *q, int r, const struct frame *answer, void
 
 static int fetch_send(struct sharer_fetch *f) {
         Drmq__Proto__GroupFetchRequest m = DRMQ__PROTO__GROUP_FETCH_REQUEST__INIT;
-        _cleanup_(mem_freep) struct group_want *wants = new0(struct group_want, f->n);
+        const bool continues = f->session_id != 0;
+        const size_t n = continues ? 0 : f->n;
+        _cleanup_(mem_freep) struct group_want *wants = new0(struct group_want, n);
         struct sharer *s = f->seat->sharer;
         struct byte_writer w;
         int r;
@@ -367,14 +398,18 @@ static int fetch_send(struct sharer_fetch *f) {
         if (!wants)
                 return -ENOMEM;
 
-        for (size_t i = 0; i < f->n; i++)
+        for (size_t i = 0; i < n; i++)
                 wants[i] = (struct group_want){
                         .partition_id = le64_of(f->shares[i]->id),
                         .group_id = le64_of(f->shares[i]->group_id),
                 };
         m.member = s->id;
+        m.session = f->session_id;
+        m.opens_session = !continues &&
+                          long_poll_opens_session(&f->seat->poll, s->shares.n_nodes, &m.session);
         m.accepts_excerpts = true;
-        m.wait_ms = long_poll_wait_ms(&f->seat->poll, io_now(s->io), f->seat->n_fetches);
+        m.wait_ms =
+                long_poll_wait_ms(&f->seat->poll, io_now(s->io), f->seat->n_fetches - continues);
         m.max_bytes = (uint32_t) s->config.fetch_bytes;
         f->due_usec = usec_add(io_now(s->io), m.wait_ms * USEC_PER_MSEC);
         byte_writer_init(&w, 0);
@@ -387,7 +422,7 @@ static int fetch_send(struct sharer_fetch *f) {
                                  w.data,
                                  w.size,
                                  wants,
-                                 f->n * sizeof(wants[0]),
+                                 n * sizeof(wants[0]),
                                  /* body= */ NULL,
                                  0);
         byte_writer_done(&w);
@@ -399,8 +434,8 @@ void seat_fetch(struct seat *t) {
         struct sharer_fetch *f;
         size_t n = 0;
 
-        if (!t->is_joined || t->is_leaving || s->is_stopped || t->n_fetches >= SHARER_FETCHES_MAX ||
-            heap_node_is_linked(&t->retry_timer.node))
+        t->has_unfetched = true;
+        if (!seat_may_fetch(t) || t->n_fetches >= SHARER_FETCHES_MAX)
                 return;
         /* Subscriptions in progress share one more fetch when they are done. If the first few took a fetch each,
          * the others would have to wait until one of those long polls ends. */
@@ -408,6 +443,7 @@ void seat_fetch(struct seat *t) {
                      (s->n_awaited > 0 && t->n_fetches > 0);
         if (t->is_held)
                 return;
+        t->has_unfetched = false;
         LIST_FOREACH(&t->shares, sh, struct share, of_seat)
                 n += sh->is_joined && !sh->fetch;
         if (n == 0)

@@ -33,7 +33,9 @@ struct sharer_fetch {
         struct list link; /* seat->fetches */
         struct session_request request;
         struct seat *seat;
-        usec_t due_usec; /* it is answered by then, whatever comes */
+        usec_t due_usec;     /* it is answered by then, whatever comes */
+        uint32_t session_id; /* of the node's fetch session; 0: none */
+        bool is_changed;     /* a share has left or was reported, so the session is not continued */
         size_t n;
         struct share *shares[]; /* NULL: it has gone */
 };
@@ -122,7 +124,8 @@ struct seat {
         uint64_t connection;
         struct list fetches;
         unsigned n_fetches;
-        bool is_held; /* it could not fetch: the next take that finds room does */
+        bool is_held;       /* it could not fetch: the next take that finds room does */
+        bool has_unfetched; /* some shares may be in no fetch */
         struct long_poll poll;
         struct list settlings;
         size_t n_sent;

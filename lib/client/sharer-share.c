@@ -58,6 +58,7 @@ void share_leave_fetch(struct share *sh) {
         if (!sh->fetch)
                 return;
         sh->fetch->shares[sh->slot] = NULL;
+        sh->fetch->is_changed = true;
         sh->fetch = NULL;
 }
 

@@ -2,26 +2,28 @@
 
 #include "input/id-queue.h"
 
-#include <stdio.h>
-
 #include "base/alloc.h"
-#include "base/crc32c.h"
 
+#define ID_QUEUE_MAX 4096u
+/* Limits the requests in flight, because each topic has its own. */
+#define ID_QUEUE_SWITCHES 256u
 #define ID_QUEUE_BYTES ((size_t) 8 << 20)
 
 struct id_flight {
         drmq_operation *operation;
-        bool has_key;
-        uint32_t key_hash; /* a collision only costs time */
-        struct id_result result;
+        struct id_flight *next;
+        size_t n_bytes, n_id, n_topic;
+        bool is_switch;
+        char names[]; /* the id and the topic, each with a NUL */
 };
 
 static void drop_oldest(struct id_queue *q) {
-        struct id_flight *f = q->flights[q->first];
+        struct id_flight *f = q->oldest;
 
-        q->first = (q->first + 1) % ID_QUEUE_MAX;
+        q->oldest = f->next;
+        q->n_switches -= f->is_switch;
         q->n--;
-        q->n_bytes -= f->result.n_bytes;
+        q->n_bytes -= f->n_bytes;
         drmq_operation_free(f->operation);
         mem_free(f);
 }
@@ -31,63 +33,61 @@ void id_queue_done(struct id_queue *q) {
                 drop_oldest(q);
 }
 
-bool id_queue_has_room(const struct id_queue *q, const struct drmq_outgoing *m) {
-        const uint32_t hash = m->key ? crc32c(0, m->key, m->key_size) : 0;
-
-        if (q->n == (q->has_succeeded ? ID_QUEUE_MAX : 1) || q->n_bytes >= ID_QUEUE_BYTES)
-                return false;
-        for (size_t i = 0; m->key && i < q->n; i++) {
-                const struct id_flight *f = q->flights[(q->first + i) % ID_QUEUE_MAX];
-
-                if (f->has_key && f->key_hash == hash)
-                        return false;
-        }
-        return true;
+bool id_queue_has_room(const struct id_queue *q) {
+        return q->n < ID_QUEUE_MAX && q->n_bytes < ID_QUEUE_BYTES &&
+               q->n_switches < ID_QUEUE_SWITCHES;
 }
 
 int id_queue_send(struct id_queue *q,
                   const char *id,
                   const struct drmq_outgoing *m,
                   unsigned priority) {
-        struct id_flight *f = new0(struct id_flight, 1);
+        const size_t n_id = strnlen(id, DRMQ_ID_MAX);
+        const size_t n_topic = strnlen(m->topic, sizeof((struct id_result){}.topic) - 1);
+        struct id_flight *f = mem_alloc0(sizeof(*f) + n_id + n_topic + 2);
         int r;
 
         assert(q->n < ID_QUEUE_MAX);
 
         if (!f)
                 return -ENOMEM;
-        r = drmq_send_with_id(q->client, id, q->partitioner, m, priority, &f->operation);
+        r = operation_send_with_id(
+                q->client, &q->options, id, m, (uint8_t) priority, &f->operation);
         if (r < 0) {
                 mem_free(f);
                 return r;
         }
         (void) drmq_operation_set_ready_callback(f->operation, q->on_ready, q->userdata);
 
-        f->has_key = m->key;
-        f->key_hash = m->key ? crc32c(0, m->key, m->key_size) : 0;
-        (void) snprintf(f->result.id, sizeof(f->result.id), "%s", id);
-        (void) snprintf(f->result.topic, sizeof(f->result.topic), "%s", m->topic);
-        f->result.n_bytes = m->key_size + m->value_size;
+        f->n_id = n_id + 1;
+        f->n_topic = n_topic + 1;
+        memcpy(f->names, id, n_id);
+        memcpy(f->names + f->n_id, m->topic, n_topic);
+        f->n_bytes = m->key_size + m->value_size;
         for (size_t i = 0; i < m->n_headers; i++)
-                f->result.n_bytes += strlen(m->headers[i].name) + m->headers[i].value_size;
-        q->n_bytes += f->result.n_bytes;
-        q->flights[(q->first + q->n++) % ID_QUEUE_MAX] = f;
+                f->n_bytes += strlen(m->headers[i].name) + m->headers[i].value_size;
+        f->is_switch = q->n > 0 && !streq(q->newest->names + q->newest->n_id, m->topic);
+        q->n_switches += f->is_switch;
+        q->n_bytes += f->n_bytes;
+        *(q->n++ > 0 ? &q->newest->next : &q->oldest) = f;
+        q->newest = f;
         return 0;
 }
 
 bool id_queue_take(struct id_queue *q, struct id_result *ret) {
-        const struct id_flight *f = q->flights[q->first];
-        const int r = q->n > 0 ? drmq_operation_wait(f->operation) : -EINPROGRESS;
+        const struct id_flight *f = q->oldest;
 
-        if (r == -EINPROGRESS)
+        if (!f || operation_would_block(f->operation))
                 return false;
-        *ret = f->result;
-        ret->error = r;
-        if (r == 0) {
-                ret->duplicate =
-                        drmq_operation_position(f->operation, 0, &ret->partition, &ret->offset);
-                q->has_succeeded = true;
-        }
+        memcpy(ret->id, f->names, f->n_id);
+        memcpy(ret->topic, f->names + f->n_id, f->n_topic);
+        ret->n_bytes = f->n_bytes;
+        ret->offset = ret->partition = 0;
+        ret->error = drmq_operation_wait(f->operation);
+        ret->duplicate =
+                ret->error == 0
+                        ? drmq_operation_position(f->operation, 0, &ret->partition, &ret->offset)
+                        : DRMQ_DUPLICATE_NONE;
         drop_oldest(q);
         return true;
 }

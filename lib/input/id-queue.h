@@ -1,16 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/*
- * Keeps several messages with de-duplication ids in flight, and returns their results in order.
- *
- * Each message is a request of its own, and a retried request can be overtaken. Only one message per key is
- * therefore in flight. The first message is sent alone, because it may create the topic.
- */
+/* Keeps enough messages with de-duplication ids in flight to fill libdrmq's batches, and returns their results in order. */
 
-#include "drmq.h"
-
-#define ID_QUEUE_MAX 128u
+#include "api/send-id.h"
 
 struct id_result {
         char id[DRMQ_ID_MAX + 1];
@@ -25,19 +18,19 @@ struct id_result {
 /* Start with {}, and set the first two fields. */
 struct id_queue {
         drmq_client *client;
-        enum drmq_partitioner partitioner;
+        struct id_options options;
         drmq_ready_callback on_ready; /* optional: a message has its result */
         void *userdata;
 
-        struct id_flight *flights[ID_QUEUE_MAX]; /* a ring */
-        size_t first, n, n_bytes;
-        bool has_succeeded;
+        struct id_flight *oldest, *newest;
+        size_t n, n_bytes;
+        size_t n_switches; /* messages whose topic differs from that of the previous one */
 };
 
 /* Cancels the messages in flight, which may still be stored. */
 void id_queue_done(struct id_queue *q);
-/* Whether @m can be sent now. An empty queue always has room. */
-bool id_queue_has_room(const struct id_queue *q, const struct drmq_outgoing *m);
+/* Whether a message can be sent now. An empty queue always has room. */
+bool id_queue_has_room(const struct id_queue *q);
 /* The queue must have room. Return: as drmq_send_with_id(). */
 int id_queue_send(struct id_queue *q,
                   const char *id,

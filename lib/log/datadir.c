@@ -27,10 +27,13 @@
 #include "base/messages.h"
 #include "log/format.h"
 #include "log/hardstate.h"
+#include "log/journal/file.h"
+#include "log/journal/replay.h"
 #include "log/recovery.h"
 #include "log/shard-log.h"
 
-#define NODE_MAGIC UINT32_C(0x444e5244) /* "DRND" */
+#define NODE_MAGIC UINT32_C(0x444e5244)      /* "DRND" */
+#define NODE_HAS_JOURNAL (UINT32_C(1) << 16) /* in the format version */
 #define N_COPIES 2u
 #define NODE_HEADER_BYTES 64u
 #define SHARDS_MAX ((NODE_COPY_BYTES - NODE_HEADER_BYTES) / 8u)
@@ -43,6 +46,7 @@ struct node {
         struct node_identity identity;
         size_t n_shards;
         uint64_t shards[SHARDS_MAX];
+        bool has_journal;
 };
 
 struct datadir {
@@ -51,6 +55,7 @@ struct datadir {
         struct io_file *lock;
         struct io_file *file; /* `node` */
         struct node node;
+        struct node written; /* what the file holds; belongs to the jobs of DATADIR_QUEUE */
 };
 
 /* Says why, where somebody asked; returns @error. */
@@ -98,7 +103,7 @@ static bool shard_name_parse(const char *name, uint64_t *ret) {
 static void node_encode(const struct node *n, uint8_t p[static NODE_COPY_BYTES]) {
         memset(p, 0, NODE_COPY_BYTES);
         le32_store(p + 4, NODE_MAGIC);
-        le32_store(p + 8, LOG_FORMAT_VERSION);
+        le32_store(p + 8, LOG_FORMAT_VERSION | (n->has_journal ? NODE_HAS_JOURNAL : 0));
         le32_store(p + 12, (uint32_t) n->n_shards);
         le64_store(p + 16, n->sequence);
         le64_store(p + 24, n->identity.node_id);
@@ -114,7 +119,7 @@ static int node_decode(const uint8_t p[static NODE_COPY_BYTES], struct node *ret
 
         if (le32_load(p + 4) != NODE_MAGIC || crc32c(0, p + 4, NODE_COPY_BYTES - 4) != le32_load(p))
                 return -EBADMSG;
-        if (le32_load(p + 8) > LOG_FORMAT_VERSION)
+        if ((le32_load(p + 8) & ~NODE_HAS_JOURNAL) > LOG_FORMAT_VERSION)
                 return -EPROTONOSUPPORT;
 
         n_shards = le32_load(p + 12);
@@ -126,6 +131,7 @@ static int node_decode(const uint8_t p[static NODE_COPY_BYTES], struct node *ret
                         return -EBADMSG;
         }
 
+        ret->has_journal = le32_load(p + 8) & NODE_HAS_JOURNAL;
         ret->sequence = le64_load(p + 16);
         ret->identity.node_id = le64_load(p + 24);
         memcpy(ret->identity.cluster_id, p + 32, sizeof(ret->identity.cluster_id));
@@ -162,6 +168,18 @@ static int node_write(struct io_file *file, const struct node *n) {
         }
 
         return 0;
+}
+
+/* Writes @next, and keeps the journal's mark as it is. */
+static int node_update(struct datadir *d, struct node *next) {
+        int r;
+
+        next->has_journal = d->written.has_journal;
+        r = node_write(d->file, next);
+        if (r >= 0)
+                d->written = *next;
+        next->has_journal = false;
+        return r;
 }
 
 /* Takes the newer good copy and repairs the other. */
@@ -209,6 +227,18 @@ static int node_read(struct io_file *file, struct node *ret) {
 
         *ret = nodes[newer];
         return 0;
+}
+
+int datadir_mark_journal(struct datadir *d, bool has_journal) {
+        struct node found;
+        /* This repairs a corrupt copy, so that the only intact one is never overwritten. */
+        const int r = node_read(d->file, &found);
+
+        if (r < 0 && r != -EBADMSG)
+                return r;
+
+        d->written.has_journal = has_journal;
+        return node_write(d->file, &d->written);
 }
 
 /* ---- Opening ---- */
@@ -377,7 +407,7 @@ static int make_node(struct datadir *d, uint64_t node_id) {
         r = io_open(d->io, from, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &d->file);
         if (r < 0)
                 return r;
-        r = node_write(d->file, &d->node);
+        r = node_update(d, &d->node);
         if (r < 0)
                 return r;
         r = io_sync_dir(d->io, incoming);
@@ -413,12 +443,14 @@ static int read_node(struct datadir *d, uint64_t node_id, char **reterr_what) {
                 return r;
 
         if (node_id > 0 && node_id != d->node.identity.node_id)
-                return refuse(reterr_what,
-                              -EXDEV,
-                              "%s belongs to node %" PRIu64 ", not to node %" PRIu64,
-                              d->path,
-                              d->node.identity.node_id,
-                              node_id);
+                return refuse(
+                        reterr_what,
+                        -EXDEV,
+                        "%s belongs to node %" PRIu64 ", not to node %" PRIu64
+                        ". Remove node.id to keep its data. To put this machine into another cluster, use \"drmqctl cluster join\" or an empty data directory",
+                        d->path,
+                        d->node.identity.node_id,
+                        node_id);
         return 0;
 }
 
@@ -520,6 +552,32 @@ static int warn_if_cow(const struct datadir *d, const struct tracer *tracer) {
         return 0;
 }
 
+static int recover_journal(struct datadir *d, char **reterr_what) {
+        _cleanup_(mem_freep) char *path = mem_asprintf("%s/" JOURNAL_FILE_NAME, d->path);
+        struct io_stat st;
+        int r;
+
+        d->written = d->node;
+        d->node.has_journal = false;
+        r = path ? io_stat(d->io, path, &st) : -ENOMEM;
+        if (r == -ENOENT && !d->written.has_journal)
+                return 0;
+        /* Without the mark, the file may be left from an earlier copy of the directory. */
+        if (r >= 0 && d->written.has_journal)
+                r = journal_replay(d->io, d->path);
+        if (r == -ENOENT || r == -EBADMSG)
+                return refuse(reterr_what,
+                              -EBADMSG,
+                              "%s/" JOURNAL_FILE_NAME " is %s, so the newest messages may be lost "
+                              "(put the file back, or keep the rest with \"drmqctl log salvage\")",
+                              d->path,
+                              r == -ENOENT ? "missing" : "corrupt");
+        if (r < 0)
+                return refuse(reterr_what, r, "cannot replay %s/" JOURNAL_FILE_NAME, d->path);
+
+        return journal_file_remove(d->io, d);
+}
+
 int datadir_open(struct io *io,
                  const char *path,
                  uint64_t node_id,
@@ -566,6 +624,8 @@ int datadir_open(struct io *io,
                 if (r < 0)
                         return r;
                 r = check_shards(d, tracer, reterr_what);
+                if (r >= 0)
+                        r = recover_journal(d, reterr_what);
                 if (r < 0)
                         return r;
         }
@@ -596,7 +656,7 @@ struct datadir *datadir_free(struct datadir *d) {
 }
 
 void datadir_encode_node(const struct datadir *d, uint8_t *p) {
-        node_encode(&d->node, p);
+        node_encode(&d->written, p);
 }
 
 const struct node_identity *datadir_identity(const struct datadir *d) {
@@ -707,7 +767,7 @@ static int make_shard(const struct datadir *d, const struct datadir_shard *shard
 }
 
 /* Makes shards, and lists them in @next, which is what `node` says then. */
-static int make_and_list(const struct datadir *d,
+static int make_and_list(struct datadir *d,
                          struct node *next,
                          const struct datadir_shard *shards,
                          size_t n_shards) {
@@ -736,7 +796,7 @@ static int make_and_list(const struct datadir *d,
                 return r;
 
         next->sequence++;
-        return node_write(d->file, next); /* I1 */
+        return node_update(d, next); /* I1 */
 }
 
 /* ---- One shard comes, or goes ---- */
@@ -807,7 +867,7 @@ int datadir_begin_remove(struct datadir *d,
 }
 
 static int change_remove(struct datadir_change *c) {
-        const struct datadir *d = c->datadir;
+        struct datadir *d = c->datadir;
         const uint64_t shard = c->shard.number;
         _cleanup_(mem_freep) char *from = datadir_shard_path(d, shard);
         struct node *next = &c->next;
@@ -828,7 +888,7 @@ static int change_remove(struct datadir_change *c) {
                 return -ENOMEM;
         r = note_left(d, shard, c->term);
         if (r >= 0)
-                r = node_write(d->file, next); /* I1: before anything of it goes */
+                r = node_update(d, next); /* I1: before anything of it goes */
         if (r < 0)
                 return r;
 
@@ -945,7 +1005,7 @@ int datadir_change_cluster(struct datadir *d, const struct node_identity *identi
 
         next->identity = *identity;
         next->sequence++;
-        r = node_write(d->file, next);
+        r = node_update(d, next);
         if (r < 0)
                 return r;
 
@@ -1041,6 +1101,7 @@ int datadir_read(struct io *io, const char *path, struct datadir_info *ret) {
                         continue;
                 sequence = node->sequence;
                 ret->identity = node->identity;
+                ret->has_journal = node->has_journal;
                 ret->n_shards = node->n_shards;
                 memcpy(ret->shards, node->shards, sizeof(ret->shards));
         }

@@ -25,6 +25,8 @@ struct datadir;
 #define DATADIR_SHARDS_MAX 504u
 /* The subdirectory in which a restore or a salvage builds a node (offline/staging.h). */
 #define DATADIR_UNFINISHED "unfinished"
+/* The queue of IO_LANE_LOG for all jobs that change the file "node". */
+#define DATADIR_QUEUE (UINT64_MAX - 16)
 
 struct node_identity {
         uint64_t node_id;
@@ -60,8 +62,9 @@ struct datadir_info {
         struct node_identity identity;
         size_t n_shards;
         uint64_t shards[DATADIR_SHARDS_MAX]; /* ascending */
-        int copies[2];   /* of `node`: 0 good; -EBADMSG damaged; -EPROTONOSUPPORT a newer format */
-        bool is_guessed; /* both are bad, or there is none: the shards are the folders that are
+        int copies[2];    /* of `node`: 0 good; -EBADMSG damaged; -EPROTONOSUPPORT a newer format */
+        bool has_journal; /* see datadir_mark_journal() */
+        bool is_guessed;  /* both are bad, or there is none: the shards are the folders that are
                             there, the identity is zeroes */
 };
 
@@ -77,6 +80,9 @@ int datadir_read(struct io *io, const char *path, struct datadir_info *ret);
 /* "PATH/shard-N"; returns new string. */
 char *datadir_path_of_shard(const char *path, uint64_t shard);
 
+/* Records in the file "node" whether the directory has a commit journal. Versions that do not know the
+ * journal reject a directory with this mark. Call it at start-up or in a job of DATADIR_QUEUE. */
+int datadir_mark_journal(struct datadir *d, bool has_journal);
 /* Encodes one copy of the file "node" at @p, which has room for NODE_COPY_BYTES. */
 void datadir_encode_node(const struct datadir *d, uint8_t *p);
 const struct node_identity *datadir_identity(const struct datadir *d);

@@ -33,6 +33,7 @@ struct file_check {
         size_t n_window_allocated, window_bytes;
         uint64_t window_pos;
 
+        const struct datadir *datadir;
         struct hardstate hardstate;
         uint8_t block[BLOCK_BYTES]; /* what the file's first block should be */
         uint64_t checkpoint_index;
@@ -197,6 +198,9 @@ static int check_copies(struct file_check *c) {
         if (r < 0)
                 return r == -ENOENT ? 0 : r;
 
+        /* Only a job of DATADIR_QUEUE knows whether the journal's mark is set. */
+        if (c->kind == FILE_NODE)
+                datadir_encode_node(c->datadir, c->block);
         is_intact[0] = copy_is_intact(p, BLOCK_BYTES);
         is_intact[1] = copy_is_intact(p + BLOCK_BYTES, BLOCK_BYTES);
         if (!is_intact[0] && !is_intact[1] && c->kind == FILE_HARDSTATE) {
@@ -590,7 +594,7 @@ int file_check_new(struct io *io, const struct file_check_order *order, struct f
                 return 0;
 
         if (c->kind == FILE_NODE) {
-                datadir_encode_node(order->datadir, c->block);
+                c->datadir = order->datadir;
                 c->report.path = mem_asprintf("%s/node", datadir_path(order->datadir));
         } else if (c->kind == FILE_HARDSTATE)
                 c->report.path = mem_asprintf("%s/hardstate", path);
@@ -620,10 +624,11 @@ struct file_check *file_check_free(struct file_check *c) {
         return mem_free(c);
 }
 
-/* The hard state is checked between its writes. The file "node" can change during a check, but a change
- * writes both copies, and a start takes the newer one. */
+/* The hard state and the file "node" are checked between their writes. */
 void file_check_submit(const struct file_check *c, struct io_job *job) {
-        job->queue = c->kind == FILE_HARDSTATE ? c->shard : CHECK_QUEUE;
+        job->queue = c->kind == FILE_HARDSTATE ? c->shard
+                     : c->kind == FILE_NODE    ? DATADIR_QUEUE
+                                               : CHECK_QUEUE;
         job->n_bytes = STEP_BYTES;
         job->off_loop = true;
         io_submit(c->io, IO_LANE_LOG, job);

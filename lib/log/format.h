@@ -199,6 +199,23 @@
  *    48    8  length of the body
  *    56    8  zero
  *    64    …  the body (state/state.h, as are the bodies of entries)
+ *
+ * Record of the commit journal, file "journal" (log/journal/record.h)
+ *     0    4  checksum up to the last row, seeded with the journal's salt
+ *     4    4  magic "DRJR"
+ *     8    8  sequence: the total size of all earlier records
+ *    16    4  position of the rows in the record
+ *    20    4  number of rows
+ *    24    …  group commits, then a row for each unsynced run
+ *
+ * Row of a record, 64 bytes
+ *     0    8  shard
+ *     8    8  first index of the segment
+ *    16   24  last index, its term, and the commit index
+ *    40    4  salt of the segment
+ *    44    4  position of the run
+ *    48   12  position, length and checksum of the group commit
+ *    60    4  its position in the record; 0 if an earlier record has it
  */
 
 #include "base/bytes.h"

@@ -7,6 +7,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "base/messages.h"
 #include "log/install.h"
 #include "log/intent.h"
@@ -317,6 +318,8 @@ void truncate_start(struct shard_log *l) {
             io_job_is_pending(&l->drop.job) || io_job_is_pending(&l->trim.job) ||
             !list_is_empty(&l->index_jobs))
                 return; /* J5 */
+        if (!BUG(JOURNAL_TRUNCATE) && !journal_close(l->config.journal))
+                return; /* N5 of journal.h */
 
         /* What is behind the cut is found anew, and the file before it, for what it says of its end. */
         j->n_kept = 0;

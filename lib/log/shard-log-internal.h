@@ -17,6 +17,7 @@
 #include "base/trace.h"
 #include "io/io.h"
 #include "log/hardstate.h"
+#include "log/journal/journal.h"
 #include "log/segments/index.h"
 #include "log/reader.h"
 #include "log/segments/segment.h"
@@ -68,6 +69,7 @@ struct group_write {
         bool syncs;              /* this file, once it is written */
         const char *direct_path; /* borrows; the file's name if the write bypasses the page cache */
         int direct_error;        /* why run() used the page cache all the same */
+        bool is_journaled;       /* the journal writes it, and the job is not used */
         /* A roll comes first: close the old file, begin the new one. */
         struct segment *next; /* owns; NULL: no roll */
         struct index_builder *next_builder;
@@ -214,6 +216,7 @@ struct shard_log {
         bool roll_takes_reserve;
 
         struct group_write write;
+        struct journal_member *member; /* NULL without a journal */
         struct direct_choice direct;
         struct sync_job sync;
         bool sync_is_due;     /* by time, or asked for: with the next group write, or for itself */
@@ -282,6 +285,7 @@ void shard_log_try_start(struct shard_log *l);
 /* writes.c, with the functions that are said to start something here, and shard_log_append(), _flush(),
  * _sync() and _set_sync() of shard-log.h */
 void writes_init(struct shard_log *l);
+int writes_join_journal(struct shard_log *l);
 void writes_done(struct shard_log *l);
 /* An index that is still to be written beside a closed segment, or one that is being closed, is left to who needs
  * it. */

@@ -177,6 +177,9 @@ int shard_log_open(struct io *io,
         drop_init(l);
         trim_init(l);
         rewrite_init(l);
+        r = writes_join_journal(l);
+        if (r < 0)
+                return r;
 
         if (!found) {
                 r = shard_log_recover(io, config->dir, config->shard, config->tracer, &found);
@@ -402,6 +405,8 @@ int shard_log_roll(struct shard_log *l) {
 }
 
 int shard_log_roll_anyway(struct shard_log *l) {
+        /* The cleaner is about to erase messages, of which the journal may have copies. */
+        (void) journal_close(l->config.journal);
         return roll(l, /* may_use_reserve= */ true);
 }
 

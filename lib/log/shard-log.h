@@ -15,6 +15,7 @@
  *  I2  shard_log_durable_index(), on_durable() and whatever stands on disk name an index only after a
  *      sync that began when the entry had been written, and that succeeded. on_synced() does so too
  *      where sync_usec is 0; else it tells what is written.
+ *      The sync may be that of the commit journal (log/journal/journal.h).
  *  I3  A group write never leaves space that is zeroed and synced; after it, zeroes again up to
  *      there.
  *  I4  A header of a new file is written only after the footer of the file before is synced.
@@ -33,6 +34,7 @@
 #include "log/entry.h"
 #include "log/hardstate.h"
 
+struct journal;
 struct shard_log;
 struct segment;
 struct recovered;
@@ -61,6 +63,7 @@ struct shard_log_config {
          * eighth of the file system where that is less; 0: they may take all of it. */
         uint64_t reserve_bytes;
         enum direct_mode direct_mode;
+        struct journal *journal;     /* borrows; may be NULL */
         const struct tracer *tracer; /* borrows; may be NULL */
         /* What shard_log_recover() found in @dir just now; takes, in any case. NULL: shard_log_open() looks
          * itself. */

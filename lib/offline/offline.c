@@ -6,6 +6,7 @@
 
 #include "base/alloc.h"
 #include "log/checkpoint.h"
+#include "offline/overlay.h"
 
 /* A checkpoint that is listed may be pruned before it is opened. */
 #define LOOKS_MAX 100u
@@ -16,6 +17,7 @@ struct offline_node {
         struct datadir_info info;
         struct offline_log *meta; /* NULL: there is no shard 0 */
         struct state *topics;
+        struct overlay *overlay;
         unsigned n_lost;
 };
 
@@ -134,6 +136,16 @@ int offline_node_open(struct io *io,
         if (r < 0)
                 return r;
 
+        r = overlay_new(io, path, &n->overlay);
+        if (r < 0)
+                return refuse(
+                        reterr_what,
+                        r,
+                        path,
+                        r == -EBADMSG
+                                ? "/journal is corrupt or missing (keep the rest with \"drmqctl log salvage\")"
+                                : "/journal cannot be read");
+
         if (n->info.n_shards > 0 && n->info.shards[0] == 0) {
                 r = load_topics(n);
                 if (r == -EPROTONOSUPPORT)
@@ -156,6 +168,7 @@ struct offline_node *offline_node_free(struct offline_node *n) {
                 return NULL;
 
         offline_log_free(n->meta);
+        overlay_free(n->overlay);
         state_free(n->topics);
         return mem_free(n);
 }
@@ -179,6 +192,8 @@ int offline_node_refresh(struct offline_node *n) {
 
         assert(n);
 
+        if (n->overlay && overlay_is_stale(n->overlay))
+                n->overlay = overlay_free(n->overlay);
         if (!n->meta)
                 return 0;
 

@@ -20,6 +20,7 @@
 #include "batch/filler.h"
 #include "offline/offline-log.h"
 #include "offline/recover.h"
+#include "offline/overlay.h"
 #include "offline/salvage-cold.h"
 #include "offline/salvage-log.h"
 #include "offline/store-walk.h"
@@ -1336,7 +1337,7 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
                 r = append_gates(&l, messages, /* is_end= */ true);
         /* The id of a lost message would keep its sender from storing it again. */
         if (s->sums.n_lost_places > n_lost_before)
-                s->sums.n_forgotten_ids += messages->keys.by_hash.n_nodes;
+                s->sums.n_forgotten_ids += messages->keys.n_keys;
         else if (r >= 0)
                 r = append_keys(&l, &messages->keys);
         if (r >= 0 && has_cold)
@@ -1456,6 +1457,7 @@ int salvage_run(struct io *io,
                 void *userdata,
                 struct salvage_sums *ret) {
         struct salvage s = { .io = io, .from = from, .events = events, .userdata = userdata };
+        _cleanup_(overlay_freep) struct overlay *overlay = NULL;
         _cleanup_(mem_freep) struct datadir_info *info = NULL;
         int r;
 
@@ -1471,6 +1473,14 @@ int salvage_run(struct io *io,
         if (r < 0)
                 return r;
         s.sums.n_lost_places += info->is_guessed;
+        r = overlay_new(io, from, &overlay);
+        if (r == -EBADMSG) {
+                s.sums.n_lost_places++;
+                if (events->on_warning)
+                        events->on_warning(
+                                "The commit journal is corrupt or missing. The copy may lack the newest messages, and then uses their offsets again");
+        } else if (r < 0)
+                return r;
 
         /* Until the copy is complete, `node` has another name, so that drmqd rejects the directory.
          * The open datadir keeps writing to the same file. */

@@ -26,6 +26,7 @@
 #include "log/recovery.h"
 #include "log/segments/segment.h"
 #include "offline/offline-log.h"
+#include "offline/overlay.h"
 #include "offline/store-walk.h"
 #include "state/state.h"
 
@@ -1336,7 +1337,8 @@ int verify_directory(struct io *io,
                      struct verify_sums *ret) {
         struct verify v = { .io = io, .path = path, .events = events, .userdata = userdata };
         _cleanup_(mem_freep) struct datadir_info *info = NULL;
-        _cleanup_(mem_freep) char *node = NULL;
+        _cleanup_(mem_freep) char *node = NULL, *journal = NULL;
+        _cleanup_(overlay_freep) struct overlay *overlay = NULL;
         int r;
 
         assert(io);
@@ -1346,7 +1348,8 @@ int verify_directory(struct io *io,
 
         info = new0(struct datadir_info, 1);
         node = mem_asprintf("%s/node", path);
-        if (!info || !node)
+        journal = mem_asprintf("%s/journal", path);
+        if (!info || !node || !journal)
                 return -ENOMEM;
         r = datadir_read(io, path, info);
         if (r < 0)
@@ -1362,6 +1365,11 @@ int verify_directory(struct io *io,
                                   info->is_guessed ? "both copies are corrupt or missing"
                                                    : "one copy is corrupt; the other is intact");
 
+        r = overlay_new(io, path, &overlay);
+        if (r == -EBADMSG) {
+                tell_file(&v, journal, 0, "the commit journal is corrupt or missing");
+                r = 0;
+        }
         for (size_t i = 0; i < info->n_shards && r >= 0; i++)
                 r = verify_shard(&v, info->shards[i]);
         if (r < 0)

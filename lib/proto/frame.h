@@ -135,6 +135,8 @@ enum frame_type {
         FRAME_MIRROR_APPEND = 86,
         FRAME_MIRROR_READ = 87,
         FRAME_MIRROR_SYNC = 88,
+        FRAME_RESULT_STORE = 89,
+        FRAME_RESULT_GET = 90,
         _FRAME_TYPE_MAX,
 };
 

@@ -21,6 +21,14 @@ static_assert(sizeof(struct produce_slice) == 32, "layout");
 
 /* The longest idempotency key. */
 #define PRODUCE_KEY_BYTES_MAX 255u
+#define PRODUCE_IDS_MAX 4096u /* in one request */
+
+struct known_id {
+        le64_t index;       /* in the request */
+        le64_t fingerprint; /* of the first attempt */
+        le64_t end_offset;  /* the message's offset plus 1; 0: it belongs to another shard */
+};
+static_assert(sizeof(struct known_id) == 24, "layout");
 
 struct produce_result {
         le64_t partition_id;
@@ -86,6 +94,11 @@ struct fetch_want {
         le32_t zero;
 };
 static_assert(sizeof(struct fetch_want) == 24, "layout");
+
+/* This offset removes a partition from a fetch session. */
+#define FETCH_FORGET UINT64_MAX
+/* With fewer partitions, a fetch session saves nothing. */
+#define FETCH_SESSION_PARTITIONS_MIN 16u
 
 /* What becomes of messages that a member has a lease on. */
 enum settle_kind {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Every operation of the log: its code, feature level, effect, fields and text. See state/operation.h. */
 #include "base/text/parse.h"
+#include "state/groups/group-keys.h"
 #include "state/groups/jobs-moved.h"
 #include "state/groups/starts.h"
 #include "state/operation-text.h"
@@ -94,6 +95,8 @@ static const struct operation_type schedule_rows[] = {
                 { LE64(call), LE64(id), ULEB(time_ms), ULEB(min_ms) }, .text = "resume schedule {id}" },
         [SCHEDULE_OP_REMOVE] = { FEATURE_LEVEL_SCHEDULES, schedule_apply,
                 { LE64(call), LE64(id), ULEB(time_ms), ULEB(min_ms) }, .text = "remove schedule {id}" },
+        [SCHEDULE_OP_REPLACE] = { FEATURE_LEVEL_SCHEDULE_REPLACE, schedule_apply, { LE64(call), LE64(id), ULEB(index) },
+                .text = "replace schedule {id}: ", .describe = text_of_schedule },
 };
 static const struct operation_table schedule_operations = { schedule_rows, ELEMENTSOF(schedule_rows) };
 
@@ -193,6 +196,9 @@ static const struct operation_type group_rows[] = {
                 .text = "idempotency key {call}", .has_result = true },
         [GROUP_OP_KEY] = { FEATURE_LEVEL_KEYS, keys_apply, { FIELD(hash, OPERAND_HASH), LE64(id), ULEB(number), PAIRS },
                 .text = "idempotency key {hash}", .has_result = true },
+        [GROUP_OP_OWNED_KEY] = { FEATURE_LEVEL_KEY_OWNERS, keys_apply,
+                { ULEB(member), FIELD(hash, OPERAND_HASH), LE64(id), ULEB(number), PAIRS },
+                .text = "idempotency key {hash} of owner {member}" },
         [GROUP_OP_HOLD] = { FEATURE_LEVEL_HOLDS, group_apply_hold,
                 { ULEB(group_id), ULEB(n_resets), ULEB(offset), ULEB(delivery), ULEB(duration_ms), LE64(member) },
                 .text = "group {group_id}: {offset} held for {duration_ms} ms, delivery {delivery}", .has_result = true },
@@ -213,6 +219,11 @@ static const struct operation_type group_rows[] = {
         [GROUP_OP_ADMIT] = { FEATURE_LEVEL_PRIORITIES, group_apply_admit,
                 { ULEB(group_id), ULEB(n_resets), ULEB(offset), LIST(OPERAND_LE64) },
                 .text = "group {group_id}: ", .describe = text_of_admit, .has_result = true },
+        [GROUP_OP_ADMIT_RUNS] = { FEATURE_LEVEL_PARKING, group_apply_admit,
+                { ULEB(group_id), ULEB(n_resets), ULEB(offset), LIST(OPERAND_ULEB, OPERAND_LE64) },
+                .text = "group {group_id}: {n} run(s) from {offset} admitted by key", .has_result = true },
+        [GROUP_OP_RETIRE] = { FEATURE_LEVEL_PARKING, group_apply_retire, { RANGE, U8(flag) },
+                .text = "group {group_id}: {range} retired: {flag|dying|expired}", .has_result = true },
         [GROUP_OP_EXPIRE_READY] = { FEATURE_LEVEL_PRIORITIES, group_apply_expire_ready, { RANGE, U8(flag) },
                 .text = "group {group_id}: {range} {flag|skipped: expired|skipped}", .has_result = true },
         [GROUP_OP_CANCEL] = { FEATURE_LEVEL_JOBS, jobs_apply, { ULEB(id), ULEB(offset) },

@@ -106,9 +106,9 @@ operation_apply_fn policies_enable, policy_apply_topic, policy_apply_partition, 
         key_window_apply, schedule_apply, schedule_apply_status, schedule_apply_forget;
 operation_apply_fn group_apply_join, group_apply_leave, group_apply_settle, group_apply_tick,
         group_apply_change, group_apply_pass, group_apply_hold, group_apply_index,
-        group_apply_admit, group_apply_expire_ready, group_config_apply, group_limits_apply,
-        jobs_apply, failures_apply, queue_apply_rules, timer_clock_apply, ordered_apply,
-        position_metadata_apply, position_extras_apply, start_apply;
+        group_apply_admit, group_apply_retire, group_apply_expire_ready, group_config_apply,
+        group_limits_apply, jobs_apply, failures_apply, queue_apply_rules, timer_clock_apply,
+        ordered_apply, position_metadata_apply, position_extras_apply, start_apply;
 operation_apply_fn transaction_apply_slot, transaction_apply_status, transaction_apply_add,
         transaction_apply_forget, transaction_apply_open, transaction_apply_offset,
         transaction_apply_end, transaction_apply_dependency;

@@ -61,6 +61,8 @@ static const struct section sections[] = {
         { 35, cold_claim_is_used, cold_claim_encode, cold_claim_decode },
         { 40, starts_are_used, starts_encode, starts_decode },
         { 45, source_times_are_used, source_times_encode, source_times_decode },
+        { 47, key_owners_are_used, key_owners_encode, key_owners_decode },
+        { 48, group_parked_are_used, group_parked_encode, group_parked_decode },
         { 50, acls_are_used, acls_encode, acls_decode },
         { 52, access_keys_are_used, access_keys_encode, access_keys_decode },
         { 0 },

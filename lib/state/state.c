@@ -119,6 +119,8 @@ int64_t state_topic_deleted_ms(const struct state *s, const char *name) {
 
 static void topic_free(struct state *s, struct topic *t) {
         for (uint32_t i = 0; i < t->n_partitions; i++) {
+                if (t->partitions[i]->shard <= SHARD_NUMBER_MAX)
+                        s->n_shard_partitions[t->partitions[i]->shard]--;
                 map_remove(&s->topic_partitions, &t->partitions[i]->by_id);
                 mem_free(t->partitions[i]);
         }
@@ -154,6 +156,8 @@ static int topic_add_partition(struct state *s, struct topic *t, uint64_t id, ui
         }
 
         t->partitions[t->n_partitions++] = p;
+        if (shard <= SHARD_NUMBER_MAX)
+                s->n_shard_partitions[shard]++;
         s->next_partition_id = MAX(s->next_partition_id, id + 1); /* I2 */
         return 0;
 }

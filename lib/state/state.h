@@ -203,6 +203,7 @@ struct state {
         uint64_t next_partition_id;
         struct map topics;
         struct map topic_partitions;
+        uint32_t n_shard_partitions[SHARD_NUMBER_MAX + 1]; /* of topic_partitions, by shard */
 
         struct map partitions;
         struct map producers;

@@ -122,6 +122,36 @@ overwrite() {
         cluster_wait_healthy
 }
 
+@test "dead letters wait for the rights and the quota of the user who set the redrive policy" {
+        sqs() { http POST / -H "X-Amz-Target: AmazonSQS.$1" -H "X-Amz-Security-Token: $token" -d "$2" && replies 200; }
+        group_has() { drmqctl groups describe sqs --json | jq -se "any($1)"; }
+        exhausted() { sqs ReceiveMessage '{"QueueUrl":"work","VisibilityTimeout":0,"MaxNumberOfMessages":10}' && group_has "$1"; }
+
+        cluster_start 1 --set auth.anonymous=admin
+        drmqctl users add ann --no-password
+        drmqctl acl allow ann all --topic work --topic dead --group sqs
+        token=$(drmqctl tokens create ann)
+        NOTIFY_SOCKET='' start_gateway
+        sqs CreateQueue '{"QueueName":"dead"}'
+        sqs CreateQueue "$(jq -cn '{QueueName: "work", Attributes: {RedrivePolicy:
+                ({deadLetterTargetArn: "arn:aws:sqs:us-east-1:000000000000:dead", maxReceiveCount: 1} | tojson)}}')"
+        drmqctl acl revoke ann write --topic dead
+        drmq-send work "$(printf '%5000s' one)"
+        wait_until exhausted '.dying == 1 and (.why_dying | test("RedrivePolicy"))'
+        stop_gateway
+        everywhere redrive-denied 'dead letters wait'
+        prints_nothing drmq-recv dead -e
+
+        drmqctl quota set ann --produce 1
+        drmqctl acl allow ann write --topic dead
+        wait_until group_has '.dead == 1'
+        drmq-send work two
+        wait_until exhausted '.dying == 1'
+        [ "$(drmq-recv dead -e | xargs)" = one ]
+        drmqctl quota set ann --produce 1G
+        [ "$(timeout 30 drmq-recv dead -n 2 | xargs)" = 'one two' ]
+}
+
 @test "schedules, mirrors and cold storage, without any name" {
         mkdir secret-bucket
         cluster_start 1 --set "cold.url=file://$PWD/secret-bucket" --listen "unix:$PWD/socket"
@@ -288,6 +318,23 @@ overwrite() {
         cluster_start 1 "${tls_options[@]}"
         : >"$tls/node.pem"
         everywhere certificate-invalid 'the new TLS certificate files were rejected'
+}
+
+@test "an expiring certificate, and changed configuration files" {
+        tls_setup
+        tls_certificate node DNS:localhost,IP:127.0.0.1 ca 5
+        : >node.conf
+        cluster_start 1 "${tls_options[@]}" --config "$PWD/node.conf"
+        everywhere certificate-expiring 'expires in less than two weeks'
+        tls_certificate node DNS:localhost,IP:127.0.0.1
+        printf '[topics]\npartitions=2\n' >node.conf
+        everywhere config-changed 'topics.partitions has changed.*reload'
+        drmqd --reload "$(cluster_pid 1)"
+        drmqctl status --json | jq -e '.problems == []'
+        printf '[topics]\npartitions=many\n' >node.conf
+        in_tools config-changed 'a restart would fail'
+        printf '[cluster]\njoin=127.0.0.1:1\n' >node.conf
+        in_tools peers-ignored 'a cluster of its own'
 }
 
 @test "suspended logins, which admit no caller of the gateway" {

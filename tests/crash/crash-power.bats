@@ -55,6 +55,29 @@ power_cut() {
         check_prefix "$(acked)"
 }
 
+@test "a power cut loses nothing that is only in the commit journal" {
+        daemon_start
+        drmqctl topics create "$topic"
+        load_start 50000
+
+        for ((i = 0; i < (CUTS + 3) / 4; i++)); do
+                for ((k = 0; k < 20; k++)); do
+                        [ ! -e "$data/journal" ] || break
+                        drmq-bench send other --in-flight 1 -n 300 >/dev/null
+                done
+                [ -e "$data/journal" ]
+                # --dir reads only what a later write records as committed.
+                n_old=$(acked)
+                wait_acked 1000
+                wait_acked $((RANDOM % 8000 + 1000))
+                power_cut
+                [ "$(drmq-recv "$topic" -e --dir "$data" | wc -l)" -ge "$n_old" ]
+                daemon_start
+                check_prefix "$n_acked"
+        done
+        load_stop
+}
+
 # Microseconds since 1970.
 now() { echo "${EPOCHREALTIME/[.,]/}"; }
 

@@ -131,3 +131,10 @@ call() { http GET "$2" -u "$1:the secret of $1"; } # USER PATH
         call watcher /admin/dead-letters
         replies 200 '.complete and (.queues | map([.group, .topic, .waiting])) == [["g", "jobs", 1]]'
 }
+
+@test "a search ignores case and the escapes of JSON" {
+        url=$(<"$BATS_FILE_TMPDIR/gateway/url")
+        drmq-send names Müller 'M\u00fcller' Muller
+        http GET '/topics/names/messages?text=M%C3%9CLLER'
+        replies 200 '.messages | length == 2'
+}

@@ -28,3 +28,12 @@ load dashboard
         seq -f 'topic-%05g' 10000 | drmqctl topics create - >/dev/null
         scenario many-topics
 }
+
+@test "a graph of regular bursts stays level where the history meets the live samples" {
+        esbuild "$BATS_TEST_DIRNAME/../../drmq-gateway/web/src/smooth.ts" --format=cjs >"$BATS_TEST_TMPDIR/smooth.cjs"
+        node -e '
+                const live = Array.from({ length: 30 }, (_, i) => ({ time_ms: 4000 + 1000 * i, y: i % 2 ? 0 : 200 }));
+                const points = [{ time_ms: 0, span_ms: 10000, y: 100 }, ...live];
+                const values = points.map(require(process.argv[1]).smooth(points, (p) => p.y));
+                assert(values.every((y) => Math.abs(y - 100) <= 10), String(values))' "$BATS_TEST_TMPDIR/smooth.cjs"
+}

@@ -473,8 +473,8 @@ tests:
   - name: DrmqGroupLagGrowing
     interval: 1m
     input_series:
-      - {series: 'drmq_group_lag_messages{job="drmq",cluster="bad",instance="bad:9092",group="billing",topic="orders"}', values: 20000+100x60}
-      - {series: 'drmq_group_lag_messages{job="drmq",cluster="good",instance="good:9092",group="billing",topic="orders"}', values: 90000-100x60}
+      - {series: 'drmq_group_due_messages{job="drmq",cluster="bad",instance="bad:9092",group="billing",topic="orders"}', values: 20000+100x60}
+      - {series: 'drmq_group_due_messages{job="drmq",cluster="good",instance="good:9092",group="billing",topic="orders"}', values: 90000-100x60}
     alert_rule_test:
       - {alertname: DrmqGroupLagGrowing, eval_time: 15m, exp_alerts: []}
       - alertname: DrmqGroupLagGrowing
@@ -487,6 +487,24 @@ tests:
                 Group billing is falling behind on topic orders.
               description: >-
                 Run "drmqctl groups describe" to see whether the group is paused or has no members. Otherwise add consumers.
+
+  - name: DrmqGroupStalled
+    interval: 1m
+    input_series:
+      - {series: 'drmq_group_oldest_due_seconds{job="drmq",cluster="bad",instance="bad:9092",group="billing",topic="orders"}', values: 0+60x20}
+      - {series: 'drmq_group_oldest_due_seconds{job="drmq",cluster="good",instance="good:9092",group="billing",topic="orders"}', values: 500x20}
+    alert_rule_test:
+      - {alertname: DrmqGroupStalled, eval_time: 15m, exp_alerts: []}
+      - alertname: DrmqGroupStalled
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad", group: "billing", topic: "orders"}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-growing-backlog
+              summary: >-
+                A message in topic orders has waited more than 10 minutes for group billing.
+              description: >-
+                Run "drmqctl groups describe" to see whether its consumers are running. Delete the group if it is no longer used.
 
   - name: DrmqSchedulesStuck
     interval: 1m

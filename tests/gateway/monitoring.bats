@@ -35,12 +35,12 @@ teardown() {
         cluster_teardown
 }
 
-# Starts Prometheus with the shipped files. Only the addresses and the intervals are replaced.
+# Starts Prometheus with the shipped files. Only the addresses, the intervals and the times of DrmqGroupStalled are replaced.
 start_prometheus() {
         local dir=$BATS_TEST_TMPDIR/prometheus targets
 
         mkdir "$dir"
-        cp "$rules" "$dir"
+        sed '/drmq_group_oldest_due_seconds/ { s/> 600/> 1/; n; s/5m/1s/; }' "$rules" >"$dir/drmq-alerts.yml"
         targets=$(cluster_brokers | jq -Rc 'split(",")')
         sed -e "s/targets: .*/targets: $targets/" -e 's/_interval: .*/_interval: 1s/' \
                 "$top/deploy/prometheus/prometheus.yml" >"$dir/prometheus.yml"
@@ -182,4 +182,32 @@ has_alert() { has_result "ALERTS{$1}" 2>/dev/null; }
         cluster_kill 3
         cluster_until 60 has_alert "alertname=\"DrmqNodeDown\",cluster=\"main\",instance=\"$(cluster_address 3)\""
         cluster_until 60 has_alert 'alertname="DrmqReplicaUnresponsive",cluster="main",node="3"'
+}
+
+@test "a stalled group of any kind fires an alert, also after a failover, and jobs that are not due do not" {
+        cluster_start 3
+        start_prometheus
+        drmqctl topics create orders --partitions 1
+        drmqctl topics create later --partitions 1
+        drmq-send orders first
+        drmq-recv orders later -g queue -e
+        timeout 60 kcat -b "$(cluster_brokers)" -G kafka -X auto.offset.reset=earliest -e orders
+        drmq-recv orders -g single --single -e
+        seq 20000 | drmq-send later --delay 1h
+        seq 20000 | drmq-send orders
+        # This member hangs before its first commit.
+        drmq-recv orders -g ordered --ordered --exec 'exec tail --pid=$PPID -f /dev/null' >/dev/null 2>&1 3>&- &
+        pids+=($!)
+
+        cluster_until 60 has_result 'count(ALERTS{alertname="DrmqGroupStalled",alertstate="firing",topic="orders"}) == 4'
+        cluster_until 60 has_result 'sum(drmq_group_due_messages) == 80001 and sum(drmq_group_delayed_messages) == 20000'
+        run ! has_alert 'topic="later"'
+        drmqctl groups list --json | jq -es 'map(select(.oldest_due_usec >= 1e6 and .due >= 20000).group) | sort ==
+                ["kafka", "ordered", "queue", "single"]'
+
+        leader=$(drmqctl topics describe orders --json | jq '.partitions[0].leader')
+        cluster_kill "$leader"
+        cluster_until 60 has_result "count(drmq_group_oldest_due_seconds{instance!=\"$(cluster_address "$leader")\"} > 1) == 4"
+        drmqctl groups reset queue orders --to end
+        cluster_until 60 has_result 'absent(ALERTS{alertname="DrmqGroupStalled",group="queue"})'
 }

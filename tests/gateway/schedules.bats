@@ -4,6 +4,7 @@
 # The routes for schedules.
 
 load gateway
+load ../lib/access
 
 setup_file() { start_drmqd && start_gateway; }
 teardown_file() { stop_gateway && stop_drmqd; }
@@ -54,4 +55,35 @@ END
         replies 201
         http GET /schedules/bare
         replies 200 '.value == ""'
+}
+
+# put_all USER PATH BODY: sends the requests of a curl pattern at once, and counts their statuses.
+put_all() {
+        curl -s --noproxy '*' -m 100 -Z --parallel-immediate --parallel-max 8 -u "$1:the secret of $1" -X PUT "$url$2" -d "$3" \
+                -o /dev/null -w '%{http_code}\n' | sort | uniq -c | xargs
+}
+
+@test "many instances can declare a schedule at once" {
+        add_user app
+        drmqctl acl allow app write --topic declared
+        drmqctl topics create declared
+        [ "$(put_all app '/schedules/d?_=[1-8]' '{"topic":"declared","every":"1h"}')" = '7 200 1 201' ]
+        http POST /schedules/d/pause
+        [ "$(put_all app '/schedules/d?_=[1-8]' '{"topic":"declared","every":"2h"}')" = '8 200' ]
+        http PUT /schedules/d -d '{"topic":"declared","every":"120min"}'
+        replies 200 '.changed == false and .state == "paused"'
+        http PUT /schedules/d -d '{"topic":"declared","every":"2h","value":"v"}'
+        replies 200 '.changed and .value == "v" and .owner == "app"'
+}
+
+@test "a user cannot fill the space for schedules" {
+        local large
+
+        large=$(printf '{"topic":"shared","every":"300d","value":"%65000s"}' x)
+        for user in first second; do
+                add_user "$user"
+                drmqctl acl allow "$user" write --topic shared
+        done
+        [[ $(put_all first '/schedules/first[1-140]' "$large") == 12?' 201 '* ]]
+        [ "$(put_all second '/schedules/second[1-3]' "$large")" = '3 201' ]
 }

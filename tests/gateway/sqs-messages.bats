@@ -234,6 +234,15 @@ END
         replies 200 '[.Messages[].Attributes.ApproximateReceiveCount] == ["2", "1"]'
 }
 
+@test "the long backlog of one FIFO group does not block another" {
+        q=$q.fifo
+        create 'FifoQueue: "true", ContentBasedDeduplication: "true", VisibilityTimeout: "600"'
+        seq 200000 | drmq-send "$q" --key busy
+        send mine 'MessageGroupId: "other"'
+        receives '1 2' 'MaxNumberOfMessages: 2, WaitTimeSeconds: 20'
+        receives mine 'WaitTimeSeconds: 20'
+}
+
 @test "a delayed FIFO message blocks its own group only" {
         q=$q.fifo
         create 'FifoQueue: "true", ContentBasedDeduplication: "true", DelaySeconds: "900", VisibilityTimeout: "600"'

@@ -309,3 +309,26 @@ END
                 [[ $code == 40[13] ]]
         done
 }
+
+@test "the checks of Slack, Okta, Meta and Microsoft Graph are echoed, and not stored" {
+        local hook
+
+        echoes() { [ "$(curl -fsS --noproxy '*' -m 30 -w ' %{content_type}' "$url$hook$2" "${@:3}")" = "$1 text/plain; charset=utf-8" ]; }
+        hook="$ingest?token=$(drmqctl tokens create app --write "$topic")"
+        drmqctl config set auth.anonymous none
+        echoes 3eZ '&dedup_header=X-Id' -d '{"token":"x","challenge":"3eZ","type":"url_verification"}'
+        echoes '<b>' '&hub.mode=subscribe&hub.challenge=%3Cb%3E&hub.verify_token=x' -H 'Accept: text/html'
+        echoes 'Validation: a b' '&validationToken=Validation%3a+a%20b' -d ''
+        http GET "$hook" -H 'x-okta-verification-challenge: a"b' -H 'Authorization: of the sender'
+        replies 200 '.verification == "a\"b"'
+        curl -fsSI --noproxy '*' -m 30 "$url$hook" | grep -i nosniff
+        http GET "/topics/t-other/ingest?${hook#*\?}&hub.challenge=1"
+        problem 403
+        http GET "$ingest?token=$(drmqctl tokens create app --read "$topic")"
+        problem 403
+
+        http POST "$hook&dedup_haeder=X-Id" -d x
+        problem 400 dedup_haeder
+        http POST "$hook&shop=1&validationToken=x" -d '{"type":"event","challenge":"url_verification"}'
+        replies 200 '.offset == 0'
+}

@@ -107,3 +107,19 @@ wait_for_progress() {
         expect 78
         says 'does not listen on that port'
 }
+
+@test "a fetch session does not keep a right that is revoked while it opens" {
+        start_cluster --set cluster.election_timeout=1s
+        drmqctl topics create anchor --partitions 1 --replicas 2
+        drmqctl topics create t --partitions 20 --with anchor
+        shard=$(drmqctl topics describe t --json | jq '.partitions[0].shard')
+        read -r leader follower < <(drmqctl shards --json | jq -rs "map(select(.shard == $shard).node) | join(\" \")")
+        cluster_until 60 drmqctl transfer-leader "$shard" --to "$leader"
+        cluster_until 60 drmqctl transfer-leader 0 --to "$leader"
+        KAFKA=$(cluster_address "$leader")
+        DRMQ_BROKERS=unix:$(sed -n 's/.*unix:\([^ ,]*\.sock\).*/\1/p' "$cluster/$leader/log" | head -n 1)
+        (umask 077 && echo long-password >"$cluster/password")
+        drmqctl users add anna --password-file "$cluster/password"
+        drmqctl acl allow anna read --topic t
+        py_case fetch_sessions revoked_while_opening "$(cluster_pid "$follower")"
+}

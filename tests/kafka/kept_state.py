@@ -223,7 +223,7 @@ def group_starts(t: str) -> Probe:
 @kind
 def group_settings(t: str) -> Probe:
     sh(f"drmqctl groups alter {t} --tries 9 --per-key 1 --concurrency 7")
-    sh(f"drmq-send {t} -k key a b c; drmq-recv {t} -g {t} -n 1")
+    sh(f"seq 200 | drmq-send {t} -k key; drmq-recv {t} -g {t} -n 1")  # long enough to be parked
     return fields(f"groups describe {t}", "settings", "9", "7")
 
 

@@ -8,7 +8,7 @@
 #   dashboard   what bundles the dashboard        browser   what lints it and tests it, also behind a proxy
 #   kafka   the clients that `make check-kafka` runs   interop   what `make check-interop` needs besides
 #   java   what fetches and runs Apache Kafka   bullmq   the peer of `make bench-jobs`
-#   sqs   what installs the clients that `make check-sqs` runs
+#   sqs   what installs the clients that `make check-sqs` runs        clients   what builds and tests clients/
 #   containers   what `make check-containers` needs in addition to check        ci   what only .ci/run needs
 set -euo pipefail
 
@@ -20,10 +20,12 @@ dashboard=(esbuild node-react node-react-dom)
 browser=(chromium nginx-light)
 # Node.js from elsewhere includes npm, and conflicts with Debian's.
 command -v npm >/dev/null || browser+=(npm)
-kafka=(kcat python3-confluent-kafka python3-kafka python3-lz4 python3-snappy python3-zstandard libestr0 libfastjson4)
+kafka=(kcat python3-boto3 python3-confluent-kafka python3-kafka python3-lz4 python3-snappy python3-zstandard libestr0 libfastjson4)
 command -v npm >/dev/null || kafka+=(npm)
 sqs=(kcat python3-venv python3-boto3 php-cli php-xml php-symfony-amazon-sqs-messenger nginx-light)
 command -v npm >/dev/null || sqs+=(npm)
+clients=(git python3-venv python3-boto3)
+command -v npm >/dev/null || clients+=(npm)
 bullmq=(redis-server)
 command -v npm >/dev/null || bullmq+=(npm)
 java=(default-jdk-headless maven)
@@ -46,6 +48,7 @@ for arg in "$@"; do
         browser) packages+=("${browser[@]}") ;;
         kafka) packages+=("${kafka[@]}") ;;
         sqs) packages+=("${sqs[@]}") ;;
+        clients) packages+=("${clients[@]}") ;;
         bullmq) packages+=("${bullmq[@]}") ;;
         java) packages+=("${java[@]}") ;;
         interop) packages+=("${interop[@]}") ;;
@@ -56,7 +59,7 @@ for arg in "$@"; do
         ci) packages+=(ccache) ;;
         containers) packages+=("${containers[@]}") ;;
         *)
-                echo "usage: deps.sh [--only-check] build|check|dashboard|browser|deb|package|more|kafka|sqs|bullmq|java|interop|systemd|containers|ci..." >&2
+                echo "usage: deps.sh [--only-check] build|check|dashboard|browser|deb|package|more|kafka|sqs|clients|bullmq|java|interop|systemd|containers|ci..." >&2
                 exit 2
                 ;;
         esac

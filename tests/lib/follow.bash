@@ -10,7 +10,7 @@ quick_packages=(DEB_BUILD_OPTIONS='noopt nostrip' DEB_CFLAGS_APPEND=-g0 DPKG_DEB
 # In CI, ccache already has the optimized objects.
 if [ -n "${CCACHE_DIR-}" ] && [ -n "${DEB_CFLAGS_APPEND-}" ]; then
         mapfile -t -O ${#quick_packages[@]} quick_packages < <(env | grep -E '^(CCACHE_|DEB_CFLAGS_APPEND=)')
-        quick_packages+=(DEB_BUILD_OPTIONS=nostrip)
+        quick_packages+=(DEB_BUILD_OPTIONS='nopgo nostrip')
 fi
 quick_cflags='-O0 -g0'
 

@@ -13,7 +13,7 @@ flags+=(-Xclang -analyzer-config -Xclang "max-nodes=$budget")
 
 # The path that a file had in the first release, which had no subfolders in these places and no lib/input.
 released_paths() {
-        sed -E '/^#/d; s#^(drmqd/core|drmqctl|lib/[a-z]+|tests/sim|tests/unit)/.+/#\1/#; s#^lib/input/#drmq-send/#' | sort
+        sed -E '/^#/d; s#^(drmqd/core|drmqctl|lib/[a-z]+|tests/fuzz|tests/sim|tests/unit)/.+/#\1/#; s#^lib/input/#drmq-send/#' | sort
 }
 
 grep -v '^#' "$exempt" | grep -vxFf <(files '*.[ch]') | sed 's/$/ is exempt but does not exist/' |

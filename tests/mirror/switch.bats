@@ -118,11 +118,11 @@ operate() { # OPERATION
 }
 
 # Shards, ids, producers and the size of gaps belong to each cluster.
-# Append times agree only to a second, and have their own test.
+# Append times agree only to a second, and have their own test. Ages depend on when they are asked for.
 show() {
         echo "== ${*:2}"
         "$1" drmqctl "${@:2}" --json | jq --arg topic "$topic" 'select(.name // .topic // $topic | test($topic + "($|-)")) |
-                del(.. | objects | .shard, .note, .id, .created, .last_append, .bytes, .live_bytes, .batches, .producers, .mirror)'
+                del(.. | objects | .shard, .note, .id, .created, .last_append, .bytes, .live_bytes, .batches, .producers, .mirror, .oldest_due_usec)'
 }
 
 # view SIDE prints every listing, and the metrics on which the alerts of topics, groups and schedules rest.
@@ -142,7 +142,7 @@ view() {
                         done
                 done
         done
-        "$1" drmqctl metrics | grep -E "^drmq_(healthy|schedules.*(blocked|suspended)|group_.*\"${topic}[\"-])" | sort
+        "$1" drmqctl metrics | grep -E "^drmq_(healthy|schedules.*(blocked|suspended)|group_.*\"${topic}[\"-])" | grep -v oldest_due | sort
         while read -ra name; do "$1" drmq-send --offsets "${name[@]}" 2>&1; done <"$topic.ids"
 }
 views_agree() { diff -U 5 -F ^== <(view a 2>&1) <(view b 2>&1) >views.diff; }
@@ -205,6 +205,10 @@ differs_until_copied() {
         a drmqctl groups delete gone --yes
         differs_until_copied gone
         a drmqctl schedules add nightly "$topic" --cron '0 3 29 2 *' --zone UTC
+        differs_until_copied nightly
+        a drmqctl schedules alter nightly --header a=b
+        differs_until_copied nightly
+        a drmqctl schedules alter nightly --every 30d
         differs_until_copied nightly
         b drmqctl metrics | grep -x 'drmq_schedules{state="blocked"} 0'
         mirror --promote

@@ -60,6 +60,7 @@ GET /topics/{topic}/partitions/{partition}/stream 403 200
 GET /topics/{topic}/consume 403 200
 GET /topics/{topic}/messages 403 200
 GET /topics/{topic}/stream 403 200
+GET /topics/{topic}/ingest 200 200
 POST /topics/{topic}/ingest 403 200 {"order":42}
 POST /topics/{topic}/tokens 403 201 {"right":"read"}
 DELETE /tokens/{token_id} 403 204
@@ -79,10 +80,12 @@ GET /transactions 200 200
 POST /transactions/abort 403 403 {"id":"t1"}
 PATCH /topics/{topic}/settings 403 204 {"retention_ms":86400000}
 POST /consumer-groups/{group}/topics/{topic}/receive 403 200
+POST /consumer-groups/{group}/topics/{topic}/release 403 200 {"lease":"LEASE"}
 POST /consumer-groups/{group}/topics/{topic}/extend 403 200 {"lease":"LEASE","lease_ms":60000}
 POST /consumer-groups/{group}/topics/{topic}/ack 403 200 {"lease":"LEASE"}
 POST /consumer-groups/{group}/topics/{topic}/nack 403 200 {"lease":"LEASE","reject":true}
 GET /consumer-groups/{group}/topics/{topic}/partitions/{partition}/messages/{offset} 403 200
+GET /topics/{topic}/partitions/{partition}/results/{offset} 403 200
 GET /consumer-groups/{group}/topics/{topic}/dead-letters 403 200
 POST /consumer-groups/{group}/topics/{topic}/dead-letters/delete 403 200 {"jobs":["0:0"]}
 POST /consumer-groups/{group}/topics/{topic}/dead-letters/retry 403 200 {"jobs":["0:0"]}
@@ -94,6 +97,8 @@ GET /mirrors 200 200
 POST /mirrors/{topic}/promote 403 400
 GET /schedules 200 200
 GET /schedules/{schedule} 404 200
+PUT /schedules/{schedule} 403 200 {"topic":"orders-2","every":"2h"}
+POST /schedules/{schedule}/take-over 404 403
 POST /schedules/{schedule}/pause 404 204
 POST /schedules/{schedule}/resume 404 204
 POST /schedules/{schedule}/run 404 200

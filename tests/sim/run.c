@@ -156,6 +156,9 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                 /* Direct writes also make a node copy its state for checkpoints, which the others replay. */
                 if ((seed + i) % 4 == 0)
                         s->config.direct_mode = DIRECT_ALWAYS;
+                /* A small commit journal wraps often, and is used at the rates of a run. */
+                s->config.journal_bytes = (seed % 2 + 1) << 18;
+                s->config.journal_start_writes = 4 + seed % 7 * 4;
                 /* With every fifth seed, senders run into these limits. */
                 if (seed % 5 == 0)
                         s->config.delayed_max = s->config.failed_max = 50;

@@ -84,6 +84,10 @@ exercised() {
         exercised mirrors 'batches mirrored' 'mirrored batches at a wrong offset' 'mirrored batches after a promotion began' 'power cut'
 }
 
+@test "power cuts leave writes only in the commit journal" {
+        exercised crashes 'segments completed from the commit journal'
+}
+
 @test "schedules fire under faults" {
         exercised schedules 'occurrences of schedules' 'occurrences that followed missed ones' 'power cut'
 }
@@ -162,6 +166,10 @@ exercised() {
         found skip-fsync crashes acknowledged agree complete damage dense durable topics
 }
 
+@test "planted: the commit journal is reused before the segments are synced" {
+        found journal-skip-seal crashes acknowledged agree complete damage dense durable
+}
+
 @test "planted: durable is reported before the sync" {
         found ack-before-fsync crashes acknowledged agree complete damage dense durable topics
 }
@@ -204,6 +212,10 @@ exercised() {
 
 @test "planted: a key may exceed its limit by one" {
         found key-overrun job-restarts per-key
+}
+
+@test "planted: a delayed job counts as ready" {
+        found delayed-as-ready job-restarts state
 }
 
 @test "planted: a retry takes no token of the rate" {

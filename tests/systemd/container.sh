@@ -4,6 +4,7 @@
 # container.sh COMMAND [ARGUMENT]... - boots systemd in a temporary container, runs COMMAND there as root, and exits with
 # its status. The container's root is an overlay of this machine's root: it has the same packages, and all changes stay in
 # memory. The source tree is mounted read-only at /src. The container has no network except its own loopback interface.
+# $DRMQ_CONTAINER_ROOT names another directory to use instead of this machine's root.
 #
 # The script runs itself in three stages: main creates the cgroups, enter creates the namespaces, and boot runs in them.
 set -euo pipefail
@@ -139,7 +140,7 @@ boot() { # COMMAND...
         mount -t tmpfs -o mode=0755 tmpfs /run/systemd
         mkdir /run/systemd/{upper,work,root}
         root=/run/systemd/root
-        mount -t overlay -o lowerdir=/,upperdir=/run/systemd/upper,workdir=/run/systemd/work overlay "$root"
+        mount -t overlay -o "lowerdir=${DRMQ_CONTAINER_ROOT:-/},upperdir=/run/systemd/upper,workdir=/run/systemd/work" overlay "$root"
         prepare_root
 
         SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 systemd-nspawn --quiet --directory="$root" --machine=drmq-test --register=no \

@@ -101,7 +101,7 @@ is_healthy() {
         drmqctl status >/dev/null 2>&1
 }
 
-# Configures node1, node2 and node3 as one cluster, with the secret that docs/cluster.md creates.
+# Configures node1, node2 and node3 as one cluster, with a secret that belongs to the user drmq.
 configure_cluster() {
         local n
 

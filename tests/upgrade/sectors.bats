@@ -135,3 +135,13 @@ opens_with_release() {
 has_everything() { # NODE
         old drmq-recv numbers -e --dir "$(cluster_data "$1")" 2>/dev/null | cmp -s - <(seq 300000)
 }
+
+@test "the released tools reject a directory that has a commit journal" {
+        tar -xzf "$BATS_TEST_DIRNAME/../golden/journal/cut.tar.gz"
+        for command in 'drmq-recv last -e --dir data' 'drmq-snapshot create --dir data --to old.tar.zst'; do
+                # shellcheck disable=SC2086
+                run old $command
+                [ "$status" -ne 0 ]
+                [[ $output = *newer* ]]
+        done
+}

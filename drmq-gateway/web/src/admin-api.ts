@@ -13,8 +13,8 @@ const list =
 export type JobState = Job["state"];
 export type Job = Schemas["Job"];
 
-export function listJobs(group: string, topic: string, state: JobState, cursor: string | undefined, signal: AbortSignal) {
-  const query = new URLSearchParams({ state, limit: "25", ...(cursor && { cursor }) });
+export function listJobs(group: string, topic: string, state: JobState, cursor: string | undefined, signal: AbortSignal, limit = 25) {
+  const query = new URLSearchParams({ state, limit: String(limit), ...(cursor && { cursor }) });
   return request<Responses["listJobs"]>("GET", `${queuePath(group, topic)}/jobs?${query}`, { signal });
 }
 

@@ -122,8 +122,12 @@ export type Member = Group["members"][number];
 export type Lease = NonNullable<Group["leases"]>[number];
 export type Group = Responses["describeGroup"];
 
+/** The internal group that keeps track of retried and deleted dead letters. */
+const REDRIVE_GROUP = "drmqctl-redrive";
+
 export async function listGroups(signal: AbortSignal) {
   const list = await request<Responses["listGroups"]>("GET", "consumer-groups", { signal });
+  list.groups = list.groups.filter((row) => row.group !== REDRIVE_GROUP);
   list.groups.sort((a, b) => (a.group < b.group ? -1 : a.group > b.group ? 1 : 0));
   return list;
 }

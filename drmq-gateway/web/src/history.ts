@@ -4,8 +4,8 @@ import { useCallback } from "react";
 import { getHistory, type History } from "./api";
 import { clock } from "./format";
 import { usePoll } from "./hooks";
+import { STEP_MS } from "./smooth";
 
-const STEP_MS = 10_000;
 /** Nodes that start together do so within this time. */
 const START_MS = 30_000;
 

@@ -25,16 +25,34 @@ await scenario("topics", async (page) => {
   await shell(`drmq-send mail poison junk; drmq-recv mail -g workers -e --exec 'echo "<i>no recipient</i>" >&2; exit 100' 2>/dev/null`);
   await go("groups/workers/jobs?state=dead");
   await shows(jobs, /exit status 100.*<i>no recipient<\/i>\s+poison.*junk/s);
+  await shows(jobs, /Ready 0\s*Running 0\s*Delayed 1\s*Retrying 0\s*Dead 2/);
   await fitsPhone(page, "jobs");
+  await jobs.getByLabel("Search jobs").fill("JUNK");
+  await shows(jobs, /^(?!.*poison).*junk/s);
+  await jobs.getByLabel("Search jobs").fill("");
   await act(page, entry(page, "0:2"), "Delete");
   await act(page, entry(page, "0:1"), "Retry");
   await shows(jobs, /queued again as 0:3.*No dead jobs/s);
-  await button(jobs, "Delayed").click();
+  await button(jobs, "Delayed 1").click();
   await shows(jobs, /priority 2.*<b>later<\/b>/s);
   await act(page, entry(page, "0:0"), "Run now");
-  await button(jobs, "Ready").click();
+  await button(jobs, "Ready 2").click();
   await act(page, entry(page, "0:3"), "Cancel job");
   await eventually(async () => assert.equal(await list("ready"), "0:0"));
+
+  assert.match(await shell("drmqctl groups list"), /drmqctl-redrive/);
+  await go("groups");
+  await shows(page.getByRole("main"), /^(?!.*drmqctl-redrive).*Work queue/s);
+
+  // The broker's real list, an hour later.
+  await page.route("**/consumer-groups", async (route) => {
+    const list = await (await route.fetch()).json();
+    for (const row of list.groups) row.oldest_due_ms += 3_600_000;
+    await route.fulfill({ json: list });
+  });
+  await go("");
+  await shows(region(page, "Needs attention"), /1 message waiting in mail, the oldest for/);
+  await page.unrouteAll({ behavior: "ignoreErrors" });
 
   await go("schedules");
   await act(page, page, "Add schedule", { Name: "nightly", Topic: "mail", When: "0 3 1 1 *", Value: "report" });

@@ -738,7 +738,7 @@ static void replica_begin(struct drive *d, uint64_t number, bool goes) {
         x->job = (struct io_job){
                 .run = replica_run,
                 .done = replica_done,
-                .queue = number,
+                .queue = DATADIR_QUEUE,
                 .off_loop = true,
         };
         io_submit(d->broker->io, IO_LANE_LOG, &x->job);

@@ -549,10 +549,6 @@ struct plan_spread {
         struct spread_shard shards[]; /* ascending by number */
 };
 
-static int spread_compare(const void *key, const void *item) {
-        return CMP(*(const uint64_t *) key, ((const struct spread_shard *) item)->number);
-}
-
 int plan_spread_new(const struct state *metadata, struct plan_spread **ret) {
         const struct cluster *c = &metadata->cluster;
         struct plan_spread *p;
@@ -571,16 +567,8 @@ int plan_spread_new(const struct state *metadata, struct plan_spread **ret) {
         }
         if (p->n == 0)
                 p->shards[p->n++].number = SHARD_FIRST; /* of an older build */
-        if (p->n > 1)
-                MAP_FOREACH(&metadata->topic_partitions, i) {
-                        const struct topic_partition *tp =
-                                CONTAINER_OF(i, struct topic_partition, by_id);
-                        struct spread_shard *s =
-                                bsearch(&tp->shard, p->shards, p->n, sizeof(*s), spread_compare);
-
-                        if (s)
-                                s->n_partitions++;
-                }
+        for (size_t i = 0; i < p->n && p->shards[i].number <= SHARD_NUMBER_MAX; i++)
+                p->shards[i].n_partitions = metadata->n_shard_partitions[p->shards[i].number];
 
         *ret = p;
         return 0;

@@ -70,11 +70,15 @@ bool users_is_password_change(const Drmq__Proto__AccessChangeRequest *q) {
                q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_CREDENTIAL;
 }
 
+static bool is_session(const struct access_token *t) {
+        return streq(t->label, SESSION_LABEL) &&
+               t->expires_ms - t->created_ms == SESSION_LIFETIME_MS;
+}
+
 /* A session stands for the password that opened it. */
 static void revoke_sessions(const struct change *c) {
         LIST_FOREACH(&c->user->tokens, t, struct access_token, in_user)
-                if (streq(t->label, SESSION_LABEL) &&
-                    t->expires_ms - t->created_ms == SESSION_LIFETIME_MS)
+                if (is_session(t))
                         access_write_token_remove(c->w, t->id);
 }
 
@@ -198,7 +202,31 @@ static enum drmq_error validate_limit(const struct change *c) {
         return DRMQ_ERROR_NONE;
 }
 
-/* Also removes all tokens that have expired. */
+/* Removes all tokens that have expired. Sessions are counted apart from other tokens, and a login never fails for
+ * lack of room: it ends the user's oldest session. */
+static bool make_room(const struct change *c, const struct access_token *token) {
+        const struct access_token *oldest = NULL;
+        size_t n_all = 0, n_own = 0;
+
+        MAP_FOREACH(&c->state->tokens, n) {
+                const struct access_token *t = CONTAINER_OF(n, struct access_token, by_id);
+
+                if (t->expires_ms != 0 && t->expires_ms <= token->created_ms)
+                        access_write_token_remove(c->w, t->id);
+                else if (is_session(t) == is_session(token)) {
+                        n_all++;
+                        n_own += t->user == c->user;
+                        if (t->user == c->user && (!oldest || t->created_ms < oldest->created_ms))
+                                oldest = t;
+                }
+        }
+        if (n_own < ACCESS_TOKENS_PER_USER_MAX && n_all < ACCESS_TOKENS_MAX)
+                return true;
+        if (is_session(token) && oldest)
+                access_write_token_remove(c->w, oldest->id);
+        return is_session(token);
+}
+
 static enum drmq_error create_token(const struct change *c) {
         const Drmq__Proto__AccessChangeRequest *q = c->q;
         struct access_token token = {
@@ -208,7 +236,6 @@ static enum drmq_error create_token(const struct change *c) {
                 .label = q->label,
                 .is_key = q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_KEY_CREATE,
         };
-        size_t n_all = 0, n_own = 0;
 
         if (token.is_key &&
             broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_ACCESS_KEYS)
@@ -227,17 +254,8 @@ static enum drmq_error create_token(const struct change *c) {
                               "A label has at most %u bytes of UTF-8, without control characters",
                               ACCESS_LABEL_MAX);
 
-        MAP_FOREACH(&c->state->tokens, n) {
-                const struct access_token *t = CONTAINER_OF(n, struct access_token, by_id);
-
-                if (t->expires_ms != 0 && t->expires_ms <= token.created_ms) {
-                        access_write_token_remove(c->w, t->id);
-                        continue;
-                }
-                n_all++;
-                n_own += t->user == c->user;
-        }
-        if (n_own >= ACCESS_TOKENS_PER_USER_MAX || n_all >= ACCESS_TOKENS_MAX)
+        token.expires_ms = q->lifetime_ms > 0 ? token.created_ms + (int64_t) q->lifetime_ms : 0;
+        if (!make_room(c, &token))
                 return reject(
                         c,
                         DRMQ_ERROR_TOO_MANY,
@@ -246,7 +264,6 @@ static enum drmq_error create_token(const struct change *c) {
                         ACCESS_TOKENS_MAX);
 
         memcpy(token.hash, q->token_hash.data, sizeof(token.hash));
-        token.expires_ms = q->lifetime_ms > 0 ? token.created_ms + (int64_t) q->lifetime_ms : 0;
         if (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_LIMITED) {
                 token.topic = q->token_topic;
                 token.right = q->token_right;

@@ -36,7 +36,8 @@ struct auth {
         uint32_t own_uid;
         bool is_reachable; /* from other machines */
         bool has_secret;
-        bool requires_certificate;            /* see conn_lacks_certificate() */
+        bool requires_tls;
+        bool requires_certificate;            /* see conn_transport_error() */
         uint8_t ticket_key[AUTH_PROOF_BYTES]; /* derived from the cluster secret */
         uint8_t local_key[AUTH_PROOF_BYTES];  /* random; never leaves the node */
         bool has_metrics_token;
@@ -59,6 +60,7 @@ struct auth {
         unsigned n_password_jobs;
         struct audit_window failed_logins, denials, commits_past_end;
         struct map accounts; /* quota.h */
+        struct map holdings; /* reserve.h */
 };
 
 /* Return: 0; -ENOMEM. */

@@ -7,6 +7,7 @@
 
 #include "auth/access-key.h"
 #include "base/text/parse.h"
+#include "base/text/job-result.h"
 #include "base/text/text.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/conn.h"
@@ -162,9 +163,16 @@ static struct grants login_grants(const struct conn *c, const struct access_user
         return (struct grants){ .is_admitted = true, .role = ROLE_USER, .user = u, .limit = t };
 }
 
-bool conn_lacks_certificate(const struct conn *c) {
-        return c->broker->auth->requires_certificate && c->stream && !c->stream->is_local &&
-               !c->stream->is_encrypted;
+const char *conn_transport_error(const struct conn *c) {
+        const struct auth *a = c->broker->auth;
+
+        if (!c->stream || c->stream->is_local || c->stream->is_encrypted)
+                return NULL;
+        if (a->requires_certificate)
+                return "This node requires a client certificate (tls.require_client_certificate); "
+                       "use its tls:// address";
+        return a->requires_tls ? "This node requires TLS (tls.required); use its tls:// address"
+                               : NULL;
 }
 
 const char *conn_certificate_note(const struct conn *c, char dest[static CERTIFICATE_NOTE_MAX]) {
@@ -204,7 +212,7 @@ static struct grants grants_without_acls(struct conn *c) {
                 u = valid_user(c);
                 return u ? login_grants(c, u) : (struct grants){ 0 };
         case PRINCIPAL_ANONYMOUS:
-                if (anonymous == ANONYMOUS_NONE || conn_lacks_certificate(c))
+                if (anonymous == ANONYMOUS_NONE || conn_transport_error(c))
                         break;
                 return grants_of(anonymous == ANONYMOUS_ADMIN ? ROLE_ADMIN : ROLE_USER,
                                  RIGHT_READ | RIGHT_WRITE,
@@ -359,6 +367,13 @@ rights_without_limit(const struct grants *g, enum access_resource resource, cons
 
         if (g->role == ROLE_ADMIN)
                 return rights;
+        origin = resource == RESOURCE_TOPIC ? result_topic_origin(name) : NULL;
+        if (origin)
+                return combine(g,
+                               rights | expand(combine(g, 0, resource, origin) & RIGHT_READ),
+                               resource,
+                               name) &
+                       ~(acl_rights(g, ACL_DENY, ACL_TOPIC, origin) & RIGHT_READ);
         origin = resource == RESOURCE_TOPIC ? dead_letter_split(name, group) : NULL;
         if (!origin)
                 return combine(g, rights, resource, name);

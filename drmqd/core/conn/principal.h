@@ -79,12 +79,9 @@ bool grants_cluster_right(const struct grants *g, enum access_role role, unsigne
 unsigned rights_to_operations(unsigned rights);
 /* Completes "may not" for one right. */
 const char *right_verb(unsigned right);
-/* Whether the node requires a client certificate, and the client came by plain TCP. A cluster node needs
- * such a port for the other nodes, so the port accepts only them, tickets and the metrics token. */
-bool conn_lacks_certificate(const struct conn *c);
-#define LACKS_CERTIFICATE                                                                          \
-        "This node requires a client certificate (tls.require_client_certificate); use its "       \
-        "tls:// address"
+/* Returns the error message for a client that came by plain TCP although the node requires TLS, or else NULL.
+ * A cluster node needs such a port for the other nodes. It also accepts tickets. */
+const char *conn_transport_error(const struct conn *c);
 #define CERTIFICATE_NOTE_MAX 200u
 /* If the client is anonymous although it has a valid certificate, says why. Otherwise the text is empty. */
 const char *conn_certificate_note(const struct conn *c, char dest[static CERTIFICATE_NOTE_MAX]);

@@ -3,6 +3,7 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/conn/auth.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/hooks.h"
 
 #define UNIT ((int64_t) USEC_PER_SEC)
@@ -90,9 +91,11 @@ static void account_free(struct quota_account *a) {
 
 void quota_init(struct broker *b) {
         map_init(&b->auth->accounts, account_compare);
+        reserves_init(b);
 }
 
 void quota_done(struct broker *b) {
+        reserves_done(b);
         MAP_FOREACH(&b->auth->accounts, n)
                 account_free(CONTAINER_OF(n, struct quota_account, by_user));
 }
@@ -116,8 +119,8 @@ static void sweep_accounts(struct broker *b) {
 
 static void on_timer(struct io_timer *t, void *userdata);
 
-static struct quota_account *account_get(struct broker *b, const struct principal *p) {
-        struct map_node *n = map_find(&b->auth->accounts, &p->user_id);
+static struct quota_account *account_get(struct broker *b, uint64_t user_id, const char *name) {
+        struct map_node *n = map_find(&b->auth->accounts, &user_id);
         struct quota_account *a;
 
         if (n)
@@ -127,14 +130,23 @@ static struct quota_account *account_get(struct broker *b, const struct principa
         if (!a)
                 return NULL;
         a->broker = b;
-        a->user_id = p->user_id;
+        a->user_id = user_id;
         a->version = UINT64_MAX;
-        memcpy(a->name, p->name, sizeof(a->name));
+        memcpy(a->name, name, strlen(name) + 1);
         a->timer = (struct io_timer){ .on_timer = on_timer, .userdata = a };
         for (unsigned i = 0; i < QUOTA_RATES; i++)
                 list_init(&a->buckets[i].waiting);
         (void) map_insert(&b->auth->accounts, &a->user_id, &a->by_user, NULL);
         return a;
+}
+
+/* Without a quota, a user still leaves an eighth of the node's connections to others. */
+static uint64_t connections_max(struct conn *c, const struct quota_account *a) {
+        const uint64_t n = c->broker->connections_max;
+
+        return a->limits[QUOTA_CONNECTIONS]
+                       ?: conn_grants(c).role == ROLE_ADMIN ? UINT64_MAX
+                                                            : n - n / 8;
 }
 
 int quota_attach(struct conn *c) {
@@ -147,11 +159,11 @@ int quota_attach(struct conn *c) {
         if (!is_user)
                 return 0;
 
-        a = account_get(c->broker, &c->principal);
+        a = account_get(c->broker, c->principal.user_id, c->principal.name);
         if (!a)
                 return -ENOMEM;
         quota_refresh(a);
-        if (a->limits[QUOTA_CONNECTIONS] != 0 && a->n_conns >= a->limits[QUOTA_CONNECTIONS]) {
+        if (a->n_conns >= connections_max(c, a)) {
                 a->n_rejected_conns += !c->is_over_quota;
                 return -EUSERS;
         }
@@ -191,8 +203,13 @@ static void on_gone(struct request *r) {
 }
 
 static void pass(struct quota_account *a, enum access_quota quota, const struct request *r) {
+        /* Ids are logged too, even without their messages. */
+        const size_t n_ids = r->type == FRAME_PRODUCE_ONCE ? r->frame.header.size : 0;
+
+        if (quota == QUOTA_PRODUCE)
+                a->turn_bytes = r->frame.body.size;
         if (quota != QUOTA_CONSUME)
-                charge(a, quota, quota == QUOTA_PRODUCE ? r->frame.body.size : 1);
+                charge(a, quota, quota == QUOTA_PRODUCE ? r->frame.body.size + n_ids : 1);
 }
 
 /* Passes as many of *@quotas as possible. Returns the one that the request must wait for, or QUOTA_RATES.
@@ -318,10 +335,35 @@ int quota_admit(struct request *r,
         return 0;
 }
 
+bool quota_allows_write(struct broker *b, const struct access_user *u) {
+        const struct quota_bucket *k;
+        struct quota_account *a;
+
+        if (!u || u->quotas[QUOTA_PRODUCE] == 0)
+                return true;
+        a = account_get(b, u->id, u->name);
+        if (!a)
+                return false;
+        quota_refresh(a);
+        k = a->buckets + QUOTA_PRODUCE;
+        return a->turn_bytes > 0 || (k->balance >= 0 && list_is_empty(&k->waiting));
+}
+
+void quota_charge_write(struct broker *b, const struct access_user *u, size_t n_bytes) {
+        struct quota_account *a = u ? account_get(b, u->id, u->name) : NULL;
+
+        if (!a)
+                return;
+        quota_refresh(a);
+        charge(a, QUOTA_PRODUCE, n_bytes);
+        a->turn_bytes -= MIN(a->turn_bytes, n_bytes);
+}
+
 void quota_charge_response(struct request *r, const struct slice *body, size_t n_body) {
         struct quota_account *a = r->conn ? r->conn->account : NULL;
 
-        if (!a || (r->type != FRAME_FETCH && r->type != FRAME_GROUP_FETCH))
+        if (!a ||
+            (r->type != FRAME_FETCH && r->type != FRAME_GROUP_FETCH && r->type != FRAME_RESULT_GET))
                 return;
         quota_refresh(a);
         for (size_t i = 0; i < n_body; i++)

@@ -12,6 +12,7 @@
  *      for the request or produce quota. A fetch that waits does not hold up its connection, so that
  *      acknowledgements get past it.
  *  I2  A debt outlives the user's connections.
+ *  I3  Requests and the writes that the broker makes for a user (owner.h) take turns at the produce quota.
  */
 
 #include "drmqd/core/conn/request.h"
@@ -36,6 +37,7 @@ struct quota_account {
         uint64_t limits[_QUOTA_MAX];
         usec_t filled_usec, reminded_usec;
         struct quota_bucket buckets[QUOTA_RATES];
+        size_t turn_bytes; /* I3: what the broker may still write after the last request */
         struct io_timer timer;
         uint64_t n_conns, n_rejected_conns;
 };
@@ -57,6 +59,9 @@ int quota_admit(struct request *r,
                 unsigned quotas,
                 void (*resume)(struct request *r),
                 void (*remind)(struct request *r));
+/* For writes that the broker makes for @u, which may be NULL: whether one may be made now, and its charge. */
+bool quota_allows_write(struct broker *b, const struct access_user *u);
+void quota_charge_write(struct broker *b, const struct access_user *u, size_t n_bytes);
 /* Charges the batches of a response. */
 void quota_charge_response(struct request *r, const struct slice *body, size_t n_body);
 /* How long it takes until the user's debt is paid, in milliseconds. */

@@ -472,9 +472,15 @@ static void start(struct request *r, const Drmq__Proto__LoginRequest *q) {
                      "Unknown login mechanism; use SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or TOKEN");
                 return;
         }
-        if (conn_lacks_certificate(c) && needs_certificate(r->broker, q)) {
-                audit_failed_login(c, "", mechanism, "no client certificate");
-                fail(r, DRMQ_ERROR_NOT_PERMITTED, LACKS_CERTIFICATE);
+        if (conn_transport_error(c) &&
+            (needs_certificate(r->broker, q) ||
+             (r->broker->auth->requires_tls && streq(mechanism, "TOKEN")))) {
+                audit_failed_login(c,
+                                   "",
+                                   mechanism,
+                                   r->broker->auth->requires_certificate ? "no client certificate"
+                                                                         : "no TLS");
+                fail(r, DRMQ_ERROR_NOT_PERMITTED, conn_transport_error(c));
                 return;
         }
         if (depends_on_users(r->broker, q) && await_users(r))

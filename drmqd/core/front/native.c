@@ -145,9 +145,9 @@ static int conn_become_link(struct conn *c, struct frame *f) {
 }
 
 static unsigned quotas_of(const struct request *r) {
-        if (is_produce(r) || r->type == FRAME_MIRROR_APPEND)
+        if (is_produce(r) || r->type == FRAME_MIRROR_APPEND || r->type == FRAME_RESULT_STORE)
                 return QUOTA_BIT(QUOTA_REQUESTS) | QUOTA_BIT(QUOTA_PRODUCE);
-        if (r->type == FRAME_FETCH || r->type == FRAME_GROUP_FETCH)
+        if (r->type == FRAME_FETCH || r->type == FRAME_GROUP_FETCH || r->type == FRAME_RESULT_GET)
                 return QUOTA_BIT(QUOTA_REQUESTS) | QUOTA_BIT(QUOTA_CONSUME);
         return r->type == FRAME_LOGIN ? 0 : QUOTA_BIT(QUOTA_REQUESTS);
 }

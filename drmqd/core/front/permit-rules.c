@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/text/job-result.h"
 #include "drmqd/core/cluster/acl-change.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/route.h"
@@ -417,6 +418,20 @@ void check_group_why(struct check *k, const void *message) {
         need_group(k, RIGHT_DESCRIBE, q->group, q->partition_id);
 }
 
+/* The right to read a topic includes its results, so a denial names that topic. */
+void check_result_get(struct check *k, const void *message) {
+        const uint64_t id = ((const Drmq__Proto__ResultGetRequest *) message)->partition_id;
+        const struct topic_partition *tp;
+        char name[RESULT_NAME_SIZE];
+
+        need_partition(k, RIGHT_DESCRIBE, id);
+        tp = is_settled(k, RIGHT_READ) ? NULL : find_partition(k, id);
+        if (tp &&
+            !(grants_rights(&k->grants, RESOURCE_TOPIC, result_topic_name(tp->topic->name, name)) &
+              RIGHT_READ))
+                deny(k, RIGHT_READ, RESOURCE_TOPIC, tp->topic->name);
+}
+
 /* A listing shows the start of each message. */
 void check_job_list(struct check *k, const void *message) {
         const Drmq__Proto__JobListRequest *q = message;
@@ -478,13 +493,15 @@ void check_ordered_member(struct check *k, const void *message) {
                 need(k, RIGHT_READ, RESOURCE_TOPIC, q->topic[i]);
 }
 
-/* To pause, resume or remove a schedule, the handler requires its owner or the manage right. */
+/* To change an existing schedule, the handler requires its owner or the manage right. */
 void check_schedule_change(struct check *k, const void *message) {
         const Drmq__Proto__ScheduleChangeRequest *q = message;
 
         if (q->schedule && q->mirror_epoch != 0)
                 need(k, RIGHT_MANAGE, RESOURCE_TOPIC, q->schedule->topic);
-        if (q->schedule && q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_ADD)
+        if (q->schedule && (q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_ADD ||
+                            q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_DECLARE ||
+                            q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_ALTER))
                 need(k, RIGHT_WRITE, RESOURCE_TOPIC, q->schedule->topic);
         else if (q->schedule && q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_RUN)
                 need_partition(k, RIGHT_WRITE, q->schedule->partition_id);
@@ -734,7 +751,8 @@ void describe_job_change(const struct broker *b, const void *message, char *dest
 }
 
 void describe_schedule_change(const struct broker *b, const void *message, char *dest, size_t n) {
-        static const char *const verbs[] = { "run", "add", "pause", "resume", "remove" };
+        static const char *const verbs[] = { "run",    "add",     "pause", "resume",
+                                             "remove", "declare", "alter", "take over" };
         const Drmq__Proto__ScheduleChangeRequest *q = message;
 
         (void) b;

@@ -46,6 +46,7 @@ void check_transactions(struct check *k, const void *message);
 void describe_transaction(const struct broker *b, const void *message, char *dest, size_t n);
 void check_group_config(struct check *k, const void *message);
 void check_group_why(struct check *k, const void *message);
+void check_result_get(struct check *k, const void *message);
 void check_job_list(struct check *k, const void *message);
 void check_job_change(struct check *k, const void *message);
 void check_groups(struct check *k, const void *message);

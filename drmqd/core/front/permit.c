@@ -64,11 +64,12 @@ static void report_denial(const struct check *k, const char *operation, char *te
                         "User %.128s may not %s. See the rules and deny ACLs in drmqctl acl list",
                         k->grants.client.user,
                         what);
-        else if (p->kind == PRINCIPAL_ANONYMOUS && conn_lacks_certificate(k->conn))
+        else if (p->kind == PRINCIPAL_ANONYMOUS && conn_transport_error(k->conn))
                 (void) snprintf(text,
                                 PERMIT_TEXT_MAX,
-                                "User anonymous may not %s. " LACKS_CERTIFICATE,
-                                what);
+                                "User anonymous may not %s. %s",
+                                what,
+                                conn_transport_error(k->conn));
         else if (conn_certificate_note(k->conn, note)[0])
                 (void) snprintf(
                         text,

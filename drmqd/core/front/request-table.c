@@ -22,6 +22,7 @@
 #include "drmqd/core/service/mirrors/mirrors.h"
 #include "drmqd/core/service/groups/ordered.h"
 #include "drmqd/core/service/schedules/scheduler.h"
+#include "drmqd/core/service/jobs/results.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/transactions/transactions.h"
@@ -139,6 +140,14 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .name = "group_why", .client = handle_group_why,
                 .what = "describe groups", .role = ROLE_USER,
                 .descriptor = MESSAGE(group_why), .check = check_group_why },
+        [FRAME_RESULT_STORE] = {
+                .name = "result_store", .client = handle_result_store,
+                .what = "store results", .role = ROLE_USER,
+                .check = check_group_hold },
+        [FRAME_RESULT_GET] = {
+                .name = "result_get", .client = handle_result_get,
+                .what = "read results", .role = ROLE_USER,
+                .descriptor = MESSAGE(result_get), .check = check_result_get },
         [FRAME_JOB_LIST] = {
                 .name = "job_list", .client = handle_job_list,
                 .what = "list jobs", .role = ROLE_USER,

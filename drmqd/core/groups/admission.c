@@ -10,6 +10,7 @@
 #include "drmqd/core/cold/read.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/envelopes.h"
+#include "drmqd/core/groups/retirement.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -59,6 +60,7 @@ struct admission {
         size_t n_flights;
         struct io_timer retry;
         bool awaits_retry;
+        struct retirement retirement;
 };
 
 /* ---- Flights ---- */
@@ -206,16 +208,19 @@ static void span_on_damage(struct admission *a, const struct group *g, struct sp
 
 /* Returns the number of operations that it wrote. */
 static size_t span_admit(struct admission *a, const struct group *g, const struct span *s) {
+        const bool may_park =
+                broker_metadata_state(a->broker)->cluster.feature_level >= FEATURE_LEVEL_PARKING;
         struct offsets *unread = group_keys_unread(g, s->level);
         size_t n_ops = 0;
 
         for (uint64_t at = s->first, end; (at = offsets_next(unread, at)) < s->read_end; at = end) {
                 end = MIN(s->read_end, offsets_next_gap(unread, at));
-                group_write_admit(coordinator_write(a->coordinator),
-                                  g,
-                                  at,
-                                  s->hashes + (at - s->first),
-                                  (size_t) (end - at));
+                (may_park ? group_write_admit_runs
+                          : group_write_admit)(coordinator_write(a->coordinator),
+                                               g,
+                                               at,
+                                               s->hashes + (at - s->first),
+                                               (size_t) (end - at));
                 n_ops++;
         }
         return n_ops;
@@ -322,13 +327,15 @@ void admission_continue(struct admission *a) {
                 return;
 
         while (!a->reading && a->n_flights < FLIGHTS_MAX &&
-               (g = list_pop(&a->shard->state->groups.unread, struct group, unread)))
+               (g = list_pop(&a->shard->state->groups.unread, struct group, unread))) {
+                retirement_watch(&a->retirement, g);
                 if (!is_in_flight(a, g) && start_job(a, g) < 0) {
                         spans_clear(a);
                         enqueue(g);
                         retry_later(a);
                         return;
                 }
+        }
 }
 
 void admission_on_leader(struct admission *a) {
@@ -352,6 +359,7 @@ int admission_new(struct broker *b,
         a->job.done = job_done;
         a->retry = (struct io_timer){ .on_timer = on_retry, .userdata = a };
         list_init(&a->flights);
+        retirement_init(&a->retirement, b, s);
         *ret = a;
         return 0;
 }
@@ -360,6 +368,7 @@ struct admission *admission_free(struct admission *a) {
         if (!a)
                 return NULL;
 
+        retirement_done(&a->retirement);
         io_timer_cancel(a->broker->io, &a->retry);
         io_cancel(a->broker->io, &a->job);
         spans_clear(a);

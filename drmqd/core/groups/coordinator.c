@@ -10,6 +10,7 @@
 #include "base/messages.h"
 #include "drmqd/core/conn/conn.h"
 #include "drmqd/core/groups/admission.h"
+#include "drmqd/core/groups/ages.h"
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/groups/removed.h"
 #include "drmqd/core/node/core.h"
@@ -64,11 +65,14 @@ struct coordinator {
         struct io_timer due;         /* something delayed is */
         struct io_timer deadline;    /* a look at the leases */
         bool watches_deadlines;
-        usec_t put_off_usec; /* since then some have no room to say anything; 0: all have */
-        bool has_recalled;   /* something, since an entry was refused */
-        usec_t return_usec;  /* when who is at no connection is gone; 0: that has been looked at */
+        usec_t earliest_usec;   /* no lease ends before this time */
+        uint64_t checked_index; /* of the state, when all groups were last checked */
+        usec_t put_off_usec;    /* since then some have no room to say anything; 0: all have */
+        bool has_recalled;      /* something, since an entry was refused */
+        usec_t return_usec; /* when who is at no connection is gone; 0: that has been looked at */
         struct dead_letters *dead_letters;
         struct admission *admission;
+        struct ages *ages;
         struct claim {
                 uint64_t group_id;
                 struct offsets offsets;
@@ -96,8 +100,10 @@ int coordinator_new(struct broker *b, struct shard *s, struct coordinator **ret)
         list_init(&c->window_ask.link);
         c->due = (struct io_timer){ .on_timer = coordinator_on_due, .userdata = c };
         c->deadline = (struct io_timer){ .on_timer = coordinator_on_deadline, .userdata = c };
-        if (dead_letters_new(b, s, c, &c->dead_letters) < 0 ||
+        c->ages = ages_new(b, s);
+        if (!c->ages || dead_letters_new(b, s, c, &c->dead_letters) < 0 ||
             admission_new(b, s, c, &c->admission) < 0) {
+                ages_free(c->ages);
                 dead_letters_free(c->dead_letters);
                 mem_free(c);
                 return -ENOMEM;
@@ -346,11 +352,13 @@ static void on_window_logged(struct group_ask *ask, int error, _unused_ const ui
 
 /* Logs limits.dedup_ids and limits.dedup_age, so that all replicas adopt them at the same entry. A leader
  * whose replica of shard 0 lags must not bring back older settings: a smaller window would evict keys. */
-static void coordinator_follow_window(struct coordinator *c) {
+void coordinator_follow_window(struct coordinator *c) {
         const struct key_window *logged = &c->shard->state->keys.window;
         const struct broker *b = c->broker;
         const struct state *metadata;
 
+        if (!c->is_leading)
+                return;
         if (logged->n_max == b->dedup_ids && logged->age_ms == b->dedup_age_ms)
                 return;
         metadata = broker_metadata_state(b);
@@ -374,7 +382,6 @@ void coordinator_settle(struct coordinator *c) {
                         coordinator_refuse(c, -ESTALE);
                 return;
         }
-        coordinator_follow_window(c);
         if (BUG(EXPIRE_FIRST))
                 (void) coordinator_check_groups(c);
         if (c->n_ops == 0)
@@ -545,6 +552,7 @@ void coordinator_extend(struct coordinator *c, struct lease *l) {
         struct list *deadlines = &l->member->group->deadlines, *behind = deadlines;
 
         l->deadline_usec = usec_add(io_now(c->broker->io), lease_usec(c, l));
+        c->earliest_usec = MIN(c->earliest_usec, l->deadline_usec);
         if (l->begun_usec == 0)
                 l->begun_usec = io_now(c->broker->io);
         list_remove(&l->by_deadline);
@@ -638,6 +646,8 @@ static bool coordinator_check_group(struct coordinator *c, struct group *g, usec
                         coordinator_miss(c, l->member, now);
                 coordinator_extend(c, l); /* until that is applied */
         }
+        if (l)
+                c->earliest_usec = MIN(c->earliest_usec, l->deadline_usec);
         return !list_is_empty(&g->deadlines);
 }
 
@@ -666,6 +676,10 @@ static bool coordinator_check_groups(struct coordinator *c) {
         const usec_t now = io_now(c->broker->io);
         bool has_leases = false;
 
+        if (now < c->earliest_usec && c->checked_index == c->shard->state->index)
+                return c->earliest_usec != USEC_INFINITY;
+        c->earliest_usec = USEC_INFINITY;
+        c->checked_index = c->shard->state->index;
         MAP_FOREACH(&c->shard->state->groups.by_id, n)
                 has_leases =
                         coordinator_check_group(c, CONTAINER_OF(n, struct group, by_id), now) ||
@@ -794,6 +808,7 @@ void coordinator_on_applied(struct coordinator *c) {
                                 break;
                         coordinator_extend(c, l); /* I3 */
                 }
+                watches_wake(&c->shard->member_watches, watch_key_of_member(m->id, m->group->id));
                 if (woken[m->id % ELEMENTSOF(woken)] == m->id)
                         continue;
                 woken[m->id % ELEMENTSOF(woken)] = m->id;
@@ -852,6 +867,10 @@ struct dead_letters *coordinator_dead_letters(const struct coordinator *c) {
         return c->dead_letters;
 }
 
+struct ages *coordinator_ages(const struct coordinator *c) {
+        return c->ages;
+}
+
 struct coordinator *coordinator_free(struct coordinator *c) {
         struct flight *f;
 
@@ -871,6 +890,7 @@ struct coordinator *coordinator_free(struct coordinator *c) {
                 flight_on_done(&f->waiter, -ECANCELED);
         }
         coordinator_refuse(c, -ECANCELED);
+        ages_free(c->ages);
         dead_letters_free(c->dead_letters);
         admission_free(c->admission);
         claims_clear(c);

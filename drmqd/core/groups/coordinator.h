@@ -60,6 +60,7 @@ struct seat {
 int coordinator_new(struct broker *b, struct shard *s, struct coordinator **ret);
 struct coordinator *coordinator_free(struct coordinator *c);
 struct dead_letters *coordinator_dead_letters(const struct coordinator *c);
+struct ages *coordinator_ages(const struct coordinator *c);
 
 /* The entry that goes next: writes one operation into it, and counts it. */
 struct byte_writer *coordinator_write(struct coordinator *c);
@@ -88,6 +89,8 @@ bool coordinator_is_at_rest(const struct coordinator *c);
 void coordinator_on_leader(struct coordinator *c, bool is_leader);
 /* An entry was applied that touched groups. */
 void coordinator_on_applied(struct coordinator *c);
+/* Gathers a change of the de-duplication limits for coordinator_settle(). */
+void coordinator_follow_window(struct coordinator *c);
 /* At the end of every event: what has gathered goes into the log. */
 void coordinator_settle(struct coordinator *c);
 

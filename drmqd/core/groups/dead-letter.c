@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- *  I1  One message is on its way at a time; what it came from is dying until the entry that has both is
- *      applied.
+ *  I1  One round runs at a time: it makes letters one by one, and logs them in one entry. Their messages are
+ *      dying until that is applied.
  *  I2  Only what is damaged on every replica is given up, and counted as lost.
  *  I3  A batch is unpacked once, by a job, for all messages of it that are dying in a row: it may be
  *      large, and the loop has other things to do.
@@ -20,6 +20,7 @@
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/envelopes.h"
 #include "drmqd/core/groups/letter.h"
+#include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/mirrored.h"
@@ -30,6 +31,9 @@
 #define CALL_USEC (5 * USEC_PER_SEC)
 /* That there is no room for a topic is said this often. */
 #define TOLD_USEC (10 * USEC_PER_MINUTE)
+/* A round ends when it reaches either of these. */
+#define ROUND_LETTERS_MAX 128u
+#define ROUND_BYTES ((size_t) 1 << 20)
 
 struct dead_letters {
         struct broker *broker;
@@ -37,6 +41,11 @@ struct dead_letters {
         struct coordinator *coordinator;
         bool is_leading;
         bool is_busy; /* I1 */
+        struct addressed_letter letters[ROUND_LETTERS_MAX];
+        struct group_settle outcomes[ROUND_LETTERS_MAX];
+        unsigned n_letters;
+        size_t n_bytes;
+        /* The current message. */
         uint64_t group_id;
         uint32_t n_resets;
         uint64_t offset;
@@ -91,17 +100,27 @@ static void forget_batch(struct dead_letters *d) {
         d->read = log_read_free(d->read);
 }
 
-/* Other groups go first then: what is in the way of one is not in theirs. It may take long, and what was
- * read keeps the disk space of all segments that there were. */
-static void try_again(struct dead_letters *d) {
+static void forget_letters(struct dead_letters *d) {
+        while (d->n_letters > 0)
+                slice_done(&d->letters[--d->n_letters].batch);
+        d->n_bytes = 0;
+}
+
+/* Lets the other groups go before the current one. */
+static void end_turn(struct dead_letters *d) {
         struct groups *gs = &d->shard->state->groups;
         struct group *g = groups_find_id(gs, d->group_id);
 
-        forget_batch(d);
         if (g && !list_is_empty(&g->dying)) {
                 list_remove(&g->dying);
                 list_append(&gs->dying, &g->dying);
         }
+}
+
+/* It may take long, and what was read keeps the disk space of all segments that there were. */
+static void try_again(struct dead_letters *d) {
+        forget_batch(d);
+        end_turn(d);
         d->is_busy = false;
         (void) io_timer_set(d->broker->io, &d->retry, usec_add(io_now(d->broker->io), RETRY_USEC));
 }
@@ -115,10 +134,9 @@ static void dead_letters_on_retry(struct io_timer *t, void *userdata) {
 }
 
 /* The group, while the message is still dying. */
-static struct group *dying_group(const struct dead_letters *d) {
-        struct group *g = groups_find_id(&d->shard->state->groups, d->group_id);
-        const struct waiting *w =
-                g && g->n_resets == d->n_resets ? group_waiting(g, d->offset) : NULL;
+static struct group *dying_group(const struct dead_letters *d, struct group_settle q) {
+        struct group *g = groups_find_id(&d->shard->state->groups, q.group_id);
+        const struct waiting *w = g && g->n_resets == q.n_resets ? group_waiting(g, q.first) : NULL;
 
         return w && w->state == WAITING_DYING ? g : NULL;
 }
@@ -237,11 +255,17 @@ find_partition(struct dead_letters *d, const char *group, uint64_t partition_id,
 }
 
 static uint64_t find_target(struct dead_letters *d, struct group *g) {
-        const uint64_t target = find_partition(d, g->name, g->partition->id, g);
+        const uint64_t target = redrive_may_write(d->broker, g)
+                                        ? find_partition(d, g->name, g->partition->id, g)
+                                        : 0;
 
         if (target != 0)
                 g->lacks_topic = false;
         return target;
+}
+
+void dead_letters_make_topic(struct dead_letters *d, const char *name, const struct topic *source) {
+        make_topic(d, /* g= */ NULL, name, source);
 }
 
 uint64_t dead_letters_target(struct dead_letters *d, const char *group, uint64_t partition_id) {
@@ -380,20 +404,38 @@ static struct group_settle outcome(const struct dead_letters *d, enum group_outc
         };
 }
 
-/* @batch: takes. Return: 0; -ENOMEM. */
-static int bury(struct dead_letters *d, uint64_t target, struct slice batch) {
-        const int64_t time_ms = shard_append_time_ms(d->shard);
-        const struct group_settle q = outcome(d, OUTCOME_BURY);
-        struct byte_writer w;
-        struct proposal *p;
+/* The state may have changed while later messages were read. The quota has been charged already. */
+static bool letters_are_current(struct dead_letters *d) {
+        if (!d->is_leading || !shard_is_writable(d->shard))
+                return false;
+        for (unsigned i = 0; i < d->n_letters; i++) {
+                struct group *g = dying_group(d, d->outcomes[i]);
 
-        byte_writer_init(&w, 0);
-        group_write_settle(BUG(LETTER_APART) ? coordinator_write(d->coordinator) : &w, &q);
-        p = letter_proposal(d->shard, target, batch, &w, time_ms);
-        if (!p)
-                return -ENOMEM;
-        shard_propose(d->shard, p, time_ms, &d->waiter, bury_on_done);
-        return 0;
+                if (!g || redrive_is_denied(d->broker, g) ||
+                    find_partition(d, g->name, g->partition->id, g) != d->letters[i].target)
+                        return false;
+        }
+        return true;
+}
+
+/* Logs the letters that have been made. Without any, it tries again later. */
+static void end_round(struct dead_letters *d) {
+        const int64_t time_ms = shard_append_time_ms(d->shard);
+        struct proposal *p = NULL;
+        struct byte_writer w = {};
+
+        if (d->n_letters > 0 && letters_are_current(d)) {
+                for (unsigned i = 0; i < d->n_letters; i++)
+                        group_write_settle(BUG(LETTER_APART) ? coordinator_write(d->coordinator)
+                                                             : &w,
+                                           d->outcomes + i);
+                p = letters_proposal(d->shard, d->letters, d->n_letters, &w, time_ms);
+        }
+        forget_letters(d);
+        if (p)
+                shard_propose(d->shard, p, time_ms, &d->waiter, bury_on_done);
+        else
+                try_again(d);
 }
 
 static void give_up_on_done(struct group_ask *ask, int error, const uint8_t *results) {
@@ -406,14 +448,18 @@ static void give_up(struct dead_letters *d, enum group_outcome what) {
         const struct group_settle q = outcome(d, what);
 
         forget_batch(d);
+        if (d->n_letters > 0) {
+                end_round(d); /* a later round begins with this message */
+                return;
+        }
         coordinator_ask(d->coordinator, &d->ask, give_up_on_done);
         group_write_settle(coordinator_write(d->coordinator), &q);
 }
 
-/* @r: 0, or why there is no batch. */
-static void on_read(struct dead_letters *d, int r) {
+/* @r: 0, or why there is no batch. Returns true if it has added a letter, and false if the round has ended. */
+static bool on_read(struct dead_letters *d, int r) {
         struct slice batch = {};
-        struct group *g = d->is_leading ? dying_group(d) : NULL;
+        struct group *g = d->is_leading ? dying_group(d, outcome(d, OUTCOME_BURY)) : NULL;
         uint64_t target = g ? find_target(d, g) : 0;
         bool is_lost;
 
@@ -424,7 +470,7 @@ static void on_read(struct dead_letters *d, int r) {
                 d->last_offset = MIN(group_waiting(g, d->offset)->last,
                                      (uint64_t) batch_last_offset(&d->view));
                 give_up(d, OUTCOME_SKIP);
-                return;
+                return false;
         }
         if (target == 0)
                 r = -EAGAIN;
@@ -434,46 +480,63 @@ static void on_read(struct dead_letters *d, int r) {
                   broker_unreadable(d->broker, g->partition->id, d->read) == DRMQ_ERROR_DAMAGED;
         if (is_lost || r == -ENODATA) {
                 give_up(d, OUTCOME_LOSE); /* I2 */
-                return;
+                return false;
         }
-        if (r >= 0)
-                r = bury(d, target, batch);
-        if (r < 0)
-                try_again(d);
+        if (r < 0) {
+                end_round(d);
+                return false;
+        }
+        d->letters[d->n_letters] = (struct addressed_letter){ target, batch };
+        d->outcomes[d->n_letters++] = outcome(d, OUTCOME_BURY);
+        redrive_charge(d->broker, g, batch.size);
+        d->n_bytes += batch.size;
+        return true;
 }
 
-static void read_job_done(struct io_job *job, int r) {
-        struct dead_letters *d = CONTAINER_OF(job, struct dead_letters, job);
-
-        on_read(d, r);
-        broker_settle(d->broker);
+static bool has_had_turn(const struct dead_letters *d, const struct group *g) {
+        for (unsigned i = 0; i < d->n_letters; i++)
+                if (d->outcomes[i].group_id == g->id)
+                        return true;
+        return false;
 }
 
-void dead_letters_go_on(struct dead_letters *d) {
-        struct group *g = list_first(&d->shard->state->groups.dying, struct group, dying);
-        const struct waiting *w = g ? group_first_dying(g) : NULL;
-        int r;
+/* Makes the round's next message the current one, and returns its group. Returns NULL if there is none. */
+static struct group *next_message(struct dead_letters *d) {
+        struct groups *gs = &d->shard->state->groups;
+        struct group *g = d->n_letters > 0 ? groups_find_id(gs, d->group_id) : NULL;
+        const bool is_full = d->n_letters == ROUND_LETTERS_MAX || d->n_bytes >= ROUND_BYTES;
+        uint64_t offset = g && !is_full ? group_next_dying(g, d->last_offset) : UINT64_MAX;
 
-        if (d->is_busy)
-                return;
-        if (!w || d->broker->stage != BROKER_SERVING || !shard_is_writable(d->shard)) {
-                forget_batch(d);
-                return;
+        if (offset == UINT64_MAX) {
+                if (g)
+                        end_turn(d);
+                g = list_first(&gs->dying, struct group, dying);
+                if (is_full || !g || has_had_turn(d, g))
+                        return NULL;
+                offset = offsets_next_gap(&g->done,
+                                          MAX(group_first_dying(g)->first, g->first_offset));
         }
-
-        d->is_leading = d->is_busy = true;
         d->group_id = g->id;
         d->n_resets = g->n_resets;
-        d->offset = offsets_next_gap(&g->done, MAX(w->first, g->first_offset));
-        d->last_offset = d->offset;
+        d->offset = d->last_offset = offset;
         d->is_raw = false;
-        if (find_target(d, g) == 0) {
-                try_again(d);
-                return;
-        }
-        if (has_message(d, g->partition->id)) {
-                on_read(d, 0);
-                return;
+        return g;
+}
+
+static void continue_round(struct dead_letters *d) {
+        struct group *g;
+        int r;
+
+        for (;;) {
+                g = d->broker->stage == BROKER_SERVING ? next_message(d) : NULL;
+                if (!g || find_target(d, g) == 0) {
+                        end_round(d);
+                        return;
+                }
+                if (!has_message(d, g->partition->id))
+                        break;
+                if (!on_read(d, 0))
+                        return;
         }
 
         forget_batch(d);
@@ -488,10 +551,30 @@ void dead_letters_go_on(struct dead_letters *d) {
                            /* hint= */ NULL,
                            &d->read);
         if (r < 0 || cold_is_unavailable(cold_fill(d->broker, d->shard, d->read))) {
-                try_again(d);
+                end_round(d);
                 return;
         }
         io_submit(d->broker->io, IO_LANE_READ, &d->job);
+}
+
+static void read_job_done(struct io_job *job, int r) {
+        struct dead_letters *d = CONTAINER_OF(job, struct dead_letters, job);
+
+        if (on_read(d, r))
+                continue_round(d);
+        broker_settle(d->broker);
+}
+
+void dead_letters_go_on(struct dead_letters *d) {
+        if (d->is_busy)
+                return;
+        if (list_is_empty(&d->shard->state->groups.dying) || d->broker->stage != BROKER_SERVING ||
+            !shard_is_writable(d->shard)) {
+                forget_batch(d);
+                return;
+        }
+        d->is_leading = d->is_busy = true;
+        continue_round(d);
 }
 
 void dead_letters_stop(struct dead_letters *d) {
@@ -509,5 +592,6 @@ struct dead_letters *dead_letters_free(struct dead_letters *d) {
         list_remove(&d->waiter.link);
         list_remove(&d->ask.link);
         forget_batch(d);
+        forget_letters(d);
         return mem_free(d);
 }

@@ -6,7 +6,7 @@
  * reads the message, packs it with what is to be known of its end as headers, and logs both, the new
  * message and that the old one is done with, in one entry. So it is never in both, nor in none.
  *
- * One after the other. The topic is made when it is first needed, on the source's shards.
+ * Messages that die together share an entry. The topic is made when it is first needed, on the source's shards.
  */
 
 #include "base/macro.h"
@@ -16,6 +16,7 @@ struct broker;
 struct coordinator;
 struct dead_letters;
 struct shard;
+struct topic;
 
 int dead_letters_new(struct broker *b,
                      struct shard *s,
@@ -30,5 +31,7 @@ uint64_t dead_letters_target(struct dead_letters *d, const char *group, uint64_t
 /* Returns the name of the group's dead-letter topic if that is a mirror, which takes no letters. Otherwise NULL. */
 const char *
 dead_letters_mirror(const struct dead_letters *d, const char *group, uint64_t partition_id);
+/* Begins to create or extend the topic @name, so that it is on all shards of @source. */
+void dead_letters_make_topic(struct dead_letters *d, const char *name, const struct topic *source);
 /* We lead no more. */
 void dead_letters_stop(struct dead_letters *d);

@@ -199,40 +199,58 @@ int letter_restore(const struct record *record,
         return pack(record, headers, n, ret);
 }
 
-struct proposal *letter_proposal(struct shard *s,
-                                 uint64_t target,
-                                 struct slice letter,
-                                 struct byte_writer *operations,
-                                 int64_t time_ms) {
-        _cleanup_(proposal_freep) struct proposal *p = proposal_new(ENTRY_PRODUCE, 2);
-        _cleanup_(byte_writer_done) struct byte_writer w = *operations;
-        const struct partition *partition = state_partition(s->state, target);
-        const uint64_t ticket = shard_next_ticket(s);
+static int add_slice(struct shard *s,
+                     const struct addressed_letter *l,
+                     int64_t time_ms,
+                     struct entry_slice *ret) {
+        const struct partition *partition = state_partition(s->state, l->target);
         struct batch_view v;
         int r;
 
-        *operations = (struct byte_writer){};
-        if (!p) {
-                slice_done(&letter);
-                return NULL;
-        }
-        p->hold = letter;
-        p->slices[0] = (struct entry_slice){
-                .partition_id = target,
-                .base_offset = head_next_offset(&s->head, target),
-                .batch = letter.data,
-                .batch_bytes = (uint32_t) letter.size,
+        *ret = (struct entry_slice){
+                .partition_id = l->target,
+                .base_offset = head_next_offset(&s->head, l->target),
+                .batch = l->batch.data,
+                .batch_bytes = (uint32_t) l->batch.size,
         };
-        r = batch_view_init(letter.data, letter.size, &v);
+        r = batch_view_init(l->batch.data, l->batch.size, &v);
         assert(r == 0); /* letter_pack() made it */
         if (partition && partition->policy.policy.values[POLICY_TIMESTAMPS] == TIMESTAMPS_APPEND)
                 batch_set_append_time(&v, time_ms);
-        r = head_add(&s->head, ticket, target, &v, p->slices[0].base_offset, time_ms);
+        return head_add(&s->head, shard_next_ticket(s), l->target, &v, ret->base_offset, time_ms);
+}
+
+struct proposal *letters_proposal(struct shard *s,
+                                  const struct addressed_letter *letters,
+                                  unsigned n,
+                                  struct byte_writer *operations,
+                                  int64_t time_ms) {
+        _cleanup_(proposal_freep) struct proposal *p = proposal_new(ENTRY_PRODUCE, n + 1);
+        _cleanup_(byte_writer_done) struct byte_writer w = *operations;
+        int r = 0;
+
+        *operations = (struct byte_writer){};
+        if (!p)
+                return NULL;
+        for (unsigned i = 0; r >= 0 && i < n; i++)
+                r = add_slice(s, letters + i, time_ms, p->slices + i);
         if (r >= 0)
-                r = outcomes_add(p, 1, s, &w, ticket, time_ms);
+                r = outcomes_add(p, n, s, &w, shard_next_ticket(s), time_ms);
         if (r < 0) {
                 shard_forget_head(s);
                 return NULL;
         }
         return TAKE_PTR(p);
+}
+
+struct proposal *letter_proposal(struct shard *s,
+                                 uint64_t target,
+                                 struct slice letter,
+                                 struct byte_writer *operations,
+                                 int64_t time_ms) {
+        struct proposal *p = letters_proposal(
+                s, &(struct addressed_letter){ target, letter }, 1, operations, time_ms);
+
+        slice_done(&letter);
+        return p;
 }

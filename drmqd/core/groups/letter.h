@@ -55,3 +55,14 @@ struct proposal *letter_proposal(struct shard *s,
                                  struct slice letter,
                                  struct byte_writer *operations,
                                  int64_t time_ms);
+
+struct addressed_letter {
+        uint64_t target;
+        struct slice batch;
+};
+/* Like letter_proposal() for @n letters, which it copies. It takes only @operations. */
+struct proposal *letters_proposal(struct shard *s,
+                                  const struct addressed_letter *letters,
+                                  unsigned n,
+                                  struct byte_writer *operations,
+                                  int64_t time_ms);

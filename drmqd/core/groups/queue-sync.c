@@ -5,7 +5,7 @@
 #include "drmqd/core/node/route.h"
 
 /* A round ends after this many topics. Another follows. */
-#define TOPICS_PER_ROUND_MAX 256u
+#define TOPICS_PER_ROUND_MAX 4096u
 
 bool queue_group_is_taken(const struct broker *b, const struct shard *s, uint64_t partition_id) {
         const struct state *metadata = broker_metadata_state(b);

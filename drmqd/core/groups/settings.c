@@ -16,7 +16,13 @@
 /* A round that has logged or requested something is checked after this time. */
 #define RETRY_USEC USEC_PER_SEC
 #define CALL_USEC (5 * USEC_PER_SEC)
-#define LOGGED_PER_ROUND_MAX 256u
+#define LOGGED_PER_ROUND_MAX 4096u
+/* A round visits all groups and queues, so the pause after it grows with their number. Requests do not wait for it. */
+#define PAUSE_USEC_PER_OBJECT 200u
+#define PAUSE_USEC_MAX (5 * USEC_PER_SEC)
+/* The limits of one round's reports: to another node, and to shard 0 on this one. */
+#define REPORT_CALLS_MAX 128u
+#define REPORT_BYTES_MAX (UINT32_C(512) << 10)
 
 /* A change of any of these starts a round. */
 struct inputs {
@@ -34,7 +40,7 @@ struct settings_sync {
         struct shard_read barrier;
         bool is_reading;
         /* A report of topics is in flight to another node, or to shard 0 on this one. */
-        struct peer_call call;
+        struct peer_call calls[REPORT_CALLS_MAX];
         struct waiter waiter;
         bool is_proposing;
 };
@@ -45,6 +51,7 @@ struct share {
         const struct state *metadata;
         struct offsets counted;                 /* topics, by their first partition */
         uint32_t weights[SHARD_NUMBER_MAX + 1]; /* partitions, by shard */
+        uint64_t last_shard;
 };
 
 static void share_count(struct share *x, uint64_t partition_id) {
@@ -56,27 +63,19 @@ static void share_count(struct share *x, uint64_t partition_id) {
         /* Without memory the topic counts again, and the next round corrects the share. */
         (void) offsets_add(&x->counted, t->partitions[0]->id, t->partitions[0]->id);
         for (uint32_t i = 0; i < t->n_partitions; i++)
-                if (t->partitions[i]->shard <= SHARD_NUMBER_MAX)
+                if (t->partitions[i]->shard <= SHARD_NUMBER_MAX) {
                         x->weights[t->partitions[i]->shard]++;
+                        x->last_shard = MAX(x->last_shard, t->partitions[i]->shard);
+                }
 }
 
 static void share_count_known(struct share *x, const struct shard *s, const char *group) {
-        const struct group_pool *p = group_pool_find(&s->state->groups, group);
-
         for (const struct group_config *c = stored_first_topic(x->metadata, group); c;
              c = stored_next_topic(c))
                 share_count(x, stored_topic_id(c));
-        if (p) {
-                LIST_FOREACH(&p->groups, g, struct group, limits.in_pool)
-                        share_count(x, g->partition->id);
-                return;
-        }
-        MAP_FOREACH(&s->state->groups.by_id, n) {
-                const struct group *g = CONTAINER_OF(n, struct group, by_id);
-
-                if (streq(g->name, group))
-                        share_count(x, g->partition->id);
-        }
+        for (const struct group *g = group_next_named(&s->state->groups, group, 0); g;
+             g = group_next_named(&s->state->groups, group, g->id + 1))
+                share_count(x, g->partition->id);
 }
 
 /* Reduces the limits in @r to the share of shard @number. Returns the number of shards that have one. */
@@ -85,7 +84,7 @@ static uint32_t share_divide(const struct share *x, uint64_t number, struct grou
         uint64_t before = 0, total = own, spare;
         uint32_t n_shards = 1;
 
-        for (uint64_t i = 0; i <= SHARD_NUMBER_MAX; i++) {
+        for (uint64_t i = 0; i <= x->last_shard; i++) {
                 if (i == number || x->weights[i] == 0)
                         continue;
                 before += i < number ? x->weights[i] : 0;
@@ -188,37 +187,65 @@ void settings_log(
 static bool log_changes(struct settings_sync *y) {
         const struct state *metadata = broker_metadata_state(y->broker);
         const struct groups *gs = &y->shard->state->groups;
-        const char *logged[LOGGED_PER_ROUND_MAX];
+        const char *previous = "";
         size_t n = 0;
 
-        for (struct map_node *i = map_first(&gs->pools.by_name); i && n < ELEMENTSOF(logged);
+        for (struct map_node *i = map_first(&gs->pools.by_name); i && n < LOGGED_PER_ROUND_MAX;
              i = map_next(i)) {
                 const struct group_pool *p = CONTAINER_OF(i, struct group_pool, by_name);
 
-                if (log_rules(y->broker, y->shard, p->name, NULL, 0, /* only_if_changed= */ true))
-                        logged[n++] = p->name;
+                n += log_rules(y->broker, y->shard, p->name, NULL, 0, /* only_if_changed= */ true);
         }
-        for (struct map_node *i = map_first(&gs->by_id); i && n < ELEMENTSOF(logged);
+        for (struct map_node *i = map_first(&gs->pools.named); i && n < LOGGED_PER_ROUND_MAX;
              i = map_next(i)) {
-                const struct group *g = CONTAINER_OF(i, struct group, by_id);
-                bool is_wanted = !g->limits.pool && stored_has_any(metadata, g->name);
+                const char *name = CONTAINER_OF(i, struct group, limits.in_named)->name;
 
-                for (size_t k = 0; is_wanted && k < n; k++)
-                        is_wanted = !streq(logged[k], g->name);
-                if (is_wanted &&
-                    log_rules(y->broker, y->shard, g->name, NULL, 0, /* only_if_changed= */ true))
-                        logged[n++] = g->name;
+                if (!streq(name, previous) && !group_pool_find(gs, name) &&
+                    stored_has_any(metadata, name))
+                        n += log_rules(
+                                y->broker, y->shard, name, NULL, 0, /* only_if_changed= */ true);
+                previous = name;
         }
         return n > 0;
 }
 
 /* ---- The list of a group's topics ---- */
 
-/* Adds a topic to a request, which is for one group. */
-static void note_topic(Drmq__Proto__GroupAlterRequest *q, char *group, uint64_t id, bool is_read) {
-        if (q->n_add_topic + q->n_remove_topic == SETTINGS_TOPICS_MAX ||
-            (q->group[0] && !streq(q->group, group)))
+struct report {
+        struct settings_sync *sync;
+        Drmq__Proto__GroupAlterRequest request; /* for one group */
+        struct byte_writer operations;          /* if this node leads shard 0 */
+        size_t n_requests;
+};
+
+static void report_flush(struct report *x) {
+        Drmq__Proto__GroupAlterRequest *q = &x->request;
+        struct broker *b = x->sync->broker;
+        const struct shard *s = broker_metadata(b);
+
+        if (q->n_add_topic + q->n_remove_topic == 0)
                 return;
+        if (shard_is_writable(s) && x->operations.size < REPORT_BYTES_MAX)
+                settings_write_topics(&x->operations, q);
+        else if (s->raft && raft_leader(s->raft) != 0 && !shard_is_leader(s) &&
+                 x->n_requests < REPORT_CALLS_MAX)
+                (void) peers_call(b->peers,
+                                  raft_leader(s->raft),
+                                  x->sync->calls + x->n_requests,
+                                  FRAME_GROUP_ALTER,
+                                  q,
+                                  /* table= */ NULL,
+                                  0,
+                                  CALL_USEC);
+        x->n_requests++;
+        q->n_add_topic = q->n_remove_topic = 0;
+}
+
+static void note_topic(struct report *x, char *group, uint64_t id, bool is_read) {
+        Drmq__Proto__GroupAlterRequest *q = &x->request;
+
+        if (q->n_add_topic + q->n_remove_topic == SETTINGS_TOPICS_MAX || !streq(q->group, group))
+                report_flush(x);
         q->group = group;
         if (is_read)
                 q->add_topic[q->n_add_topic++] = id;
@@ -226,7 +253,7 @@ static void note_topic(Drmq__Proto__GroupAlterRequest *q, char *group, uint64_t 
                 q->remove_topic[q->n_remove_topic++] = id;
 }
 
-static void find_topic_changes(const struct settings_sync *y, Drmq__Proto__GroupAlterRequest *q) {
+static void find_topic_changes(const struct settings_sync *y, struct report *x) {
         const struct state *metadata = broker_metadata_state(y->broker);
         const struct groups *gs = &y->shard->state->groups;
 
@@ -238,7 +265,7 @@ static void find_topic_changes(const struct settings_sync *y, Drmq__Proto__Group
 
                 if (id > 0 && (!tp || tp->shard == y->shard->number) &&
                     !(tp && g && rules_have_limit(group_rules_of(g))))
-                        note_topic(q, c->group, id, /* is_read= */ false);
+                        note_topic(x, c->group, id, /* is_read= */ false);
         }
         MAP_FOREACH(&gs->pools.by_name, n) {
                 const struct group_pool *p = CONTAINER_OF(n, struct group_pool, by_name);
@@ -249,7 +276,7 @@ static void find_topic_changes(const struct settings_sync *y, Drmq__Proto__Group
 
                         if (rules_have_limit(&p->rules) && tp && tp->number == 0 &&
                             !stored_has_topic(metadata, p->name, tp->id))
-                                note_topic(q, p->name, tp->id, /* is_read= */ true);
+                                note_topic(x, p->name, tp->id, /* is_read= */ true);
                 }
         }
 }
@@ -262,13 +289,11 @@ static void on_proposed(struct waiter *w, _unused_ int error) {
         CONTAINER_OF(w, struct settings_sync, waiter)->is_proposing = false;
 }
 
-static void propose_topics(struct settings_sync *y, const Drmq__Proto__GroupAlterRequest *q) {
+static void propose_topics(struct settings_sync *y, struct byte_writer *w) {
         _cleanup_(proposal_freep) struct proposal *p = proposal_new(ENTRY_ADMIN, 0);
-        _cleanup_(byte_writer_done) struct byte_writer w = {};
         struct shard *s = broker_metadata(y->broker);
 
-        settings_write_topics(&w, q);
-        if (!p || proposal_take_body(p, &w) < 0)
+        if (!p || proposal_take_body(p, w) < 0)
                 return;
         y->is_proposing = true;
         shard_propose(s, TAKE_PTR(p), shard_append_time_ms(s), &y->waiter, on_proposed);
@@ -283,29 +308,20 @@ void settings_write_topics(struct byte_writer *w, const Drmq__Proto__GroupAlterR
 
 /* Returns whether shard 0 has yet to learn something. */
 static bool report_topics(struct settings_sync *y) {
-        Drmq__Proto__GroupAlterRequest q = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
+        struct report x = { .sync = y, .request = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT };
         uint64_t added[SETTINGS_TOPICS_MAX], removed[SETTINGS_TOPICS_MAX];
-        struct shard *s = broker_metadata(y->broker);
 
-        q.add_topic = added;
-        q.remove_topic = removed;
-        find_topic_changes(y, &q);
-        if (!q.group[0])
-                return false;
-        if (y->is_proposing || peer_call_is_pending(&y->call))
-                return true;
-        if (shard_is_writable(s))
-                propose_topics(y, &q);
-        else if (s->raft && raft_leader(s->raft) != 0 && !shard_is_leader(s))
-                (void) peers_call(y->broker->peers,
-                                  raft_leader(s->raft),
-                                  &y->call,
-                                  FRAME_GROUP_ALTER,
-                                  &q,
-                                  /* table= */ NULL,
-                                  0,
-                                  CALL_USEC);
-        return true;
+        for (size_t i = 0; i < REPORT_CALLS_MAX; i++)
+                if (y->is_proposing || peer_call_is_pending(y->calls + i))
+                        return true;
+        x.request.add_topic = added;
+        x.request.remove_topic = removed;
+        find_topic_changes(y, &x);
+        report_flush(&x);
+        if (x.operations.size > 0)
+                propose_topics(y, &x.operations);
+        byte_writer_done(&x.operations);
+        return x.n_requests > 0;
 }
 
 /* ---- Rounds ---- */
@@ -334,11 +350,19 @@ static void on_barrier(struct shard_read *read, int error) {
                 (void) start_round_at(y, usec_add(io_now(y->broker->io), RETRY_USEC));
 }
 
+static usec_t pause_usec(const struct settings_sync *y) {
+        const struct state *metadata = broker_metadata_state(y->broker);
+        const usec_t n = y->shard->state->groups.by_id.n_nodes + metadata->group_configs.n_nodes +
+                         (metadata->policies.has_queues ? metadata->topics.n_nodes : 0);
+
+        return MIN(ROUND_USEC + n * PAUSE_USEC_PER_OBJECT, PAUSE_USEC_MAX);
+}
+
 static void on_timer(_unused_ struct io_timer *t, void *userdata) {
         struct settings_sync *y = userdata;
 
         y->timer_usec = USEC_INFINITY;
-        y->round_usec = usec_add(io_now(y->broker->io), ROUND_USEC);
+        y->round_usec = usec_add(io_now(y->broker->io), pause_usec(y));
         if (!may_act(y))
                 y->seen.term = 0;
         else if (!y->is_reading) {
@@ -379,7 +403,8 @@ int settings_sync_new(struct broker *b, struct shard *s, struct settings_sync **
         y->shard = s;
         y->timer = (struct io_timer){ .on_timer = on_timer, .userdata = y };
         y->timer_usec = USEC_INFINITY;
-        y->call.on_done = on_called;
+        for (size_t i = 0; i < REPORT_CALLS_MAX; i++)
+                y->calls[i].on_done = on_called;
         *ret = y;
         return 0;
 }
@@ -389,7 +414,8 @@ struct settings_sync *settings_sync_free(struct settings_sync *y) {
                 return NULL;
         io_timer_cancel(y->broker->io, &y->timer);
         shard_read_cancel(&y->barrier);
-        peers_call_cancel(&y->call);
+        for (size_t i = 0; i < REPORT_CALLS_MAX; i++)
+                peers_call_cancel(y->calls + i);
         if (y->is_proposing)
                 list_remove(&y->waiter.link);
         return mem_free(y);

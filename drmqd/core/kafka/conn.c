@@ -7,6 +7,7 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/conn/quota.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/kafka/access.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/sasl.h"
@@ -134,7 +135,7 @@ bool kafka_charge_as_poll(struct kafka_call *call) {
 
         if (r->budget == polls)
                 return true;
-        if (budget_charge(polls, call_bytes(call)) < 0)
+        if (reserve_charge_poll(call->broker, call->conn, call_bytes(call)) < 0)
                 return false;
         budget_release(r->budget, r->charged_bytes);
         r->budget = polls;

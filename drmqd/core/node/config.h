@@ -38,6 +38,13 @@
 
 #define BROKER_LISTENERS_MAX 8u
 
+struct problem_list;
+
+/* The contents of the files that a new node needs. The receiver frees them. */
+struct join_secrets {
+        char *secret, *metrics_token, *issuer;
+};
+
 /* See listeners.h. */
 struct broker_listener {
         const char *name;
@@ -91,8 +98,10 @@ struct broker_config {
         usec_t initial_rebalance_usec;
         uint64_t segment_bytes; /* of data shards */
         uint64_t checkpoint_bytes;
-        usec_t sync_usec;     /* of data shards: see struct shard_log_config */
-        uint64_t direct_mode; /* enum direct_mode */
+        usec_t sync_usec;       /* of data shards: see struct shard_log_config */
+        uint64_t direct_mode;   /* enum direct_mode */
+        uint64_t journal_bytes; /* see struct journal_config */
+        uint64_t journal_start_writes;
         uint64_t reserve_bytes;
         /* of data shards: what is more, or older, goes, the oldest segments first; 0: off */
         uint64_t log_max_bytes;
@@ -135,6 +144,7 @@ struct broker_config {
         bool must_have_secret; /* it can be reached from outside: without one no node gets in */
         bool verifies_nodes;   /* by certificate, so no link may be unencrypted */
         bool verifies_clients; /* tls.require_client_certificate */
+        bool requires_tls;     /* tls.required */
         bool auto_join;        /* admit new nodes that were not added first */
         uint64_t mesh_nodes;   /* this and the next two: cluster/mesh.h; 0: the default */
         usec_t gossip_interval_usec;
@@ -192,6 +202,10 @@ struct broker_events {
         void (*on_usage)(void *userdata, struct broker_usage *ret);
         /* Why the TLS certificate needs attention, or NULL. It must be cheap. May be NULL. */
         const char *(*certificate_problem)(void *userdata);
+        /* Adds the problems that only the process layer can see. May be NULL. */
+        void (*find_problems)(void *userdata, uint64_t node_id, struct problem_list *l);
+        /* Returns -EPERM unless cluster.join_tokens is set. May be NULL. */
+        int (*read_join_secrets)(void *userdata, struct join_secrets *ret);
         /* Whether the cluster can set a key of the configuration: asked where shard 0 is led, before it is
          * logged. @value: empty: it is to set it no more. NULL: it can set none. Return: 0; -EINVAL, and why
          * in a new string; -ENOMEM. */

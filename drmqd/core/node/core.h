@@ -95,6 +95,7 @@ struct broker {
         size_t n_settings;
 
         struct datadir *datadir;
+        struct journal *journal;
         struct shard **shards; /* of which this node holds a replica; ascending by number */
         size_t n_shards;
         size_t n_shards_allocated;
@@ -128,6 +129,7 @@ struct broker {
         struct budget polls;     /* fetches that wait for messages: they hold nothing of requests */
         struct list all_fetches; /* fetch.c */
         struct hint *hints;      /* where fetches ended, by partition and offset; NULL: none did */
+        struct map fetch_sessions;
         struct excerpts *excerpts;   /* service/excerpts.c; NULL: no batch is cached */
         struct list waiting_fetches; /* for the fetch budget, oldest first */
         struct list waiting_jobs;    /* fetches that have their charge, and wait for a job */
@@ -139,8 +141,9 @@ struct broker {
         struct list openings;            /* produce-open.c */
         struct list rejects;             /* ordered-reject.c */
         struct list job_calls;           /* job-call.c */
-        struct list cold_calls;          /* cold/control.c */
-        uint64_t producer_counter;       /* producer-ids.c */
+        struct result_index *result_index;
+        struct list cold_calls;    /* cold/control.c */
+        uint64_t producer_counter; /* producer-ids.c */
 
         struct metrics metrics;
         struct chronicle chronicle;
@@ -164,6 +167,7 @@ struct broker {
         struct ordered_coordinator *ordered;
         struct mirror_reports *mirror_reports; /* service/mirrors/mirrors.h */
         struct zone_cache *zones;              /* service/schedules/schedule-times.h */
+        size_t n_proposed_schedules, proposed_schedule_bytes; /* not yet applied */
         struct transaction_service *transactions;
         struct classic_coordinator *classic; /* kafka/classic.h */
         struct kafka_rejections *rejections; /* kafka/rejections.h */
@@ -201,4 +205,9 @@ struct broker {
         struct list waiting_topic_changes; /* for on-demand shards */
         bool topics_are_changing, topic_changes_go_on;
         uint64_t n_partitions_gone; /* that topics had, when shards were last compared with them */
+
+        /* See survey_is_due(). */
+        struct io_timer survey_timer;
+        uint64_t surveyed_index; /* of the metadata */
+        bool must_survey;
 };

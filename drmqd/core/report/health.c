@@ -6,6 +6,7 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/conn/auth.h"
+#include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
@@ -211,6 +212,24 @@ static void check_schedules(const struct broker *b, struct problem_list *l) {
                             n == 1 ? "" : "s");
 }
 
+static void check_redrives(const struct broker *b, struct problem_list *l) {
+        for (size_t i = 0; i < b->n_shards; i++) {
+                const struct shard *s = b->shards[i];
+
+                if (!shard_is_writable(s))
+                        continue;
+                LIST_FOREACH(&s->state->groups.dying, g, struct group, dying)
+                        if (redrive_is_denied(b, g)) {
+                                problem_add(l,
+                                            PROBLEM_REDRIVE_DENIED,
+                                            b->shard_config.node_id,
+                                            PROBLEM_NO_SHARD,
+                                            "dead letters wait for the owner of a redrive policy");
+                                return;
+                        }
+        }
+}
+
 static void check_mirrors(const struct broker *b, struct problem_list *l) {
         struct mirror_status status;
         uint64_t n = 0;
@@ -237,7 +256,7 @@ static void check_dedup(const struct broker *b, struct problem_list *l) {
                 if (!shard_is_leader(s) || !oldest || ks->n_evicted == 0 ||
                     keys_oldest_ms(ks, io_wall_ms(b->io)) >= ks->window.age_ms)
                         continue;
-                if (ks->by_hash.n_nodes >= ks->window.n_max ||
+                if (ks->n_keys >= ks->window.n_max ||
                     ks->n_results + oldest->n_results >
                             MAX(ks->window.n_max, (uint64_t) KEY_RESULTS_MAX))
                         problem_add(l,
@@ -282,14 +301,17 @@ void broker_security_problems(const struct broker *b, struct problem_list *l) {
         problem_list_insert(l, &other);
 }
 
+static void check_process(const struct broker *b, struct problem_list *l) {
+        if (b->events->find_problems)
+                b->events->find_problems(b->userdata, b->shard_config.node_id, l);
+}
+
 static void (*const checks[])(const struct broker *b, struct problem_list *l) = {
-        check_placement,
-        check_schedules,
-        check_mirrors,
-        check_dedup,
-        transactions_find_problems,
-        cold_find_problems,
-        broker_security_problems,
+        check_placement,    check_schedules,
+        check_redrives,     check_mirrors,
+        check_dedup,        transactions_find_problems,
+        cold_find_problems, broker_security_problems,
+        check_process,
 };
 
 static void find_problems(const struct broker *b, bool is_merged, struct problem_list *l) {

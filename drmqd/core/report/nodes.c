@@ -2,6 +2,7 @@
 /* What this node knows of the cluster's nodes: from shard 0, and from its own links. */
 #include <stdio.h>
 
+#include "auth/token.h"
 #include "base/alloc.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/listeners.h"
@@ -142,7 +143,9 @@ void handle_nodes(struct request *r) {
                 return;
         }
 
-        for (size_t i = 0; r->conn && i < view->n; i++)
+        /* A joining machine needs the addresses that the nodes use among themselves. */
+        for (size_t i = 0; r->conn && !streq(r->conn->principal.name, JOIN_USER) && i < view->n;
+             i++)
                 view->pointers[i]->address = (char *) listeners_translate(
                         b, r->conn->listener, view->pointers[i]->address);
         answer.node_id = id->node_id;

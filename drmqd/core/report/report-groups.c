@@ -8,10 +8,13 @@
 
 #include "base/alloc.h"
 #include "base/map.h"
+#include "drmqd/core/groups/ages.h"
+#include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/ordered-coordinator.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/shard/lag.h"
+#include "state/groups/dead-letter.h"
 #include "state/groups/group-keys.h"
 
 enum group_value {
@@ -20,6 +23,7 @@ enum group_value {
         VALUE_LEASES,
         VALUE_WAITING,
         VALUE_DELAYED,
+        VALUE_RETRYING,
         VALUE_PRIORITIZED,
         VALUE_KEY_BLOCKED,
         VALUE_KEYS_FULL,
@@ -27,6 +31,8 @@ enum group_value {
         VALUE_DEAD,
         VALUE_LOST,
         VALUE_THROTTLED,
+        VALUE_DUE, /* from here on, for every kind of group */
+        VALUE_OLDEST_DUE,
         _GROUP_VALUE_MAX,
 };
 
@@ -51,6 +57,15 @@ static const struct {
                             "gauge",
                             "Messages scheduled for later delivery, because of a retry back-off "
                             "or their own delay." },
+        [VALUE_RETRYING] = { "drmq_group_retrying_messages",
+                             "gauge",
+                             "Delayed messages that are in a retry back-off." },
+        [VALUE_DUE] = { "drmq_group_due_messages",
+                        "gauge",
+                        "Messages that are due and wait for a consumer, in any kind of group." },
+        [VALUE_OLDEST_DUE] = { "drmq_group_oldest_due_seconds",
+                               "gauge",
+                               "How long the oldest of the due messages has been due." },
         [VALUE_THROTTLED] = { "drmq_group_throttled_partitions",
                               "gauge",
                               "Partitions whose messages wait for the consumer group's rate or "
@@ -133,24 +148,33 @@ static void mark_unknown(const struct broker *b, const struct map *by_names, str
         }
 }
 
+static void series_add_due(struct series *s, uint64_t n, uint64_t age_ms) {
+        s->values[VALUE_DUE] += n;
+        s->values[VALUE_OLDEST_DUE] = MAX(s->values[VALUE_OLDEST_DUE], age_ms / 1000);
+}
+
 static void series_add(struct series *s, const struct shard *shard, struct group *g) {
-        s->values[VALUE_LAG] += shard_group_lag(shard, g);
+        const struct job_counts counts = shard_job_counts(shard, g);
+
+        s->values[VALUE_LAG] += job_counts_sum(&counts);
         s->values[VALUE_MEMBERS] = MAX(s->values[VALUE_MEMBERS], (uint64_t) g->members.n_nodes);
         s->values[VALUE_LEASES] += g->n_leased;
         s->values[VALUE_WAITING] +=
                 g->n_waiting[WAITING_READY] + (group_moves_ahead(g) ? 0 : group_n_due(g));
-        s->values[VALUE_DELAYED] += g->n_waiting[WAITING_DELAYED] + group_n_pending(g);
+        s->values[VALUE_DELAYED] += counts.n_delayed + counts.n_retrying;
+        s->values[VALUE_RETRYING] += counts.n_retrying;
         s->values[VALUE_PRIORITIZED] += group_n_above_level(g, 0);
         s->values[VALUE_KEY_BLOCKED] += group_keys_n_blocked(g);
         s->values[VALUE_KEYS_FULL] += group_keys_are_stalled(g);
         s->values[VALUE_REDELIVERED] += g->n_redelivered;
         s->values[VALUE_DEAD] += g->n_dead;
-        s->values[VALUE_THROTTLED] +=
-                g->limits.is_queued &&
-                shard_group_lag(shard, g) > g->n_leased + group_n_pending(g) +
-                                                    g->n_waiting[WAITING_DELAYED] +
-                                                    g->n_waiting[WAITING_DYING];
+        s->values[VALUE_THROTTLED] += g->limits.is_queued && counts.n_ready > 0;
         s->values[VALUE_LOST] += g->n_lost;
+        /* The backlog of that group consists of dead letters, which have an alert of their own. */
+        if (counts.n_ready > 0 && !streq(g->name, REDRIVE_GROUP))
+                series_add_due(s,
+                               counts.n_ready,
+                               ages_of_group_ms(coordinator_ages(shard->coordinator), g));
 }
 
 /* The one that it counts for: @all has room for METRICS_GROUPS_MAX, and the rest behind them. */
@@ -335,6 +359,51 @@ static void report_offset_groups(struct exposition *e, const struct broker *b, s
         report_series(e, &by_names, all, VALUE_MEMBERS);
 }
 
+struct due_readers {
+        const struct state *metadata;
+        const struct shard *shard;
+        struct map *by_names;
+        struct series *all;
+};
+
+static void add_due_reader(const struct due_readers *d,
+                           const char *group,
+                           uint64_t partition_id,
+                           uint64_t offset) {
+        const struct topic_partition *tp = state_topic_partition(d->metadata, partition_id);
+        const struct partition *p = state_partition(d->shard->state, partition_id);
+        const uint64_t n = shard_offset_lag(d->shard, p, offset);
+        struct ages *ages = coordinator_ages(d->shard->coordinator);
+
+        if (tp)
+                series_add_due(series_of(d->by_names,
+                                         d->all,
+                                         (struct series_key){ group, tp->topic->name }),
+                               n,
+                               n > 0 ? ages_of_offset_ms(ages, group, p, offset) : 0);
+}
+
+static void add_uncommitted(const char *group, const struct partition *p, void *userdata) {
+        add_due_reader(userdata, group, p->id, p->first_offset);
+}
+
+/* Adds the groups that commit offsets to the series of the lease groups. */
+static void gather_due(const struct broker *b, struct map *by_names, struct series *all) {
+        for (size_t i = 0; i < b->n_shards; i++) {
+                struct due_readers d = { broker_metadata_state(b), b->shards[i], by_names, all };
+
+                if (!d.shard->state || !shard_is_writable(d.shard))
+                        continue;
+                MAP_FOREACH(&d.shard->state->positions, n) {
+                        const struct position *p = CONTAINER_OF(n, struct position, by_key);
+
+                        add_due_reader(&d, p->group, p->partition_id, p->offset);
+                }
+                each_uncommitted(b, d.shard, add_uncommitted, &d);
+        }
+        mark_unknown(b, by_names, all);
+}
+
 int report_groups(struct exposition *e, const struct broker *b) {
         _cleanup_(mem_freep) struct series *all = new0(struct series, METRICS_GROUPS_MAX + 1);
         struct map by_names;
@@ -345,6 +414,8 @@ int report_groups(struct exposition *e, const struct broker *b) {
         gather(b, &by_names, all);
         mark_unknown(b, &by_names, all);
         for (unsigned v = 0; v < _GROUP_VALUE_MAX; v++) {
+                if (v == VALUE_DUE)
+                        gather_due(b, &by_names, all);
                 exposition_family(e, families[v].name, families[v].type, families[v].help);
                 report_series(e, &by_names, all, (enum group_value) v);
         }

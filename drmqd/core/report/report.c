@@ -11,6 +11,7 @@
 
 #include "base/alloc.h"
 #include "base/text/format.h"
+#include "log/journal/journal.h"
 #include "drmqd/core/backup/snapshot.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
@@ -568,6 +569,11 @@ static void report_logs(struct report *r) {
         PER_SHARD(
                 r, "drmq_log_group_writes_total", COUNTER, "Group commits written.", log->n_groups);
         PER_SHARD(r, "drmq_log_syncs_total", COUNTER, "Disk syncs of group commits.", log->n_syncs);
+        single(r,
+               "drmq_journal_syncs_total",
+               COUNTER,
+               "Syncs of the commit journal, each for any number of shards.",
+               journal_n_records(r->broker->journal));
         PER_SHARD(r,
                   "drmq_log_direct_bytes_total",
                   COUNTER,
@@ -675,7 +681,7 @@ static void report_states(struct report *r) {
                   "drmq_dedup_ids",
                   GAUGE,
                   "De-duplication ids and idempotency keys that the shard remembers.",
-                  s->state->keys.by_hash.n_nodes);
+                  s->state->keys.n_keys);
         PER_SHARD(r,
                   "drmq_dedup_ids_limit",
                   GAUGE,

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What a node says of itself, its shards, its partitions and its configuration. */
+#include "auth/token.h"
 #include "base/alloc.h"
 #include "base/text/format.h"
 #include "drmqd/core/backup/snapshot.h"
+#include "drmqd/core/conn/audit.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
@@ -53,7 +55,7 @@ static void fill_shard(const struct shard *s, Drmq__Proto__ShardStatus *a) {
 
 static void fill_window(const struct keys *ks, int64_t now_ms, Drmq__Proto__DedupWindow *a) {
         drmq__proto__dedup_window__init(a);
-        a->n_ids = ks->by_hash.n_nodes;
+        a->n_ids = ks->n_keys;
         a->max_ids = ks->window.n_max;
         a->oldest_ms = (uint64_t) keys_oldest_ms(ks, now_ms);
         a->max_age_ms = (uint64_t) ks->window.age_ms;
@@ -199,11 +201,56 @@ void handle_partition(struct request *r) {
                 mem_free(answers[i].reader);
 }
 
+static void send_join_secrets(struct request *r) {
+        static const char what[] = "fetch the secrets for a new node";
+        Drmq__Proto__ConfigResponse response = DRMQ__PROTO__CONFIG_RESPONSE__INIT;
+        const struct broker *b = r->broker;
+        struct join_secrets s = {};
+        struct conn *c = r->conn;
+        int k;
+
+        if (!c || !c->stream || !c->stream->is_encrypted || c->principal.token_id == 0 ||
+            !streq(c->principal.name, JOIN_USER) || conn_grants(c).role != ROLE_ADMIN) {
+                if (c)
+                        audit_denial(c, "config", what);
+                request_fail(r,
+                             DRMQ_ERROR_NOT_PERMITTED,
+                             "Joining needs TLS and a token from \"drmqctl cluster token\"");
+                return;
+        }
+
+        k = b->events->read_join_secrets ? b->events->read_join_secrets(b->userdata, &s) : -EPERM;
+        if (k < 0)
+                request_fail(r,
+                             DRMQ_ERROR_NOT_PERMITTED,
+                             "%s",
+                             k == -EPERM ? "This node accepts no join tokens (cluster.join_tokens)"
+                                         : "This node cannot read its secrets; see its journal");
+        else {
+                audit_change(c, "config", what);
+                response.secret = s.secret;
+                response.metrics_token = s.metrics_token;
+                response.issuer = s.issuer;
+                request_answer(r, &response, NULL, 0, NULL, 0);
+        }
+        mem_free(s.secret);
+        mem_free(s.metrics_token);
+        mem_free(s.issuer);
+}
+
 void handle_config(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__ConfigRequest *q = NULL;
         const struct broker *b = r->broker;
         Drmq__Proto__ConfigResponse answer = DRMQ__PROTO__CONFIG_RESPONSE__INIT;
         _cleanup_(mem_freep) Drmq__Proto__ConfigKey *keys = NULL;
         _cleanup_(mem_freep) Drmq__Proto__ConfigKey **pointers = NULL;
+
+        if (!request_unpack(r, &drmq__proto__config_request__descriptor, (void **) &q))
+                return;
+        if (q->for_join) {
+                send_join_secrets(r);
+                return;
+        }
 
         keys = new (Drmq__Proto__ConfigKey, b->n_settings + 1);
         pointers = new (Drmq__Proto__ConfigKey *, b->n_settings + 1);

@@ -50,19 +50,21 @@ void usage_count_queue(const struct broker *b,
         const struct partition *p = state_partition(s->state, partition_id);
         struct group *g = groups_find(&s->state->groups, partition_id, QUEUE_GROUP);
         struct offsets *pending = delays_pending(&s->state->groups.delays, partition_id);
-        const uint64_t n = g ? shard_group_lag(s, g) : shard_offset_lag(s, p, 0);
-        const uint64_t next_offset = g ? g->next_offset : 0;
+        struct job_counts c = {};
 
+        if (g)
+                c = shard_job_counts(s, g);
+        else {
+                const uint64_t n = shard_offset_lag(s, p, 0);
+
+                c.n_delayed = pending ? offsets_count(pending, 0, OFFSET_MAX) : 0;
+                c.n_ready = n - MIN(n, c.n_delayed);
+        }
         drmq__proto__queue_counts__init(ret);
         ret->is_group_taken = !g && queue_group_is_taken(b, s, partition_id);
-        if (g) {
-                ret->n_in_flight =
-                        g->n_leased + g->n_waiting[WAITING_DELAYED] + g->n_waiting[WAITING_DYING];
-                ret->n_delayed = group_n_pending(g);
-        }
-        if (pending && p && next_offset < p->next_offset)
-                ret->n_delayed += offsets_count(pending, next_offset, p->next_offset - 1);
-        ret->n_visible = n - MIN(n, ret->n_in_flight + ret->n_delayed);
+        ret->n_in_flight = c.n_running + c.n_retrying + c.n_dying;
+        ret->n_delayed = c.n_delayed;
+        ret->n_visible = c.n_ready;
 }
 
 int usage_fill(const struct shard *s, bool with_readers, Drmq__Proto__PartitionStatus *status) {

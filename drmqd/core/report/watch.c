@@ -11,6 +11,7 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/conn/request.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -129,6 +130,8 @@ void handle_watch(struct request *r) {
                              WATCHERS_MAX);
                 return;
         }
+        if (!reserve_admit(r, RESERVE_WATCHERS, 0, b->n_watchers, 1, WATCHERS_MAX))
+                return;
 
         w = new0(struct watcher, 1);
         if (!w) {

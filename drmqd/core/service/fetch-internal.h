@@ -5,6 +5,7 @@
  * says what a member of groups reads. */
 
 #include "drmqd/core/cold/read.h"
+#include "drmqd/core/service/fetch-session.h"
 #include "drmqd/core/service/service.h"
 
 enum fetch_stage {
@@ -17,6 +18,7 @@ enum fetch_stage {
 struct fetch_item {
         struct watch watch;
         struct fetch *fetch;
+        struct fetch_entry *entry; /* NULL without a session */
         uint64_t partition_id;
         uint64_t offset;
         size_t max_bytes;
@@ -70,7 +72,9 @@ struct fetch {
         size_t at;        /* the item that is read next */
         unsigned n_reads; /* on the loop, since others had their turn */
         size_t n_items;
-        struct fetch_item items[];
+        struct fetch_session *session; /* NULL: none */
+        struct fetch_item *items;      /* own_items, or an array that is loaded from the session */
+        struct fetch_item own_items[];
 };
 
 static inline struct conn *fetch_conn(const struct fetch *f) {

@@ -10,6 +10,7 @@
 #include "drmqd/core/service/excerpts.h"
 #include "drmqd/core/service/fetch-internal.h"
 #include "drmqd/core/service/service.h"
+#include "drmqd/core/shard/lag.h"
 #include "state/groups/group-keys.h"
 
 /* A span is read if the member's next run begins within about this many bytes. A read of its own would scan
@@ -18,12 +19,6 @@
 #define SPAN_BYTES ((size_t) 256 << 10)
 /* A span has at most this many offsets for each message that the member holds, so slow members read little. */
 #define SPAN_OFFSETS_PER_LEASED 32u
-
-/* Whoever sent it said so by the clock. The log's time may be far ahead of that: it never goes back. */
-static int64_t expiry_ms(const struct shard *s) {
-        return MAX(!s->clock || clock_is_sure(s->clock) ? shard_now_ms(s) : 0,
-                   s->state->policies.expiry_horizon_ms);
-}
 
 /* An empty batch stands for messages that the cleaner has removed. */
 static bool has_expired(const struct fetch_item *item, const struct log_read_slice *slice) {
@@ -474,7 +469,7 @@ bool fetch_member_item_check(struct fetch *f,
                 item->n_failures = l->n_failures;
                 item->time_ms = coordinator_now_ms(f->broker, *ret_shard);
                 item_heed_early(item, g);
-                item->wall_ms = expiry_ms(*ret_shard);
+                item->wall_ms = shard_expiry_ms(*ret_shard);
                 item->skips_empty = (*ret_shard)->state->policies.is_enabled ||
                                     g->partition->mirror_gate != GATE_NONE;
                 *ret_limit =

@@ -30,6 +30,7 @@
 #include "base/bug.h"
 #include "batch/filler.h"
 #include "drmqd/core/conn/quota.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/envelopes.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
@@ -131,6 +132,9 @@ static void fetch_free(struct fetch *f) {
         budget_release(&f->broker->fetches, f->charged_bytes);
         if (f->is_poll)
                 budget_release(&f->broker->polls, f->memory_bytes);
+        fetch_session_free(f->session);
+        if (f->items != f->own_items)
+                mem_free(f->items);
         mem_free(f);
 }
 
@@ -164,6 +168,38 @@ static bool fetch_is_in_vain(const struct fetch *f, const struct fetch_item *ite
                shard_is_cut_off(s);
 }
 
+/* Whether the next fetch of the session must visit the item, even if its partition does not change. */
+static bool item_is_unfinished(const struct fetch_item *item) {
+        return item->read || item->n_dead > 0 || item->error != DRMQ_ERROR_NONE ||
+               item->awaits_cold || item->delivery > 0;
+}
+
+/* Whether the client of a session has yet to learn what @p reports. A partition's offsets only grow. */
+static bool item_has_news(const struct fetch_item *item, const Drmq__Proto__FetchPartition *p) {
+        const uint64_t before = item->entry->reported;
+
+        item->entry->reported = 1 + p->first_offset + p->end_offset + p->stable_offset;
+        return item->entry->reported != before || item_is_unfinished(item) || p->is_cut_off ||
+               item->offset > p->end_offset;
+}
+
+/* Returns the id of the session, or 0. Partitions that were not reached come first next time. */
+static uint32_t fetch_keep_session(struct fetch *f) {
+        struct fetch_session *x = TAKE_PTR(f->session);
+
+        if (!x)
+                return 0;
+        for (size_t i = f->n_items; i-- > f->at;) {
+                list_remove(&f->items[i].entry->link);
+                list_prepend(&x->pending, &f->items[i].entry->link);
+        }
+        for (size_t i = 0; i < f->at; i++)
+                if (item_is_unfinished(f->items + i))
+                        fetch_entry_set_pending(f->items[i].entry);
+        x = fetch_session_release(x);
+        return x ? x->id : 0;
+}
+
 static void fetch_fill_header(const struct fetch *f,
                               Drmq__Proto__FetchPartition *partitions,
                               Drmq__Proto__FetchPartition **pointers,
@@ -176,7 +212,7 @@ static void fetch_fill_header(const struct fetch *f,
                 Drmq__Proto__FetchPartition *p = partitions + n;
 
                 if (item->error == DRMQ_ERROR_NONE && !item->read && item->n_dead == 0 &&
-                    f->n_slices > 0)
+                    f->n_slices > 0 && !item->entry)
                         continue;
                 drmq__proto__fetch_partition__init(p);
                 p->partition_id = item->partition_id;
@@ -187,6 +223,8 @@ static void fetch_fill_header(const struct fetch *f,
                                           : MAX(p->stable_offset, MIN(item->offset, p->end_offset));
                 p->next_good_offset = item->next_good_offset;
                 p->is_cut_off = fetch_is_in_vain(f, item);
+                if (item->entry && !item_has_news(item, p))
+                        continue;
                 if (item->error != DRMQ_ERROR_NONE) {
                         fetch_error_init(errors + n, f, item);
                         error_set_leader(errors + n,
@@ -403,6 +441,7 @@ member_answer(struct fetch *f, const struct fetch_slice *rows, const struct slic
         answer.n_partition =
                 fetch_member_fill_partitions(f, partitions, partition_pointers, errors);
         answer.partition = partition_pointers;
+        answer.session = fetch_keep_session(f);
         r = fetch_let_go(f);
         fetch_send(f, r, &answer, rows, body, n);
 }
@@ -437,6 +476,7 @@ static void fetch_answer(struct fetch *f) {
                 return;
         }
         fetch_fill_header(f, partitions, pointers, errors, &answer.n_partition);
+        answer.session = fetch_keep_session(f);
         r = fetch_let_go(f);
         answer.partition = pointers;
         fetch_send(f, r, &answer, rows, body, n);
@@ -494,16 +534,19 @@ static bool fetch_falls_short(struct fetch *f) {
         return true;
 }
 
+/* Until enough has been appended, reading again would be wasted. */
+static bool fetch_lacks_bytes(const struct fetch *f) {
+        return f->missing_bytes > 0 &&
+               fetch_appended_bytes(f) - f->appended_bytes < f->missing_bytes;
+}
+
 static int fetch_item_watch(struct fetch *f, struct fetch_item *item);
 
 static void fetch_on_change(struct watch *w) {
         struct fetch_item *item = CONTAINER_OF(w, struct fetch_item, watch);
         struct fetch *f = item->fetch;
 
-        /* Until enough has been appended, reading again would be wasted. */
-        if (f->missing_bytes > 0 &&
-            fetch_appended_bytes(f) - f->appended_bytes < f->missing_bytes &&
-            fetch_item_watch(f, item) >= 0)
+        if (fetch_lacks_bytes(f) && fetch_item_watch(f, item) >= 0)
                 return;
         fetch_try(f);
 }
@@ -548,12 +591,20 @@ static void fetch_on_cold(struct cold_waiter *w) {
         fetch_try(CONTAINER_OF(w, struct fetch, cold));
 }
 
+/* The fetch resumes at the end of the event, because one entry of the log can change many partitions. */
+static void fetch_on_pending(struct fetch *f) {
+        if (f->stage != FETCH_PARKED || !list_is_empty(&f->queue))
+                return;
+        list_append(&f->request->conn->fetches, &f->queue);
+        conn_touch(f->request->conn);
+}
+
 static void fetch_park(struct fetch *f) {
         budget_release(&f->broker->fetches, f->charged_bytes);
         f->charged_bytes = 0;
         fetch_end_turn(f);
         f->stage = FETCH_PARKED;
-        if (budget_charge(&f->broker->polls, f->memory_bytes) < 0) {
+        if (reserve_charge_poll(f->broker, fetch_conn(f), f->memory_bytes) < 0) {
                 f->is_due = true;
                 fetch_answer(f);
                 return;
@@ -562,7 +613,9 @@ static void fetch_park(struct fetch *f) {
         request_recharge(f->request, 0);
         if (f->cold_error < 0)
                 cold_cache_wait(f->broker->cold_cache, &f->cold, fetch_on_cold);
-        for (size_t i = 0; i < f->n_items; i++)
+        if (f->session && !list_is_empty(&f->session->pending))
+                fetch_on_pending(f);
+        for (size_t i = 0; !f->session && i < f->n_items; i++)
                 if (fetch_item_watch(f, f->items + i) < 0) {
                         f->is_due = true; /* cannot watch: answer with nothing now */
                         fetch_answer(f);
@@ -927,6 +980,56 @@ static bool fetch_has_turn(const struct fetch *f, const struct conn *c) {
                                         c->fetched_bytes == 0 && list_is_empty(&c->fetches)));
 }
 
+/* Returns how many runs of each of @n partitions a member's fetch needs, given that it has @n_runs so far. */
+static size_t member_n_runs(
+        struct broker *b, uint64_t member, const struct group_want *want, size_t n, size_t n_runs) {
+        n_runs = MAX(n_runs, MIN((size_t) MEMBER_RUNS_MAX, MEMBER_ITEMS_MAX / n));
+        if (n_runs >= MEMBER_SHORT_RUNS_MAX / n)
+                return n_runs;
+        return MIN(MAX(n_runs, fetch_member_n_short_runs(b, want, member)),
+                   MEMBER_SHORT_RUNS_MAX / n);
+}
+
+/* Replaces the items by the session's partitions that may have news. Returns false without memory. */
+static bool fetch_load(struct fetch *f) {
+        const size_t n = fetch_session_load(f->session);
+        struct fetch_item *items;
+        size_t n_runs = 1;
+
+        if (f->member != 0 && n > 0)
+                LIST_FOREACH(&f->session->loaded, e, struct fetch_entry, link) {
+                        const struct group_want want = { .partition_id = le64_of(e->partition_id),
+                                                         .group_id = le64_of(e->position) };
+
+                        n_runs = member_n_runs(f->broker, f->member, &want, n, n_runs);
+                }
+        items = new (struct fetch_item, n * n_runs);
+        if (!items)
+                return false;
+        if (f->items != f->own_items)
+                mem_free(f->items);
+        if (f->n_items != n)
+                f->missing_bytes = 0; /* it was counted for other partitions */
+        f->items = items;
+        f->n_items = 0;
+        LIST_FOREACH(&f->session->loaded, e, struct fetch_entry, link) {
+                for (size_t i = 0; i < n_runs; i++)
+                        items[f->n_items++] = (struct fetch_item){
+                                .fetch = f,
+                                .entry = e,
+                                .partition_id = e->partition_id,
+                                .offset = f->member != 0 ? 0 : e->position,
+                                .group_id = f->member != 0 ? e->position : 0,
+                                .max_bytes = e->max_bytes ?: f->max_bytes,
+                        };
+                if (f->member == 0)
+                        starts_note_fetch(f->request, e->partition_id, e->position);
+        }
+        f->memory_bytes = sizeof(*f) + f->n_items * sizeof(*items);
+        request_recharge(f->request, f->memory_bytes);
+        return true;
+}
+
 /* From the beginning: the connection's turn, the budget, reading. */
 static void fetch_try(struct fetch *f) {
         struct conn *c = fetch_conn(f);
@@ -946,6 +1049,14 @@ static void fetch_try(struct fetch *f) {
         }
         f->n_bytes = f->n_slices = 0;
         fetch_rewind(f);
+        if (f->session && !fetch_load(f)) {
+                fetch_fail(f);
+                return;
+        }
+        if (f->session && !f->is_due && fetch_lacks_bytes(f)) {
+                fetch_park(f);
+                return;
+        }
 
         if (!fetch_has_turn(f, c)) {
                 f->stage = FETCH_WAITING_TURN;
@@ -1004,6 +1115,7 @@ void fetch_free_all(struct broker *b) {
                 io_cancel(b->io, &f->job);
                 fetch_free(f);
         }
+        fetch_sessions_done(b);
         b->hints = mem_free(b->hints);
         excerpts_clear(b);
 }
@@ -1013,17 +1125,28 @@ static bool is_beyond_end(const struct broker *b, const struct fetch_want *want)
         uint64_t first, next;
 
         partition_bounds(b, le64_get(want->partition_id), &first, &next);
-        return le64_get(want->offset) > next;
+        return le64_get(want->offset) > next && le64_get(want->offset) != FETCH_FORGET;
 }
+
+static void resume_fetch(struct request *r);
 
 /* Partitions that are not known here yet; for a linearizable read, and before it is said that an
  * offset lies behind the end, what the leader has applied when it is asked (while it leads). */
-static bool
-fetch_awaits(struct request *r, const struct fetch_want *wants, size_t n, bool from_leader) {
+static bool fetch_awaits(struct request *r,
+                         const struct fetch_want *wants,
+                         size_t n,
+                         bool from_leader,
+                         const struct fetch_session *session) {
         _cleanup_(shard_set_done) struct shard_set shards = {};
         bool is_unknown = false;
         int k = 0;
 
+        for (size_t i = 0; k >= 0 && session && from_leader && i < session->shards.n; i++) {
+                const struct shard *s = broker_find_shard(r->broker, session->shards.numbers[i]);
+
+                if (s && shard_is_writable(s))
+                        k = shard_set_add(&shards, s->number);
+        }
         for (size_t i = 0; k >= 0 && i < n; i++) {
                 uint64_t shard = broker_shard_number(r->broker, le64_get(wants[i].partition_id));
                 const struct shard *s = broker_find_shard(r->broker, shard);
@@ -1038,16 +1161,44 @@ fetch_awaits(struct request *r, const struct fetch_want *wants, size_t n, bool f
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return true;
         }
-        if (is_unknown && request_await_metadata(r, handle_fetch))
+        if (is_unknown && request_await_metadata(r, resume_fetch))
                 return true;
-        return request_await(r, AWAITED_SHARDS, shards.numbers, shards.n, handle_fetch);
+        return request_await(r, AWAITED_SHARDS, shards.numbers, shards.n, resume_fetch);
+}
+
+/* Applies the request's rows to the session that it opens or continues. Returns NULL if there is none. */
+static struct fetch_session *
+session_of(struct request *r, uint32_t id, bool opens, uint64_t member) {
+        static_assert(offsetof(struct fetch_want, offset) == offsetof(struct group_want, group_id),
+                      "both kinds of row have one layout");
+        const size_t n = r->frame.table.size / sizeof(struct fetch_want);
+        struct fetch_session *x = fetch_session_find(r->conn, id);
+
+        if (x && (opens || x->member != member))
+                x = fetch_session_free(x);
+        if (opens && r->broker->stage == BROKER_SERVING)
+                x = fetch_session_new(r->conn, member, n);
+        for (size_t i = 0; x && i < n; i++) {
+                struct fetch_want row;
+
+                memcpy(&row, r->frame.table.data + i * sizeof(row), sizeof(row));
+                if ((opens && le64_get(row.offset) == FETCH_FORGET) ||
+                    !fetch_session_put(x,
+                                       le64_get(row.partition_id),
+                                       le64_get(row.offset),
+                                       le32_get(row.max_bytes)))
+                        x = fetch_session_free(x);
+        }
+        return x;
 }
 
 /* Returns new; NULL: the request was answered. */
-static struct fetch *fetch_new(struct request *r, size_t n, uint32_t max_bytes) {
+static struct fetch *
+fetch_new(struct request *r, size_t n, uint32_t max_bytes, struct fetch_session *session) {
         struct fetch *f = mem_alloc0(sizeof(struct fetch) + n * sizeof(struct fetch_item));
 
         if (!f) {
+                fetch_session_free(session);
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return NULL;
         }
@@ -1058,6 +1209,12 @@ static struct fetch *fetch_new(struct request *r, size_t n, uint32_t max_bytes) 
         f->max_bytes = max_bytes == 0 ? FETCH_BYTES_MAX : MIN(max_bytes, FETCH_BYTES_MAX);
         f->max_bytes = quota_fetch_bytes(r->conn, f->max_bytes);
         f->n_items = n;
+        f->items = f->own_items;
+        f->session = session;
+        if (session) {
+                session->fetch = f;
+                session->on_pending = fetch_on_pending;
+        }
         f->memory_bytes = sizeof(struct fetch) + n * sizeof(struct fetch_item);
         f->job.run = fetch_job_run;
         f->job.done = fetch_job_done;
@@ -1084,7 +1241,8 @@ static void fetch_begin(struct fetch *f, uint32_t wait_ms) {
                 fetch_refuse(f);
                 return;
         }
-        if (wait_ms == 0 ||
+        /* A fetch whose session is lost has no items, and responds at once. */
+        if (wait_ms == 0 || (!f->session && f->n_items == 0) ||
             io_timer_set(f->broker->io,
                          &f->timeout,
                          usec_add(io_now(f->broker->io),
@@ -1093,30 +1251,58 @@ static void fetch_begin(struct fetch *f, uint32_t wait_ms) {
         fetch_try(f);
 }
 
-void handle_fetch(struct request *r) {
+static bool may_read_all(struct conn *c, const struct fetch_want *wants, size_t n) {
+        const struct state *metadata = broker_metadata_state(c->broker);
+        const struct grants g = conn_grants(c);
+
+        for (size_t i = 0; g.role != ROLE_ADMIN && i < n; i++) {
+                const struct topic_partition *tp =
+                        state_topic_partition(metadata, le64_get(wants[i].partition_id));
+
+                if (!tp || !(grants_rights(&g, RESOURCE_TOPIC, tp->topic->name) & RIGHT_READ))
+                        return false;
+        }
+        return true;
+}
+
+static void serve_fetch(struct request *r, bool has_waited) {
         _cleanup_(message_freep) Drmq__Proto__FetchRequest *q = NULL;
         const struct fetch_want *wants = (const void *) r->frame.table.data;
         size_t n = r->frame.table.size / sizeof(struct fetch_want);
         struct fetch *f;
+        struct fetch_session *session;
+        bool continues;
 
         if (!request_unpack(r, &drmq__proto__fetch_request__descriptor, (void **) &q))
                 return;
-        if (r->frame.table.size % sizeof(struct fetch_want) != 0 || n == 0 || n > FETCH_WANTS_MAX ||
-            r->frame.body.size > 0) {
+        continues = q->session != 0 && !q->opens_session;
+        if (r->frame.table.size % sizeof(struct fetch_want) != 0 || (n == 0 && !continues) ||
+            n > FETCH_WANTS_MAX || r->frame.body.size > 0) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The fetch request is malformed");
                 return;
         }
 
         if (r->broker->stage == BROKER_SERVING
-                    ? fetch_awaits(r, wants, n, q->from_leader)
-                    : q->from_leader && broker_hold(r->broker, r, handle_fetch))
+                    ? fetch_awaits(r,
+                                   wants,
+                                   n,
+                                   q->from_leader,
+                                   continues ? fetch_session_find(r->conn, q->session) : NULL)
+                    : q->from_leader && broker_hold(r->broker, r, resume_fetch))
                 return;
         if (!r->conn) {
                 request_drop(r); /* the client has gone while it waited */
                 return;
         }
 
-        f = fetch_new(r, n, q->max_bytes);
+        /* A new session would preserve a right that was revoked during the wait. */
+        if (has_waited && q->opens_session && !may_read_all(r->conn, wants, n))
+                session = NULL;
+        else
+                session = session_of(r, q->session, q->opens_session, /* member= */ 0);
+        if (session || continues)
+                n = 0;
+        f = fetch_new(r, n, q->max_bytes, session);
         if (!f)
                 return;
         f->from_leader = q->from_leader;
@@ -1132,16 +1318,27 @@ void handle_fetch(struct request *r) {
         fetch_begin(f, q->wait_ms);
 }
 
+static void resume_fetch(struct request *r) {
+        serve_fetch(r, /* has_waited= */ true);
+}
+
+void handle_fetch(struct request *r) {
+        serve_fetch(r, /* has_waited= */ false);
+}
+
 void handle_group_fetch(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__GroupFetchRequest *q = NULL;
         const struct group_want *wants = (const void *) r->frame.table.data;
-        size_t n = r->frame.table.size / sizeof(struct group_want), n_runs;
+        size_t n = r->frame.table.size / sizeof(struct group_want), n_runs = 1;
+        struct fetch_session *session;
+        bool continues;
         struct fetch *f;
 
         if (!request_unpack(r, &drmq__proto__group_fetch_request__descriptor, (void **) &q))
                 return;
-        if (r->frame.table.size % sizeof(struct group_want) != 0 || n == 0 || n > FETCH_WANTS_MAX ||
-            q->member == 0 || r->frame.body.size > 0) {
+        continues = q->session != 0 && !q->opens_session;
+        if (r->frame.table.size % sizeof(struct group_want) != 0 || (n == 0 && !continues) ||
+            n > FETCH_WANTS_MAX || q->member == 0 || r->frame.body.size > 0) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The fetch request is malformed");
                 return;
         }
@@ -1150,12 +1347,12 @@ void handle_group_fetch(struct request *r) {
                 return;
         }
 
-        n_runs = MAX((size_t) 1, MIN((size_t) MEMBER_RUNS_MAX, MEMBER_ITEMS_MAX / n));
-        for (size_t i = 0; i < n && n_runs < MEMBER_SHORT_RUNS_MAX / n; i++)
-                n_runs =
-                        MIN(MAX(n_runs, fetch_member_n_short_runs(r->broker, wants + i, q->member)),
-                            MEMBER_SHORT_RUNS_MAX / n);
-        f = fetch_new(r, n * n_runs, q->max_bytes);
+        session = session_of(r, q->session, q->opens_session, q->member);
+        if (session || continues)
+                n = 0;
+        for (size_t i = 0; i < n; i++)
+                n_runs = member_n_runs(r->broker, q->member, wants + i, n, n_runs);
+        f = fetch_new(r, n * n_runs, q->max_bytes, session);
         if (!f)
                 return;
         f->member = q->member;

@@ -4,12 +4,9 @@
 
 #include <inttypes.h>
 
-#include "auth/auth.h"
 #include "base/alloc.h"
-#include "base/text/parse.h"
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/core.h"
-#include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
 
@@ -18,9 +15,7 @@ struct key_wait {
         struct waiter waiter;
         struct request *request;
         struct shard *shard;
-        struct key_hash hash;
-        uint64_t fingerprint;
-        bool is_id, is_duplicate;
+        struct produce_keys *keys;
 };
 
 static void fail_no_memory(struct request *r) {
@@ -74,16 +69,50 @@ static void answer_with_key(struct request *r, const struct key *k, bool is_dupl
         request_answer(r, &answer, NULL, 0, NULL, 0);
 }
 
+static void answer_list(const struct key_wait *w) {
+        Drmq__Proto__ProduceOnceResponse answer = DRMQ__PROTO__PRODUCE_ONCE_RESPONSE__INIT;
+        _cleanup_(mem_freep) struct known_id *rows = new (struct known_id, w->keys->n);
+        const int64_t now_ms = shard_append_time_ms(w->shard);
+        size_t n = 0;
+
+        if (!rows) {
+                fail_no_memory(w->request);
+                return;
+        }
+        for (size_t i = 0; w->keys->has_duplicate && i < w->keys->n; i++) {
+                const struct key *k = produce_keys_find(w->keys, i, w->shard, now_ms);
+
+                if (!k)
+                        continue;
+                w->request->broker->metrics.n_duplicates += k->n_results > 0;
+                rows[n++] =
+                        (struct known_id){ le64_of(i),
+                                           le64_of(k->fingerprint),
+                                           le64_of(k->n_results > 0 ? k->results->offset + 1 : 0) };
+        }
+        answer.is_duplicate = w->keys->has_duplicate;
+        answer.known_ids =
+                (ProtobufCBinaryData){ .data = (uint8_t *) rows, .len = n * sizeof(*rows) };
+        if (answer.is_duplicate && n == 0) /* they were evicted during the wait */
+                fail_on_shard(w->request, w->shard->number, DRMQ_ERROR_BUSY);
+        else
+                request_answer(w->request, &answer, NULL, 0, NULL, 0);
+}
+
 static void on_key_applied(struct waiter *waiter, int error) {
         _cleanup_(mem_freep) struct key_wait *w = CONTAINER_OF(waiter, struct key_wait, waiter);
+        _cleanup_(mem_freep) struct produce_keys *ks = w->keys;
         const struct state *state = w->shard->state;
-        const struct key *k = error < 0 ? NULL : keys_find(&state->keys, &w->hash, state->time_ms);
+        const struct key *k =
+                error < 0 ? NULL : keys_find(&state->keys, &ks->keys->hash, state->time_ms);
 
-        if (!k)
+        if (error >= 0 && ks->is_list)
+                answer_list(w);
+        else if (!k)
                 fail_on_shard(w->request,
                               w->shard->number,
                               error < 0 ? broker_outcome(w->shard, error) : DRMQ_ERROR_BUSY);
-        else if (!w->is_id && k->fingerprint != w->fingerprint)
+        else if (!ks->is_id && k->fingerprint != ks->keys->fingerprint)
                 request_fail(w->request,
                              DRMQ_ERROR_KEY_REUSED,
                              "This idempotency key was already used for different messages on this "
@@ -91,30 +120,61 @@ static void on_key_applied(struct waiter *waiter, int error) {
         else {
                 /* For an id, only the shard with the message counts. */
                 w->request->broker->metrics.n_duplicates +=
-                        w->is_duplicate && (!w->is_id || k->n_results > 0);
-                answer_with_key(w->request, k, w->is_duplicate);
+                        ks->has_duplicate && (!ks->is_id || k->n_results > 0);
+                answer_with_key(w->request, k, ks->has_duplicate);
         }
 }
 
-/* Writes the operation, and notes the key in the proposal and the head (I1). */
-static int key_propose(struct proposal *p, struct shard *s, struct key *k, struct byte_writer *w) {
-        key_write(w, k);
-        p->has_key = true;
-        p->key = k->hash;
-        return head_add_key(&s->head, shard_next_ticket(s), &k->hash);
+/* Writes the operations, and notes the keys in the proposal and the head (I1). The first @n_slices slices of @p
+ * have the messages. */
+static int keys_propose(struct proposal *p,
+                        unsigned n_slices,
+                        struct shard *s,
+                        const struct produce_keys *ks,
+                        struct byte_writer *w) {
+        _cleanup_(mem_freep) struct key *k =
+                mem_alloc0(sizeof(*k) + n_slices * sizeof(k->results[0]));
+        const struct entry_slice *slice = p->slices;
+        struct batch_view v = {};
+        int32_t record = 0;
+
+        p->keys = new (struct key_hash, ks->n);
+        if (!k || !p->keys)
+                return -ENOMEM;
+        k->owner = ks->owner;
+        k->n_partitions = ks->n_partitions;
+        for (const struct produce_key *x = ks->keys; x < ks->keys + ks->n; x++) {
+                k->hash = p->keys[p->n_keys++] = x->hash;
+                k->fingerprint = x->fingerprint;
+                k->n_results = 0;
+                for (unsigned i = 0; !ks->is_list && i < n_slices; i++)
+                        key_note(k, p->slices[i].partition_id, p->slices[i].base_offset);
+                if (x->has_message) {
+                        if (slice == p->slices + n_slices) /* a partition has run out of offsets */
+                                return -ENOMEM;
+                        if (record == 0)
+                                (void) batch_view_init(slice->batch, slice->batch_bytes, &v);
+                        key_note(k, slice->partition_id, slice->base_offset + (uint64_t) record);
+                        if (++record == v.n_records) {
+                                record = 0;
+                                slice++;
+                        }
+                }
+                key_write(w, k);
+                if (head_add_key(&s->head, shard_next_ticket(s), &k->hash) < 0)
+                        return -ENOMEM;
+        }
+        return 0;
 }
 
-/* Logs a key without messages. This fixes the partition count for a request whose messages all belong to
+/* Logs keys without messages. This fixes the placement for a request whose messages all belong to
  * other shards. Takes @w. */
-static void propose_key_alone(struct key_wait *w, const Drmq__Proto__ProduceKey *q) {
+static void propose_keys_alone(struct key_wait *w) {
         _cleanup_(proposal_freep) struct proposal *p = proposal_new(ENTRY_GROUP, 0);
         _cleanup_(byte_writer_done) struct byte_writer body = { 0 };
-        _cleanup_(mem_freep) struct key *k = key_new(q, 0);
         struct shard *s = w->shard;
 
-        if (k)
-                k->hash = w->hash;
-        if (!p || !k || key_propose(p, s, k, &body) < 0 || proposal_take_body(p, &body) < 0) {
+        if (!p || keys_propose(p, 0, s, w->keys, &body) < 0 || proposal_take_body(p, &body) < 0) {
                 shard_forget_head(s);
                 on_key_applied(&w->waiter, -ENOMEM);
                 return;
@@ -125,9 +185,11 @@ static void propose_key_alone(struct key_wait *w, const Drmq__Proto__ProduceKey 
 static bool is_well_formed(const struct request *r, const Drmq__Proto__ProduceRequest *q) {
         const size_t n_table = r->frame.table.size;
 
-        return q->once && q->once->key.len > 0 && q->once->key.len <= PRODUCE_KEY_BYTES_MAX &&
-               q->once->n_partitions > 0 && q->atomic && q->settle.len == 0 &&
-               q->acks == DRMQ__PROTO__ACKS__ACKS_ALL &&
+        return q->once &&
+               (q->once->ids.len > 0 ? q->once->is_id && q->once->key.len == 0
+                                     : q->once->key.len > 0) &&
+               q->once->key.len <= PRODUCE_KEY_BYTES_MAX && q->once->n_partitions > 0 &&
+               q->atomic && q->settle.len == 0 && q->acks == DRMQ__PROTO__ACKS__ACKS_ALL &&
                n_table % sizeof(struct produce_slice) == 0 &&
                n_table / sizeof(struct produce_slice) < ENTRY_SLICES_MAX;
 }
@@ -185,6 +247,15 @@ static struct shard *once_route(struct request *r, const Drmq__Proto__ProduceReq
                 return NULL;
         }
 
+        if (q->once->ids.len > 0 && metadata->cluster.feature_level < FEATURE_LEVEL_KEY_OWNERS) {
+                if (!request_await_metadata(r, produce_judge))
+                        request_fail(
+                                r,
+                                DRMQ_ERROR_NOT_PERMITTED,
+                                "A list of de-duplication ids needs feature level 9 (see drmqctl nodes)");
+                return NULL;
+        }
+
         id = q->once->topic_id;
         if (r->frame.table.size > 0 && state_topic_partition(metadata, id))
                 id = le64_get(rows[0].partition_id);
@@ -200,108 +271,47 @@ static struct shard *once_route(struct request *r, const Drmq__Proto__ProduceReq
         return s;
 }
 
-/* Each user or certificate has keys of its own, so it can neither read nor use up another's. Other clients
- * share theirs. Ids are kept apart from keys by a last byte that no user name has.
- * With @name, the topic's id is only added afterwards, so that a mirror can exchange it. */
-static int key_hash_of(const Drmq__Proto__ProduceKey *q,
-                       const struct principal *p,
-                       const char *name,
-                       struct key_hash *ret) {
-        const bool is_subject = p->kind == PRINCIPAL_ANONYMOUS && strchr(p->name, '=');
-        const size_t n_user = p->kind == PRINCIPAL_USER || is_subject ? strlen(p->name) : 0;
-        const le64_t id = le64_of(q->topic_id);
-        const size_t n_topic = name ? strlen(name) + 1 : sizeof(id);
-        uint8_t digest[AUTH_PROOF_BYTES], scope[TOPIC_NAME_MAX + 1 + USER_NAME_MAX + 1];
-        int r;
-
-        memcpy(scope, name ?: (const char *) &id, n_topic);
-        memcpy(scope + n_topic, p->name, n_user);
-        scope[n_topic + n_user] = 0xff;
-        r = auth_hmac_sha256(scope, n_topic + n_user + q->is_id, q->key.data, q->key.len, digest);
-        if (r >= 0 && name)
-                *ret = key_hash_bind(digest, q->topic_id);
-        else if (r >= 0)
-                memcpy(ret, digest, sizeof(*ret));
-        return r;
-}
-
-static bool
-is_remembered(struct shard *s, const Drmq__Proto__ProduceKey *q, const struct key_hash *hash) {
-        const int64_t now_ms = shard_append_time_ms(s);
-        const struct key *k = keys_find(&s->state->keys, hash, now_ms);
-
-        return k && (!q->is_id || q->max_age_ms == 0 || now_ms - k->time_ms <= q->max_age_ms);
-}
-
-/* A key may have been stored before the upgrade, or by a leader that knew of it earlier, so both hashes are tried. */
-static int choose_hash(const struct request *r,
-                       struct shard *s,
-                       const Drmq__Proto__ProduceKey *q,
-                       struct key_hash *ret) {
-        const char *name =
-                state_topic_partition(broker_metadata_state(r->broker), q->topic_id)->topic->name;
-        const bool is_named = has_standby_level(r->broker);
-        const int k = key_hash_of(q, &r->conn->principal, is_named ? NULL : name, ret);
-
-        if (k < 0 || head_key_ticket(&s->head, ret) > 0 || is_remembered(s, q, ret))
-                return k;
-        return key_hash_of(q, &r->conn->principal, is_named ? name : NULL, ret);
-}
-
 bool once_admit(struct request *r,
                 const Drmq__Proto__ProduceRequest *q,
-                struct key_hash *ret_hash) {
+                struct produce_keys **ret_keys) {
+        _cleanup_(mem_freep) struct produce_keys *ks = NULL;
         struct shard *s = once_route(r, q);
         struct key_wait *w;
-        bool is_duplicate;
-        uint64_t ticket;
 
         if (!s)
                 return false;
-        if (choose_hash(r, s, q->once, ret_hash) < 0) {
-                fail_no_memory(r);
+        if (produce_keys_new(r, s, q->once, &ks) == -EBADMSG) {
+                request_fail(r,
+                             DRMQ_ERROR_MALFORMED,
+                             "The list of ids is malformed, or does not match the messages");
                 return false;
         }
-        ticket = head_key_ticket(&s->head, ret_hash);
-        is_duplicate = ticket > 0 || is_remembered(s, q->once, ret_hash);
-        if (!is_duplicate && r->frame.table.size > 0)
+        if (ks && !ks->has_duplicate && r->frame.table.size > 0) {
+                *ret_keys = TAKE_PTR(ks);
                 return true;
+        }
 
-        w = new (struct key_wait, 1);
+        w = ks ? new (struct key_wait, 1) : NULL;
         if (!w) {
                 fail_no_memory(r);
                 return false;
         }
-        *w = (struct key_wait){
-                .request = r,
-                .shard = s,
-                .hash = *ret_hash,
-                .fingerprint = q->once->fingerprint,
-                .is_id = q->once->is_id,
-                .is_duplicate = is_duplicate,
-        };
-        if (is_duplicate)
-                shard_wait(s, &w->waiter, ticket, on_key_applied); /* I2 */
+        *w = (struct key_wait){ .request = r, .shard = s, .keys = TAKE_PTR(ks) };
+        if (w->keys->has_duplicate)
+                shard_wait(s, &w->waiter, w->keys->ticket, on_key_applied); /* I2 */
         else
-                propose_key_alone(w, q->once);
+                propose_keys_alone(w);
         return false;
 }
 
 int once_add(struct proposal *p,
              unsigned n_slices,
              struct shard *s,
-             const Drmq__Proto__ProduceKey *q,
-             const struct key_hash *hash,
+             const struct produce_keys *ks,
              int64_t time_ms) {
         _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
-        _cleanup_(mem_freep) struct key *k = key_new(q, n_slices);
 
-        if (!k)
-                return -ENOMEM;
-        k->hash = *hash;
-        for (unsigned i = 0; i < n_slices; i++)
-                key_note(k, p->slices[i].partition_id, p->slices[i].base_offset);
-        if (key_propose(p, s, k, &w) < 0)
+        if (keys_propose(p, n_slices, s, ks, &w) < 0)
                 return -ENOMEM;
         return outcomes_add(p, n_slices, s, &w, shard_next_ticket(s), time_ms);
 }

@@ -22,6 +22,7 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/text/format.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/delay-limits.h"
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/core.h"
@@ -63,7 +64,7 @@ struct produce {
         const struct settle_row *settles; /* that it acknowledges; of the request's message */
         size_t n_settles;
         const Drmq__Proto__ProduceKey *once; /* of the message; NULL: no idempotency key */
-        struct key_hash key;
+        struct produce_keys *keys;
         const Drmq__Proto__ProducerTransaction *transaction; /* of the message; NULL: none */
         void *message;                                       /* message_free() */
         unsigned n_results;
@@ -94,6 +95,7 @@ static struct produce *produce_free(struct produce *p) {
                 return NULL;
 
         message_free(p->message);
+        mem_free(p->keys);
         return mem_free(p);
 }
 DEFINE_CLEANUP(struct produce *, produce_free)
@@ -603,7 +605,7 @@ static void produce_propose(struct produce *p,
                                          part,
                                          n_accepted,
                                          p->n_settles > 0 || p->once);
-        if (proposal && p->once && once_add(proposal, n_accepted, s, p->once, &p->key, time_ms) < 0)
+        if (proposal && p->once && once_add(proposal, n_accepted, s, p->keys, time_ms) < 0)
                 proposal = proposal_free(proposal);
         if (proposal && p->n_settles > 0 &&
             produce_add_settles(p, proposal, n_accepted, s, ticket, time_ms) < 0)
@@ -781,6 +783,43 @@ static bool produce_exceeds_limits(struct produce *p,
         return false;
 }
 
+/* Whether the delayed messages exceed the user's share of limits.delayed. The request then ends here. */
+static bool produce_exceeds_reserve(const struct produce *p,
+                                    const struct produce_slice *rows,
+                                    const struct judged *judged) {
+        struct request *r = p->request;
+        uint64_t n = 0, ticket;
+
+        for (unsigned i = 0; i < p->n_results; i++) {
+                const int64_t due_ms = (int64_t) le64_get(rows[i].not_before_ms);
+                const struct judged *j = judged + i;
+                struct producer_batch duplicate;
+                struct batch_view v;
+
+                if (due_ms == 0 || !j->shard ||
+                    p->parts[p->part_of[i]].refusal != DRMQ_ERROR_NONE ||
+                    due_ms <= coordinator_now_ms(r->broker, j->shard) ||
+                    batch_view_init(j->batch, j->batch_bytes, &v) != 0 || v.n_records <= 0 ||
+                    head_judge(&j->shard->head, j->partition_id, &v, &duplicate, &ticket) ==
+                            PRODUCER_DUPLICATE)
+                        continue;
+                n += (uint64_t) v.n_records;
+                if (reserve_allows(r->conn,
+                                   RESERVE_DELAYED,
+                                   j->shard_number,
+                                   groups_n_delayed(&j->shard->state->groups),
+                                   n,
+                                   r->broker->delayed_max))
+                        continue;
+                if (p->is_silent)
+                        request_drop(r);
+                else
+                        reserve_reject(r, RESERVE_DELAYED);
+                return true;
+        }
+        return false;
+}
+
 /* Takes @p: from here on there is an outcome for each batch. */
 static void produce_go(struct produce *p,
                        const struct produce_slice *rows,
@@ -939,14 +978,14 @@ void produce_judge(struct request *r) {
         const struct produce_slice *rows = (const void *) r->frame.table.data;
         size_t n = r->frame.table.size / sizeof(struct produce_slice);
         const bool is_once = r->type == FRAME_PRODUCE_ONCE;
-        struct key_hash key = {};
+        _cleanup_(mem_freep) struct produce_keys *keys = NULL;
 
         request_take_up(r);
         if (produce_awaits_opening(r, produce_judge))
                 return;
         if (!request_unpack(r, &drmq__proto__produce_request__descriptor, (void **) &q))
                 return;
-        if (is_once && !once_admit(r, q, &key))
+        if (is_once && !once_admit(r, q, &keys))
                 return;
         if (r->frame.table.size % sizeof(struct produce_slice) != 0 || n == 0 ||
             n > ENTRY_SLICES_MAX - (q->settle.len > 0)) { /* outcomes_add() needs one */
@@ -965,7 +1004,7 @@ void produce_judge(struct request *r) {
                 return;
         }
         p->once = is_once ? q->once : NULL;
-        p->key = key;
+        p->keys = TAKE_PTR(keys);
         p->is_silent = q->acks == DRMQ__PROTO__ACKS__ACKS_NONE;
         p->is_weak = q->acks == DRMQ__PROTO__ACKS__ACKS_LEADER && !q->transaction;
         p->transaction = q->transaction;
@@ -993,6 +1032,7 @@ void produce_judge(struct request *r) {
                 return;
         }
         if (!produce_is_refused(p, judged, q->atomic) && !produce_exceeds_limits(p, rows, judged) &&
+            !produce_exceeds_reserve(p, rows, judged) &&
             (!q->transaction || transaction_admit_produce(r, q->transaction, produce_judge))) {
                 const bool is_atomic = q->atomic;
 

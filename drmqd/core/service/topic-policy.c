@@ -7,6 +7,7 @@
 #include "base/settings.h"
 #include "drmqd/core/cold/control.h"
 #include "drmqd/core/conn/audit.h"
+#include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
 #include "state/groups/dead-letter.h"
@@ -22,6 +23,8 @@ static bool needs_compaction(uint32_t tag) {
 }
 
 static const char *apply_setting(struct topic_draft *d, const Drmq__Proto__TopicSetting *s) {
+        if (redrive_is_owner_line(s->config))
+                return "only the broker sets " QUEUE_DEAD_OWNER;
         if (s->config[0])
                 return config_text_change(d->configs, s->config) < 0
                                ? "a config is not valid, or there are too many"

@@ -14,6 +14,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "base/text/job-result.h"
 #include "base/messages.h"
 #include "base/text/parse.h"
 #include "base/text/topic-names.h"
@@ -21,6 +22,8 @@
 #include "drmqd/core/cluster/assignment.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/plan.h"
+#include "drmqd/core/conn/reserve.h"
+#include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/listeners.h"
@@ -56,6 +59,7 @@ struct change {
         enum drmq_error *errors; /* per topic that is named */
         size_t n_errors;
         const char *invalid_settings; /* why the settings of an alter request were rejected */
+        struct principal author;      /* it outlives the connection */
         enum admin_op op;
         const char *names[TRACED_MAX]; /* the first topics that it concerns; of the message */
         size_t n_topics;
@@ -118,6 +122,7 @@ static void fill_partition(const struct broker *b,
 
 /* What a metadata answer is made of; one allocation each, freed together. */
 struct metadata {
+        const struct request *request;
         Drmq__Proto__Topic *topics;
         Drmq__Proto__Topic **topic_pointers;
         Drmq__Proto__Partition *partitions;
@@ -151,6 +156,7 @@ static void metadata_done(struct metadata *m) {
 static int metadata_init(
         struct metadata *m, size_t n_topics, size_t n_partitions, size_t n_shards, size_t n_nodes) {
         *m = (struct metadata){
+                .request = m->request,
                 .topics = new (Drmq__Proto__Topic, n_topics + 1),
                 .topic_pointers = new (Drmq__Proto__Topic *, n_topics + 1),
                 .partitions = new (Drmq__Proto__Partition, n_partitions + 1),
@@ -196,6 +202,8 @@ static void fill_configs(const struct state *state, Drmq__Proto__Topic *answer, 
         const struct topic *t = state_topic(state, answer->name);
         char *text = t ? t->policy.configs : NULL;
 
+        if (text && redrive_is_owner_line(text))
+                text = strchr(text, '\n') + 1;
         if (text)
                 answer->configs = (ProtobufCBinaryData){
                         .len = with_tags ? strlen(text) : queue_tags_offset(text),
@@ -204,10 +212,16 @@ static void fill_configs(const struct state *state, Drmq__Proto__Topic *answer, 
 }
 
 /* Whether so many partitions may be made (limits.partitions). */
-static bool has_room(const struct broker *b, uint64_t n_new) {
+static bool has_room(const struct broker *b, const struct request *r, uint64_t n_new) {
         const struct state *metadata = broker_metadata(b)->state;
 
-        return n_new == 0 || metadata->topic_partitions.n_nodes + n_new <= b->partitions_max;
+        return n_new == 0 || (metadata->topic_partitions.n_nodes + n_new <= b->partitions_max &&
+                              reserve_allows(r ? r->conn : NULL,
+                                             RESERVE_PARTITIONS,
+                                             0,
+                                             metadata->topic_partitions.n_nodes,
+                                             n_new,
+                                             b->partitions_max));
 }
 
 /* What is refused for want of room for partitions says of what. */
@@ -263,8 +277,9 @@ static void metadata_add(struct metadata *m,
                                           broker_metadata(b), /* index= */ 0, io_now(b->io))
                                           ? DRMQ_ERROR_NOT_LEADER
                                           : DRMQ_ERROR_DAMAGED)
-                       : creates && !has_room(b, b->default_partitions) ? DRMQ_ERROR_TOO_MANY
-                                                                        : DRMQ_ERROR_UNKNOWN_TOPIC;
+                       : creates && !has_room(b, m->request, b->default_partitions)
+                               ? DRMQ_ERROR_TOO_MANY
+                               : DRMQ_ERROR_UNKNOWN_TOPIC;
                 if (code == DRMQ_ERROR_UNKNOWN_TOPIC && creates && !default_class_is_possible(b))
                         code = DRMQ_ERROR_UNPLACEABLE;
                 if (code == DRMQ_ERROR_UNKNOWN_TOPIC && creates && topic_name_is_reserved(name))
@@ -357,7 +372,7 @@ static void metadata_answer(struct request *r, const Drmq__Proto__MetadataReques
         const struct state *state = broker_metadata(b)->state;
         const struct node_identity *id = datadir_identity(b->datadir);
         Drmq__Proto__MetadataResponse answer = DRMQ__PROTO__METADATA_RESPONSE__INIT;
-        _cleanup_(metadata_done) struct metadata m = {};
+        _cleanup_(metadata_done) struct metadata m = { .request = r };
         size_t n_topics = q->all ? state->topics.n_nodes : q->n_topic, n_partitions = 0;
 
         if (q->all)
@@ -642,10 +657,11 @@ static uint32_t change_reach(struct change *c,
 
         if (!with || topic_is_mirrored(t) ||
             (strncmp(t->name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0 &&
+             !result_topic_origin(t->name) &&
              queue_dead_target(broker_metadata_state(c->broker), with) != t))
                 return 0;
         n = partitions_to_reach(t, with);
-        if (!has_room(c->broker, n_new + n - t->n_partitions)) {
+        if (!has_room(c->broker, c->request, n_new + n - t->n_partitions)) {
                 *error = DRMQ_ERROR_TOO_MANY;
                 return 0;
         }
@@ -657,12 +673,17 @@ static uint32_t change_reach(struct change *c,
 
 /* The settings were validated when the request arrived. They are in the entry that creates the topic. */
 static void
-write_settings(const struct broker *b, struct byte_writer *w, const Drmq__Proto__NewTopic *t) {
+write_settings(const struct change *c, struct byte_writer *w, const Drmq__Proto__NewTopic *t) {
         struct topic_draft d;
 
         topic_draft_init(&d, /* t= */ NULL);
-        if (!policy_change(b, &d, t->setting, t->n_setting))
-                topic_draft_write(w, t->name, /* t= */ NULL, &d);
+        if (t->with[0] && t->n_setting == 0 && result_topic_origin(t->name) &&
+            broker_metadata_state(c->broker)->cluster.feature_level >= FEATURE_LEVEL_RESULTS)
+                d.policy.values[POLICY_RETENTION_MS] = RESULT_KEEP_MS_MAX;
+        if (policy_change(c->broker, &d, t->setting, t->n_setting))
+                return;
+        (void) redrive_set_owner(c->broker, &d, t->setting, t->n_setting, owner_of(&c->author));
+        topic_draft_write(w, t->name, /* t= */ NULL, &d);
 }
 
 static void change_create(struct change *c, struct byte_writer *w) {
@@ -695,7 +716,7 @@ static void change_create(struct change *c, struct byte_writer *w) {
                         c->errors[i] = DRMQ_ERROR_UNKNOWN_TOPIC;
                 else if (n_new + n > PARTITIONS_PER_REQUEST_MAX)
                         c->errors[i] = DRMQ_ERROR_TOO_LARGE;
-                else if (!has_room(c->broker, n_new + n))
+                else if (!has_room(c->broker, c->request, n_new + n))
                         c->errors[i] = DRMQ_ERROR_TOO_MANY;
                 else if (q->topic[i]->n_node_id > 0 ? !change_assign(c,
                                                                      /* t= */ NULL,
@@ -706,7 +727,7 @@ static void change_create(struct change *c, struct byte_writer *w) {
                         c->errors[i] = DRMQ_ERROR_UNPLACEABLE;
                 else {
                         write_create(c, w, q->topic[i]->name, with, k, n, &next_id);
-                        write_settings(c->broker, w, q->topic[i]);
+                        write_settings(c, w, q->topic[i]);
                         if (q->topic[i]->mirror)
                                 mirror_write_new(
                                         w, q->topic[i]->name, next_id - n, q->topic[i]->mirror);
@@ -727,7 +748,7 @@ static void change_create_missing(struct change *c, struct byte_writer *w) {
                 return;
         for (size_t i = 0; i < q->n_topic; i++)
                 if (topic_name_is_creatable(q->topic[i]) && !state_topic(state, q->topic[i]) &&
-                    has_room(c->broker, n_new + n)) {
+                    has_room(c->broker, c->request, n_new + n)) {
                         write_create(c, w, q->topic[i], /* with= */ NULL, k, n, &next_id);
                         n_new += n;
                 }
@@ -747,7 +768,10 @@ static void change_alter(struct change *c, struct byte_writer *w) {
 
         n = q->partitions == 0 && q->n_setting > 0 ? t->n_partitions : q->partitions;
         topic_draft_init(&d, t);
-        c->invalid_settings = policy_change(c->broker, &d, q->setting, q->n_setting);
+        c->invalid_settings =
+                policy_change(c->broker, &d, q->setting, q->n_setting)
+                        ?: redrive_set_owner(
+                                   c->broker, &d, q->setting, q->n_setting, owner_of(&c->author));
         if (c->invalid_settings || n < t->n_partitions || n > PARTITIONS_PER_TOPIC_MAX)
                 c->errors[0] = DRMQ_ERROR_INVALID_ARGUMENT;
         else if (q->mirror_epoch != 0 && (!t->mirror || t->mirror->epoch != q->mirror_epoch ||
@@ -755,7 +779,7 @@ static void change_alter(struct change *c, struct byte_writer *w) {
                 c->errors[0] = DRMQ_ERROR_NOT_MIRRORING;
         else if (q->mirror_epoch == 0 && n > t->n_partitions && topic_is_mirrored(t))
                 c->errors[0] = DRMQ_ERROR_MIRRORED;
-        else if (!has_room(c->broker, n - t->n_partitions))
+        else if (!has_room(c->broker, c->request, n - t->n_partitions))
                 c->errors[0] = DRMQ_ERROR_TOO_MANY;
         else if (!change_assign(c, t, q->node_id, q->n_node_id, n - t->n_partitions))
                 c->errors[0] = DRMQ_ERROR_UNPLACEABLE;
@@ -1407,6 +1431,7 @@ static void change_begin(struct request *r, void *message, size_t n_topics, char
         c->broker = b;
         c->message = message;
         c->n_errors = n_topics;
+        c->author = r->conn ? r->conn->principal : (struct principal){};
         c->deadline_usec = usec_add(io_now(b->io), CLASS_WAIT_USEC);
         list_append(&b->topic_changes, &c->link);
         TAKE_PTR(c);
@@ -1448,6 +1473,9 @@ static bool settings_are_valid(struct request *r, const Drmq__Proto__NewTopic *t
 
         topic_draft_init(&d, /* t= */ NULL);
         problem = policy_change(r->broker, &d, t->setting, t->n_setting);
+        if (!problem && r->conn)
+                problem = redrive_set_owner(
+                        r->broker, &d, t->setting, t->n_setting, owner_of(&r->conn->principal));
         if (!problem)
                 return t->n_setting == 0 || policies_are_known(r);
         request_fail(r, DRMQ_ERROR_INVALID_ARGUMENT, "The settings are not valid: %s", problem);
@@ -1534,7 +1562,9 @@ int topics_make_internal(struct broker *b,
         void *message;
         int k;
 
-        if (!has_room(b, t ? partitions_to_reach(t, source) - t->n_partitions : n_partitions))
+        if (!has_room(b,
+                      /* r= */ NULL,
+                      t ? partitions_to_reach(t, source) - t->n_partitions : n_partitions))
                 return -ENOSPC;
 
         topic.name = (char *) name;

@@ -39,9 +39,7 @@ struct head_idempotency_key {
 };
 
 static int head_hash_compare(const void *hash, const struct map_node *n) {
-        return memcmp(hash,
-                      &CONTAINER_OF(n, struct head_idempotency_key, by_hash)->hash,
-                      sizeof(struct key_hash));
+        return key_hash_compare(hash, &CONTAINER_OF(n, struct head_idempotency_key, by_hash)->hash);
 }
 
 static int head_partition_compare(const void *key, const struct map_node *n) {
@@ -110,8 +108,10 @@ int head_add_key(struct head *h, uint64_t ticket, const struct key_hash *hash) {
                 return -ENOMEM;
         k->hash = *hash;
         k->ticket = ticket;
-        (void) map_insert(
-                &h->keys, hash, &k->by_hash, NULL);     /* a key in flight is not proposed again */
+        if (map_insert(&h->keys, hash, &k->by_hash, NULL) < 0) {
+                mem_free(k); /* a request has repeated an id */
+                return 0;
+        }
         list_append(&h->keys_by_ticket, &k->by_ticket); /* I2 */
         return 0;
 }

@@ -3,6 +3,15 @@
 
 #include "log/store/store.h"
 
+int64_t shard_expiry_ms(const struct shard *s) {
+        return MAX(!s->clock || clock_is_sure(s->clock) ? shard_now_ms(s) : 0,
+                   s->state->policies.expiry_horizon_ms);
+}
+
+static int64_t report_ms(const struct shard *s) {
+        return MAX(io_wall_ms(s->io), s->state->policies.expiry_horizon_ms);
+}
+
 static uint64_t count_cold(const struct partition *p,
                            struct offsets *done,
                            uint64_t offset,
@@ -25,11 +34,13 @@ static uint64_t count_cold(const struct partition *p,
         return n;
 }
 
-static uint64_t
-count(const struct shard *s, const struct partition *p, struct offsets *done, uint64_t offset) {
+static uint64_t count(const struct shard *s,
+                      const struct partition *p,
+                      struct offsets *done,
+                      uint64_t offset,
+                      int64_t now_ms) {
         const struct store *store = shard_log_store(s->log);
         const int64_t horizon_ms = s->state->policies.expiry_horizon_ms;
-        const int64_t now_ms = MAX(io_wall_ms(s->io), horizon_ms);
         const uint64_t evicted_offset = store_evicted_offset(store, p->id);
         uint64_t stored_end = store_next_offset(store, p->id), n = 0;
 
@@ -60,14 +71,13 @@ count(const struct shard *s, const struct partition *p, struct offsets *done, ui
         return n + partition_count_live(p, done, stored_end, UINT64_MAX, now_ms);
 }
 
-uint64_t shard_group_lag(const struct shard *s, struct group *g) {
-        const uint64_t n = count(s, g->partition, &g->done, g->first_offset);
+struct job_counts shard_job_counts(const struct shard *s, struct group *g) {
+        const int64_t now_ms = report_ms(s);
 
-        /* A message that a member holds is unfinished even if it has expired meanwhile. */
-        return MAX(n - MIN(n, group_n_cancelled_ahead(g)),
-                   g->n_leased + g->n_waiting[WAITING_DYING]);
+        return group_count_jobs(
+                g, count(s, g->partition, &g->done, g->first_offset, now_ms), now_ms);
 }
 
 uint64_t shard_offset_lag(const struct shard *s, const struct partition *p, uint64_t offset) {
-        return p ? count(s, p, /* done= */ NULL, offset) : 0;
+        return p ? count(s, p, /* done= */ NULL, offset, report_ms(s)) : 0;
 }

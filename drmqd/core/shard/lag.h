@@ -8,7 +8,10 @@
  */
 
 #include "drmqd/core/shard/shard.h"
+#include "state/reports/job-states.h"
 
-uint64_t shard_group_lag(const struct shard *s, struct group *g);
+/* The time by which the leader expires jobs. It follows the wall clock, because the log's time may be far ahead. */
+int64_t shard_expiry_ms(const struct shard *s);
+struct job_counts shard_job_counts(const struct shard *s, struct group *g);
 /* The lag of a consumer that reads @offset next. @p may be NULL. */
 uint64_t shard_offset_lag(const struct shard *s, const struct partition *p, uint64_t offset);

@@ -44,6 +44,7 @@ struct proposal *proposal_free(struct proposal *p) {
         slice_done(&p->hold);
         buf_unref(p->front);
         mem_free(p->body);
+        mem_free(p->keys);
         mem_free(p->membership);
         return mem_free(p);
 }

@@ -24,8 +24,8 @@ struct proposal {
         size_t n_bytes;     /* entry_size(), once it is in a tail */
         struct buf *front; /* as entry_encode_front() has it, and the padding; NULL: not made yet */
         struct raft_membership *membership; /* ENTRY_MEMBERSHIP: what it says; mem_free() */
-        bool has_key; /* it logs an idempotency key, which stays in the head until then */
-        struct key_hash key;
+        struct key_hash *keys; /* that it logs, which stay in the head until then; mem_free() */
+        size_t n_keys;
         struct entry_slice slices[];
 };
 

@@ -34,7 +34,10 @@ static int shard_note_in_head(struct shard *s, const struct proposal *p) {
                         return r;
         }
 
-        return p->has_key ? head_add_key(&s->head, p->ticket, &p->key) : 0;
+        for (size_t i = 0; i < p->n_keys; i++)
+                if (head_add_key(&s->head, p->ticket, p->keys + i) < 0)
+                        return -ENOMEM;
+        return 0;
 }
 
 void shard_forget_head(struct shard *s) {

@@ -26,6 +26,11 @@ struct watch {
         void (*on_change)(struct watch *w);
 };
 
+/* The key for a member's leases in one partition. A collision only causes a needless wake-up. */
+static inline uint64_t watch_key_of_member(uint64_t member, uint64_t group_id) {
+        return member + group_id * UINT64_C(0x9e3779b97f4a7c15);
+}
+
 void watches_init(struct watches *ws);
 /* Nobody watches any more; nobody is woken. */
 void watches_done(struct watches *ws);

@@ -6,6 +6,7 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/text/format.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/producer-ids.h"
 #include "drmqd/core/transactions/internal.h"
 
@@ -263,7 +264,12 @@ static void create_id(const struct change *c) {
                        " transactional ids (transactions.max_ids)",
                        c->shard->number,
                        n_max);
-        else
+        else if (reserve_admit(c->request,
+                               RESERVE_TRANSACTION_IDS,
+                               c->shard->number,
+                               c->shard->state->transactions.ids.n_nodes,
+                               1,
+                               n_max))
                 log_status(c,
                            &(struct transaction_status){
                                    .current = { producer_id_issue(c->broker), 0 },
@@ -382,6 +388,25 @@ static void reject_add(const struct change *c, enum drmq_error error) {
                 REJECT(c, error, "Cannot add to the transaction: %s", drmq_error_text(error));
 }
 
+bool home_reserve(struct request *r, const Drmq__Proto__TransactionRequest *q) {
+        const uint64_t home = transaction_home(broker_metadata_state(r->broker), q->id);
+        const struct shard *s = home != 0 ? broker_find_shard(r->broker, home) : NULL;
+        struct change c = { .broker = r->broker, .q = q };
+        size_t n = 0;
+
+        c.t = s && s->state ? transaction_find(s->state, q->id) : NULL;
+        if (!c.t)
+                return true;
+        for (size_t i = 0; i < q->n_partition_id; i++)
+                n += !transaction_has_member(c.t, member_of(&c, i));
+        return reserve_admit(r,
+                             RESERVE_OPEN_PARTITIONS,
+                             home,
+                             s->state->transactions.n_members,
+                             n,
+                             SHARD_MEMBERS_MAX);
+}
+
 static void serve_add(const struct change *c) {
         _cleanup_(byte_writer_done) struct byte_writer w = {};
         struct transaction_status status;
@@ -397,6 +422,8 @@ static void serve_add(const struct change *c) {
                 await_completion(c, /* status= */ NULL);
                 return;
         }
+        if (c->q->op == OP(ADD) && !home_reserve(c->request, c->q))
+                return;
 
         error = plan_add(c, &w, &status);
         if (error != DRMQ_ERROR_NONE)

@@ -89,6 +89,9 @@ struct home_wait {
 void home_resume(struct home_wait *w);
 /* Aborts an ongoing transaction that has timed out. */
 void home_revoke(struct broker *b, struct shard *s, struct transaction *t);
+/* Applies the reserve to the partitions that an ADD or a JOIN would add, if this node has a replica of the home.
+ * Returns false if the client's request @r has ended. */
+bool home_reserve(struct request *r, const Drmq__Proto__TransactionRequest *q);
 /* Grants a JOIN without waiting, if this node leads the home and either nothing has to be logged or the home
  * is the only shard in it. */
 bool home_join_now(struct broker *b,

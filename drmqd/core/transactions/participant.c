@@ -5,12 +5,16 @@
 
 #include "base/alloc.h"
 #include "base/bug.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/transactions/internal.h"
 
 /* Of the offsets that wait for their transactions in one shard. */
 #define PENDING_BYTES_MAX ((size_t) 32 << 20)
 #define QUERIES_MAX 32u
 #define QUERY_INTERVAL_USEC USEC_PER_SEC
+
+/* A partition may hold this fraction of transactions.max_aborted before the reserve applies to its writers. */
+#define FEW_ABORTED_DIVISOR 16384u
 
 /* The partitions of a request that exist, as the JOIN for them. */
 struct admission {
@@ -108,6 +112,35 @@ open_on(struct request *r, struct shard *s, const Drmq__Proto__TransactionReques
         return false;
 }
 
+static bool has_more_aborted(struct partition *p, uint64_t n) {
+        LIST_FOREACH(&p->transactions.aborted, range, struct aborted_range, of_partition)
+                if (n-- == 0)
+                        return true;
+        return false;
+}
+
+/* An abort adds a range to each partition. Only partitions with many count, because a user that commits would
+ * otherwise be charged for the aborts of others. Returns false if the request has ended. */
+static bool reserve_aborts(struct request *r,
+                           const struct shard *s,
+                           const Drmq__Proto__TransactionRequest *join) {
+        const uint64_t limit = r->broker->transaction_limits.aborted_max;
+        size_t n = 0;
+
+        for (size_t i = 0; i < join->n_partition_id; i++) {
+                struct partition *p = state_partition(s->state, join->partition_id[i]);
+
+                n += p && has_more_aborted(p, limit / FEW_ABORTED_DIVISOR) &&
+                     !transaction_find_range(s->state, p->id, join->producer_id);
+        }
+        return reserve_admit(r,
+                             RESERVE_ABORTED,
+                             s->number,
+                             s->state->transactions.aborted_ranges.n_nodes,
+                             n,
+                             limit);
+}
+
 static bool open_all(struct request *r, const Drmq__Proto__TransactionRequest *join) {
         _cleanup_(shard_set_done) struct shard_set shards = {};
 
@@ -119,7 +152,7 @@ static bool open_all(struct request *r, const Drmq__Proto__TransactionRequest *j
         for (size_t i = 0; i < shards.n; i++) {
                 struct shard *s = led_shard(r->broker, shards.numbers[i]);
 
-                if (s && !open_on(r, s, join))
+                if (s && (!reserve_aborts(r, s, join) || !open_on(r, s, join)))
                         return false;
         }
         return true;
@@ -161,6 +194,8 @@ static bool admit(struct admission *taken, void (*handler)(struct request *r)) {
         const Drmq__Proto__TransactionRequest *join = &a->call.message;
         struct request *r = a->request;
 
+        if (r->grant.number == 0 && join->raises_epoch && !home_reserve(r, join))
+                return false;
         if ((r->grant.number != 0 && r->grant.partitions_hash == a->hash) ||
             home_join_now(r->broker, join, &r->grant) || (BUG(LATE_OPEN) && reuse_grant(r, join)))
                 return open_all(r, join);
@@ -267,6 +302,19 @@ bool transaction_admit_commit(struct request *r,
                              shard);
                 return false;
         }
+        if (!reserve_admit(r,
+                           RESERVE_PENDING_OFFSETS,
+                           shard,
+                           ts->pending_offsets.n_nodes,
+                           q->n_position,
+                           r->broker->positions_max) ||
+            !reserve_admit(r,
+                           RESERVE_PENDING_BYTES,
+                           shard,
+                           ts->pending_bytes,
+                           r->frame.header.size + q->n_position * strlen(q->group),
+                           PENDING_BYTES_MAX))
+                return false;
         if (is_open(s, q->transaction, /* partition_id= */ 0))
                 return true;
 

@@ -37,20 +37,38 @@ static void forget_unused(struct broker *b, struct shard *s) {
                 transaction_propose(s, &w, /* waiter= */ NULL, /* on_done= */ NULL);
 }
 
+/* Returns whether the time is over. In either case, notes when to check again. */
+static bool has_timed_out(struct shard *s, int64_t begun_ms, int64_t timeout_ms) {
+        struct transactions *ts = &s->state->transactions;
+
+        ts->check_ms = MIN(ts->check_ms, shard_age_due_ms(s, begun_ms, timeout_ms));
+        return begun_ms < shard_age_cutoff_ms(s, timeout_ms);
+}
+
+static void check_timeouts(struct broker *b, struct shard *s) {
+        struct transactions *ts = &s->state->transactions;
+
+        /* The noted time cannot be trusted while the log is ahead of the clock. */
+        if (shard_now_ms(s) < ts->check_ms && shard_now_ms(s) >= s->state->time_ms)
+                return;
+        ts->check_ms = INT64_MAX;
+        LIST_FOREACH(&ts->active, t, struct transaction, active)
+                if (!transaction_is_decided(t->status.phase) &&
+                    has_timed_out(s, t->begun_ms, t->status.timeout_ms) &&
+                    !ticket_is_in_flight(s, t->ticket))
+                        home_revoke(b, s, t);
+        LIST_FOREACH(&ts->open_writers, w, struct transaction_writer, link)
+                if (has_timed_out(s, w->time_ms, (int64_t) w->timeout_ms + QUERY_GRACE_MS))
+                        participant_query(b, s, w);
+}
+
 static void tick_shard(struct broker *b, struct shard *s) {
         struct transactions *ts = &s->state->transactions;
 
-        LIST_FOREACH(&ts->active, t, struct transaction, active) {
-                if (ticket_is_in_flight(s, t->ticket))
-                        continue;
-                if (transaction_is_decided(t->status.phase))
+        LIST_FOREACH(&ts->decided, t, struct transaction, decided)
+                if (!ticket_is_in_flight(s, t->ticket))
                         (void) completion_start(b, s, t, /* w= */ NULL); /* or at the next tick */
-                else if (t->begun_ms < shard_age_cutoff_ms(s, t->status.timeout_ms))
-                        home_revoke(b, s, t);
-        }
-        LIST_FOREACH(&ts->open_writers, w, struct transaction_writer, link)
-                if (w->time_ms < shard_age_cutoff_ms(s, (int64_t) w->timeout_ms + QUERY_GRACE_MS))
-                        participant_query(b, s, w);
+        check_timeouts(b, s);
         if (ts->ids.n_nodes > 0)
                 forget_unused(b, s);
 }

@@ -180,6 +180,7 @@ bool cron_parse(const char *text, struct cron *ret, char error[static CRON_ERROR
         for (size_t i = 0; i < n; i++)
                 if (!parse_field(fields + i, words[i], ret->bits + i, error))
                         return false;
+        ret->has_fixed_times = words[CRON_MINUTE][0] != '*' && ret->bits[CRON_HOUR] != ALL_HOURS;
         return has_a_date(ret) ||
                fail(error, "the day-of-month field names no day that exists in those months");
 }
@@ -231,7 +232,6 @@ static int64_t first_match(const struct cron *c, int64_t from) {
 }
 
 int64_t cron_next(const struct cron *c, const struct zone *z, int64_t after) {
-        const bool has_fixed_hours = c->bits[CRON_HOUR] != ALL_HOURS;
         /* Periods with one offset are searched in turn. The search starts early enough to see a change
          * that makes the clock repeat the time at @after. */
         int64_t start = after - 3 * SECONDS_PER_DAY, reached = INT64_MIN, until;
@@ -243,8 +243,8 @@ int64_t cron_next(const struct cron *c, const struct zone *z, int64_t after) {
                 if (until > after + 1) {
                         int64_t from = MAX(start, after + 1) + offset, local;
 
-                        /* With fixed hours, local time continues where the last period ended. */
-                        if (has_fixed_hours)
+                        /* With fixed times, local time continues where the last period ended. */
+                        if (c->has_fixed_times)
                                 from = start > after ? reached : MAX(from, reached);
                         local = first_match(c, from);
                         if (local == CRON_NEVER)

@@ -21,6 +21,7 @@ enum cron_field {
 struct cron {
         uint64_t bits[_CRON_FIELD_MAX]; /* bit n is set if the field matches n; Sunday is 0 */
         bool is_either_day;             /* a day matches if its number or its weekday does */
+        bool has_fixed_times; /* it names its minutes without a star, and not every hour */
 };
 
 /* Returns false, and a message that names the field at fault, if @text is not valid or never occurs. */
@@ -28,7 +29,7 @@ bool cron_parse(const char *text, struct cron *ret, char error[static CRON_ERROR
 
 /* Returns the first occurrence after @after, in seconds since 1970, or CRON_NEVER.
  *
- * If the zone's offset changes, an expression that matches every hour follows the elapsed time. For any
+ * If the zone's offset changes, an expression without fixed times follows the elapsed time. For any
  * other, times that are skipped occur once, at the moment of the change, and times that are repeated occur
  * only the first time. */
 int64_t cron_next(const struct cron *c, const struct zone *z, int64_t after);

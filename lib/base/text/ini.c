@@ -10,6 +10,7 @@
 #include "base/text/ini.h"
 
 #include "base/alloc.h"
+#include "base/text/text.h"
 
 struct ini_reader {
         const char *text; /* what is unread */
@@ -170,6 +171,9 @@ int ini_parse(const char *text, size_t n, ini_callback_t callback, void *userdat
                 struct ini_line line = parse_line(s, k, &section);
                 int r;
 
+                if (line.kind == INI_MALFORMED && text_invisible_note(s)[0])
+                        line.why =
+                                "the line contains a no-break space or a zero-width space; use ordinary spaces";
                 line.number = number;
                 r = callback(userdata, &line);
                 if (r < 0)

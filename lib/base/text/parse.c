@@ -14,6 +14,7 @@
 #include <time.h>
 
 #include "base/alloc.h"
+#include "base/zone.h"
 
 #define WHITESPACE " \t\r\n"
 #define HOST_MAX 255u
@@ -478,23 +479,38 @@ static int local_seconds(const struct wall_time *t, int64_t *ret) {
         return 0;
 }
 
-static int parse_calendar_ms(const char *s, int64_t now_ms, int64_t *ret_ms) {
-        struct wall_time t = { 0 };
+/* Moves past the name of a weekday, and returns its number from 0 for Sunday. Returns -1 if there is none. */
+static int read_weekday(const char **s) {
+        static const char *const names[][2] = { { "sun", "day" },   { "mon", "day" },
+                                                { "tue", "sday" },  { "wed", "nesday" },
+                                                { "thu", "rsday" }, { "fri", "day" },
+                                                { "sat", "urday" } };
+
+        for (size_t i = 0; i < ELEMENTSOF(names); i++)
+                if (skip_word(s, names[i][0])) {
+                        (void) skip_word(s, names[i][1]);
+                        (void) skip_word(s, ",");
+                        return (int) i;
+                }
+        return -1;
+}
+
+/* Parses what follows a date. Without @date, the day is @days after today. Returns the weekday. */
+static int parse_on_day(
+        const char *s, const struct wall_time *date, int days, int64_t now_ms, int64_t *ret_ms) {
+        struct wall_time t = date ? *date : (struct wall_time){};
         int64_t offset_sec, sec;
         bool is_local;
-        int r, zone_r, days = 0;
+        int r, zone_r;
 
-        r = read_date(&s, &t, &days);
-        if (r < 0)
-                return r;
-        if ((skip_word(&s, "T") || skip_word(&s, " at ") ||
+        if ((is_digit(*s) || skip_word(&s, "T") || skip_word(&s, " at ") ||
              (*s == ' ' && is_digit(s[1]) && skip_word(&s, " "))) &&
             read_time_of_day(&s, &t) < 0)
                 return -EINVAL;
         zone_r = read_zone(&s, &is_local, &offset_sec);
         if (zone_r == -EINVAL || *s)
                 return -EINVAL;
-        if (r > 0 && set_date(&t, now_ms / 1000 + offset_sec, is_local, days) < 0)
+        if (!date && set_date(&t, now_ms / 1000 + offset_sec, is_local, days) < 0)
                 return -ERANGE;
         /* Second 60 is a leap second: RFC 3339 section 5.6. */
         if (zone_r < 0 || t.month < 1 || t.month > 12 || t.day < 1 ||
@@ -510,7 +526,17 @@ static int parse_calendar_ms(const char *s, int64_t now_ms, int64_t *ret_ms) {
                       t.second - offset_sec;
 
         *ret_ms = sec * 1000 + t.ms;
-        return 0;
+        return (int) weekday_of(days_of_date(t.year, t.month, t.day));
+}
+
+static int parse_calendar_ms(const char *s, int64_t now_ms, int64_t *ret_ms) {
+        struct wall_time t = {};
+        int days = 0, r = read_date(&s, &t, &days);
+
+        if (r >= 0)
+                r = is_digit(*s) ? -EINVAL
+                                 : parse_on_day(s, r > 0 ? NULL : &t, days, now_ms, ret_ms);
+        return MIN(r, 0);
 }
 
 /* @now_ms plus (@sign 1) or minus (@sign -1) a duration. */
@@ -583,6 +609,26 @@ int parse_time_ms(const char *s, int64_t now_ms, int64_t *ret_ms) {
         }
 
         return parse_calendar_ms(s, now_ms, ret_ms);
+}
+
+int parse_nearest_time_ms(const char *s, int64_t now_ms, int direction, int64_t *ret_ms) {
+        int r = parse_time_ms(s, now_ms, ret_ms);
+        const int weekday = read_weekday(&s);
+
+        if (r != -EINVAL || (weekday >= 0) == is_digit(*s))
+                return r;
+        for (int days = 0; days <= 7; days++) {
+                int64_t ms = 0;
+
+                r = parse_on_day(s, /* date= */ NULL, direction * days, now_ms, &ms);
+                if (r < 0)
+                        return r;
+                if ((weekday < 0 || r == weekday) && (ms > now_ms) == (direction > 0)) {
+                        *ret_ms = ms;
+                        return 0;
+                }
+        }
+        return -ERANGE;
 }
 
 void address_done(struct address *a) {

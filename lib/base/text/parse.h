@@ -39,6 +39,9 @@ bool duration_lacks_unit(const char *s);
  * "yesterday", "today" or "tomorrow" may replace the date, and "9:30 pm" the time. Or "@1700000000"
  * (seconds, a fraction is allowed). */
 int parse_time_ms(const char *s, int64_t now_ms, int64_t *ret_ms);
+/* Also accepts a time of day, a weekday, or both: "09:00", "monday 09:00". That is the first such time after
+ * @now_ms if @direction is 1, and the last one up to @now_ms if it is -1. */
+int parse_nearest_time_ms(const char *s, int64_t now_ms, int direction, int64_t *ret_ms);
 
 /* One address of a broker: "host", "host:port", "[::1]", "[::1]:port", "unix:/path". Host names are
  * not looked up here. */

@@ -37,3 +37,18 @@ char *text_blank_controls(char *s) {
                 s[i] = ' ';
         return s;
 }
+
+const char *text_invisible_note(const char *s) {
+        static const char *const notes[][2] = {
+                { "\u00a0", " (the text contains a no-break space, U+00A0)" },
+                { "\u2007", " (the text contains a no-break space, U+2007)" },
+                { "\u202f", " (the text contains a narrow no-break space, U+202F)" },
+                { "\u200b", " (the text contains a zero-width space, U+200B)" },
+                { "\ufeff", " (the text contains a zero-width no-break space, U+FEFF)" },
+        };
+
+        for (size_t i = 0; i < ELEMENTSOF(notes); i++)
+                if (strstr(s, notes[i][0]))
+                        return notes[i][1];
+        return "";
+}

@@ -19,6 +19,8 @@
  *      write destroys it, the log is as it was before that group.
  *  J8  A direct write never shares a unit of the page cache with space that may still be zeroed: the
  *      kernel could not drop that unit while it is dirty, and would report an I/O error.
+ *  J9  Writes through the commit journal are exempt from J7. Groups are still planned as if the run had
+ *      been sealed, and move down to the segment's end if the journal takes them.
  */
 #include "log/shard-log.h"
 
@@ -406,7 +408,8 @@ static int index_group(struct shard_log *l, const struct group *g) {
 }
 
 bool shard_log_is_writing(const struct shard_log *l) {
-        return io_job_is_pending(&l->write.job) || io_job_is_pending(&l->sync.job);
+        return l->write.is_journaled || io_job_is_pending(&l->write.job) ||
+               io_job_is_pending(&l->sync.job);
 }
 
 bool shard_log_gathers(const struct shard_log *l,
@@ -701,10 +704,10 @@ static void start_group(struct shard_log *l, struct group *g) {
         w->n_bytes = n_bytes;
         w->pos = g->pos;
         w->begun_usec = io_now(l->io);
-        w->direct_path =
-                may_write_direct(l, s, g) && direct_choose(&l->direct, w->begun_usec, n_bytes)
-                        ? s->path
-                        : NULL;
+        w->direct_path = !w->is_journaled && may_write_direct(l, s, g) &&
+                                         direct_choose(&l->direct, w->begun_usec, n_bytes)
+                                 ? s->path
+                                 : NULL;
         w->direct_error = 0;
         w->shift = 0;
         assert(!w->direct_path || begin - ((uintptr_t) begin - g->pos) % PAGE_BYTES >= g->memory);
@@ -714,7 +717,77 @@ static void start_group(struct shard_log *l, struct group *g) {
                          : w->syncs ? n_bytes + (size_t) l->unsynced_bytes
                                     : n_bytes;
         w->job.off_loop = l->off_loop;
-        io_submit(l->io, IO_LANE_LOG, &w->job);
+        if (w->is_journaled)
+                journal_write(l->member, s, &header, g->data);
+        else
+                io_submit(l->io, IO_LANE_LOG, &w->job);
+}
+
+/* A group must not overtake the hard state, and a footer must fit after the seal. */
+static bool may_use_journal(const struct shard_log *l, const struct group *g) {
+        return l->config.sync_usec == 0 && l->durable_index == l->written_index &&
+               l->config.direct_mode != DIRECT_ALWAYS && !g->rolls &&
+               g == list_last(&l->groups, struct group, link) && !l->truncate_is_pending &&
+               !io_job_is_pending(&l->save.job) &&
+               group_end_pos(g->pos, g->size, l->sector_bytes) + SEGMENT_FOOTER_BYTES <=
+                       shard_log_newest(l)->zeroed_pos;
+}
+
+static void route_group(struct shard_log *l, struct group *g) {
+        const struct journal_request request = {
+                .segment = shard_log_newest(l),
+                .n_bytes = g->size,
+                .sector_bytes = l->sector_bytes,
+                .must_bypass = !may_use_journal(l, g),
+                .off_loop = l->off_loop,
+        };
+        const enum journal_route route =
+                l->member ? journal_route(l->member, &request) : JOURNAL_BYPASS;
+
+        if (route == JOURNAL_WAIT)
+                return;
+        if (route == JOURNAL_WRITE) { /* J9 */
+                g->pos = request.segment->end_pos;
+                g->sector_bytes = LOG_SECTOR_BYTES;
+                l->plan.pos = group_end_pos(g->pos, g->size, l->sector_bytes);
+                l->write.is_journaled = true;
+        }
+        start_group(l, g);
+}
+
+static void on_journal_turn(void *userdata) {
+        shard_log_try_start(userdata);
+}
+
+static void on_journal_written(void *userdata) {
+        struct shard_log *l = userdata;
+
+        l->write.is_journaled = false;
+        on_group_done(&l->write.job, 0);
+}
+
+static void on_journal_sealed(void *userdata, uint64_t end_pos) {
+        struct shard_log *l = userdata;
+        struct segment *s = shard_log_newest(l);
+
+        l->stats.bytes_since_open += end_pos - s->end_pos;
+        s->end_pos = end_pos;
+        shard_log_try_start(l);
+}
+
+static void on_journal_failed(void *userdata, int error, const char *what) {
+        shard_log_fail(userdata, error, what);
+}
+
+int writes_join_journal(struct shard_log *l) {
+        static const struct journal_member_events events = {
+                .on_turn = on_journal_turn,
+                .on_written = on_journal_written,
+                .on_sealed = on_journal_sealed,
+                .on_failed = on_journal_failed,
+        };
+
+        return l->config.journal ? journal_join(l->config.journal, &events, l, &l->member) : 0;
 }
 
 /* A roll that is asked for begins with a group without entries: what is appended meanwhile joins
@@ -743,10 +816,10 @@ static void start_write(struct shard_log *l) {
                 const uint64_t end = group_end(g) + SEGMENT_FOOTER_BYTES;
 
                 if (!g->rolls && end <= shard_log_newest(l)->zeroed_pos) /* J4 */
-                        start_group(l, g);
+                        route_group(l, g);
                 else if (g->rolls && !io_job_is_pending(&l->zero.job) &&
                          end <= l->next_zeroed_pos) /* J3 */
-                        start_group(l, g);
+                        route_group(l, g);
         }
 
         if (l->sync_is_due && !shard_log_is_writing(l) && l->durable_index < l->written_index)
@@ -798,6 +871,7 @@ void writes_forget(struct shard_log *l, uint64_t last_index) {
 }
 
 void writes_done(struct shard_log *l) {
+        l->member = journal_leave(l->member);
         io_cancel(l->io, &l->write.job);
         io_cancel(l->io, &l->sync.job);
         LIST_FOREACH(&l->index_jobs, j, struct index_job, link) {

@@ -22,6 +22,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "base/messages.h"
 #include "log/recovery.h"
 #include "log/shard-log-internal.h"
@@ -79,6 +80,8 @@ static int run_zero(struct io_job *job) {
                 return r == -ENOSPC || r == -EDQUOT ? 0 : r;
         }
 
+        if (BUG(SKIP_RESERVE) && !z->makes)
+                return 0;
         if (io_space(job->io, z->dir, &z->free_bytes, &z->total_bytes) >= 0 && takes_reserve(z)) {
                 z->is_refused = !z->may_use_reserve;
                 if (z->is_refused)
@@ -142,6 +145,7 @@ static void note_short(struct shard_log *l, bool is_refused) {
                                  : "No disk space is left for shard %" PRIu64
                                    "; new log entries are rejected",
                       l->config.shard);
+        (void) journal_close(l->config.journal); /* frees its space */
         l->is_below_reserve = true;
         l->is_short_of_space =
                 !is_refused || (was_short_of_space && l->free_bytes < ROOM_BYTES_MIN);

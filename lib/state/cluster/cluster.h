@@ -85,6 +85,8 @@
 #define FEATURE_LEVEL_IDS 8u
 /* A message can be acknowledged after its lease has ended (OUTCOME_DELETE). */
 #define FEATURE_LEVEL_LATE_ACK 8u
+/* A node may use its commit journal. */
+#define FEATURE_LEVEL_JOURNAL 9u
 #define SETTING_KEY_MAX 100u
 #define SETTING_VALUE_MAX 100u
 #define CLUSTER_SETTINGS_MAX 1000u

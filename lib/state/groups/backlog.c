@@ -50,6 +50,26 @@ void expiring_add(struct expiring *e, struct expiring_range batch) {
                 e->ranges[e->n++] = batch;
 }
 
+uint64_t
+partition_live_run(const struct partition *p, uint64_t offset, int64_t now_ms, uint64_t *ret_end) {
+        const struct expiring *e = &p->policy.expiring;
+        const struct offset_range *dead;
+        uint64_t end = UINT64_MAX;
+
+        offset = partition_next_live(p, offset);
+        for (size_t i = 0; i < e->n && end == UINT64_MAX; i++) {
+                const struct expiring_range *r = e->ranges + i;
+
+                if (r->at_ms <= now_ms && r->first > offset)
+                        end = r->first;
+                else if (r->at_ms <= now_ms && r->end > offset)
+                        offset = partition_next_live(p, r->end);
+        }
+        dead = partition_dead_from(p, offset);
+        *ret_end = dead ? MIN(end, dead->first) : end;
+        return offset;
+}
+
 static uint64_t count_open(struct offsets *done, uint64_t first, uint64_t end) {
         return first >= end ? 0 : end - first - (done ? offsets_count(done, first, end - 1) : 0);
 }

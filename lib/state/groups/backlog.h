@@ -29,6 +29,10 @@ struct expiring {
 /* Records a batch that expires. If the table is full or memory has run out, some batches stay counted. */
 void expiring_add(struct expiring *e, struct expiring_range batch);
 
+/* Returns the first offset from @offset on that is neither deleted nor expired at @now_ms. The same holds for the
+ * offsets below *@ret_end. Both may be past the end of the partition. */
+uint64_t
+partition_live_run(const struct partition *p, uint64_t offset, int64_t now_ms, uint64_t *ret_end);
 /* Returns how many offsets from @first up to, but not including, @end are neither deleted, nor expired at
  * @now_ms, nor in @done, which may be NULL. It does not know what compaction has removed. */
 uint64_t partition_count_live(const struct partition *p,

@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "state/groups/group-internal.h"
+#include "state/groups/parked.h"
 #include "state/id-table.h"
 #include "state/operation.h"
 
@@ -19,6 +20,7 @@ struct key_queue {
         struct admitted *last_placed; /* in the queue; NULL if none has a place */
         uint32_t n_placed;            /* in the queue */
         uint32_t n_leased;
+        uint32_t n_queued[PRIORITY_LEVELS];
 };
 
 struct admitted {
@@ -36,7 +38,8 @@ struct group_keys {
         bool admits_delayed;  /* I1 */
         uint64_t delayed_end; /* the delayed offsets below it are unread or admitted */
         struct id_table messages, keys;
-        struct offsets admitted;
+        struct offsets admitted; /* without the parked ones */
+        struct parked parked;
         struct offsets unread[PRIORITY_LEVELS], leasable[PRIORITY_LEVELS];
         uint64_t n_admitted[PRIORITY_LEVELS], n_leasable[PRIORITY_LEVELS];
         uint64_t n_leased, n_blocked;
@@ -119,7 +122,7 @@ static void take_place(struct group *g, struct admitted *a) {
 }
 
 /* Gives the places that are not leased to the front of the queue, and to no other message. */
-static void key_balance(struct group *g, struct key_queue *key) {
+static void key_place(struct group *g, struct key_queue *key) {
         while (key->last_placed && key->n_leased + key->n_placed > g->keys->limit)
                 take_place(g, key->last_placed);
         while (key->n_placed < key->queue.n_nodes &&
@@ -144,6 +147,7 @@ static void admitted_link(struct group *g, struct admitted *a, bool is_leased) {
         }
         if (key) {
                 (void) map_insert(&key->queue, a, &a->in_queue, NULL); /* offsets are unique */
+                key->n_queued[a->level]++;
                 g->keys->n_blocked++;
         }
         if (!key || (key->last_placed && rank_compare(a, &key->last_placed->in_queue) < 0))
@@ -162,25 +166,18 @@ static void admitted_unlink(struct group *g, struct admitted *a) {
                 take_place(g, a);
         if (a->key) {
                 map_remove(&a->key->queue, &a->in_queue);
+                a->key->n_queued[a->level]--;
                 g->keys->n_blocked--;
         }
 }
 
 /* ---- Admitted messages ---- */
 
-/* The caller moves the offset from the unread set to the admitted set. Returns 0 or -ENOMEM. */
-static int admitted_new(struct group *g, uint64_t offset, unsigned level, uint64_t hash) {
+/* The caller adds the offset to the admitted set, and balances @key, which may be NULL. Returns 0 or -ENOMEM. */
+static int admitted_new(struct group *g, uint64_t offset, unsigned level, struct key_queue *key) {
         struct group_keys *k = g->keys;
-        struct key_queue *key = hash == KEY_HASH_NONE ? NULL : id_table_find(&k->keys, hash);
-        struct admitted *a;
+        struct admitted *a = id_table_add(&k->messages, offset, sizeof(*a));
 
-        if (!key && hash != KEY_HASH_NONE) {
-                key = id_table_add(&k->keys, hash, sizeof(*key));
-                if (!key)
-                        return -ENOMEM;
-                map_init(&key->queue, rank_compare);
-        }
-        a = id_table_add(&k->messages, offset, sizeof(*a));
         if (!a)
                 return -ENOMEM;
 
@@ -189,30 +186,104 @@ static int admitted_new(struct group *g, uint64_t offset, unsigned level, uint64
         k->n_admitted[level]++;
         g->groups->n_admitted++;
         admitted_link(g, a, g->n_leased > k->n_leased && group_lease(g, offset));
-        if (key)
-                key_balance(g, key);
         return 0;
 }
 
-static void admitted_free(struct group *g, struct admitted *a) {
+/* Undoes admitted_new(). */
+static void admitted_remove(struct group *g, struct admitted *a) {
+        admitted_unlink(g, a);
+        g->keys->n_admitted[a->level]--;
+        g->groups->n_admitted--;
+        id_table_remove(&g->keys->messages, &a->by_offset);
+}
+
+static uint64_t queued_max(const struct group_keys *k) {
+        return (uint64_t) k->limit + KEY_QUEUED_EXTRA;
+}
+
+/* The key must have a queued message of that level. */
+static struct admitted *last_queued(const struct key_queue *key, unsigned level) {
+        const struct admitted end = { .by_offset.id = UINT64_MAX, .level = (uint8_t) level };
+
+        return CONTAINER_OF(map_find_le(&key->queue, &end), struct admitted, in_queue);
+}
+
+static void park_excess(struct group *g, struct key_queue *key, unsigned level) {
         struct group_keys *k = g->keys;
+
+        while (key->n_queued[level] > queued_max(k)) {
+                struct admitted *a = last_queued(key, level);
+                const uint64_t offset = a->by_offset.id;
+
+                admitted_remove(g, a);
+                check(k, offsets_remove(&k->admitted, offset, offset));
+                check(k,
+                      parked_add(&k->parked,
+                                 (struct parked_key){ key->by_hash.id, level },
+                                 offset,
+                                 offset));
+        }
+}
+
+static void unpark(struct group *g, struct parked_set *set, uint64_t offset) {
+        struct group_keys *k = g->keys;
+
+        check(k, admitted_new(g, offset, set->key.level, id_table_find(&k->keys, set->key.hash)));
+        check(k, offsets_add(&k->admitted, offset, offset));
+        check(k, parked_take(&k->parked, set, offset));
+}
+
+/* Restores I5. */
+static void key_refill(struct group *g, struct key_queue *key, unsigned level) {
+        struct group_keys *k = g->keys;
+        struct parked_set *set;
+
+        while (!k->is_out_of_memory &&
+               (set = parked_find(&k->parked, (struct parked_key){ key->by_hash.id, level }))) {
+                uint64_t first;
+
+                park_excess(g, key, level);
+                first = offsets_next(&set->offsets, 0);
+                if (key->n_queued[level] == queued_max(k) &&
+                    last_queued(key, level)->by_offset.id < first)
+                        return;
+                unpark(g, set, first);
+        }
+}
+
+/* Follows a change to the messages of a key, which may be NULL. Frees the key if it has none left. */
+static void key_balance(struct group *g, struct key_queue *key) {
+        if (!key)
+                return;
+        for (unsigned level = 0; g->keys->parked.n_messages > 0 && level < PRIORITY_LEVELS; level++)
+                if (key->n_queued[level] > 0)
+                        key_refill(g, key, level);
+        if (key->n_leased == 0 && key->queue.n_nodes == 0)
+                id_table_remove(&g->keys->keys, &key->by_hash);
+        else
+                key_place(g, key);
+}
+
+static void admitted_free(struct group *g, struct admitted *a) {
+        struct key_queue *key = a->key;
+
+        admitted_remove(g, a);
+        key_balance(g, key);
+}
+
+static void admitted_drop_key(struct group *g, struct admitted *a) {
         struct key_queue *key = a->key;
 
         admitted_unlink(g, a);
-        k->n_admitted[a->level]--;
-        g->groups->n_admitted--;
-        id_table_remove(&k->messages, &a->by_offset);
-        if (key && key->n_leased == 0 && key->queue.n_nodes == 0)
-                id_table_remove(&k->keys, &key->by_hash);
-        else if (key)
-                key_balance(g, key);
+        a->key = NULL;
+        admitted_link(g, a, a->is_leased);
+        key_balance(g, key);
 }
 
 static void admitted_move(struct group *g, struct admitted *a, bool is_leased) {
         admitted_unlink(g, a);
         admitted_link(g, a, is_leased);
-        if (a->key)
-                key_balance(g, a->key);
+        key_balance(g, a->key);
 }
 
 static void admitted_return(struct group *g, struct admitted *a) {
@@ -232,34 +303,92 @@ static void for_each_admitted(struct group *g,
                 for (; first < end; first++) {
                         struct admitted *a = id_table_find(&k->messages, first);
 
-                        if (a) /* always, unless memory has run out */
+                        if (a) /* unless a visit has parked it, or memory has run out */
                                 visit(g, a);
                 }
         }
 }
 
-/* Admits the unread offsets among the @n from @first on, whose hashes are at @hashes. Returns how many, or
- * -ENOMEM. */
-static int64_t admit(struct group *g, uint64_t first, uint64_t n, const uint8_t *hashes) {
+/* Admits the offsets from @first up to, but not including, @end. The caller has moved them from the unread set to the
+ * admitted set. Returns 0 or -ENOMEM. */
+static int
+admit_run(struct group *g, struct parked_key id, uint64_t first, uint64_t end, bool may_park) {
+        struct group_keys *k = g->keys;
+        struct key_queue *key = id.hash == KEY_HASH_NONE ? NULL : id_table_find(&k->keys, id.hash);
+
+        if (!key && id.hash != KEY_HASH_NONE) {
+                key = id_table_add(&k->keys, id.hash, sizeof(*key));
+                if (!key)
+                        return -ENOMEM;
+                map_init(&key->queue, rank_compare);
+        }
+        for (; first < end; first++) {
+                if (key && may_park && key->n_queued[id.level] == queued_max(k) &&
+                    g->n_leased == k->n_leased && last_queued(key, id.level)->by_offset.id < first)
+                        return offsets_remove(&k->admitted, first, end - 1)
+                                       ?: parked_add(&k->parked, id, first, end - 1);
+                if (admitted_new(g, first, id.level, key) < 0)
+                        return -ENOMEM;
+                if (key && may_park)
+                        park_excess(g, key, id.level);
+                key_balance(g, key);
+        }
+        return 0;
+}
+
+/* Iterates over the hashes of consecutive offsets. */
+struct hashes {
+        struct byte_reader reader;
+        bool has_runs;      /* a count precedes each hash */
+        uint64_t hash, end; /* of the current run */
+};
+
+static void hashes_next(struct hashes *h) {
+        const uint64_t n = h->has_runs ? byte_reader_uleb(&h->reader) : 1;
+
+        h->end += MIN(n, OFFSET_MAX);
+        h->hash = byte_reader_le64(&h->reader);
+}
+
+/* Admits the unread offsets from @hashes->end up to, but not including, @limit. Returns how many, or -ENOMEM. */
+static int64_t admit(struct group *g, const struct hashes *hashes, uint64_t limit) {
         struct group_keys *k = g->keys;
         int64_t n_admitted = 0;
 
         for (unsigned level = 0; level < PRIORITY_LEVELS; level++) {
                 struct offsets *unread = &k->unread[level];
+                struct hashes h = *hashes;
 
-                for (uint64_t at = first; (at = offsets_next(unread, at)) < first + n;) {
-                        const uint64_t end = MIN(first + n, offsets_next_gap(unread, at));
+                for (uint64_t at = h.end; (at = offsets_next(unread, at)) < limit;) {
+                        const uint64_t end = MIN(limit, offsets_next_gap(unread, at));
 
                         if (offsets_remove(unread, at, end - 1) < 0 ||
                             offsets_add(&k->admitted, at, end - 1) < 0)
                                 return -ENOMEM;
-                        for (; at < end; at++, n_admitted++)
-                                if (admitted_new(
-                                            g, at, level, le64_load(hashes + (at - first) * 8)) < 0)
+                        for (n_admitted += (int64_t) (end - at); at < end; at = MIN(end, h.end)) {
+                                while (h.end <= at)
+                                        hashes_next(&h);
+                                if (admit_run(g,
+                                              (struct parked_key){ h.hash, level },
+                                              at,
+                                              MIN(end, h.end),
+                                              h.has_runs) < 0)
                                         return -ENOMEM;
+                        }
                 }
         }
         return n_admitted;
+}
+
+/* ---- Operations ---- */
+
+static void
+write_start(struct byte_writer *w, enum group_op op, const struct group *g, uint64_t first) {
+        byte_writer_uleb(w, 0);
+        byte_writer_u8(w, (uint8_t) op);
+        byte_writer_uleb(w, g->id);
+        byte_writer_uleb(w, g->n_resets);
+        byte_writer_uleb(w, first);
 }
 
 void group_write_admit(struct byte_writer *w,
@@ -267,31 +396,82 @@ void group_write_admit(struct byte_writer *w,
                        uint64_t first,
                        const uint64_t *hashes,
                        size_t n) {
-        byte_writer_uleb(w, 0);
-        byte_writer_u8(w, GROUP_OP_ADMIT);
-        byte_writer_uleb(w, g->id);
-        byte_writer_uleb(w, g->n_resets);
-        byte_writer_uleb(w, first);
+        write_start(w, GROUP_OP_ADMIT, g, first);
         byte_writer_uleb(w, n);
         for (size_t i = 0; i < n; i++)
                 byte_writer_le64(w, hashes[i]);
 }
 
-/* Returns @n hashes, or NULL if the reader has fewer. */
-static const uint8_t *read_hashes(struct byte_reader *b, uint64_t n) {
-        return n <= byte_reader_left(b) / 8 ? byte_reader_take(b, (size_t) n * 8) : NULL;
+void group_write_admit_runs(struct byte_writer *w,
+                            const struct group *g,
+                            uint64_t first,
+                            const uint64_t *hashes,
+                            size_t n) {
+        size_t n_runs = 0;
+
+        for (size_t i = 0; i < n; i++)
+                n_runs += i == 0 || hashes[i] != hashes[i - 1];
+        write_start(w, GROUP_OP_ADMIT_RUNS, g, first);
+        byte_writer_uleb(w, n_runs);
+        for (size_t i = 0, end = 0; i < n; i = end) {
+                while (end < n && hashes[end] == hashes[i])
+                        end++;
+                byte_writer_uleb(w, end - i);
+                byte_writer_le64(w, hashes[i]);
+        }
 }
 
 int group_apply_admit(struct state *s, struct operation *op) {
+        const struct hashes hashes = { .reader = op->items,
+                                       .has_runs = op->code == GROUP_OP_ADMIT_RUNS,
+                                       .end = op->offset };
         struct group *g = groups_find_id(&s->groups, op->group_id);
+        struct hashes last = hashes;
 
-        if (op->offset > OFFSET_MAX)
+        for (uint64_t i = 0; i < op->n && last.end <= OFFSET_MAX; i++)
+                hashes_next(&last);
+        if (op->offset > OFFSET_MAX ||
+            (last.has_runs && last.end - op->offset > GROUP_ADMITTED_MAX))
                 return -EBADMSG;
         if (!g || !g->keys || op->n_resets != g->n_resets)
                 return g ? GROUP_STALE : GROUP_UNKNOWN;
 
         group_touch(&s->groups, g);
-        return admit(g, op->offset, op->n, op->items.p) < 0 ? -ENOMEM : GROUP_DONE;
+        return admit(g, &hashes, last.end) < 0 ? -ENOMEM : GROUP_DONE;
+}
+
+void group_write_retire(struct byte_writer *w,
+                        const struct group *g,
+                        uint64_t first,
+                        uint64_t last,
+                        bool has_expired) {
+        write_start(w, GROUP_OP_RETIRE, g, first);
+        byte_writer_uleb(w, last - first);
+        byte_writer_u8(w, has_expired);
+}
+
+int group_apply_retire(struct state *s, struct operation *op) {
+        struct group *g = groups_find_id(&s->groups, op->group_id);
+        struct waiting *w =
+                g && g->keys && op->n_resets == g->n_resets ? group_waiting(g, op->offset) : NULL;
+        uint64_t last;
+
+        if (op->offset > OFFSET_MAX || op->n_more > OFFSET_MAX || op->flag > 1)
+                return -EBADMSG;
+        if (!w)
+                return g ? GROUP_STALE : GROUP_UNKNOWN;
+
+        last = MIN(w->last, op->offset + op->n_more);
+        group_touch(&s->groups, g);
+        if (w->state == WAITING_DYING)
+                for_each_admitted(g, op->offset, last, admitted_drop_key);
+        else if (op->flag) {
+                g->n_expired += group_n_held(g, op->offset, last);
+                if (waiting_cut(g, w, op->offset, last) < 0 ||
+                    group_finish(g, op->offset, last) < 0)
+                        return -ENOMEM;
+        }
+        return GROUP_DONE;
 }
 
 /* ---- Changes to the group ---- */
@@ -306,12 +486,13 @@ static void add_unread(struct group *g, uint64_t first, uint64_t last) {
         struct group_keys *k = g->keys;
 
         while ((first = offsets_next_gap(&g->done, first)) <= last) {
-                const uint64_t end = MIN(offsets_next(&g->done, first),
-                                         MIN(offsets_next(&k->admitted, first), last + 1));
+                const uint64_t known =
+                        MIN(offsets_next(&k->admitted, first), offsets_next(&k->parked.all, first));
+                const uint64_t end = MIN(offsets_next(&g->done, first), MIN(known, last + 1));
 
                 if (end > first)
                         check(k, priorities_sort(g->partition, first, end - 1, k->unread));
-                first = offsets_next_gap(&k->admitted, end);
+                first = offsets_next_gap(&k->parked.all, offsets_next_gap(&k->admitted, end));
         }
 }
 
@@ -343,8 +524,12 @@ int group_keys_on_leased(struct group *g, uint64_t first, uint64_t last) {
 }
 
 void group_keys_on_taken(struct group *g, uint64_t offset) {
-        struct admitted *a = g->keys ? id_table_find(&g->keys->messages, offset) : NULL;
+        struct parked_set *set = g->keys ? parked_find_offset(&g->keys->parked, offset) : NULL;
+        struct admitted *a;
 
+        if (set)
+                unpark(g, set, offset);
+        a = g->keys ? id_table_find(&g->keys->messages, offset) : NULL;
         if (!a)
                 return;
         admitted_move(g, a, /* is_leased= */ true);
@@ -370,6 +555,7 @@ void group_keys_on_finished(struct group *g, uint64_t first, uint64_t last) {
 
         if (!k)
                 return;
+        check(k, parked_remove(&k->parked, first, last));
         for_each_admitted(g, first, last, admitted_free);
         check(k, offsets_remove(&k->admitted, first, last));
         for (unsigned level = 0; level < PRIORITY_LEVELS; level++)
@@ -386,6 +572,7 @@ void group_keys_free(struct group *g) {
         id_table_done(&k->messages);
         id_table_done(&k->keys);
         offsets_done(&k->admitted);
+        parked_done(&k->parked);
         for (unsigned level = 0; level < PRIORITY_LEVELS; level++) {
                 offsets_done(&k->unread[level]);
                 offsets_done(&k->leasable[level]);
@@ -417,6 +604,7 @@ static int group_keys_new(struct group *g, uint32_t limit, bool admits_delayed) 
         k->limit = limit;
         k->admits_delayed = admits_delayed;
         offsets_init(&k->admitted);
+        parked_init(&k->parked, &g->groups->n_admitted);
         for (unsigned level = 0; level < PRIORITY_LEVELS; level++) {
                 offsets_init(&k->unread[level]);
                 offsets_init(&k->leasable[level]);
@@ -515,7 +703,7 @@ static uint64_t room_to_admit(const struct group *g, unsigned level) {
         const uint64_t n_max = g->groups->n_admitted < SHARD_ADMITTED_MAX ? GROUP_ADMITTED_MAX
                                                                           : GROUP_ADMITTED_MIN;
 
-        return n_max - MIN(n_max, g->keys->n_admitted[level]);
+        return n_max - MIN(n_max, g->keys->n_admitted[level] + g->keys->parked.n_chunks[level]);
 }
 
 uint64_t group_keys_n_wanted(const struct group *g, unsigned level) {
@@ -524,7 +712,8 @@ uint64_t group_keys_n_wanted(const struct group *g, unsigned level) {
         if (!has_unread(g, level) ||
             (g->keys->n_leasable[level] >= n_enough && !has_unread_leases(g)))
                 return 0;
-        return MIN(n_enough, room_to_admit(g, level));
+        /* The steps grow while the leader reads through a backlog. */
+        return MIN(MAX(n_enough, g->keys->parked.n_messages), room_to_admit(g, level));
 }
 
 static bool is_stalled(const struct group *g, unsigned level) {
@@ -539,7 +728,17 @@ bool group_keys_are_stalled(const struct group *g) {
 }
 
 uint64_t group_keys_n_blocked(const struct group *g) {
-        return g->keys ? g->keys->n_blocked : 0;
+        return g->keys ? g->keys->n_blocked + g->keys->parked.n_messages : 0;
+}
+
+bool group_keys_are_held(const struct group *g, uint64_t first, uint64_t last) {
+        for (; g->keys && (first = offsets_next(&g->keys->admitted, first)) <= last; first++) {
+                const struct admitted *a = id_table_find(&g->keys->messages, first);
+
+                if (a->key && a->is_placed)
+                        return true;
+        }
+        return false;
 }
 
 /* Returns the lowest offset of a key that has a place. */
@@ -570,8 +769,13 @@ static const struct key_queue *busiest_key(const struct group_keys *k) {
 bool group_keys_find_blocker(const struct group *g, uint64_t offset, uint64_t *ret_blocker) {
         struct group_keys *k = g->keys;
         const struct admitted *a = k ? id_table_find(&k->messages, offset) : NULL;
+        const struct parked_set *set = k ? parked_find_offset(&k->parked, offset) : NULL;
         const unsigned level = priority_of(g->partition, offset);
 
+        if (set) {
+                *ret_blocker = key_first_placed(k, id_table_find(&k->keys, set->key.hash));
+                return true;
+        }
         if (a && !a->is_leased && !a->is_placed) {
                 *ret_blocker = key_first_placed(k, a->key);
                 return true;
@@ -632,12 +836,13 @@ static int decode_group(struct state *s, struct byte_reader *b) {
                 return r;
 
         for (uint64_t at = 0, n; (at = offsets_next(&admitted, at)) != UINT64_MAX; at += n) {
-                const uint8_t *hashes;
+                const struct hashes hashes = { .reader = *b, .end = at };
                 int64_t n_admitted;
 
                 n = offsets_next_gap(&admitted, at) - at;
-                hashes = read_hashes(b, n);
-                n_admitted = hashes ? admit(g, at, n, hashes) : -EBADMSG;
+                if (n > byte_reader_left(b) / 8 || !byte_reader_take(b, (size_t) n * 8))
+                        return -EBADMSG;
+                n_admitted = admit(g, &hashes, at + n);
                 if (n_admitted != (int64_t) n)
                         return n_admitted == -ENOMEM ? -ENOMEM : -EBADMSG;
         }
@@ -649,5 +854,72 @@ int group_keys_decode(struct state *s, struct byte_reader *b) {
 
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
                 r = decode_group(s, b);
+        return r;
+}
+
+static uint64_t count_parked_sets(const struct state *s) {
+        uint64_t n_sets = 0;
+
+        MAP_FOREACH(&s->groups.by_id, n) {
+                const struct group_keys *k = CONTAINER_OF(n, struct group, by_id)->keys;
+
+                n_sets += k ? k->parked.sets.n_nodes : 0;
+        }
+        return n_sets;
+}
+
+bool group_parked_are_used(const struct state *s) {
+        return count_parked_sets(s) > 0;
+}
+
+void group_parked_encode(const struct state *s, struct byte_writer *w) {
+        byte_writer_uleb(w, count_parked_sets(s));
+        MAP_FOREACH(&s->groups.by_id, n) {
+                const struct group *g = CONTAINER_OF(n, struct group, by_id);
+
+                if (!g->keys)
+                        continue;
+                MAP_FOREACH(&g->keys->parked.sets, i) {
+                        struct parked_set *set = CONTAINER_OF(i, struct parked_set, by_key);
+
+                        byte_writer_uleb(w, g->id);
+                        byte_writer_le64(w, set->key.hash);
+                        byte_writer_u8(w, (uint8_t) set->key.level);
+                        offsets_encode(&set->offsets, g->first_offset, w);
+                }
+        }
+}
+
+static int decode_parked_set(struct state *s, struct byte_reader *b) {
+        const struct group *g = groups_find_id(&s->groups, byte_reader_uleb(b));
+        const uint64_t hash = byte_reader_le64(b);
+        const struct parked_key id = { hash, byte_reader_u8(b) };
+        const struct key_queue *key = g && g->keys ? id_table_find(&g->keys->keys, hash) : NULL;
+        _cleanup_(offsets_done) struct offsets set;
+        int r;
+
+        offsets_init(&set);
+        if (!key || id.level >= PRIORITY_LEVELS || key->n_queued[id.level] < KEY_QUEUED_EXTRA)
+                return -EBADMSG;
+        r = offsets_decode(&set, g->first_offset, g->next_offset, b);
+        for (uint64_t at = 0, end; r >= 0 && (at = offsets_next(&set, at)) != UINT64_MAX;
+             at = end) {
+                struct offsets *unread = &g->keys->unread[id.level];
+
+                end = offsets_next_gap(&set, at);
+                if (offsets_count(unread, at, end - 1) != end - at ||
+                    at < last_queued(key, id.level)->by_offset.id)
+                        return -EBADMSG; /* I5 */
+                r = offsets_remove(unread, at, end - 1)
+                            ?: parked_add(&g->keys->parked, id, at, end - 1);
+        }
+        return r;
+}
+
+int group_parked_decode(struct state *s, struct byte_reader *b) {
+        int r = 0;
+
+        for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
+                r = decode_parked_set(s, b);
         return r;
 }

@@ -9,8 +9,11 @@
  *
  * A key has N places. Its leased messages take theirs first. The remaining places go to its other admitted
  * messages, by highest priority and then by lowest offset, and the rest is "blocked". A message therefore
- * keeps its place during a back-off, and until its dead letter is written. A message without a key is never
- * blocked. Two keys with the same hash share their places.
+ * keeps its place during a back-off. If it expires meanwhile, or its dead letter cannot be written, the leader
+ * "retires" it. A message without a key is never blocked. Two keys with the same hash share their places.
+ *
+ * Only the front of a long queue is kept message by message. The rest is "parked" (state/groups/parked.h), which changes
+ * nothing but the memory that it takes, so the leader can read past it to the messages of other keys.
  *
  *  I1  An unfinished offset below the group's next offset is either unread or admitted, unless its own delay
  *      has not passed. Then it is neither, except in an exact FIFO queue (I5 of queues.h).
@@ -18,9 +21,10 @@
  *      is ready.
  *  I3  Nothing is leased while an unread message is leased. That happens only after the limit is turned on.
  *  I4  The admitted offsets and their hashes determine everything else, so a checkpoint stores only those.
+ *  I5  A parked message is admitted and blocked. Its key has queued messages of its level, all with lower offsets.
  *
  * GROUP_OP_ADMIT: group id, resets, first offset, number of offsets, and a hash (8 bytes) for each. Offsets
- * that are not unread are ignored.
+ * that are not unread are ignored. GROUP_OP_ADMIT_RUNS has pairs of a count and a hash instead, and starts parking.
  *
  * Checkpoint section: the number of groups that have a limit, and for each: its id, the limit, the admitted
  * offsets as runs from its first offset (state/groups/offsets.h), and the hash (8 bytes) of each. In an exact FIFO
@@ -29,8 +33,12 @@
 
 #include "state/groups/group.h"
 
+#define FEATURE_LEVEL_PARKING 9u
 #define KEY_HASH_NONE UINT64_C(0)
-/* The leader admits at most this many unfinished messages of each priority level of a group. */
+/* A key queues this many messages of a level, in addition to its limit. All replicas must agree on it. */
+#define KEY_QUEUED_EXTRA 64u
+/* The leader admits at most this many unfinished messages of each priority level of a group. A chunk of parked
+ * messages counts as one. */
 #define GROUP_ADMITTED_MAX 65536u
 /* Once a shard has SHARD_ADMITTED_MAX admitted messages, that limit falls to GROUP_ADMITTED_MIN. */
 #define SHARD_ADMITTED_MAX (UINT64_C(1) << 19)
@@ -44,6 +52,18 @@ void group_write_admit(struct byte_writer *w,
                        uint64_t first,
                        const uint64_t *hashes,
                        size_t n);
+/* These two need FEATURE_LEVEL_PARKING. */
+void group_write_admit_runs(struct byte_writer *w,
+                            const struct group *g,
+                            uint64_t first,
+                            const uint64_t *hashes,
+                            size_t n);
+/* The messages of a waiting run cannot run again. Dying ones give up their keys, and with @has_expired, others expire. */
+void group_write_retire(struct byte_writer *w,
+                        const struct group *g,
+                        uint64_t first,
+                        uint64_t last,
+                        bool has_expired);
 
 /* The following functions accept a group without a limit. */
 
@@ -54,6 +74,8 @@ uint64_t group_keys_n_wanted(const struct group *g, unsigned level);
 /* Whether blocked messages take all the room for admitted ones, so that unread messages have to wait. */
 bool group_keys_are_stalled(const struct group *g);
 uint64_t group_keys_n_blocked(const struct group *g);
+/* Whether an unleased message in the range has one of its key's places. */
+bool group_keys_are_held(const struct group *g, uint64_t first, uint64_t last);
 /* Whether the limit keeps an unleased message from being leased. If so, *@ret_blocker is the unfinished message
  * that it waits for. The time is proportional to the number of admitted messages. */
 bool group_keys_find_blocker(const struct group *g, uint64_t offset, uint64_t *ret_blocker);
@@ -81,3 +103,7 @@ void group_keys_on_finished(struct group *g, uint64_t first, uint64_t last);
 bool group_keys_are_used(const struct state *s);
 void group_keys_encode(const struct state *s, struct byte_writer *w);
 int group_keys_decode(struct state *s, struct byte_reader *b);
+/* The section of parked messages, which the one above leaves out. drmq-log(5) describes it. */
+bool group_parked_are_used(const struct state *s);
+void group_parked_encode(const struct state *s, struct byte_writer *w);
+int group_parked_decode(struct state *s, struct byte_reader *b);

@@ -199,6 +199,25 @@ struct group_pool *group_pool_find(const struct groups *gs, const char *name) {
         return n ? CONTAINER_OF(n, struct group_pool, by_name) : NULL;
 }
 
+struct named_key {
+        const char *name;
+        uint64_t id;
+};
+
+static int named_compare(const void *key, const struct map_node *n) {
+        const struct group *g = CONTAINER_OF(n, struct group, limits.in_named);
+        const struct named_key *k = key;
+
+        return strcmp(k->name, g->name) ?: CMP(k->id, g->id);
+}
+
+struct group *group_next_named(const struct groups *gs, const char *name, uint64_t id) {
+        struct map_node *n = map_find_ge(&gs->pools.named, &(struct named_key){ name, id });
+        struct group *g = n ? CONTAINER_OF(n, struct group, limits.in_named) : NULL;
+
+        return g && streq(g->name, name) ? g : NULL;
+}
+
 const struct group_rules *group_rules_of(const struct group *g) {
         return g->limits.pool ? &g->limits.pool->rules : &no_rules;
 }
@@ -245,6 +264,10 @@ void group_limits_attach(struct group *g) {
         struct group_pool *p = group_pool_find(g->groups, g->name);
 
         g->groups->pools.n_changes++;
+        (void) map_insert(&g->groups->pools.named,
+                          &(struct named_key){ g->name, g->id },
+                          &g->limits.in_named,
+                          NULL);
         if (!p)
                 return;
         g->limits.pool = p;
@@ -255,6 +278,7 @@ void group_limits_attach(struct group *g) {
 
 void group_limits_detach(struct group *g) {
         g->groups->pools.n_changes++;
+        map_remove(&g->groups->pools.named, &g->limits.in_named);
         if (!g->limits.pool)
                 return;
         group_set_queued(g, false);
@@ -278,16 +302,19 @@ static struct group_pool *pool_new(struct groups *gs, char **name) {
 }
 
 static void pool_free(struct group_pools *ps, struct group_pool *p) {
-        LIST_FOREACH(&p->groups, g, struct group, limits.in_pool)
-                group_limits_detach(g);
-        list_remove(&p->busy);
         map_remove(&ps->by_name, &p->by_name);
+        LIST_FOREACH(&p->groups, g, struct group, limits.in_pool) {
+                group_limits_detach(g);
+                group_limits_attach(g);
+        }
+        list_remove(&p->busy);
         mem_free(p->name);
         mem_free(p);
 }
 
 void group_pools_init(struct group_pools *ps) {
         map_init(&ps->by_name, name_compare);
+        map_init(&ps->named, named_compare);
         list_init(&ps->busy);
         ps->due_ms = INT64_MAX;
 }
@@ -297,13 +324,11 @@ void group_pools_done(struct group_pools *ps) {
                 pool_free(ps, CONTAINER_OF(n, struct group_pool, by_name));
 }
 
-/* Adds each group that has a pool and is not in it yet. */
-static void groups_attach_all(struct groups *gs) {
-        MAP_FOREACH(&gs->by_id, n) {
-                struct group *g = CONTAINER_OF(n, struct group, by_id);
-
-                if (!g->limits.pool)
-                        group_limits_attach(g);
+static void pool_attach_groups(struct groups *gs, const struct group_pool *p) {
+        for (struct group *g = group_next_named(gs, p->name, 0); g;
+             g = group_next_named(gs, p->name, g->id + 1)) {
+                group_limits_detach(g);
+                group_limits_attach(g);
         }
 }
 
@@ -356,7 +381,7 @@ int group_limits_apply(struct state *s, struct operation *op) {
                 p = pool_new(gs, &op->group);
                 if (!p)
                         return -ENOMEM;
-                groups_attach_all(gs);
+                pool_attach_groups(gs, p);
         }
 
         gs->pools.n_changes++;
@@ -413,6 +438,7 @@ static int decode_pool(struct groups *gs, struct byte_reader *b) {
         if (!p)
                 return -ENOMEM;
         p->rules = rules;
+        pool_attach_groups(gs, p);
         p->credit = byte_reader_uleb(b);
         p->refilled_ms = (int64_t) byte_reader_le64(b);
         p->n_turns = byte_reader_uleb(b);
@@ -428,7 +454,6 @@ int group_limits_decode(struct state *s, struct byte_reader *b) {
                 if (r < 0)
                         return r;
         }
-        groups_attach_all(gs);
         MAP_FOREACH(&gs->by_id, n) {
                 struct group *g = CONTAINER_OF(n, struct group, by_id);
                 const struct group_rules *rules = group_rules_of(g);

@@ -69,6 +69,7 @@ struct group_pool {
 /* Part of struct groups. */
 struct group_pools {
         struct map by_name;
+        struct map named; /* all groups, by name and id */
         struct list busy;
         int64_t due_ms;     /* when a queued group needs a tick; INT64_MAX: none does */
         uint64_t n_changes; /* of pools, and of the set of groups; in no checkpoint */
@@ -79,6 +80,7 @@ struct group_limits {
         uint32_t per_key; /* unfinished deliveries of one key; 0: no limit */
         struct group_pool *pool;
         struct list in_pool;
+        struct map_node in_named;
         struct map_node in_queue;
         bool is_queued;
         uint64_t turn;      /* pool.n_turns when it was last served */
@@ -92,6 +94,8 @@ enum group_throttle {
 };
 
 struct group_pool *group_pool_find(const struct groups *gs, const char *name);
+/* Returns the group that has this name and the lowest id from @id on, or NULL. */
+struct group *group_next_named(const struct groups *gs, const char *name, uint64_t id);
 /* Returns all zeroes for a group without settings. */
 const struct group_rules *group_rules_of(const struct group *g);
 bool group_has_breaker(const struct group *g);

@@ -154,6 +154,20 @@ struct waiting *group_first_dying(const struct group *g) {
         return group_first_in_state(g, WAITING_DYING);
 }
 
+uint64_t group_next_dying(struct group *g, uint64_t offset) {
+        const struct waiting *w = group_waiting(g, offset);
+        const struct map_node *n;
+
+        if (!w || w->state != WAITING_DYING)
+                return UINT64_MAX;
+        offset = offsets_next_gap(&g->done, offset + 1);
+        if (offset <= w->last)
+                return offset;
+        n = map_next(&w->in_state);
+        return n ? offsets_next_gap(&g->done, CONTAINER_OF(n, struct waiting, in_state)->first)
+                 : UINT64_MAX;
+}
+
 const char *group_why_paused(const struct group *g) {
         switch (g->pause) {
         case GROUP_PAUSED:
@@ -377,6 +391,7 @@ static void waiting_count(struct group *g, const struct waiting *w, uint64_t n) 
         if (w->n_failures > 0) {
                 gs->n_failing -= g->n_failed > 0;
                 g->n_failed += n;
+                g->n_retrying += w->state == WAITING_DELAYED ? n : 0;
                 gs->n_failed += n;
                 gs->n_failing += g->n_failed > 0;
         } else if (w->state == WAITING_DELAYED)

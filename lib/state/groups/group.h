@@ -97,6 +97,7 @@ enum group_op {
         GROUP_OP_PASS = 6,
         GROUP_OP_CALL = 7,
         GROUP_OP_KEY = 8,
+        GROUP_OP_OWNED_KEY = 47,
         GROUP_OP_HOLD = 9,
         GROUP_OP_INDEX_DELAYS = 10,
         GROUP_OP_METADATA = 11, /* state/groups/position-metadata.h */
@@ -120,6 +121,8 @@ enum group_op {
         GROUP_OP_QUEUE = 31,      /* state/groups/queues.h */
         GROUP_OP_MIRROR = 32,     /* state/topics/mirrors.h */
         GROUP_OP_START = 33,      /* state/groups/starts.h */
+        GROUP_OP_ADMIT_RUNS = 41, /* these two: state/groups/group-keys.h */
+        GROUP_OP_RETIRE = 42,
 };
 
 /* These are set only by operations that need FEATURE_LEVEL_SHARE_GROUPS. */
@@ -289,6 +292,7 @@ struct group {
         struct map waiting_by_state[_WAITING_STATE_MAX];
         uint64_t n_waiting[_WAITING_STATE_MAX]; /* messages */
         uint64_t n_failed;                      /* waiting messages with a failed attempt */
+        uint64_t n_retrying;                    /* those of them that are in a back-off */
         uint64_t n_leased;
         struct map members;
         struct list turns;
@@ -360,6 +364,8 @@ bool group_moves_ahead(const struct group *g);
 bool group_next_ready(struct group *g, uint64_t offset, uint64_t *ret_first, uint64_t *ret_last);
 /* The first message that is to be buried; NULL: none. */
 struct waiting *group_first_dying(const struct group *g);
+/* Returns the dying offset that follows @offset in that order, or UINT64_MAX. */
+uint64_t group_next_dying(struct group *g, uint64_t offset);
 /* What is to be sent next of a lease: the first run from lease->next_offset on that is not done.
  * Return: whether there is any. */
 bool lease_next_run(struct lease *l, uint64_t *ret_first, uint64_t *ret_last);

@@ -130,17 +130,6 @@ bool job_is_cancelled(const struct group *g, uint64_t offset) {
         return job_has_mark(g, MARK_CANCELLED, offset) && !job_has_mark(g, MARK_LATE, offset);
 }
 
-static uint64_t count_ahead(const struct group *g, enum job_mark kind) {
-        struct offsets *marks = jobs_marks(g, kind);
-
-        return marks ? offsets_count(marks, g->next_offset, OFFSET_MAX) : 0;
-}
-
-/* The two sets may overlap, and a lag must not be too low. */
-uint64_t group_n_cancelled_ahead(const struct group *g) {
-        return MAX(count_ahead(g, MARK_CANCELLED), count_ahead(g, MARK_MOVED));
-}
-
 uint64_t jobs_next_skipped(const struct group *g, uint64_t offset) {
         struct offsets *cancelled = jobs_marks(g, MARK_CANCELLED),
                        *moved = jobs_marks(g, MARK_MOVED);

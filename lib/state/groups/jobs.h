@@ -54,8 +54,6 @@ struct offsets *jobs_marks(const struct group *g, enum job_mark kind);
 bool job_has_mark(const struct group *g, enum job_mark kind, uint64_t offset);
 /* Whether a cancellation came in time: the group was not running the job, and had not finished it. */
 bool job_is_cancelled(const struct group *g, uint64_t offset);
-/* The number of cancelled jobs that the group has not reached yet. */
-uint64_t group_n_cancelled_ahead(const struct group *g);
 /* I4 */
 bool dead_letter_is_left(const struct state *s, uint64_t partition_id, uint64_t offset);
 

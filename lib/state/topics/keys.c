@@ -5,19 +5,28 @@
 #include "base/bug.h"
 #include "state/operation.h"
 
+#define BUCKETS 32768u
+
 static int key_compare(const void *hash, const struct map_node *n) {
-        return memcmp(hash, &CONTAINER_OF(n, struct key, by_hash)->hash, sizeof(struct key_hash));
+        return key_hash_compare(hash, &CONTAINER_OF(n, struct key, by_hash)->hash);
+}
+
+static struct map *bucket_of(const struct keys *ks, const struct key_hash *hash) {
+        return ks->buckets + le64_load(hash->bytes + 8) % BUCKETS;
 }
 
 void keys_init(struct keys *ks) {
         *ks = (struct keys){ .window = { .n_max = KEYS_MAX, .age_ms = KEY_AGE_MS_MAX } };
-        map_init(&ks->by_hash, key_compare);
+        key_shares_init(&ks->shares);
         list_init(&ks->by_age);
 }
 
 static void key_remove(struct keys *ks, struct key *k) {
         ks->n_results -= k->n_results;
-        map_remove(&ks->by_hash, &k->by_hash);
+        ks->n_keys--;
+        ks->n_owned -= k->owner != KEY_OWNER_UNKNOWN;
+        key_shares_remove(k);
+        map_remove(bucket_of(ks, &k->hash), &k->by_hash);
         list_remove(&k->by_age);
         mem_free(k);
 }
@@ -25,6 +34,7 @@ static void key_remove(struct keys *ks, struct key *k) {
 void keys_clear(struct keys *ks) {
         LIST_FOREACH(&ks->by_age, k, struct key, by_age)
                 key_remove(ks, k);
+        ks->buckets = mem_free(ks->buckets);
 }
 
 static bool key_has_expired(const struct keys *ks, const struct key *k, int64_t time_ms) {
@@ -32,7 +42,7 @@ static bool key_has_expired(const struct keys *ks, const struct key *k, int64_t 
 }
 
 const struct key *keys_find(const struct keys *ks, const struct key_hash *hash, int64_t time_ms) {
-        const struct map_node *n = map_find(&ks->by_hash, hash);
+        const struct map_node *n = ks->buckets ? map_find(bucket_of(ks, hash), hash) : NULL;
         const struct key *k = n ? CONTAINER_OF(n, struct key, by_hash) : NULL;
 
         return k && !key_has_expired(ks, k, time_ms) ? k : NULL;
@@ -42,13 +52,13 @@ void keys_expire(struct keys *ks, int64_t time_ms) {
         const uint64_t n_results_max = MAX(ks->window.n_max, (uint64_t) KEY_RESULTS_MAX);
 
         LIST_FOREACH(&ks->by_age, k, struct key, by_age) {
-                if (!key_has_expired(ks, k, time_ms)) {
-                        if (ks->by_hash.n_nodes <= ks->window.n_max &&
-                            ks->n_results <= n_results_max)
-                                return;
-                        ks->n_evicted++;
-                }
+                if (!key_has_expired(ks, k, time_ms))
+                        break;
                 key_remove(ks, k);
+        }
+        while (ks->n_keys > ks->window.n_max || ks->n_results > n_results_max) {
+                key_remove(ks, key_shares_victim(&ks->shares));
+                ks->n_evicted++;
         }
 }
 
@@ -101,19 +111,32 @@ static void key_encode(const struct key *k, struct byte_writer *w) {
 
 void key_write(struct byte_writer *w, const struct key *k) {
         byte_writer_uleb(w, 0); /* an empty group name introduces an operation */
-        byte_writer_u8(w, GROUP_OP_KEY);
+        byte_writer_u8(w, k->owner == KEY_OWNER_UNKNOWN ? GROUP_OP_KEY : GROUP_OP_OWNED_KEY);
+        if (k->owner != KEY_OWNER_UNKNOWN)
+                byte_writer_uleb(w, k->owner);
         key_encode(k, w);
 }
 
-/* Adds @k as the newest key. It replaces one with the same hash. */
-static void key_insert(struct keys *ks, struct key *k) {
-        struct map_node *old = map_find(&ks->by_hash, &k->hash);
+/* Takes @k, and adds it as the newest key. It replaces one with the same hash. Return: 0; -ENOMEM. */
+static int key_insert(struct keys *ks, struct key *k) {
+        struct map_node *old;
 
-        if (old)
+        if (!ks->buckets) {
+                ks->buckets = new (struct map, BUCKETS);
+                for (size_t i = 0; ks->buckets && i < BUCKETS; i++)
+                        map_init(ks->buckets + i, key_compare);
+        }
+        if (!ks->buckets || key_shares_add(&ks->shares, k) < 0) {
+                mem_free(k);
+                return -ENOMEM;
+        }
+        while (map_insert(bucket_of(ks, &k->hash), &k->hash, &k->by_hash, &old) < 0)
                 key_remove(ks, CONTAINER_OF(old, struct key, by_hash));
-        (void) map_insert(&ks->by_hash, &k->hash, &k->by_hash, NULL); /* the hash is free now */
         list_append(&ks->by_age, &k->by_age);
+        ks->n_keys++;
+        ks->n_owned += k->owner != KEY_OWNER_UNKNOWN;
         ks->n_results += k->n_results;
+        return 0;
 }
 
 static int key_add(struct keys *ks, struct operation *op, int64_t time_ms) {
@@ -127,6 +150,7 @@ static int key_add(struct keys *ks, struct operation *op, int64_t time_ms) {
 
         memcpy(&k->hash, op->hash, sizeof(k->hash));
         k->fingerprint = op->id;
+        k->owner = op->member;
         k->time_ms = time_ms;
         k->n_partitions = (uint32_t) op->number;
         k->n_results = (uint32_t) op->n;
@@ -135,8 +159,7 @@ static int key_add(struct keys *ks, struct operation *op, int64_t time_ms) {
                 k->results[i].offset = byte_reader_uleb(&op->items);
         }
 
-        key_insert(ks, k);
-        return 0;
+        return key_insert(ks, k);
 }
 
 int keys_apply(struct state *s, struct operation *op) {
@@ -189,6 +212,7 @@ int keys_merge(struct keys *ks, uint64_t partition_id, const struct key_copy *c)
         if (!k)
                 return -ENOMEM;
         k->hash = c->hash;
+        k->owner = KEY_OWNER_SHARED;
         k->fingerprint = c->fingerprint;
         k->n_partitions = (uint32_t) c->n_partitions;
         k->time_ms = MAX(c->time_ms, old ? old->time_ms : INT64_C(0));
@@ -201,16 +225,15 @@ int keys_merge(struct keys *ks, uint64_t partition_id, const struct key_copy *c)
         while (i < n_old)
                 k->results[k->n_results++] = old->results[i++];
         k->n_results = MIN(k->n_results, k->n_partitions);
-        key_insert(ks, k);
-        return 0;
+        return key_insert(ks, k);
 }
 
 bool keys_are_used(const struct state *s) {
-        return s->keys.by_hash.n_nodes > 0 && !BUG(FORGET_IDS);
+        return s->keys.n_keys > 0 && !BUG(FORGET_IDS);
 }
 
 void keys_encode(const struct state *s, struct byte_writer *w) {
-        byte_writer_uleb(w, s->keys.by_hash.n_nodes);
+        byte_writer_uleb(w, s->keys.n_keys);
         LIST_FOREACH(&s->keys.by_age, k, struct key, by_age) {
                 byte_writer_le64(w, (uint64_t) k->time_ms);
                 key_encode(k, w);
@@ -231,5 +254,25 @@ int keys_decode(struct state *s, struct byte_reader *b) {
                 if (r < 0)
                         return r;
         }
-        return s->keys.by_hash.n_nodes == n ? 0 : -EBADMSG;
+        return s->keys.n_keys == n ? 0 : -EBADMSG;
+}
+
+bool key_owners_are_used(const struct state *s) {
+        return keys_are_used(s) && s->keys.n_owned > 0;
+}
+
+void key_owners_encode(const struct state *s, struct byte_writer *w) {
+        LIST_FOREACH(&s->keys.by_age, k, struct key, by_age)
+                byte_writer_uleb(w, k->owner);
+}
+
+int key_owners_decode(struct state *s, struct byte_reader *b) {
+        LIST_FOREACH(&s->keys.by_age, k, struct key, by_age) {
+                key_shares_remove(k);
+                k->owner = byte_reader_uleb(b);
+                s->keys.n_owned += k->owner != KEY_OWNER_UNKNOWN;
+                if (key_shares_add(&s->keys.shares, k) < 0)
+                        return -ENOMEM;
+        }
+        return 0;
 }

@@ -8,7 +8,7 @@
  *
  *  I1  by_age is ordered by time_ms. After each entry, no key is older than window.age_ms, and there are
  *      at most window.n_max keys, with KEY_RESULTS_MAX results in total or one each if that is more.
- *      The oldest keys are removed first. Keys that a mirror has copied keep their times but are added last, so
+ *      key-shares.h selects the keys to evict. Keys that a mirror has copied keep their times but are added last, so
  *      they may stay in memory after they have expired.
  *
  * The operation GROUP_OP_KEY holds:
@@ -17,12 +17,21 @@
  * The checkpoint section holds the number of keys and then, oldest first, each key's time (8 bytes)
  * followed by the same fields.
  *
+ * GROUP_OP_OWNED_KEY begins with the owner. A section of its own holds the owner of each key, in the same order.
+ *
  * GROUP_OP_KEY_WINDOW and a second checkpoint section hold the three fields of struct key_window.
  */
 
 #include "base/bytes.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "state/topics/key-shares.h"
+
+/* Keys have owners, and a request can have many ids. */
+#define FEATURE_LEVEL_KEY_OWNERS 9u
+/* The owner of keys from earlier levels, and that of mirrors and of clients that are not users. */
+#define KEY_OWNER_UNKNOWN 0u
+#define KEY_OWNER_SHARED 1u
 
 /* The window of a shard that has logged none. */
 #define KEYS_MAX 100000u
@@ -39,6 +48,17 @@ struct key_hash {
         uint8_t bytes[16];
 };
 
+/* See key_hash_bind(). */
+static inline uint64_t key_hash_topic(const struct key_hash *h) {
+        return le64_load(h->bytes) << 16 >> 16;
+}
+
+static inline int key_hash_compare(const struct key_hash *a, const struct key_hash *b) {
+        const uint64_t x = le64_load(a->bytes + 8), y = le64_load(b->bytes + 8);
+
+        return x != y ? CMP(x, y) : memcmp(a, b, 8);
+}
+
 /* The offset of a request's first message in one partition. The others follow without a gap. */
 struct key_result {
         uint64_t partition_id;
@@ -47,8 +67,10 @@ struct key_result {
 
 struct key {
         struct map_node by_hash;
-        struct list by_age;
         struct key_hash hash;
+        struct list by_age, in_share;
+        struct key_share *share;
+        uint64_t owner;
         uint64_t fingerprint; /* of the messages, computed by the client */
         int64_t time_ms;
         uint32_t n_partitions; /* that the client distributed the messages over */
@@ -71,9 +93,10 @@ struct key_window {
 };
 
 struct keys {
-        struct map by_hash;
+        struct map *buckets; /* by hash; trees, because a client can choose colliding ids */
         struct list by_age;
-        uint64_t n_results;
+        struct key_share shares;
+        uint64_t n_keys, n_owned, n_results;
         struct key_window window;
         uint64_t n_evicted; /* keys removed before window.age_ms; in no checkpoint */
 };
@@ -94,7 +117,7 @@ bool keys_lack(const struct keys *ks, uint64_t partition_id, const struct key_co
 /* Return: 0; -ENOMEM. */
 int keys_merge(struct keys *ks, uint64_t partition_id, const struct key_copy *c);
 
-/* Writes GROUP_OP_KEY. Only the hash, the fingerprint, the partition count and the results are used. */
+/* Writes GROUP_OP_KEY or GROUP_OP_OWNED_KEY. The time is not used. */
 void key_write(struct byte_writer *w, const struct key *k);
 /* Write GROUP_OP_KEY_WINDOW, and decode its section. Return: 0; -EBADMSG. */
 void key_window_write(struct byte_writer *w, const struct key_window *window);
@@ -110,3 +133,6 @@ void key_window_encode(const struct state *s, struct byte_writer *w);
 bool keys_are_used(const struct state *s);
 void keys_encode(const struct state *s, struct byte_writer *w);
 int keys_decode(struct state *s, struct byte_reader *b);
+bool key_owners_are_used(const struct state *s);
+void key_owners_encode(const struct state *s, struct byte_writer *w);
+int key_owners_decode(struct state *s, struct byte_reader *b);

@@ -77,9 +77,10 @@ const struct schedule_status *schedule_status_find(const struct state *s, uint64
         return n ? &CONTAINER_OF(n, struct schedule_progress, by_id)->status : NULL;
 }
 
-bool schedules_have_room(const struct state *s, size_t message_bytes) {
-        return s->schedules.by_id.n_nodes < SCHEDULES_MAX &&
-               s->schedules.message_bytes + message_bytes <= SCHEDULES_BYTES_MAX;
+bool schedules_have_room(const struct state *s, const struct schedule *old, size_t message_bytes) {
+        return (old || s->schedules.by_id.n_nodes < SCHEDULES_MAX) &&
+               s->schedules.message_bytes + message_bytes <=
+                       SCHEDULES_BYTES_MAX + (old ? old->message_bytes : 0);
 }
 
 void schedules_on_topic_gone(struct state *s) {
@@ -155,18 +156,28 @@ int schedule_read(struct byte_reader *b, struct schedule **ret) {
         return 0;
 }
 
-/* Return: 1 it was added; 0 it breaks I1, or its name or id is taken; -EBADMSG; -ENOMEM. */
-static int add_schedule(struct state *s, struct byte_reader *b, uint64_t index) {
+/* @replace: NULL, or the operation that names the schedule to be replaced.
+ * Return: 1 it was added; 0 it breaks I1, or its name or id is taken; -EBADMSG; -ENOMEM. */
+static int add_schedule(struct state *s,
+                        struct byte_reader *b,
+                        uint64_t index,
+                        const struct operation *replace) {
+        const struct schedule *old = replace ? schedule_find_id(s, replace->id) : NULL;
         _cleanup_(schedule_freep) struct schedule *x = NULL;
         struct schedules *ss = &s->schedules;
         const int r = schedule_read(b, &x);
 
         if (r < 0)
                 return r;
-        if (schedule_find(s, x->name) || schedule_find_id(s, x->id) ||
-            !state_topic_partition(s, x->partition_id) || !schedules_have_room(s, x->message_bytes))
+        if (replace && (!old || old->changed_index != replace->index))
+                return 0;
+        if (schedule_find(s, x->name) != old || (schedule_find_id(s, x->id) ?: old) != old ||
+            !state_topic_partition(s, x->partition_id) ||
+            !schedules_have_room(s, old, x->message_bytes))
                 return 0;
 
+        if (old)
+                schedule_remove(ss, (struct schedule *) old);
         x->changed_index = index;
         (void) map_insert(&ss->by_name, x->name, &x->by_name, NULL);
         (void) map_insert(&ss->by_id, &x->id, &x->by_id, NULL);
@@ -184,6 +195,16 @@ static void write_op(struct byte_writer *w, enum schedule_op op, uint64_t call) 
 
 void schedule_write_add(struct byte_writer *w, uint64_t call, const struct schedule *x) {
         write_op(w, SCHEDULE_OP_ADD, call);
+        write_schedule(w, x);
+}
+
+void schedule_write_replace(struct byte_writer *w,
+                            uint64_t call,
+                            const struct schedule *old,
+                            const struct schedule *x) {
+        write_op(w, SCHEDULE_OP_REPLACE, call);
+        byte_writer_le64(w, old->id);
+        byte_writer_uleb(w, old->changed_index);
         write_schedule(w, x);
 }
 
@@ -224,8 +245,10 @@ static int apply_change(struct state *s, const struct operation *op) {
 }
 
 int schedule_apply(struct state *s, struct operation *op) {
-        const int r = op->code == SCHEDULE_OP_ADD ? add_schedule(s, op->rest, s->index)
-                                                  : apply_change(s, op);
+        const int r = op->code == SCHEDULE_OP_ADD
+                              ? add_schedule(s, op->rest, s->index, /* replace= */ NULL)
+                      : op->code == SCHEDULE_OP_REPLACE ? add_schedule(s, op->rest, s->index, op)
+                                                        : apply_change(s, op);
 
         return r > 0 && op->call != 0 ? state_apply_call(s, op) : MIN(r, 0);
 }
@@ -345,7 +368,7 @@ int schedules_decode(struct state *s, struct byte_reader *b) {
         for (uint64_t i = 0; i < n; i++) {
                 const uint64_t index = byte_reader_uleb(b);
 
-                r = index < previous ? 0 : add_schedule(s, b, index);
+                r = index < previous ? 0 : add_schedule(s, b, index, /* replace= */ NULL);
                 if (r <= 0)
                         return r < 0 ? r : -EBADMSG;
                 previous = index;

@@ -17,6 +17,7 @@
 #include "base/map.h"
 
 #define FEATURE_LEVEL_SCHEDULES 8u
+#define FEATURE_LEVEL_SCHEDULE_REPLACE 9u
 
 #define SCHEDULES_MAX 50000u
 #define SCHEDULES_BYTES_MAX ((size_t) 16 << 20)
@@ -36,6 +37,7 @@ enum schedule_op {
         SCHEDULE_OP_PAUSE = 2,
         SCHEDULE_OP_RESUME = 3,
         SCHEDULE_OP_REMOVE = 4,
+        SCHEDULE_OP_REPLACE = 5,
 };
 
 enum schedule_owner {
@@ -65,7 +67,7 @@ struct schedule {
         size_t message_bytes;
 
         bool is_paused;
-        uint64_t epoch;     /* grows when the schedule is resumed */
+        uint64_t epoch;     /* grows when the schedule is resumed, or gets other times */
         int64_t started_ms; /* when the epoch began */
         int64_t first_ms;   /* its first occurrence */
 };
@@ -105,11 +107,16 @@ void schedules_done(struct schedules *ss);
 const struct schedule *schedule_find(const struct state *s, const char *name);
 const struct schedule *schedule_find_id(const struct state *s, uint64_t id);
 const struct schedule_status *schedule_status_find(const struct state *s, uint64_t id);
-/* Whether one more schedule with a message of this size fits. */
-bool schedules_have_room(const struct state *s, size_t message_bytes);
+/* Whether a schedule with a message of this size fits, in place of @old unless that is NULL. */
+bool schedules_have_room(const struct state *s, const struct schedule *old, size_t message_bytes);
 
 /* Each writes an ADMIN_SCHEDULE operation. If it takes effect, the state remembers a nonzero @call. */
 void schedule_write_add(struct byte_writer *w, uint64_t call, const struct schedule *x);
+/* It has no effect if @old changes first. */
+void schedule_write_replace(struct byte_writer *w,
+                            uint64_t call,
+                            const struct schedule *old,
+                            const struct schedule *x);
 /* The two times are used by SCHEDULE_OP_RESUME. */
 void schedule_write_change(struct byte_writer *w,
                            enum schedule_op op,

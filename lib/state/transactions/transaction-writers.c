@@ -507,6 +507,7 @@ int transaction_apply_open(struct state *s, struct operation *op) {
         w->slot = transaction_slot(op->name);
         w->timeout_ms = (uint32_t) op->duration_ms;
         writer_set(s, w, op->number, TAKE_PTR(op->name));
+        transactions_note_timeout(&s->transactions, w->time_ms, w->timeout_ms);
         return r;
 }
 

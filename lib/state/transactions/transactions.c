@@ -35,6 +35,7 @@ void transactions_init(struct transactions *ts) {
         map_init(&ts->ids, id_compare);
         list_init(&ts->ids_by_use);
         list_init(&ts->active);
+        list_init(&ts->decided);
         transaction_writers_init(ts);
 }
 
@@ -46,6 +47,7 @@ struct transaction *transaction_find(const struct state *s, const char *id) {
 
 static void deactivate(struct transactions *ts, struct transaction *t) {
         list_remove(&t->active);
+        list_remove(&t->decided);
         ts->n_members -= t->n_members;
         t->members = mem_free(t->members);
         t->n_members = t->n_members_allocated = 0;
@@ -244,6 +246,7 @@ static int apply_status(struct state *s, struct operation *op, struct transactio
                 t->id = TAKE_PTR(op->name);
                 list_init(&t->by_use);
                 list_init(&t->active);
+                list_init(&t->decided);
                 (void) map_insert(&ts->ids, t->id, &t->by_id, NULL); /* looked up above */
         }
 
@@ -260,6 +263,11 @@ static int apply_status(struct state *s, struct operation *op, struct transactio
                 t->begun_ms = s->time_ms;
         }
         t->status = status;
+        list_remove(&t->decided);
+        if (transaction_is_decided(status.phase))
+                list_append(&ts->decided, &t->decided);
+        else if (transaction_is_active(status.phase))
+                transactions_note_timeout(ts, t->begun_ms, status.timeout_ms);
         t->used_ms = s->time_ms;
         list_remove(&t->by_use);
         list_append(&ts->ids_by_use, &t->by_use);

@@ -114,8 +114,9 @@ struct transaction_commit {
 
 struct transaction {
         struct map_node by_id;
-        struct list by_use; /* transactions.ids_by_use */
-        struct list active; /* transactions.active */
+        struct list by_use;  /* transactions.ids_by_use */
+        struct list active;  /* transactions.active */
+        struct list decided; /* transactions.decided */
         char *id;
         struct transaction_status status;
         int64_t begun_ms, used_ms;          /* append times */
@@ -208,7 +209,9 @@ struct transactions {
         struct map ids;
         struct list ids_by_use; /* the longest unused first */
         struct list active;     /* ongoing or decided */
-        size_t n_members;       /* of all ids */
+        struct list decided;
+        int64_t check_ms; /* no transaction or writer times out before this time; not stored */
+        size_t n_members; /* of all ids */
 
         struct map writers;
         struct list open_writers, idle_writers; /* the oldest first */
@@ -313,3 +316,8 @@ int transaction_writers_decode(struct state *s, struct byte_reader *b);
 bool transaction_dependencies_are_used(const struct state *s);
 void transaction_dependencies_encode(const struct state *s, struct byte_writer *w);
 int transaction_dependencies_decode(struct state *s, struct byte_reader *b);
+
+static inline void
+transactions_note_timeout(struct transactions *ts, int64_t begun_ms, uint32_t timeout_ms) {
+        ts->check_ms = MIN(ts->check_ms, MIN(begun_ms, INT64_MAX - timeout_ms) + timeout_ms);
+}

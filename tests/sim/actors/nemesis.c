@@ -317,6 +317,12 @@ static void slow_disk(struct sim_nemesis *n, struct sim_server *s) {
         last(n, 3 * USEC_PER_SEC);
 }
 
+static bool has_journal(struct sim_disk *d) {
+        uint64_t size;
+
+        return sim_disk_peek_size(d, SIM_SERVER_DATA_DIR "/journal", &size) >= 0;
+}
+
 /* Soon, in any operation or in one of a kind. */
 static bool crash_in_operation(struct sim_nemesis *n, struct sim_server *s) {
         struct sim_disk *d = s->disk;
@@ -336,7 +342,10 @@ static bool crash_in_operation(struct sim_nemesis *n, struct sim_server *s) {
                 n->crashing = s;
                 break;
         case 3:
-                sim_disk_crash_in(d, SIM_DISK_SYNC, ".log", random_between(&n->random, 1, 8));
+                sim_disk_crash_in(d,
+                                  SIM_DISK_SYNC,
+                                  has_journal(d) ? "/journal" : ".log",
+                                  random_between(&n->random, 1, 8));
                 break;
         case 4:
                 sim_disk_crash_in(d,

@@ -8,6 +8,7 @@
 #include "batch/envelope.h"
 #include "state/groups/dead-letter.h"
 #include "state/groups/group-keys.h"
+#include "state/reports/job-states.h"
 #include "state/groups/jobs-moved.h"
 #include "state/observer.h"
 #include "state/state.h"
@@ -232,6 +233,12 @@ static bool is_unread(const struct view *v, uint64_t offset) {
         return v->g->keys && offsets_has(group_keys_unread(v->g, v->c->jobs[offset].level), offset);
 }
 
+static bool is_dying(const struct view *v, uint64_t offset) {
+        const struct waiting *w = group_waiting(v->g, offset);
+
+        return w && w->state == WAITING_DYING;
+}
+
 static bool goes_before(const struct sim_jobs *c, uint64_t a, uint64_t b) {
         return c->jobs[a].level != c->jobs[b].level ? c->jobs[a].level > c->jobs[b].level : a < b;
 }
@@ -251,7 +258,7 @@ static uint64_t count_ahead(const struct view *v, uint64_t offset, bool is_certa
                 else if (goes_before(v->c, at, offset))
                         /* A delayed job, or one of another level, has its place once it is admitted. */
                         n += !is_certain ||
-                             (is_queued(v, at) && jobs[at].not_before_ms == 0 &&
+                             (is_queued(v, at) && !is_dying(v, at) && jobs[at].not_before_ms == 0 &&
                               (jobs[at].level == jobs[offset].level || !is_unread(v, at)));
         }
         return n;
@@ -345,6 +352,90 @@ static void follow_group(const struct view *v) {
         }
 }
 
+/* ---- Reports ---- */
+
+static enum job_state state_named(const char *why) {
+        if (streq(why, "new") || streq(why, "waiting"))
+                return JOBS_READY;
+        if (streq(why, "leased"))
+                return JOBS_RUNNING;
+        if (streq(why, "backing-off"))
+                return JOBS_RETRYING;
+        return streq(why, "delayed") ? JOBS_DELAYED : JOBS_NONE;
+}
+
+/* Whether a state fits what the log and the clients have shown of the job. */
+static bool is_plausible(const struct view *v, uint64_t offset, const char *why) {
+        const struct job *job = v->c->jobs + offset;
+        const enum job_state state = state_named(why);
+
+        if ((state == JOBS_RUNNING) != (v->m->jobs[offset].delivery > 0))
+                return false;
+        if (state == JOBS_NONE)
+                return !is_queued(v, offset) || is_dying(v, offset) ||
+                       (job->may_expire && streq(why, "expired"));
+        return !v->m->jobs[offset].is_done && (state != JOBS_DELAYED || job->not_before_ms > 0);
+}
+
+/* Returns the length of a listing, which leaves out expired jobs when it reads them. */
+static uint64_t check_listing(const struct view *v, const struct state *s, enum job_state state) {
+        struct job_search search = { s, v->g->partition, v->g, .wanted = state };
+        struct job_cursor found;
+        uint64_t n = 0, last;
+
+        while (job_search_next(&search, &found)) {
+                const char *why = job_why(v->g, found.offset, s->time_ms, &last);
+
+                if (state_named(why) == state)
+                        n++;
+                else if (!streq(why, "expired"))
+                        violation(v->c,
+                                  "state",
+                                  v->number,
+                                  found.offset,
+                                  "it is %s, but in list %d",
+                                  why,
+                                  state);
+        }
+        return n;
+}
+
+static void check_states(const struct view *v, const struct state *s) {
+        struct group *g = v->g;
+        const struct job_counts c = group_count_jobs(
+                g,
+                partition_count_live(
+                        g->partition, &g->done, g->first_offset, UINT64_MAX, s->time_ms),
+                s->time_ms);
+        const uint64_t n_counted[] = { [JOBS_READY] = c.n_ready,
+                                       [JOBS_DELAYED] = c.n_delayed,
+                                       [JOBS_RETRYING] = c.n_retrying,
+                                       [JOBS_RUNNING] = c.n_running };
+        uint64_t n_explained[JOBS_NONE + 1] = {}, last;
+
+        for (uint64_t at = g->first_offset; at < g->partition->next_offset;)
+                for (const char *why = job_why(g, at, s->time_ms, &last); at <= last; at++) {
+                        n_explained[state_named(why)]++;
+                        if (!is_plausible(v, at, why))
+                                violation(v->c, "state", v->number, at, "it cannot be %s", why);
+                }
+        for (enum job_state state = 0; state < ELEMENTSOF(n_counted); state++) {
+                const uint64_t n_listed = check_listing(v, s, state);
+
+                if (n_listed != n_counted[state] || n_listed != n_explained[state])
+                        violation(v->c,
+                                  "state",
+                                  v->number,
+                                  g->first_offset,
+                                  "list %d has %" PRIu64 " jobs, but %" PRIu64
+                                  " are counted and %" PRIu64 " explained",
+                                  state,
+                                  n_listed,
+                                  n_counted[state],
+                                  n_explained[state]);
+        }
+}
+
 static void on_applied(struct state_observer *o, struct state *s, const struct entry *e) {
         struct sim_jobs *c = CONTAINER_OF(o, struct sim_jobs, observer);
         const struct partition *p = state_partition(s, c->partition_id);
@@ -367,8 +458,10 @@ static void on_applied(struct state_observer *o, struct state *s, const struct e
                 };
 
                 add_credit(v.m, passed_ms * v.m->rate);
-                if (v.g)
-                        follow_group(&v);
+                if (!v.g)
+                        continue;
+                follow_group(&v);
+                check_states(&v, s);
         }
 }
 

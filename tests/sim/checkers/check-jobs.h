@@ -7,6 +7,7 @@
  *
  *     priority     nothing is leased while a higher level is eligible, and a job keeps its level
  *     per-key      no key exceeds its limit or leaves its order
+ *     state        each job has one state, on which its explanation, the listings and the counts agree
  *     rate         the leases of any interval fit the rate plus the burst
  *     concurrency  a group has no more leases than its limit
  *     cancelled    a job is not leased after its cancellation was confirmed

@@ -27,7 +27,7 @@
  *     deleted, revived
  *                   what topic settings and purges delete (keeper.h)
  *     latest        compaction keeps the latest value of each key (updater.h)
- *     priority, per-key, rate, concurrency, cancelled, id, retried, reason, premature, dropped
+ *     priority, per-key, rate, concurrency, cancelled, id, retried, reason, premature, dropped, state
  *                   the rules of a job queue (check-jobs.h)
  *     repeated, skipped
  *                   each occurrence of a schedule is appended once, or reported as missed (timekeeper.h)

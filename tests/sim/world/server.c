@@ -19,6 +19,7 @@
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/shard/cleaner/cleaner.h"
 #include "drmqd/core/shard/cleaner/compactor.h"
+#include "log/journal/replay.h"
 
 /* How long a broker that ended by itself is down: as a service manager would wait. */
 #define RESTART_USEC (100 * USEC_PER_MSEC)
@@ -356,6 +357,16 @@ static bool has_replaced_log(const struct broker *b) {
         return false;
 }
 
+static void count_journal_patches(struct sim_server *s) {
+        _cleanup_(journal_patches_done) struct journal_patches patches = {};
+
+        if (journal_read(sim_process_io(s->process), SIM_SERVER_DATA_DIR, &patches) < 0)
+                return;
+        for (size_t i = 0; i < patches.n; i++)
+                if (patches.items[i].differs)
+                        sim_count(sim_world_trace(s->world), SIM_COUNT_JOURNAL_RESTORED);
+}
+
 void sim_server_start(struct sim_server *s) {
         _cleanup_(mem_freep) char *what = NULL;
         int r;
@@ -372,6 +383,7 @@ void sim_server_start(struct sim_server *s) {
         sim_process_set_speed(s->process, &s->speed);
         sim_process_shift_wall(s->process, s->wall_shift_ms);
         sim_disk_check_before_start(s->check, s->config.n_nodes > 0);
+        count_journal_patches(s);
 
         s->config.started_usec = sim_world_now(s->world);
         r = broker_new(sim_process_io(s->process), &s->config, &events, s, &s->broker, &what);

@@ -52,6 +52,7 @@ static const char *const count_names[_SIM_COUNT_MAX] = {
         [SIM_COUNT_SUPERSEDED] = "messages removed by compaction",
         [SIM_COUNT_TOMBSTONES_DROPPED] = "tombstones dropped",
         [SIM_COUNT_SCRUB_REPAIRS] = "files repaired by the scrubber",
+        [SIM_COUNT_JOURNAL_RESTORED] = "segments completed from the commit journal",
         [SIM_COUNT_KAFKA_BATCHES] = "Kafka batches acknowledged",
         [SIM_COUNT_KAFKA_COMMITS] = "Kafka commits acknowledged",
         [SIM_COUNT_OCCURRENCES] = "occurrences of schedules",

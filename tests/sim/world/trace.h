@@ -61,6 +61,7 @@ enum sim_count {
         SIM_COUNT_SUPERSEDED,
         SIM_COUNT_TOMBSTONES_DROPPED,
         SIM_COUNT_SCRUB_REPAIRS,
+        SIM_COUNT_JOURNAL_RESTORED,
         /* In Kafka clients. */
         SIM_COUNT_KAFKA_BATCHES,
         SIM_COUNT_KAFKA_COMMITS,

@@ -138,6 +138,80 @@ END
         drmqctl schedules remove mine
 }
 
+@test "alter and --or-alter change a schedule in place, and keep its pause and its counters" {
+        drmqctl schedules add moving "$topic" --or-alter --cron @yearly --zone america/new_york --key k --value v --header a=b --priority 1
+        drmqctl schedules alter moving --cron '0 3 29 2 *'
+        has moving '.zone == "America/New_York" and (.next | test("-02-29"))'
+        drmqctl schedules alter moving --every 1s --value w
+        timeout 30 drmq-recv "$topic" -n 1 --json | jq -e '[.key, .value, .headers.a, .priority] == ["k", "w", "b", 1]'
+        drmqctl schedules pause moving
+        drmqctl topics alter "$topic" --partitions 7
+        drmqctl schedules add moving "$topic" --or-alter --every 1s --key k
+        has moving '.state == "paused" and .fired > 0 and .value == "" and .partition == 0'
+        drmqctl schedules alter moving "$topic-new" --value moved
+        drmqctl schedules resume moving
+        [ "$(timeout 30 drmq-recv "$topic-new" -n 1)" = moved ]
+        drmqctl schedules remove moving
+        run -1 drmqctl schedules alter moving --every 1h
+}
+
+@test "suspended schedules are named, cannot be resumed, and can be taken over" {
+        for user in dan fay; do
+                add_user "$user"
+                drmqctl acl allow "$user" write --topic "$topic"
+        done
+        as dan drmqctl schedules add left "$topic" --every 1h
+        denied fay 'belongs to dan' drmqctl schedules add left "$topic" --every 1h --or-alter
+        denied dan 'may not write' drmqctl schedules alter left elsewhere
+        drmqctl schedules alter left --every 2h
+        run_timeout drmqctl users remove dan --yes
+        says 'Schedule left of dan is suspended'
+        run -6 drmqctl schedules resume left
+        denied fay administrator drmqctl schedules take-over left
+        run -2 drmqctl schedules take-over left --owner dan
+        drmqctl schedules take-over left --owner fay
+        has left '.state == "active" and .owner == "fay"'
+
+        drmqctl config set auth.anonymous admin
+        as anonymous drmqctl schedules take-over left
+        run_timeout drmqctl config set auth.anonymous none
+        says 'Schedule left of anonymous will be suspended'
+        drmqctl schedules add left "$topic" --every 2h --or-alter
+        has left '.state == "active"'
+        drmqctl config unset auth.anonymous
+        drmqctl schedules remove left
+}
+
+@test "a schedule waits for its owner's quota" {
+        add_user gus
+        drmqctl acl allow gus write --topic "$topic"
+        drmqctl quota set gus --produce 10
+        as gus drmqctl schedules add greedy "$topic" --every 1s --value "$(printf '%60000s' x)"
+        wait_until has greedy '.fired == 1 and (.problem // "" | test("quota"))'
+        run -7 drmqctl schedules resume greedy
+        run ! as gus drmqctl schedules run greedy --timeout 300ms
+        [ "$(drmq-recv "$topic" -e | wc -l)" = 1 ]
+        drmqctl quota set gus --produce 1G
+        wait_until has greedy '.fired > 1'
+        drmqctl schedules remove greedy
+}
+
+@test "errors name a no-break space" {
+        local space=$'\xc2\xa0'
+
+        printf '[log]\nsync%s= always\n' "$space" >key.conf
+        printf '[log]\nsegment_size=1%sM\n' "$space" >value.conf
+        printf '[log]%s\n' "$space" >section.conf
+        for command in "drmqctl schedules${space}list" "drmqctl schedules add s t --cron @daily --zone UTC$space" \
+                "drmqctl schedules pause s$space" "drmq-send t x --at monday${space}09:00" "drmq-recv t$space-e" \
+                "drmq-snapshot create$space--to" "drmq-gateway --max-body 1${space}M" "drmq-mirror --from${space}x" \
+                "drmq-bench send t --size 1${space}K" "drmqd --check-config --config "{key,value,section}.conf; do
+                # shellcheck disable=SC2086 # several words
+                run_timeout $command
+                says 'no-break space'
+        done
+}
+
 @test "schedules, their owners and their progress survive a restore and a salvage" {
         add_user carl
         drmqctl acl allow carl write --topic "$topic"

@@ -402,6 +402,22 @@ is_after() { [ "$(date +%s%3N)" -gt "$1" ]; }
         jq -e '.messages == 3 and .partitions[0].pinned_state == "skipped"' <<<"$output"
 }
 
+@test "the parked messages of a key are read and salvaged" {
+        local node
+
+        mkdir "$(drmqd_dir parked)" "$(drmqd_dir salvaged-parked)"
+        tar -C "$(drmqd_dir parked)" -xzf "$golden/parked/stopped.tar.gz"
+        run drmqctl log dump "$(drmqd_dir parked)/data" --shard 1
+        [[ $output == *'1 run(s) from 0 admitted by key'*'retired: expired'* ]]
+        drmqctl log salvage "$(drmqd_dir parked)/data" --to "$(drmqd_dir salvaged-parked)/data"
+        for node in parked salvaged-parked; do
+                start_drmqd_as $node
+                timeout 60 drmq-recv -b "unix:$BATS_FILE_TMPDIR/$node/socket" jobs -g workers -n 99 >received
+                stop_drmqd $node
+                diff <(seq 2 100) received
+        done
+}
+
 @test "priorities and a limit per key are read, salvaged, and restored from a backup" {
         local node
 
@@ -520,6 +536,16 @@ is_after() { [ "$(date +%s%3N)" -gt "$1" ]; }
                 stop_drmqd $node
                 [ "$state" = moved ]
         done
+}
+
+@test "a directory with a schedule that was replaced is read" {
+        mkdir "$(drmqd_dir owners)"
+        tar -C "$(drmqd_dir owners)" -xzf "$golden/owners/killed.tar.gz"
+        drmqctl log dump "$(drmqd_dir owners)/data" | grep 'replace schedule'
+        start_drmqd_as owners
+        run drmqctl -b "unix:$(drmqd_dir owners)/socket" schedules list --json
+        stop_drmqd owners
+        jq -e '[.state, .cron, .value, .owner] == ["paused", "@daily", "new", "ann"]' <<<"$output"
 }
 
 @test "a directory with schedules is read" {

@@ -122,13 +122,47 @@ send_keyed() { printf '%s\n' "$@" | jq -Rc '{key: .[:1], value: .}' | drmq-send 
         why_is 1 .blocking_offset 0
 }
 
-@test "the backlog of one key that holds up the others is reported" {
-        seq 70000 | drmq-send "$topic" --key busy
+@test "a million jobs of one key do not hold up another key, and stay in order" {
+        seq 1000000 | drmq-send "$topic" --key busy
+        send_keyed z1
+        drmqctl groups alter "$group" --per-key 1
+        timeout 60 drmq-recv "$topic" -g "$group" --no-commit --lease 1h -n 2 --json >held
+        [ "$(jq -r .value held | xargs)" = "1 z1" ]
+        why_is 999999 .text "the message waits for offset 0, which has the same key"
+        [ "$(metric key_stalled_partitions) $(metric key_blocked_messages)" = "0 999999" ]
+
+        drmqctl jobs cancel "$topic" 0:80
+        drmqctl groups ack "$(jq -rs '.[0].lease' held)"
+        [ "$(receive -n 98)" = "$(seq 2 100 | grep -vx 81 | xargs)" ]
+}
+
+@test "the backlogs of very many keys that hold up the others are reported" {
+        seq 70000 | awk '{ print $1 % 1500 ":" $1 }' | drmq-send "$topic" -K :
         send_keyed z1
         [ "$(receive --per-key 1 --no-commit --lease 1h -n 1)" = 1 ]
-        wait_until why_is 70000 .blocking_offset 0
-        [[ $(why 70000 .text) == *"whose key has a backlog"* ]]
+        wait_until why_is 70000 '.text | contains("whose key has a backlog")' true
         [ "$(metric key_stalled_partitions)" = 1 ]
+}
+
+@test "a job that expires during its back-off frees its key" {
+        drmqctl groups alter "$group" --per-key 1
+        receive -e
+        drmq-send "$topic" --key a --ttl 2s a1
+        send_keyed a2
+        # On a very slow machine, a1 expires before its first attempt.
+        drmq-recv "$topic" -g "$group" --no-commit -n 1 --json >held
+        drmqctl groups nack "$(jq -r .lease held)" --delay "$(jq -r 'if .value == "a1" then "1h" else "1ms" end' held)"
+        [ "$(receive -n 1)" = a2 ]
+}
+
+@test "a job whose dead letter cannot be written frees its key" {
+        send_keyed a1 a2
+        drmqctl config set limits.partitions 1
+        run receive --per-key 1 -n 2 --exec 'grep a2 >>ran || exit 100'
+        state=$(why 0 .state)
+        drmqctl config unset limits.partitions
+        [ "$state $(cat ran)" = "dying a2" ]
+        wait_until has_letters 1
 }
 
 @test "--to keeps the priority, in lease and ordered groups" {

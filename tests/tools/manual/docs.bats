@@ -34,7 +34,7 @@ anchors_of() { # PAGE
 
 @test "the README and all guides run in order on one node" {
         # These pages need the packages, a second cluster or a benchmark. Other tests follow them.
-        mapfile -t pages < <(guides | grep -vE '/(installing|cold-storage|migrating|standby|dashboard|performance)\.md')
+        mapfile -t pages < <(guides | grep -vE '/(installing|production|cold-storage|migrating|standby|dashboard|performance)\.md')
         [ "${#pages[@]}" -ge 20 ]
         cat >"$BATS_TEST_TMPDIR/end.md" <<'END'
 ```sh

@@ -85,6 +85,58 @@ window_is() { drmqctl dedup --json 2>/dev/null | jq -e "$1" >/dev/null; }
         done
 }
 
+@test "ids share log entries, also if some repeat earlier ones or each other" {
+        own_daemon
+        drmqctl shards add
+        drmqctl topics create "$topic" --partitions 4
+        jobs_with_ids 1 5000 >all
+        awk 'NR % 3 == 0' all | drmq-send "$topic" --json
+        sed p all >twice
+        drmq-send "$topic" --json --offsets <twice >offsets
+        drmq-recv "$topic" -e -f '%v %t\t%p\t%o\n' | sort -n | cut -d ' ' -f 2 | sed p | cmp - offsets
+        [ "$(drmqctl log dump "$(drmqd_dir "$topic")/data" --shard 1 --json | wc -l)" -lt 200 ]
+}
+
+@test "a rejected message stops those after it, but not those before it in its batch" {
+        drmqctl topics create "$topic" --cleanup compact
+        jobs_with_ids 1 7 | jq -c 'if .dedup_id == 6 then del(.key) else . end' >input
+        run_timeout drmq-send "$topic" --json <input
+        says '5 of 7 messages are in the log'
+        [ "$(drmq-recv "$topic" -e | xargs)" = "1 2 3 4 5" ]
+}
+
+@test "ids from feature level 8 are found in a batch after the upgrade" {
+        own_daemon --set cluster.feature_level=8
+        jobs_with_ids 1 10 | drmq-send "$topic" --json
+        stop_drmqd "$topic"
+        own_daemon
+        jobs_with_ids 11 20 | drmq-send "$topic" --json
+        jobs_with_ids 1 30 | drmq-send "$topic" --json
+        drmq-recv "$topic" -e | cmp - <(seq 30)
+}
+
+@test "at feature level 8, several ids are in flight, and each key stays in order" {
+        own_daemon --set cluster.feature_level=8
+        jobs_with_ids 1 50 | sed '0~5p' >input
+        drmq-send "$topic" --json --offsets <input >offsets
+        drmq-recv "$topic" -e -f '%v %t\t%p\t%o\n' | sort -n | cut -d ' ' -f 2 | sed '0~5p' | cmp - offsets
+
+        # Message 3 is rejected. Message 4 is in flight beside it, but message 10 has the same key.
+        jobs_with_ids 1 10 | jq -c 'if .dedup_id == 3 then .value *= 2000 else . end' >input
+        drmqctl topics create small --max-message-bytes 1K
+        run ! drmq-send small --json <input
+        drmq-recv small -e --json | jq -se 'any(.value == "4") and all(.key != "3")'
+}
+
+@test "the ids of the golden fixture are evicted from the larger topic" {
+        mkdir "$(drmqd_dir "$topic")"
+        tar -C "$(drmqd_dir "$topic")" -xzf "$BATS_TEST_DIRNAME/../../golden/key-owners/stopped.tar.gz"
+        own_daemon --set limits.dedup_ids=10
+        wait_until window_is '.ids == 10'
+        drmq-send small --id a first
+        [ "$(drmq-recv small -e)" = first ]
+}
+
 @test "bad ids are named" {
         local field
 

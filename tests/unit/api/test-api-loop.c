@@ -17,6 +17,7 @@
 #include <systemd/sd-event.h>
 #include <unistd.h>
 
+#include "api/api.h"
 #include "base/alloc.h"
 #include "base/time.h"
 #include "drmq.h"
@@ -735,4 +736,32 @@ TEST(arguments_that_cannot_be_are_refused) {
         ASSERT_ERROR(drmq_topic_describe(NULL, "t", &topic), EINVAL);
         ASSERT_ERROR(drmq_topic_offsets(NULL, "t", DRMQ_FROM_END, 0, &offsets, &n), EINVAL);
         ASSERT_ERROR(drmq_status(NULL, &node), EINVAL);
+}
+
+TEST(a_send_does_not_poll_if_no_response_can_have_arrived) {
+        const struct drmq_outgoing m = {
+                .topic = "t", .partition = DRMQ_PARTITION_ANY, .value = "x", .value_size = 1
+        };
+        struct server s = { 0 };
+        bool has_polled = true;
+        drmq_producer *p;
+        drmq_client *c;
+
+        server_start(&s);
+        c = client_of(&s);
+        ASSERT_OK(drmq_producer_new(c, &p));
+        ASSERT_OK(drmq_producer_set_linger(p, 0));
+        /* A timer or a pause of the process justifies a poll, so this tries repeatedly. */
+        for (unsigned i = 0; i < 500 && has_polled; i++) {
+                const usec_t before = now_monotonic_usec() - 101;
+
+                c->shared->polled_usec = before;
+                ASSERT_OK(drmq_producer_send(p, &m));
+                has_polled = c->shared->polled_usec != before;
+                ASSERT_OK(drmq_producer_flush(p));
+        }
+        ASSERT_FALSE(has_polled);
+        drmq_producer_free(p);
+        drmq_client_free(c);
+        server_end(&s, SIGTERM);
 }

@@ -3,6 +3,7 @@
 /* HMAC-SHA256 by the vectors of RFC 4231, and what a secret may be. */
 
 #include "auth/auth.h"
+#include "auth/hmac.h"
 #include "tests/lib/test.h"
 
 static void check(const void *key, size_t n_key, const void *data, size_t n, const char *hex) {
@@ -102,4 +103,19 @@ TEST(a_secret_is_forgotten) {
         auth_forget(text, sizeof(text));
         for (size_t i = 0; i < sizeof(text); i++)
                 ASSERT_EQ(text[i], 0);
+}
+
+TEST(a_prepared_key_gives_the_same_hmac) {
+        uint8_t bytes[400], expected[AUTH_PROOF_BYTES], actual[AUTH_PROOF_BYTES];
+
+        for (size_t i = 0; i < sizeof(bytes); i++)
+                bytes[i] = (uint8_t) (i * 37);
+        for (size_t n = 0; n < sizeof(bytes); n++) {
+                struct hmac h;
+
+                hmac_init(&h, bytes, n);
+                hmac_compute(&h, bytes + n, sizeof(bytes) - n, actual);
+                ASSERT_OK(auth_hmac_sha256(bytes, n, bytes + n, sizeof(bytes) - n, expected));
+                ASSERT_TRUE(auth_is_equal(actual, expected));
+        }
 }

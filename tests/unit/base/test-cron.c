@@ -73,7 +73,12 @@ TEST(known_occurrences) {
                   "2027-03-27T01:30",
                   "2027-03-28T01:00",
                   "2027-03-29T00:30" },
-                { "*/20 2 * * *",
+                { "*/5 0-6 * * *",
+                  "2027-10-31T00:50",
+                  "2027-10-31T00:55",
+                  "2027-10-31T01:00",
+                  "2027-10-31T01:05" },
+                { "0-59/20 2 * * *",
                   "2027-03-27T01:30",
                   "2027-03-27T01:40",
                   "2027-03-28T01:00",
@@ -205,7 +210,7 @@ static bool matches(const struct cron *c, int64_t local) {
 static unsigned
 compare(const char *text, const struct cron *model, const struct zone *z, int64_t middle) {
         const int64_t start = middle - SECONDS_PER_DAY;
-        const bool is_hourly = model->bits[CRON_HOUR] == (1u << 24) - 1;
+        const bool is_hourly = text[0] == '*' || model->bits[CRON_HOUR] == (1u << 24) - 1;
         int64_t reached = start + local_time(start).tm_gmtoff, next;
         char error[CRON_ERROR_MAX];
         unsigned n = 0;

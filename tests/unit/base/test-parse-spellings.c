@@ -194,3 +194,27 @@ TEST(secrets_lose_only_what_surrounds_them) {
         ASSERT_EQ(auth_secret_trim(" short          \r", 17, &offset), 17);
         ASSERT_EQ(offset, 0);
 }
+
+TEST(a_time_without_a_date_is_the_nearest_one) {
+        /* The text, and the last and the next such time. Daylight saving ends in the coming night. */
+        static const char *const cases[][3] = {
+                { "09:00", "2027-10-30T07:00Z", "2027-10-31T08:00Z" },
+                { "5pm UTC", "2027-10-29T17:00Z", "2027-10-30T17:00Z" },
+                { "monday 09:00", "2027-10-25T07:00Z", "2027-11-01T08:00Z" },
+                { "Sat at 12:00", "2027-10-30T10:00Z", "2027-11-06T11:00Z" },
+                { "Sunday", "2027-10-23T22:00Z", "2027-10-30T22:00Z" },
+        };
+        static const char *const invalid[] = { "", "9", "25:00", "month", "monday9:00", "UTC" };
+        int64_t now_ms, ms, expected_ms;
+
+        ASSERT_OK(setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3", 1));
+        ASSERT_OK(parse_time_ms("2027-10-30T10:00Z", 0, &now_ms));
+        for (size_t i = 0; i < ELEMENTSOF(cases); i++)
+                for (int k = 1; k <= 2; k++) {
+                        ASSERT_OK(parse_time_ms(cases[i][k], 0, &expected_ms));
+                        ASSERT_OK(parse_nearest_time_ms(cases[i][0], now_ms, k == 1 ? -1 : 1, &ms));
+                        ASSERT_EQ(ms, expected_ms);
+                }
+        for (size_t i = 0; i < ELEMENTSOF(invalid); i++)
+                ASSERT_TRUE(parse_nearest_time_ms(invalid[i], now_ms, 1, &ms) < 0);
+}

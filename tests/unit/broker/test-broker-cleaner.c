@@ -409,6 +409,7 @@ TEST(padding_is_freed_without_a_request, .timeout_sec = 60) {
                 sim_disk_set_large_sectors(n.f.disk, /* destroys= */ true);
                 n.f.config.segment_bytes = n.f.config.checkpoint_bytes = SEGMENT_BYTES_MIN;
                 n.f.config.clean_within_usec = WITHIN_USEC;
+                n.f.config.journal_bytes = 0; /* pad every message, as on a quiet node */
                 if (cases[i].feature_level > 0)
                         n.f.config.feature_level = cases[i].feature_level;
                 start(&n);

@@ -154,6 +154,8 @@ static const struct operation operations[] = {
         { &native, FRAME_GROUP_FETCH, ROLE_USER, R, R, REQUEST(GroupFetch, group_fetch, .member = ACCESS_MEMBER), TABLE(leased) },
         { &native, FRAME_GROUP_SETTLE, ROLE_USER, R, R, REQUEST(GroupSettle, group_settle), TABLE(settled) },
         { &native, FRAME_GROUP_HOLD, ROLE_USER, R, R, REQUEST(GroupHold, group_hold), TABLE(settled) },
+        { &native, FRAME_RESULT_STORE, ROLE_USER, R, R, REQUEST(GroupSettle, group_settle), TABLE(settled) },
+        { &native, FRAME_RESULT_GET, ROLE_USER, R, 0, REQUEST(ResultGet, result_get, .partition_id = ACCESS_PARTITION) },
         { &native, FRAME_GROUP_LEAVE, ROLE_USER, R, R, REQUEST(GroupLeave, group_leave, .group = "g", PARTITION) },
         { &native, FRAME_GROUPS, ROLE_USER, 0, 0, REQUEST(Groups, groups, .shard = 1) },
         { &native, FRAME_GROUPS, ROLE_USER, 0, D, REQUEST(Groups, groups, .shard = 1, .group = "g") },

@@ -189,3 +189,18 @@ TEST(a_connection_over_the_quota_waits_for_a_place) {
         broker_client_end(&kafka);
         access_fixture_done(&f);
 }
+
+TEST(a_user_without_a_quota_leaves_connections_to_others) {
+        struct broker_client c[15];
+
+        access_fixture_start(&f);
+        access_add_user(&f, "ann", ROLE_USER);
+        f.node.broker->connections_max = 16;
+        for (size_t i = 0; i < ELEMENTSOF(c); i++) {
+                connect_ann(c + i);
+                ASSERT_EQ(status(c + i), i < 14 ? DRMQ_ERROR_NONE : DRMQ_ERROR_BUSY);
+        }
+        for (size_t i = 0; i < ELEMENTSOF(c); i++)
+                broker_client_end(c + i);
+        access_fixture_done(&f);
+}

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "client/once.h"
+#include "client/id-batcher.h"
 #include "client/receiver.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
@@ -405,5 +406,116 @@ TEST(held_leases_end_on_time_after_the_clocks_were_ahead, .timeout_sec = 60) {
         ASSERT_EQ(again.run.first_offset, after.run.first_offset);
         ASSERT_GE(sim_world_now(f.world) - begun_usec, 35 * USEC_PER_SEC);
         ASSERT_LT(sim_world_now(f.world) - begun_usec, 38 * USEC_PER_SEC);
+        cluster_fixture_done(&f);
+}
+
+#define IDS 200u
+
+static void count_down(void *userdata) {
+        (*(unsigned *) userdata)--;
+}
+
+TEST(overlapping_batches_store_each_id_once_while_leaders_change, .timeout_sec = 60) {
+        struct id_send *sends[2][IDS];
+        struct id_batcher batchers[2];
+        struct cluster_fixture f;
+        struct client c[2];
+        unsigned n_left = 2 * IDS;
+
+        begin(&f);
+        ASSERT_EQ(send_within(&f, 0), 0);
+        set_partitions(&f, 4);
+        for (unsigned k = 0; k < 2; k++) {
+                client_begin(c + k, &f);
+                id_batcher_init(batchers + k);
+        }
+        for (unsigned i = 0; i < IDS; i++) {
+                for (unsigned k = 0; k < 2; k++) {
+                        const unsigned number = i ^ (k * 7);
+                        const struct producer_message m = { .topic = "t",
+                                                            .partition = (number + k) % 4,
+                                                            .timestamp_ms = 1 };
+                        char id[16];
+                        const struct once_config config = { .key = id,
+                                                            .is_id = true,
+                                                            .messages = &m,
+                                                            .n_messages = 1,
+                                                            .deadline_usec = USEC_INFINITY,
+                                                            .on_done = count_down,
+                                                            .userdata = &n_left };
+
+                        (void) snprintf(id, sizeof(id), "%u", number);
+                        ASSERT_OK(id_send_new(
+                                batchers + k, c[k].roster, &config, NULL, &sends[k][number]));
+                }
+                cluster_fixture_run(&f, USEC_PER_MSEC);
+                if (i % 70 == 69)
+                        restart_all(&f);
+        }
+        cluster_fixture_run(&f, 10 * USEC_PER_SEC);
+        ASSERT_EQ(n_left, 0);
+        ASSERT_EQ(n_stored(&f), IDS + 1);
+        for (unsigned i = 0; i < IDS; i++) {
+                ASSERT_OK(id_send_result(sends[0][i]) ?: id_send_result(sends[1][i]));
+                ASSERT_EQ(id_send_outcome(sends[0][i])->partition,
+                          id_send_outcome(sends[1][i])->partition);
+                ASSERT_EQ(id_send_outcome(sends[0][i])->offset,
+                          id_send_outcome(sends[1][i])->offset);
+                id_send_free(sends[0][i]);
+                id_send_free(sends[1][i]);
+        }
+        for (unsigned k = 0; k < 2; k++) {
+                id_batcher_done(batchers + k);
+                client_end(c + k);
+        }
+        cluster_fixture_done(&f);
+}
+
+TEST(a_malformed_list_of_ids_is_rejected, .timeout_sec = 60) {
+        static uint8_t list[11 * (PRODUCE_IDS_MAX + 1)];
+        static const struct {
+                size_t size;
+                uint8_t has_message, length;
+                bool is_valid;
+        } cases[] = {
+                { 22, 0, 1, true },
+                { 21, 0, 1, false },
+                { 10, 0, 0, false },
+                { 11, 1, 1, false },
+                { 11, 2, 1, false },
+                { 22, 0, 255, false },
+                { sizeof(list), 0, 1, false },
+        };
+        Drmq__Proto__ProduceRequest m = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
+        Drmq__Proto__ProduceKey key = DRMQ__PROTO__PRODUCE_KEY__INIT;
+        const struct topic_partition *home;
+        struct cluster_fixture f;
+        struct broker_client c;
+
+        begin(&f);
+        ASSERT_EQ(send_within(&f, 0), 0);
+        home = state_topic(broker_metadata_state(wait_leader(&f, 0)->broker), "t")->partitions[0];
+        f.address = (struct address){ .host = wait_leader(&f, home->shard)->name,
+                                      .port = SIM_SERVER_PORT };
+        key.topic_id = home->id;
+        key.n_partitions = 1;
+        key.is_id = m.atomic = true;
+        m.once = &key;
+        broker_client_connect(&c, &f.wire);
+        for (size_t i = 0; i < ELEMENTSOF(cases); i++) {
+                struct broker_reply *r;
+
+                for (size_t at = 0; at < sizeof(list); at += 11) {
+                        list[at + 8] = cases[i].has_message;
+                        list[at + 9] = cases[i].length;
+                }
+                key.ids = (ProtobufCBinaryData){ .data = list, .len = cases[i].size };
+                r = broker_client_wait(
+                        &c, broker_client_send(&c, FRAME_PRODUCE_ONCE, &m, NULL, 0, NULL, 0));
+                ASSERT_EQ(broker_reply_error(r),
+                          cases[i].is_valid ? DRMQ_ERROR_NONE : DRMQ_ERROR_MALFORMED);
+                broker_reply_free(r);
+        }
+        broker_client_end(&c);
         cluster_fixture_done(&f);
 }

@@ -287,7 +287,9 @@ TEST(the_directory_of_another_node_is_refused) {
         fixture_init(&f, 1);
         ASSERT_OK(open_dir(&f, 3));
         ASSERT_ERROR(open_dir(&f, 4), EXDEV);
-        ASSERT_STREQ(f.what, "node1 belongs to node 3, not to node 4");
+        ASSERT_STREQ(
+                f.what,
+                "node1 belongs to node 3, not to node 4. Remove node.id to keep its data. To put this machine into another cluster, use \"drmqctl cluster join\" or an empty data directory");
         ASSERT_OK(open_dir(&f, 3));
         fixture_done(&f);
 }

@@ -8,6 +8,7 @@
 
 #include "base/random.h"
 #include "state/groups/group-keys.h"
+#include "state/reports/job-states.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 
@@ -154,7 +155,8 @@ struct model {
 
 /* How often the histories have met the cases that they are meant to cover. */
 static struct {
-        uint64_t n_overtaking, n_blocked, n_retried, n_unread_leases, n_throttled, n_dead_ranges;
+        uint64_t n_overtaking, n_blocked, n_retried, n_unread_leases, n_throttled, n_dead_ranges,
+                n_parked;
 } seen;
 
 static unsigned pick(struct model *m, uint64_t n) {
@@ -242,6 +244,24 @@ static void check_blocker(struct model *m, struct model_group *g, const struct r
         seen.n_blocked++;
 }
 
+static void check_counts(const struct model *m, const struct model_group *g) {
+        struct group *actual = real(m, g);
+        const uint64_t n_live = partition_count_live(
+                actual->partition, &actual->done, actual->first_offset, UINT64_MAX, 0);
+        const struct job_counts counts = group_count_jobs(actual, n_live, 0);
+        struct job_counts expected = {};
+
+        for (const struct job *j = g->jobs; j < g->jobs + m->end; j++) {
+                expected.n_running += j->stage == JOB_LEASED;
+                expected.n_dying += j->stage == JOB_DYING;
+                if (j->stage == JOB_OPEN && j->due_ms <= m->log.time_ms)
+                        expected.n_ready++;
+                else if (j->stage == JOB_OPEN)
+                        ++*(j->n_failures > 0 ? &expected.n_retrying : &expected.n_delayed);
+        }
+        ASSERT_MEM(&counts, &expected, sizeof(counts));
+}
+
 /* Compares a group with the model, which has followed the last entry but has not leased anything yet. */
 static void check_group(struct model *m, struct model_group *g) {
         struct group *actual = real(m, g);
@@ -268,6 +288,7 @@ static void check_group(struct model *m, struct model_group *g) {
                 seen.n_overtaking += r.offsets[i] > r.offsets[r.n - 1];
         }
         check_limits(m, g, &r, n);
+        check_counts(m, g);
         if (m->end > 0)
                 check_blocker(m, g, &r);
 
@@ -325,7 +346,9 @@ static void write_admit(struct model *m, struct model_group *g, uint64_t first, 
                 hashes[i - first] = m->messages[i].key;
                 j->is_admitted |= g->rules.per_key > 0 && !is_before_its_time(m, j);
         }
-        group_write_admit(&m->log.body, real(m, g), first, hashes, (size_t) (end - first));
+        (pick(m, 8) > 0 ? group_write_admit_runs : group_write_admit)(
+                &m->log.body, real(m, g), first, hashes, (size_t) (end - first));
+        seen.n_parked += group_parked_are_used(m->log.state);
 }
 
 /* Mostly as the leader does it, but any range is allowed. */
@@ -603,7 +626,7 @@ static void run_history(uint64_t seed) {
 
         random_init(&m->random, seed);
         log_init(&m->log);
-        m->n_keys = 3 + pick(m, N_KEYS - 2);
+        m->n_keys = seed % 3 == 0 ? 2 : 3 + pick(m, N_KEYS - 2);
         m->n_levels = seed % 4 == 0 ? 1 : PRIORITY_LEVELS;
         m->groups[0].name = "a";
         m->groups[1].name = "b";
@@ -634,6 +657,7 @@ TEST(leases_follow_the_model) {
 
         ASSERT_GT(seen.n_overtaking, 100);
         ASSERT_GT(seen.n_blocked, 100);
+        ASSERT_GT(seen.n_parked, 100);
         ASSERT_GT(seen.n_retried, 100);
         ASSERT_GT(seen.n_unread_leases, 100);
         ASSERT_GT(seen.n_throttled, 100);
@@ -730,6 +754,28 @@ TEST(a_busy_key_is_named_and_does_not_hold_up_an_urgent_message) {
         admit_wanted(&l, g, 3, 8);
         ASSERT_TRUE(group_lease(g, n));
         ASSERT_EQ(g->n_leased, 2);
+}
+
+TEST(a_million_messages_of_one_key_take_no_memory) {
+        static uint64_t hashes[10000];
+        _cleanup_(log_done) struct log l;
+        struct group *g;
+        size_t before;
+
+        log_init(&l);
+        produce(&l, 1000000, 0, 0);
+        g = start_group(&l, 10, 1);
+        before = mem_bytes();
+        for (uint64_t at = 0; at < 1000000; at += ELEMENTSOF(hashes)) {
+                for (size_t i = 0; i < ELEMENTSOF(hashes); i++)
+                        hashes[i] = at + i == 999999 ? 8 : 7;
+                ASSERT_GT(group_keys_n_wanted(g, 0), 0);
+                group_write_admit_runs(&l.body, g, at, hashes, ELEMENTSOF(hashes));
+                apply_body(&l, ENTRY_GROUP);
+        }
+        ASSERT_TRUE(group_lease(g, 999999));
+        ASSERT_LT(mem_bytes() - before, 32768);
+        reload(&l);
 }
 
 /* Logs of different leaders are mixed in one key table. */

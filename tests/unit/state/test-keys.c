@@ -74,7 +74,7 @@ TEST(the_oldest_keys_make_room) {
         ASSERT_TRUE(!find(s, 0, START_MS) && find(s, 1, START_MS));
 
         apply(s, START_MS, KEYS_MAX + 1, 101, PARTITIONS_PER_TOPIC_MAX);
-        ASSERT_EQ(s->keys.by_hash.n_nodes, 100);
+        ASSERT_EQ(s->keys.n_keys, 100);
         ASSERT_EQ(s->keys.n_results, KEY_RESULTS_MAX);
 }
 
@@ -111,7 +111,7 @@ TEST(a_logged_window_takes_effect_at_its_entry_and_survives_a_checkpoint) {
         ASSERT_OK(state_new(&copy));
         ASSERT_OK(state_decode(copy, w.data, w.size));
         keys_expire(&copy->keys, s->time_ms + 2 * KEY_AGE_MS_MAX);
-        ASSERT_EQ(copy->keys.by_hash.n_nodes, KEYS_MAX + 1);
+        ASSERT_EQ(copy->keys.n_keys, KEYS_MAX + 1);
 }
 
 TEST(a_checkpoint_keeps_the_keys_and_rejects_unknown_sections) {

@@ -2,6 +2,7 @@
 import { useId, useState, type KeyboardEvent, type PointerEvent } from "react";
 import { clock } from "../format";
 import { useSize } from "../hooks";
+import { smooth, type Timed } from "../smooth";
 
 export interface Series<P> {
   name: string;
@@ -28,13 +29,9 @@ interface Props<P> {
 const [LEFT, RIGHT, TOP, BOTTOM] = [72, 8, 8, 22];
 /** Points further apart than this are not joined: nothing was measured between them. */
 const GAP_MS = 3500;
-
-interface Timed {
-  time_ms: number;
-  /** The length of the period that a point of the history stands for. */
-  span_ms?: number;
-}
 const HISTORY_GAP_MS = 21_000;
+/** A graph of up to this span shows single seconds, unless a part of it is from the history. */
+const DETAILED_MS = 60_000;
 
 function gridStep(highest: number, isBytes: boolean): number {
   const least = highest / 4;
@@ -74,7 +71,8 @@ export function Chart<P extends Timed>({ label, points, series, format, isBytes 
 
   const from = now - spanMs;
   const shown = points.filter((point) => point.time_ms >= from);
-  const lines = series.map((s) => ({ ...s, runs: runs(shown, s) }));
+  const isDetailed = spanMs <= DETAILED_MS && !shown.some((point) => point.span_ms);
+  const lines = series.map((s) => (isDetailed ? s : { ...s, value: smooth(points, s.value) })).map((s) => ({ ...s, runs: runs(shown, s) }));
   const highest = Math.max(0, ...lines.flatMap((line) => line.runs.flat().map(([, value]) => value)));
   const step = gridStep(highest || 4, isBytes);
   const steps = Math.ceil((highest || 4) / step);
@@ -100,7 +98,7 @@ export function Chart<P extends Timed>({ label, points, series, format, isBytes 
   return (
     <div className="chart">
       <ul className="legend">
-        {series.map((s) => (
+        {lines.map((s) => (
           <li key={s.name}>
             <i style={{ background: s.color }} />
             {s.name} <strong>{format(described && s.value(described))}</strong>

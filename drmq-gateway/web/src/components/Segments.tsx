@@ -11,7 +11,7 @@ export function Segments<T>({ label, options, value, onChange }: Props<T>) {
   return (
     <div className="segments" role="group" aria-label={label}>
       {options.map(([option, text]) => (
-        <button key={text} type="button" aria-pressed={option === value} onClick={() => onChange(option)}>
+        <button key={String(option)} type="button" aria-pressed={option === value} onClick={() => onChange(option)}>
           {text}
         </button>
       ))}

@@ -7,11 +7,9 @@ import { Icon } from "../components/Icon";
 import { currentSample, useFeed } from "../feed";
 import { usePoll } from "../hooks";
 import { trafficIn } from "../topics/traffic";
-import { backlogOf, deadLetterFindings, diskFindings, groupFinding, mirrorFinding, problemFinding, scheduleFinding, transactionFinding, TREND_MS, type Reading } from "./findings";
+import { deadLetterFindings, diskFindings, groupFinding, mirrorFinding, problemFinding, scheduleFinding, transactionFinding, TREND_MS, type Reading } from "./findings";
 
 const SHOWN = 6;
-/** The group that redrives dead letters. Its backlog is those letters. */
-const REDRIVE_GROUP = "drmqctl-redrive";
 
 /** Recent backlogs by group and topic. They outlive the page, so a trend survives a visit to another one. */
 let readings = new Map<string, Reading[]>();
@@ -22,7 +20,7 @@ async function loadGroups(signal: AbortSignal) {
   const time = performance.now();
   readings = new Map(
     list.groups.map((row) => {
-      const backlog = backlogOf(row);
+      const backlog = row.due;
       const recent = (readings.get(keyOf(row)) ?? []).filter((reading) => time - reading.time < TREND_MS);
       return [keyOf(row), backlog === null ? [] : [...recent, { time, backlog }]];
     }),
@@ -50,7 +48,7 @@ export function Attention() {
   const [showsAll, setShowsAll] = useState(false);
 
   const traffic = trafficIn(currentSample(feed));
-  const rows = (groups.data?.groups ?? []).filter((row) => row.group !== REDRIVE_GROUP).sort((a, b) => (b.lag ?? 0) - (a.lag ?? 0));
+  const rows = [...(groups.data?.groups ?? [])].sort((a, b) => (b.lag ?? 0) - (a.lag ?? 0));
   const findings = [
     ...(feed.cluster?.problems ?? []).map(problemFinding),
     ...diskFindings(feed.cluster),

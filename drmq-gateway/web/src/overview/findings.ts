@@ -24,11 +24,9 @@ const READINGS_MIN = 4;
 const GROWTH_MIN = 5;
 const DISK_FREE_MIN = 0.05;
 export const TRANSACTION_AGE_MS = 60_000;
-// The threshold of the alert rule.
+// The thresholds of the alert rules.
 const MIRROR_LAG_MS = 60_000;
-
-/** The messages that a worker could take now. */
-export const backlogOf = (row: GroupRow) => (row.lag === null ? null : Math.max(row.lag - (row.delayed ?? 0) - (row.leased ?? 0), 0));
+const OLDEST_DUE_MS = 600_000;
 
 /**
  * A backlog grows if all its newer readings are above all older ones. A few seconds of incoming messages are
@@ -45,7 +43,7 @@ function growth(row: GroupRow, readings: Reading[], rateIn: number): string | un
 }
 
 export function groupFinding(row: GroupRow, readings: Reading[], rateIn: number): Finding | undefined {
-  const backlog = backlogOf(row) ?? 0;
+  const backlog = row.due ?? 0;
   const about = { subject: row.group, href: link("groups", row.group) };
   const waiting = `${plural(backlog, "message")} waiting in ${row.topic}`;
   const more = growth(row, readings, rateIn);
@@ -53,6 +51,7 @@ export function groupFinding(row: GroupRow, readings: Reading[], rateIn: number)
   const isShrinking = backlog < (readings[0]?.backlog ?? 0);
 
   if (row.paused) return { ...about, tone: "warn", text: `is paused, with ${waiting}` };
+  if ((row.oldest_due_ms ?? 0) > OLDEST_DUE_MS) return { ...about, tone: "bad", text: `has ${row.kind === "queue" && row.members === 0 ? "no workers, and " : ""}${waiting}, the oldest for ${roughly(row.oldest_due_ms)}` };
   if (row.kind === "queue" && row.members === 0 && backlog > 0 && !isShrinking) return { ...about, tone: more ? "bad" : "warn", text: `has no workers, and ${waiting}${more ? `, ${more}` : ""}` };
   return more ? { ...about, tone: "bad", text: `is falling behind: ${waiting}, ${more}` } : undefined;
 }

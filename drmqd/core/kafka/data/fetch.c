@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Fetch. One native fetch reads the partitions that this node leads, or follows in the client's rack, and
- * the response shares its batches. There are no fetch sessions: every response lists every partition. */
+ * the response shares its batches. A fetch session (KIP-227) is a native one (service/fetch-session.h). An unknown
+ * partition or a redirection ends it, so that only full fetches have to report those. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -8,6 +9,7 @@
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/lookup.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/fetch-session.h"
 
 /* The limit of the native fetch. */
 #define PARTITIONS_MAX 65536u
@@ -16,6 +18,7 @@
 /* KafkaJS does not move past an empty batch, and librdkafka does not commit past one. Both pass a control
  * batch, but kafka-go, which uses up to version 10, would hand its record to the application. */
 #define VERSION_MARKERS 11
+#define VERSION_SESSIONS 7
 
 /* The structs for a partition and a topic serve both the request and the response. */
 struct fetch_partition {
@@ -57,18 +60,22 @@ KAFKA_SCHEMA_OF(wanted_topic,
 
 struct forgotten_topic {
         const char *name;
+        struct kafka_uuid id;
+        int32_t *partitions;
+        size_t n_partitions;
 };
 KAFKA_SCHEMA(forgotten_topic,
              KAFKA_FIELD(name, .before = 13),
-             KAFKA_FIXED(KAFKA_UUID, 0, .since = 13),
-             KAFKA_FIXED(KAFKA_INT32, 0, .is_array = true))
+             KAFKA_FIELD(id, .since = 13),
+             KAFKA_ARRAY(partitions))
 
 struct fetch_request {
         int32_t wait_ms;
         int32_t min_bytes;
         int32_t max_bytes;
         int8_t isolation; /* 0: read_uncommitted */
-        int32_t session_epoch;
+        int32_t session_id;
+        int32_t session_epoch; /* -1: no session; 0: open one; otherwise an incremental fetch */
         struct fetch_topic *topics;
         size_t n_topics;
         struct forgotten_topic *forgotten;
@@ -85,7 +92,7 @@ KAFKA_SCHEMA(fetch_request,
              KAFKA_FIELD(min_bytes),
              KAFKA_FIELD(max_bytes),
              KAFKA_FIELD(isolation),
-             KAFKA_FIXED(KAFKA_INT32, 0, .since = 7), /* session id */
+             KAFKA_FIELD(session_id, .since = 7),
              KAFKA_FIELD(session_epoch, .since = 7),
              KAFKA_STRUCTS(topics, wanted_topic),
              KAFKA_STRUCTS(forgotten, forgotten_topic, .since = 7),
@@ -109,13 +116,14 @@ KAFKA_SCHEMA(fetch_topic,
 
 struct fetch_response {
         enum kafka_error error;
+        int32_t session_id;
         struct fetch_topic *topics;
         size_t n_topics;
 };
 KAFKA_SCHEMA(fetch_response,
              KAFKA_THROTTLE(),
              KAFKA_FIELD(error, .since = 7),
-             KAFKA_FIXED(KAFKA_INT32, 0, .since = 7), /* session id */
+             KAFKA_FIELD(session_id, .since = 7),
              KAFKA_STRUCTS(topics, fetch_topic))
 
 #define FOREACH_PARTITION(q, p)                                                                    \
@@ -246,11 +254,113 @@ select_batches(const struct kafka_call *call, struct cursor *c, struct fetch_par
 
 static int submit(struct kafka_call *call);
 
+static struct fetch_session *find_session(const struct kafka_call *call) {
+        const struct fetch_request *q = call->body;
+
+        return fetch_session_find(call->conn, (uint32_t) q->session_id);
+}
+
+/* The client follows with a full fetch. */
+static int end_session(struct kafka_call *call) {
+        fetch_session_free(find_session(call));
+        return kafka_respond(call,
+                             &(struct fetch_response){ .error = KAFKA_FETCH_SESSION_ID_NOT_FOUND });
+}
+
+/* Replaces the request's partitions by those of the native response, which has its own order in a session.
+ * Return: 0; -ESTALE a topic is gone; -ENOMEM. */
+static int list_reported(struct kafka_call *call, const struct fetch_session *session) {
+        struct fetch_request *q = call->body;
+        const Drmq__Proto__FetchResponse *native = q->reply->message;
+        struct fetch_partition *partitions =
+                kafka_new(call, struct fetch_partition, native->n_partition + 1);
+        struct fetch_topic *topics = kafka_new(call, struct fetch_topic, native->n_partition + 1);
+        const struct topic *last = NULL;
+        size_t n = 0;
+
+        if (!partitions || !topics)
+                return -ENOMEM;
+        FOREACH_PARTITION(q, p) {
+                struct fetch_entry *e = fetch_session_entry(session, p->id);
+
+                if (e)
+                        e->kafka_max_bytes = p->max_bytes;
+        }
+        for (size_t i = 0; i < native->n_partition; i++) {
+                const uint64_t id = native->partition[i]->partition_id;
+                const struct topic_partition *tp =
+                        state_topic_partition(broker_metadata_state(call->broker), id);
+                const struct fetch_entry *e = fetch_session_entry(session, id);
+                const struct shard *s = tp ? broker_find_shard(call->broker, tp->shard) : NULL;
+
+                if (!s || !e)
+                        return -ESTALE;
+                if (i == 0 || tp->topic != last) {
+                        last = tp->topic;
+                        topics[n] = (struct fetch_topic){
+                                .name = arena_string(&call->arena, last->name, strlen(last->name)),
+                                .id = kafka_topic_id(last),
+                                .partitions = partitions + i,
+                        };
+                        if (!topics[n++].name)
+                                return -ENOMEM;
+                }
+                topics[n - 1].n_partitions++;
+                partitions[i] = (struct fetch_partition){
+                        .index = (int32_t) tp->number,
+                        .id = id,
+                        .offset = (int64_t) e->position,
+                        .max_bytes = e->kafka_max_bytes,
+                        .is_follower = s->raft && !s->has_failed && !shard_is_leader(s),
+                };
+        }
+        q->topics = topics;
+        q->n_topics = n;
+        q->n_forgotten = 0;
+        return 0;
+}
+
+/* Takes over the session of the native response. Returns as list_reported(). */
+static int follow_session(struct kafka_call *call) {
+        struct fetch_request *q = call->body;
+        const Drmq__Proto__FetchResponse *native = q->reply ? q->reply->message : NULL;
+        struct fetch_session *session;
+
+        if (q->session_epoch <= 0 && !(native && native->session != 0)) {
+                q->session_id = 0;
+                return 0;
+        }
+        if (!native)
+                return -ESTALE;
+        q->session_id = (int32_t) native->session;
+        session = find_session(call);
+        if (!session)
+                return -ESTALE;
+        session->kafka_epoch = q->session_epoch % INT32_MAX + 1;
+        return list_reported(call, session);
+}
+
+static int resolve(struct kafka_call *call);
+
+/* Repeats a full fetch whose new session has ended before the response. */
+static int repeat_without_session(struct kafka_call *call) {
+        struct fetch_request *q = call->body;
+
+        q->session_epoch = -1;
+        kafka_free_replies(call);
+        return kafka_sleep(call, resolve, 0);
+}
+
 static int respond(struct kafka_call *call) {
         const struct fetch_request *q = call->body;
         const Drmq__Proto__FetchResponse *native = q->reply ? q->reply->message : NULL;
         _cleanup_(cursor_done) struct cursor c = { .reply = q->reply };
+        const int r = follow_session(call);
 
+        if (r == -ESTALE)
+                return q->session_epoch > 0 ? end_session(call) : repeat_without_session(call);
+        if (r < 0)
+                return r;
         c.selected = new (struct slice, (native ? q->reply->n_body : 0) + 1);
         if (!c.selected)
                 return -ENOMEM;
@@ -288,8 +398,10 @@ static int respond(struct kafka_call *call) {
                 return kafka_sleep(
                         call, submit, 0); /* after other connections have had their turn */
         }
-        return kafka_respond(
-                call, &(struct fetch_response){ .topics = q->topics, .n_topics = q->n_topics });
+        return kafka_respond(call,
+                             &(struct fetch_response){ .session_id = q->session_id,
+                                                       .topics = q->topics,
+                                                       .n_topics = q->n_topics });
 }
 
 /* A native fetch stops after it has reached its limit, and Kafka before it passes it. A lower limit
@@ -345,6 +457,27 @@ choose_replica(const struct kafka_call *call, const struct shard *s, struct fetc
                 p->error = KAFKA_NOT_LEADER_OR_FOLLOWER;
 }
 
+/* Returns false if a partition is not known, or if there are too many. */
+static bool write_forgotten(struct kafka_call *call, struct byte_writer *rows) {
+        const struct fetch_request *q = call->body;
+
+        for (size_t i = 0; i < q->n_forgotten; i++) {
+                const struct forgotten_topic *f = q->forgotten + i;
+                const struct topic *t = kafka_find_topic(call, f->name, &f->id);
+
+                for (size_t k = 0; k < f->n_partitions; k++) {
+                        const uint64_t id = kafka_partition_id(t, f->partitions[k]);
+                        const struct fetch_want want = { .partition_id = le64_of(id),
+                                                         .offset = le64_of(FETCH_FORGET) };
+
+                        if (id == 0 || rows->size >= PARTITIONS_MAX * sizeof(want))
+                                return false;
+                        byte_writer_bytes(rows, &want, sizeof(want));
+                }
+        }
+        return true;
+}
+
 static int submit(struct kafka_call *call) {
         Drmq__Proto__FetchRequest native = DRMQ__PROTO__FETCH_REQUEST__INIT;
         _cleanup_(byte_writer_done) struct byte_writer rows = {};
@@ -374,9 +507,18 @@ static int submit(struct kafka_call *call) {
                 };
                 byte_writer_bytes(&rows, &want, sizeof(want));
         }
+        if (q->session_epoch > 0 && (has_error || !write_forgotten(call, &rows)))
+                return end_session(call);
         if (rows.failed)
                 return -ENOMEM;
 
+        if (q->session_epoch > 0)
+                native.session = (uint32_t) q->session_id;
+        else
+                fetch_session_free(find_session(call));
+        native.opens_session =
+                call->header.version >= VERSION_SESSIONS && q->session_epoch == 0 && !has_error &&
+                rows.size >= FETCH_SESSION_PARTITIONS_MIN * sizeof(struct fetch_want);
         native.uncommitted = q->isolation == 0;
         native.max_bytes = (uint32_t) MAX(q->max_bytes, 1);
         native.min_bytes = (uint32_t) MAX(q->min_bytes, 0);
@@ -384,7 +526,7 @@ static int submit(struct kafka_call *call) {
                 native.wait_ms = (uint32_t) (usec_sub(q->deadline_usec + USEC_PER_MSEC - 1,
                                                       io_now(call->broker->io)) /
                                              USEC_PER_MSEC);
-        q->reply = rows.size == 0
+        q->reply = rows.size == 0 && native.session == 0
                            ? NULL
                            : kafka_ask(call,
                                        &(struct kafka_ask){
@@ -455,11 +597,14 @@ static int resolve(struct kafka_call *call) {
 
 static int handle_fetch(struct kafka_call *call) {
         struct fetch_request *q = call->body;
+        const struct fetch_session *session = find_session(call);
 
-        if (q->session_epoch > 0)
+        if (q->session_epoch > 0 && !session)
+                return end_session(call);
+        if (q->session_epoch > 0 && q->session_epoch != session->kafka_epoch)
                 return kafka_respond(
                         call,
-                        &(struct fetch_response){ .error = KAFKA_FETCH_SESSION_ID_NOT_FOUND });
+                        &(struct fetch_response){ .error = KAFKA_INVALID_FETCH_SESSION_EPOCH });
 
         q->deadline_usec = io_now(call->broker->io) + (usec_t) MAX(q->wait_ms, 0) * USEC_PER_MSEC;
         return resolve(call);

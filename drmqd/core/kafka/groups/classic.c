@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/ordered-coordinator.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -750,6 +751,19 @@ join(struct kafka_call *call, struct kafka_member *details, kafka_step_t respond
                 }
         }
         if (!g && c->groups.n_nodes >= ORDERED_GROUPS_MAX)
+                return KAFKA_GROUP_MAX_SIZE_REACHED;
+        if (!reserve_allows(call->conn,
+                            RESERVE_CLASSIC_GROUPS,
+                            0,
+                            c->groups.n_nodes,
+                            !g,
+                            ORDERED_GROUPS_MAX) ||
+            (!m && !reserve_allows(call->conn,
+                                   RESERVE_CLASSIC_BYTES,
+                                   0,
+                                   c->n_bytes,
+                                   sizeof(*m) + call->request->charged_bytes,
+                                   CLASSIC_BYTES_MAX)))
                 return KAFKA_GROUP_MAX_SIZE_REACHED;
         g = g ?: group_new(c, q->group);
         if (!g)

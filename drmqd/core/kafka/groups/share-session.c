@@ -5,6 +5,7 @@
 
 #include "base/alloc.h"
 #include "base/text/parse.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/front/dispatch.h"
 #include "drmqd/core/kafka/conn.h"
 #include "drmqd/core/node/hooks.h"
@@ -42,7 +43,7 @@ bool share_recharge(struct share_conn *c, size_t *charged, size_t n_bytes) {
 
         if (n_bytes <= *charged)
                 budget_release(polls, *charged - n_bytes);
-        else if (budget_charge(polls, n_bytes - *charged) < 0)
+        else if (reserve_charge_poll(c->conn->broker, c->conn, n_bytes - *charged) < 0)
                 return false;
         *charged = n_bytes;
         return true;

@@ -5,6 +5,7 @@
 
 #include "base/alloc.h"
 #include "base/text/parse.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/queue-sync.h"
 #include "drmqd/core/groups/settings.h"
 #include "drmqd/core/node/route.h"
@@ -234,6 +235,13 @@ static void store(struct request *r, const Drmq__Proto__GroupAlterRequest *q) {
                              GROUP_CONFIGS_MAX);
                 return;
         }
+        if (!reserve_admit(r,
+                           RESERVE_GROUP_SETTINGS,
+                           0,
+                           s->state->group_configs.n_nodes,
+                           n_new,
+                           GROUP_CONFIGS_MAX))
+                return;
 
         if (broker_logs_call(r->broker, q->call))
                 state_write_call(&w, q->call);

@@ -2,6 +2,7 @@
 /* Stores Kafka's group configs (state/groups/group-config.h). */
 #include "base/alloc.h"
 #include "base/text/parse.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
@@ -55,7 +56,12 @@ static bool change_is_valid(struct request *r,
                              "The cluster has reached the limit of %u group configs",
                              GROUP_CONFIGS_MAX);
         else
-                return true;
+                return reserve_admit(r,
+                                     RESERVE_GROUP_SETTINGS,
+                                     0,
+                                     s->group_configs.n_nodes,
+                                     n_new,
+                                     GROUP_CONFIGS_MAX);
         return false;
 }
 

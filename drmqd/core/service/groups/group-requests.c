@@ -9,6 +9,7 @@
 
 #include "base/alloc.h"
 #include "base/text/parse.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
@@ -230,7 +231,8 @@ static bool has_room_for_groups(struct request *r, const struct shard *s, size_t
         const size_t n = s->state->groups.by_id.n_nodes + s->state->positions.n_nodes;
 
         if (n_new == 0 || n + n_new <= r->broker->positions_max)
-                return true;
+                return reserve_admit(
+                        r, RESERVE_GROUPS, s->number, n, n_new, r->broker->positions_max);
         request_fail(r,
                      DRMQ_ERROR_TOO_MANY,
                      "The node has %zu groups and committed offsets; the limit is %" PRIu64
@@ -273,7 +275,12 @@ static bool join_has_room(struct request *r,
                              r->broker->positions_max);
                 return false;
         }
-        return has_room_for_groups(r, s, n_new);
+        return has_room_for_groups(r, s, n_new) && reserve_admit(r,
+                                                                 RESERVE_MEMBERS,
+                                                                 s->number,
+                                                                 gs->n_members,
+                                                                 n_members,
+                                                                 r->broker->positions_max);
 }
 
 /* Dead letters need a name. Return: whether there is one; the request is answered otherwise. */

@@ -10,16 +10,19 @@
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "drmqd/core/conn/filter.h"
+#include "drmqd/core/groups/ages.h"
 #include "drmqd/core/groups/dead-letter.h"
+#include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/shard/lag.h"
 #include "state/groups/group-keys.h"
-#include "state/groups/jobs-moved.h"
 
 #define ROWS_MAX 4096u
+/* The last page also has the partitions without a committed offset. */
+#define POSITIONS_MAX ((size_t) 2 * ROWS_MAX)
 /* Groups that are looked at for one answer. */
 #define LOOKED_AT_MAX 65536u
 #define LEASES_PER_GROUP_MAX 1024u
@@ -34,13 +37,17 @@ struct group_row {
 };
 
 struct listing {
+        const struct broker *broker;
         const struct shard *shard;
         usec_t now;
+        const Drmq__Proto__GroupsRequest *query;
+        struct ages *ages; /* NULL unless they are wanted */
         struct group_row *rows;
         size_t n_rows, n_rows_allocated;
         Drmq__Proto__GroupMember *members;
         size_t n_members, n_members_allocated;
         Drmq__Proto__GroupPosition *positions;
+        size_t n_positions;
         void **pointers; /* to these */
         Drmq__Proto__GroupLease *leases, **lease_pointers;
         size_t n_leases, n_leases_allocated;
@@ -80,6 +87,7 @@ static int listing_add_member(struct listing *l, const struct member *m) {
 }
 
 static int listing_add_group(struct listing *l, struct group *g) {
+        const struct job_counts counts = shard_job_counts(l->shard, g);
         struct group_row *row;
         uint64_t n_unfinished, first_ready, last_ready;
 
@@ -105,7 +113,7 @@ static int listing_add_group(struct listing *l, struct group *g) {
         if (g->next_offset > g->first_offset)
                 row->status.n_done = offsets_count(&g->done, g->first_offset, g->next_offset - 1);
         n_unfinished = row->status.end_offset - g->first_offset - row->status.n_done;
-        row->status.n_gone = n_unfinished - MIN(n_unfinished, shard_group_lag(l->shard, g));
+        row->status.n_gone = n_unfinished - MIN(n_unfinished, job_counts_sum(&counts));
         row->status.n_leased = g->n_leased;
         row->status.n_waiting = g->n_waiting[WAITING_READY];
         /* Such a group has moved past its whole backlog, which must not look like redeliveries. */
@@ -113,13 +121,20 @@ static int listing_add_group(struct listing *l, struct group *g) {
                 row->status.n_waiting += group_n_due(g);
         else if (group_next_ready(g, g->first_offset, &first_ready, &last_ready))
                 row->status.next_offset = first_ready;
-        row->status.n_delayed = g->n_waiting[WAITING_DELAYED] + group_n_pending(g);
+        row->status.n_delayed = counts.n_delayed + counts.n_retrying;
+        row->status.n_retrying = counts.n_retrying;
+        row->status.n_unstable = counts.n_unstable;
+        if (l->ages && counts.n_ready > 0)
+                row->status.oldest_due_ms = ages_of_group_ms(l->ages, g);
         row->status.n_dying = g->n_waiting[WAITING_DYING];
         if (row->status.n_dying > 0 &&
             dead_letters_mirror(
                     coordinator_dead_letters(l->shard->coordinator), g->name, g->partition->id))
                 row->status.why_dying =
                         (char *) "the dead-letter topic is a mirror until drmqctl mirrors promote";
+        else if (row->status.n_dying > 0 && redrive_is_denied(l->broker, g))
+                row->status.why_dying =
+                        (char *) "the user who set the RedrivePolicy has lost the rights for it; set it again";
         else if (g->lacks_topic && row->status.n_dying > 0)
                 row->status.why_dying =
                         (char *) "the partition limit is reached (limits.partitions)";
@@ -181,9 +196,20 @@ static int listing_add_leases(struct listing *l, struct group *g, uint32_t n_max
         return 0;
 }
 
-static bool group_is_asked_for(const struct group *g, const Drmq__Proto__GroupsRequest *q) {
-        return (!q->group[0] || streq(q->group, g->name)) &&
-               (q->partition_id == 0 || q->partition_id == g->partition->id);
+/* Returns the group with the lowest id from @id on that the request may ask for, or NULL. */
+static struct group *
+next_candidate(const struct groups *gs, const Drmq__Proto__GroupsRequest *q, uint64_t id) {
+        struct map_node *n;
+
+        if (q->group[0] && q->partition_id != 0) {
+                struct group *g = groups_find(gs, q->partition_id, q->group);
+
+                return g && g->id >= id ? g : NULL;
+        }
+        if (q->group[0])
+                return group_next_named(gs, q->group, id);
+        n = map_find_ge(&gs->by_id, &id);
+        return n ? CONTAINER_OF(n, struct group, by_id) : NULL;
 }
 
 /* Return: 0; -ENOMEM. */
@@ -191,18 +217,16 @@ static int listing_gather(struct listing *l,
                           const Drmq__Proto__GroupsRequest *q,
                           Drmq__Proto__GroupsResponse *answer) {
         const struct groups *gs = &l->shard->state->groups;
-        struct map_node *n = map_find_ge(&gs->by_id, &q->from_group_id);
+        struct group *g = next_candidate(gs, q, q->from_group_id);
         int r = 0;
 
         answer->has_leases = q->max_leases > 0;
-        for (size_t i = 0; n; i++, n = map_next(n)) {
-                struct group *g = CONTAINER_OF(n, struct group, by_id);
-
+        for (size_t i = 0; g; i++, g = next_candidate(gs, q, g->id + 1)) {
                 if (i == LOOKED_AT_MAX || listing_is_full(l)) {
                         answer->next_group_id = g->id;
                         return 0;
                 }
-                if (!group_is_asked_for(g, q))
+                if (q->partition_id != 0 && q->partition_id != g->partition->id)
                         continue;
                 r = listing_add(l,
                                 g,
@@ -271,49 +295,100 @@ set_next_position(Drmq__Proto__GroupsResponse *answer, struct conn *c, struct ma
         }
 }
 
+/* Returns the new row, or NULL if the request does not ask for it. */
+static Drmq__Proto__GroupPosition *
+listing_add_position(struct listing *l, const char *group, uint64_t partition_id, uint64_t offset) {
+        const struct partition *p = state_partition(l->shard->state, partition_id);
+        Drmq__Proto__GroupPosition *row = l->positions + l->n_positions;
+        const Drmq__Proto__GroupsRequest *q = l->query;
+
+        if ((q->group[0] && !streq(q->group, group)) ||
+            (q->partition_id != 0 && q->partition_id != partition_id))
+                return NULL;
+        drmq__proto__group_position__init(row);
+        row->group = (char *) group;
+        row->partition_id = partition_id;
+        row->offset = offset;
+        row->end_offset = p ? p->next_offset : offset;
+        if (row->end_offset > offset)
+                row->n_gone = row->end_offset - offset - shard_offset_lag(l->shard, p, offset);
+        if (l->ages && row->end_offset > offset + row->n_gone)
+                row->oldest_due_ms = ages_of_offset_ms(l->ages, group, p, offset);
+        l->pointers[l->n_positions++] = row;
+        return row;
+}
+
+static void listing_add_uncommitted(const char *group, const struct partition *p, void *userdata) {
+        struct listing *l = userdata;
+        Drmq__Proto__GroupPosition *row =
+                l->n_positions < POSITIONS_MAX
+                        ? listing_add_position(l, group, p->id, p->first_offset)
+                        : NULL;
+
+        if (row)
+                row->is_uncommitted = true;
+}
+
 /* The positions that groups have committed in single mode. Return: 0; -ENOMEM. */
 static int listing_gather_positions(struct listing *l,
-                                    struct conn *c,
-                                    const Drmq__Proto__GroupsRequest *q,
+                                    struct request *r,
                                     Drmq__Proto__GroupsResponse *answer) {
-        const struct state *s = l->shard->state;
-        struct map_node *n = state_position_from(s, q->from_partition_id, q->from_group);
-        Drmq__Proto__GroupPosition *rows;
+        struct map_node *n = state_position_from(
+                l->shard->state, l->query->from_partition_id, l->query->from_group);
 
-        l->positions = new (Drmq__Proto__GroupPosition, ROWS_MAX);
-        l->pointers = new (void *, ROWS_MAX);
+        l->positions = new (Drmq__Proto__GroupPosition, POSITIONS_MAX);
+        l->pointers = new (void *, POSITIONS_MAX);
         if (!l->positions || !l->pointers)
                 return -ENOMEM;
-        rows = l->positions;
-        answer->position = (Drmq__Proto__GroupPosition **) l->pointers;
-        for (size_t i = 0; n; i++, n = map_next(n)) {
+        for (size_t i = 0; n && i < LOOKED_AT_MAX && l->n_positions < ROWS_MAX;
+             i++, n = map_next(n)) {
                 const struct position *p = CONTAINER_OF(n, struct position, by_key);
-                const struct partition *partition = state_partition(s, p->partition_id);
 
-                if (i == LOOKED_AT_MAX || answer->n_position == ROWS_MAX) {
-                        set_next_position(answer, c, n);
-                        return 0;
-                }
-                if ((q->group[0] && !streq(q->group, p->group)) ||
-                    (q->partition_id != 0 && q->partition_id != p->partition_id))
-                        continue;
-                drmq__proto__group_position__init(rows);
-                rows->group = p->group;
-                rows->partition_id = p->partition_id;
-                rows->offset = p->offset;
-                rows->end_offset = partition ? partition->next_offset : p->offset;
-                if (rows->end_offset > p->offset)
-                        rows->n_gone = rows->end_offset - p->offset -
-                                       shard_offset_lag(l->shard, partition, p->offset);
-                l->pointers[answer->n_position++] = rows++;
+                (void) listing_add_position(l, p->group, p->partition_id, p->offset);
         }
+        if (n)
+                set_next_position(answer, r->conn, n);
+        if (l->ages && answer->next_partition_id == 0)
+                each_uncommitted(r->broker, l->shard, listing_add_uncommitted, l);
+        answer->position = (Drmq__Proto__GroupPosition **) l->pointers;
+        answer->n_position = l->n_positions;
         return 0;
 }
 
-void handle_groups(struct request *r) {
+struct deferred_listing {
+        struct ages_waiter waiter;
+        struct request *request;
+};
+
+static void list_groups(struct request *r, bool may_wait);
+
+static void on_ages(struct ages_waiter *w, int error) {
+        _cleanup_(mem_freep) struct deferred_listing *d =
+                CONTAINER_OF(w, struct deferred_listing, waiter);
+
+        if (error < 0)
+                request_fail(d->request, DRMQ_ERROR_NOT_LEADER, "The shard has left this node");
+        else
+                list_groups(d->request, /* may_wait= */ false);
+}
+
+/* Returns true if the listing will be made again, when its ages have been read. */
+static bool await_ages(struct request *r, struct ages *ages) {
+        struct deferred_listing *d =
+                ages && ages_are_pending(ages) ? new (struct deferred_listing, 1) : NULL;
+
+        if (!d)
+                return false;
+        *d = (struct deferred_listing){ .waiter.on_done = on_ages, .request = r };
+        ages_wait(ages, &d->waiter);
+        return true;
+}
+
+static void list_groups(struct request *r, bool may_wait) {
         _cleanup_(message_freep) Drmq__Proto__GroupsRequest *q = NULL;
         Drmq__Proto__GroupsResponse answer = DRMQ__PROTO__GROUPS_RESPONSE__INIT;
-        _cleanup_(listing_done) struct listing l = { .now = io_now(r->broker->io) };
+        _cleanup_(listing_done) struct listing l = { .broker = r->broker,
+                                                     .now = io_now(r->broker->io) };
         enum drmq_error error = DRMQ_ERROR_NOT_LEADER;
 
         if (!request_unpack(r, &drmq__proto__groups_request__descriptor, (void **) &q))
@@ -331,14 +406,21 @@ void handle_groups(struct request *r) {
                 return;
         }
         /* Who was stopped for a while may lead no more. */
-        if (request_await(r, AWAITED_SHARDS, &q->shard, 1, handle_groups))
+        if (may_wait && request_await(r, AWAITED_SHARDS, &q->shard, 1, handle_groups))
                 return;
 
-        if (q->positions ? listing_gather_positions(&l, r->conn, q, &answer) < 0
+        l.query = q;
+        l.ages = q->ages && l.shard->coordinator ? coordinator_ages(l.shard->coordinator) : NULL;
+        answer.has_ages = q->ages;
+        if (q->positions ? listing_gather_positions(&l, r, &answer) < 0
                          : listing_gather(&l, q, &answer) < 0 || listing_point(&l, &answer) < 0)
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
-        else
+        else if (!may_wait || !await_ages(r, l.ages))
                 request_answer(r, &answer, NULL, 0, NULL, 0);
+}
+
+void handle_groups(struct request *r) {
+        list_groups(r, /* may_wait= */ true);
 }
 
 /* ---- Change ---- */
@@ -526,32 +608,11 @@ void handle_group_change(struct request *r) {
 
 static void
 explain_lease(const struct lease *l, usec_t now, Drmq__Proto__GroupWhyResponse *answer) {
-        answer->state = (char *) "leased";
         answer->delivery = l->delivery;
         answer->n_failures = l->n_failures;
         answer->member = l->member->id;
         answer->member_name = l->member->name;
         answer->left_usec = usec_sub(l->deadline_usec, now);
-}
-
-static void
-explain_waiting(const struct waiting *w, int64_t now_ms, Drmq__Proto__GroupWhyResponse *answer) {
-        answer->delivery = w->n_deliveries;
-        answer->n_failures = w->n_failures;
-        switch (w->state) {
-        case WAITING_DYING:
-                answer->state = (char *) "dying";
-                break;
-        case WAITING_DELAYED:
-                answer->state = (char *) (w->n_failures > 0 ? "backing-off" : "delayed");
-                answer->left_usec =
-                        w->due_ms > now_ms ? (uint64_t) (w->due_ms - now_ms) * USEC_PER_MSEC : 0;
-                break;
-        case WAITING_READY:
-        default:
-                answer->state = (char *) "waiting";
-                break;
-        }
 }
 
 static void explain(struct shard *s,
@@ -561,48 +622,21 @@ static void explain(struct shard *s,
                     Drmq__Proto__GroupWhyResponse *answer) {
         const struct lease *l = group_lease(g, offset);
         const struct waiting *w = group_waiting(g, offset);
-        uint64_t first, last;
+        const int64_t timer_ms = shard_timer_ms(s);
+        int64_t due_ms = 0;
 
-        answer->last_offset = offset;
-        if (offset >= g->partition->next_offset)
-                answer->state = (char *) "not-there";
-        else if (offset < g->partition->first_offset) {
-                answer->state = (char *) "gone";
-                answer->last_offset = g->partition->first_offset - 1;
-        } else if (job_has_mark(g, MARK_MOVED, offset) && job_state(g, offset) == JOBS_NONE)
-                answer->state = (char *) "moved";
-        else if (job_is_cancelled(g, offset))
-                answer->state = (char *) "cancelled";
-        else if (offset >= g->next_offset) {
-                answer->state = (char *) "new";
-                answer->last_offset = g->partition->next_offset - 1;
-        } else if (offset < g->first_offset || offsets_has(&g->done, offset)) {
-                answer->state = (char *) "done";
-                answer->last_offset =
-                        MAX(offsets_next_gap(&g->done, MAX(offset, g->first_offset)), offset + 1) -
-                        1;
-        } else if (l) {
+        answer->state = (char *) job_why(g, offset, shard_expiry_ms(s), &answer->last_offset);
+        if (l && streq(answer->state, "leased"))
                 explain_lease(l, now, answer);
-                answer->last_offset = MIN(l->last, offsets_next(&g->done, offset) - 1);
-        } else if (w) {
-                explain_waiting(w, shard_timer_ms(s), answer);
-                answer->last_offset = MIN(w->last, offsets_next(&g->done, offset) - 1);
-        } else if (group_moves_ahead(g) && group_next_ready(g, offset, &first, &last) &&
-                   first == offset) {
-                answer->state = (char *) "new";
-                answer->last_offset = last;
-        } else {
-                struct waiting indexed = { .due_ms = delays_due_ms(
-                                                   &g->groups->delays, g->partition->id, offset) };
-
-                indexed.state = indexed.due_ms > 0 ? WAITING_DELAYED : WAITING_READY;
-                explain_waiting(&indexed, shard_timer_ms(s), answer);
-                if (indexed.due_ms == 0 && !g->keys)
-                        (void) group_next_ready(g, offset, &first, &answer->last_offset);
+        else if (w && !offsets_has(&g->done, offset)) {
+                answer->delivery = w->n_deliveries;
+                answer->n_failures = w->n_failures;
         }
-        if (offset < OFFSET_MAX)
-                answer->last_offset =
-                        MIN(answer->last_offset, jobs_next_skipped(g, offset + 1) - 1);
+        if (streq(answer->state, "delayed") || streq(answer->state, "backing-off"))
+                due_ms =
+                        w ? w->due_ms : delays_due_ms(&g->groups->delays, g->partition->id, offset);
+        if (due_ms > timer_ms)
+                answer->left_usec = (uint64_t) (due_ms - timer_ms) * USEC_PER_MSEC;
 }
 
 static const char *const throttle_names[] = {
@@ -613,7 +647,8 @@ static const char *const throttle_names[] = {
 
 static void explain_order(struct group *g, uint64_t offset, Drmq__Proto__GroupWhyResponse *answer) {
         answer->priority = priority_of(g->partition, offset);
-        answer->is_blocked = group_keys_find_blocker(g, offset, &answer->blocking_offset);
+        answer->is_blocked = !streq(answer->state, "expired") &&
+                             group_keys_find_blocker(g, offset, &answer->blocking_offset);
         answer->is_blocked_by_backlog =
                 answer->is_blocked && offsets_has(group_keys_unread(g, answer->priority), offset);
         if (streq(answer->state, "new") || streq(answer->state, "waiting"))

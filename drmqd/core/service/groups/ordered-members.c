@@ -5,6 +5,7 @@
 
 #include "base/alloc.h"
 #include "base/text/parse.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/ordered-coordinator.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/groups/ordered.h"
@@ -264,7 +265,30 @@ static bool join_check(struct request *r, const Drmq__Proto__OrderedMemberReques
         if (limit)
                 request_fail(
                         r, DRMQ_ERROR_TOO_MANY, "The join would exceed the limit of %s", limit);
-        return !limit;
+
+        const struct ordered_group *group = ordered_group(&s->ordered, q->group);
+        const struct ordered_member *member = ordered_member(group, q->member);
+        const size_t n_kept = member ? MIN((size_t) member->n_topics, q->n_topic) : 0;
+
+        return !limit &&
+               reserve_admit(r,
+                             RESERVE_ORDERED_GROUPS,
+                             0,
+                             s->ordered.by_name.n_nodes,
+                             !group,
+                             ORDERED_GROUPS_MAX) &&
+               reserve_admit(r,
+                             RESERVE_SUBSCRIPTIONS,
+                             0,
+                             s->ordered.n_subscriptions,
+                             q->n_topic - n_kept,
+                             ORDERED_SUBSCRIPTIONS_MAX) &&
+               reserve_admit(r,
+                             RESERVE_ASSIGNMENTS,
+                             0,
+                             s->ordered.n_partitions,
+                             n_new,
+                             r->broker->positions_max);
 }
 
 static bool releases_any(const struct ordered_member *m, uint64_t generation) {

@@ -5,6 +5,7 @@
 
 #include "base/alloc.h"
 #include "base/text/parse.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/groups/group-starts.h"
@@ -194,6 +195,13 @@ static bool commit_add_metadata(struct request *r,
                              "Offset metadata is limited to 4096 bytes, and to 16 MiB in a shard");
                 return false;
         }
+        if (size > old && !reserve_admit(r,
+                                         RESERVE_OFFSET_METADATA,
+                                         part->shard->number,
+                                         s->position_metadata_bytes,
+                                         part->metadata_bytes,
+                                         POSITION_METADATA_TOTAL_MAX))
+                return false;
         position_metadata_write(w, group, p->partition_id, p->metadata);
         return true;
 }
@@ -323,6 +331,13 @@ commit_check(struct request *r, const Drmq__Proto__PositionCommitRequest *q, str
                                      r->broker->positions_max);
                         return false;
                 }
+                if (!reserve_admit(r,
+                                   RESERVE_POSITIONS,
+                                   s->number,
+                                   n_stored,
+                                   part->n_new,
+                                   r->broker->positions_max))
+                        return false;
         }
         if (!is_known)
                 request_fail(r,

@@ -5,9 +5,11 @@
 
 #include "base/alloc.h"
 #include "batch/envelope.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/result-index.h"
 #include "state/groups/dead-letter.h"
 
 /* Items that are at most this far apart share a read. */
@@ -29,11 +31,13 @@ struct job_call *job_call_free(struct job_call *call) {
         cold_waiter_cancel(&call->cold);
         log_read_free(call->read);
         message_free(call->message);
+        mem_free(call->extra);
         return mem_free(call);
 }
 
 /* A call that waits for the log ends when its shard is freed. */
 void job_calls_free(struct broker *b) {
+        b->result_index = result_index_free(b->result_index);
         LIST_FOREACH(&b->job_calls, call, struct job_call, link)
                 if (call->read) {
                         io_cancel(b->io, &call->job);
@@ -265,12 +269,12 @@ void job_call_read(struct job_call *call) {
 
 /* ---- Beginning ---- */
 
-static bool has_room(struct broker *b) {
+static bool has_room(struct broker *b, struct conn *c) {
         unsigned n = 0;
 
         LIST_FOREACH(&b->job_calls, call, struct job_call, link)
                 n++;
-        return n < JOB_CALLS_MAX;
+        return n < JOB_CALLS_MAX && reserve_allows(c, RESERVE_JOB_CALLS, 0, n, 1, JOB_CALLS_MAX);
 }
 
 struct job_call *job_call_new(struct request *r,
@@ -294,7 +298,7 @@ struct job_call *job_call_new(struct request *r,
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request about jobs is malformed");
                 return NULL;
         }
-        if (!has_room(r->broker)) {
+        if (!has_room(r->broker, r->conn)) {
                 request_fail(r, DRMQ_ERROR_BUSY, "Too many requests about jobs are in progress");
                 return NULL;
         }

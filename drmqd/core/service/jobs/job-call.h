@@ -46,6 +46,7 @@ struct job_call {
         struct list link; /* broker.job_calls */
         struct request *request;
         void *message;
+        void *extra; /* for the handler; mem_free() */
         uint64_t partition_id;
         uint32_t partition; /* its number */
         /* For a dead-letter topic, the group and the topic that the letters come from. The group is empty if

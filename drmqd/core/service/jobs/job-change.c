@@ -10,6 +10,7 @@
 #include "base/alloc.h"
 #include "batch/envelope.h"
 #include "drmqd/core/conn/filter.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/letter.h"
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/core.h"
@@ -205,10 +206,37 @@ static bool is_too_late(const struct job_call *call, const struct job_item *item
         return has_readers;
 }
 
+/* Whether the caller may add a mark after the @n_earlier ones of this request. */
+static bool may_mark(const struct job_call *call, size_t n_earlier) {
+        return reserve_allows(call->request->conn,
+                              RESERVE_JOB_MARKS,
+                              call->shard->number,
+                              call->shard->state->groups.jobs.n_marks + n_earlier,
+                              1,
+                              JOB_MARKS_MAX);
+}
+
+/* Adds the marks that the change needs to *@n_marks. Returns false if they exceed the caller's share. */
+static bool reserve_marks(const struct job_call *call, uint64_t offset, size_t *n_marks) {
+        struct state *s = call->shard->state;
+        const struct partition *p = state_partition(s, call->partition_id);
+        struct offsets *cancelled = jobs_cancelled(&s->groups.jobs, call->partition_id);
+
+        if (action_of(call) == DRMQ__PROTO__JOB_ACTION__JOB_DELETE ||
+            (cancelled && offsets_has(cancelled, offset)))
+                return true;
+        if (action_of(call) == DRMQ__PROTO__JOB_ACTION__JOB_CANCEL)
+                for (struct group *g = groups_first_of(&s->groups, p); g; g = group_next_of(g))
+                        if ((job_state(g, offset) == JOBS_NONE || group_lease(g, offset)) &&
+                            !may_mark(call, (*n_marks)++))
+                                return false;
+        return may_mark(call, (*n_marks)++);
+}
+
 static void write_operations(struct job_call *call) {
         struct coordinator *c = call->shard->coordinator;
         struct group *g = NULL;
-        size_t n = 0;
+        size_t n = 0, n_marks = 0;
 
         if (action_of(call) == DRMQ__PROTO__JOB_ACTION__JOB_RUN) {
                 g = job_call_group(
@@ -235,6 +263,10 @@ static void write_operations(struct job_call *call) {
                 if (g && item->presence == JOB_PRESENT && item->not_before_ms == 0 &&
                     job_state(g, item->offset) == JOBS_READY) {
                         item->outcome = "due";
+                        continue;
+                }
+                if (!reserve_marks(call, item->offset, &n_marks)) {
+                        item->outcome = "limit";
                         continue;
                 }
                 if (n++ == 0)
@@ -353,8 +385,9 @@ static int check_letters(struct job_call *call) {
                         item->outcome = "unreadable";
                 else if (source_of(call, item) == 0)
                         item->outcome = "no-partition";
-                else if (call->shard->state->groups.jobs.n_marks + (unsigned) n >= JOB_MARKS_MAX &&
-                         has_original(call, item))
+                else if (has_original(call, item) &&
+                         (call->shard->state->groups.jobs.n_marks + (unsigned) n >= JOB_MARKS_MAX ||
+                          !may_mark(call, (size_t) n)))
                         item->outcome = "limit";
                 else if (
                         reject_mirrored(call->request, source_of(call, item)) ||

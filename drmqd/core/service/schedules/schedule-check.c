@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/service/schedules/schedule-check.h"
 
-#include "drmqd/core/conn/auth.h"
+#include "drmqd/core/conn/owner.h"
+#include "drmqd/core/conn/quota.h"
 #include "drmqd/core/groups/delay-limits.h"
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
@@ -35,6 +36,7 @@ static const struct {
         [SCHEDULE_NO_MEMORY] = { DRMQ_ERROR_NO_MEMORY, "the leader is out of memory" },
         [SCHEDULE_MIRRORED] = { DRMQ_ERROR_MIRRORED,
                                 "the topic is a mirror until drmqctl mirrors promote" },
+        [SCHEDULE_OVER_QUOTA] = { DRMQ_ERROR_BUSY, "the user's produce quota is used up" },
 };
 
 const char *schedule_problem_text(enum schedule_problem p) {
@@ -48,10 +50,7 @@ enum drmq_error schedule_problem_error(enum schedule_problem p) {
 /* ---- Owners ---- */
 
 void schedule_set_owner(struct schedule *x, const struct principal *p) {
-        x->owner_kind = p->kind == PRINCIPAL_USER    ? SCHEDULE_OWNER_USER
-                        : p->kind == PRINCIPAL_OWNER ? SCHEDULE_OWNER_ROOT
-                        : p->kind == PRINCIPAL_LOCAL ? SCHEDULE_OWNER_LOCAL
-                                                     : SCHEDULE_OWNER_ANONYMOUS;
+        x->owner_kind = owner_of(p).kind;
         x->owner = (char *) p->name;
         x->owner_id = p->kind == PRINCIPAL_USER ? p->user_id : 0;
 }
@@ -67,32 +66,46 @@ bool schedule_is_owned_by(const struct schedule *x, const struct principal *p) {
                (x->owner_kind == theirs.owner_kind && x->owner_id == theirs.owner_id);
 }
 
-/* Follows conn_grants(). */
+const struct access_user *schedule_user(const struct broker *b, const struct schedule *x) {
+        return owner_user(b, (struct owner){ x->owner_kind, x->owner });
+}
+
 bool schedule_owner_may_write(const struct broker *b, const struct schedule *x) {
-        const bool is_anonymous = x->owner_kind == SCHEDULE_OWNER_ANONYMOUS;
-        const struct access_user *u =
-                is_anonymous ? NULL : access_find_user(auth_state(b), x->owner);
-        struct grants g = { .is_admitted = true, .role_rights = RIGHT_WRITE };
-        const struct topic_partition *tp;
+        const struct topic_partition *tp =
+                state_topic_partition(broker_metadata_state(b), x->partition_id);
+        const struct access_user *u = schedule_user(b, x);
 
-        if (x->owner_kind == SCHEDULE_OWNER_ROOT)
-                return true;
-        if (u) {
-                if ((x->owner_kind == SCHEDULE_OWNER_USER && u->id != x->owner_id) ||
-                    auth_review(b) == REVIEW_USERS)
-                        return false;
-                g = user_grants(u);
-        } else if (is_anonymous ? auth_anonymous(b) == ANONYMOUS_NONE
-                                : x->owner_kind != SCHEDULE_OWNER_LOCAL)
+        if (u && x->owner_kind == SCHEDULE_OWNER_USER && u->id != x->owner_id)
                 return false;
-        else if (auth_anonymous(b) == ANONYMOUS_ADMIN)
-                return true;
+        return owner_may(
+                b, (struct owner){ x->owner_kind, x->owner }, RIGHT_WRITE, tp->topic->name);
+}
 
-        grants_add_acls(&g,
-                        &auth_state(b)->acls,
-                        (struct acl_client){ .user = is_anonymous ? "ANONYMOUS" : x->owner });
-        tp = state_topic_partition(broker_metadata_state(b), x->partition_id);
-        return grants_rights(&g, RESOURCE_TOPIC, tp->topic->name) & RIGHT_WRITE;
+size_t schedule_cost(const struct schedule *x) {
+        return OVERHEAD_BYTES + strlen(x->name) + x->message_bytes;
+}
+
+/* Schedules that are proposed but not yet applied count as the owner's. */
+bool schedule_fits_share(const struct broker *b,
+                         const struct schedule *old,
+                         const struct schedule *x) {
+        const struct schedules *all = &broker_metadata_state(b)->schedules;
+        size_t n = 2 * (b->n_proposed_schedules + 1),
+               n_bytes = 2 * (b->proposed_schedule_bytes + x->message_bytes);
+
+        if (old && x->message_bytes <= old->message_bytes)
+                return true;
+        if (n + 2 * all->by_id.n_nodes <= SCHEDULES_MAX &&
+            n_bytes + 2 * all->message_bytes <= SCHEDULES_BYTES_MAX)
+                return true;
+        /* The owner's schedules count twice: as used, and as the room that must remain. */
+        LIST_FOREACH(&all->by_change, y, struct schedule, by_change) {
+                const size_t weight = y == old ? 0 : streq(y->owner, x->owner) ? 2 : 1;
+
+                n += weight;
+                n_bytes += weight * y->message_bytes;
+        }
+        return (old || n <= SCHEDULES_MAX) && n_bytes <= SCHEDULES_BYTES_MAX;
 }
 
 /* ---- Checks ---- */
@@ -130,6 +143,7 @@ enum schedule_problem schedule_check(struct broker *b,
                                      const struct schedule_status *status,
                                      int64_t now_ms,
                                      struct schedule_timing *ret) {
+        enum schedule_problem problem;
         int r;
 
         if (!schedule_owner_may_write(b, x))
@@ -139,5 +153,9 @@ enum schedule_problem schedule_check(struct broker *b,
                 return r == -ENOMEM ? SCHEDULE_NO_MEMORY : SCHEDULE_NO_ZONE;
         if (!schedule_is_outdated(status, now_ms) && schedule_awaits_clock(ret, status, now_ms))
                 return SCHEDULE_CLOCK_BACK;
-        return schedule_check_append(b, s, x);
+        problem = schedule_check_append(b, s, x);
+        if (problem == SCHEDULE_OK && status->next_ms <= now_ms &&
+            !quota_allows_write(b, schedule_user(b, x)))
+                return SCHEDULE_OVER_QUOTA;
+        return problem;
 }

@@ -20,6 +20,7 @@ enum schedule_problem {
         SCHEDULE_CLOCK_BACK,
         SCHEDULE_NO_MEMORY,
         SCHEDULE_MIRRORED,
+        SCHEDULE_OVER_QUOTA,
         _SCHEDULE_PROBLEM_MAX,
 };
 
@@ -30,13 +31,22 @@ enum drmq_error schedule_problem_error(enum schedule_problem p);
 void schedule_set_owner(struct schedule *x, const struct principal *p);
 bool schedule_is_owned_by(const struct schedule *x, const struct principal *p);
 bool schedule_owner_may_write(const struct broker *b, const struct schedule *x);
+/* Returns the user whose quota applies, or NULL. */
+const struct access_user *schedule_user(const struct broker *b, const struct schedule *x);
+/* What one message counts for in a quota. */
+size_t schedule_cost(const struct schedule *x);
+/* Whether the owner of @x would hold no more of the cluster's limits than remains free. @x takes the place of @old,
+ * unless that is NULL. */
+bool schedule_fits_share(const struct broker *b,
+                         const struct schedule *old,
+                         const struct schedule *x);
 
 /* Checks the message against the settings of its topic. */
 enum schedule_problem schedule_check_message(const struct broker *b, const struct schedule *x);
 /* Also checks that its shard @s accepts messages. */
 enum schedule_problem
 schedule_check_append(const struct broker *b, struct shard *s, const struct schedule *x);
-/* Also checks the owner, the zone and the clock. @ret is valid if the result is SCHEDULE_OK. */
+/* Also checks the owner's rights and quota, the zone and the clock. @ret is valid if the result is SCHEDULE_OK. */
 enum schedule_problem schedule_check(struct broker *b,
                                      struct shard *s,
                                      const struct schedule *x,

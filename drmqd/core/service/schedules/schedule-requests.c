@@ -4,6 +4,7 @@
 
 #include "base/alloc.h"
 #include "base/text/parse.h"
+#include "base/text/text.h"
 #include "batch/partitioner.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/schedules/scheduler.h"
@@ -13,6 +14,7 @@
 static_assert(FEATURE_LEVEL_SCHEDULES == FEATURE_LEVEL_SHARE_GROUPS,
               "share_groups_are_known() checks it");
 
+#define ACTION(name) DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_##name
 #define PAGE_ROWS 1000u
 #define PAGE_BYTES ((size_t) 256 << 10)
 
@@ -202,66 +204,55 @@ void handle_schedules(struct request *r) {
 struct change {
         struct waiter waiter;
         struct request *request;
-        Drmq__Proto__ScheduleChangeRequest *q; /* message_free() */
-        size_t message_bytes;
+        uint64_t call, id;
+        size_t message_bytes; /* 0: it has no definition */
 };
 
-static bool is_add(const Drmq__Proto__ScheduleChangeRequest *q) {
-        return q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_ADD;
+static bool has_definition(const Drmq__Proto__ScheduleChangeRequest *q) {
+        return q->action == ACTION(ADD) || q->action == ACTION(DECLARE) ||
+               q->action == ACTION(ALTER);
 }
 
-/* Responds with what the applied state says about the change. */
-static void
-respond(struct request *r, const Drmq__Proto__ScheduleChangeRequest *q, size_t message_bytes) {
-        Drmq__Proto__ScheduleChangeResponse a = DRMQ__PROTO__SCHEDULE_CHANGE_RESPONSE__INIT;
-        const struct state *metadata = broker_metadata_state(r->broker);
-        const struct schedule *x = schedule_find(metadata, q->schedule->name);
+enum change_result { CHANGE_DONE, CHANGE_NEEDLESS, CHANGE_GONE, CHANGE_TAKEN };
 
-        if (state_has_done(metadata, q->call) || (x && x->id == q->call))
-                a.next_ms = x && x->first_ms < SCHEDULE_NEVER_MS ? x->first_ms : 0;
-        else if (!is_add(q))
-                a.is_gone = true;
-        else if (x)
-                a.is_taken = true;
-        else if (schedules_have_room(metadata, message_bytes)) {
-                request_fail(r,
-                             DRMQ_ERROR_UNKNOWN_TOPIC,
-                             "Topic %s does not exist. Create it with: drmqctl topics create %s",
-                             q->schedule->topic,
-                             q->schedule->topic);
-                return;
-        } else {
-                request_fail(r,
-                             DRMQ_ERROR_TOO_MANY,
-                             "The cluster has reached its limit of %u schedules, or of %zu MiB for "
-                             "their messages",
-                             SCHEDULES_MAX,
-                             SCHEDULES_BYTES_MAX >> 20);
-                return;
-        }
+/* @x is the schedule that the request has changed, or NULL. */
+static void
+respond(struct request *r, enum change_result result, const struct schedule *x, uint64_t call) {
+        Drmq__Proto__ScheduleChangeResponse a = DRMQ__PROTO__SCHEDULE_CHANGE_RESPONSE__INIT;
+
+        a.is_unchanged = result == CHANGE_NEEDLESS;
+        a.is_gone = result == CHANGE_GONE;
+        a.is_taken = result == CHANGE_TAKEN;
+        a.is_added = x && x->id == call && x->epoch == 1;
+        a.next_ms = x && x->first_ms < SCHEDULE_NEVER_MS ? x->first_ms : 0;
         request_answer(r, &a, NULL, 0, NULL, 0);
 }
 
 static void on_applied(struct waiter *w, int error) {
         _cleanup_(mem_freep) struct change *c = CONTAINER_OF(w, struct change, waiter);
         const enum drmq_error code = drmq_error_from_errno(error);
+        struct broker *b = c->request->broker;
 
+        b->n_proposed_schedules -= c->message_bytes > 0;
+        b->proposed_schedule_bytes -= c->message_bytes;
         if (error < 0)
                 request_fail_of(c->request,
                                 SHARD_METADATA,
                                 code,
                                 "The change was not committed: %s",
                                 drmq_error_text(code));
-        else
-                respond(c->request, c->q, c->message_bytes);
-        message_free(c->q);
+        else if (state_has_done(broker_metadata_state(b), c->call))
+                respond(c->request,
+                        CHANGE_DONE,
+                        schedule_find_id(broker_metadata_state(b), c->id),
+                        c->call);
+        else /* The client repeats the request, which is then validated against the new state. */
+                request_fail(c->request, DRMQ_ERROR_BUSY, "Another change of schedules came first");
 }
 
-/* Takes *@q. */
-static void propose(struct request *r,
-                    Drmq__Proto__ScheduleChangeRequest **q,
-                    struct byte_writer *w,
-                    size_t message_bytes) {
+/* @x is the definition in @w, or NULL. */
+static void
+propose(struct request *r, uint64_t call, struct byte_writer *w, const struct schedule *x) {
         _cleanup_(proposal_freep) struct proposal *p = proposal_new(ENTRY_ADMIN, 0);
         _cleanup_(mem_freep) struct change *c = new0(struct change, 1);
         struct shard *s = broker_metadata(r->broker);
@@ -270,7 +261,13 @@ static void propose(struct request *r,
                 fail_no_memory(r);
                 return;
         }
-        *c = (struct change){ .request = r, .q = TAKE_PTR(*q), .message_bytes = message_bytes };
+        *c = (struct change){ .request = r, .call = call };
+        if (x) {
+                c->id = x->id;
+                c->message_bytes = x->message_bytes;
+                r->broker->n_proposed_schedules++;
+                r->broker->proposed_schedule_bytes += x->message_bytes;
+        }
         shard_propose(s, TAKE_PTR(p), shard_append_time_ms(s), &TAKE_PTR(c)->waiter, on_applied);
 }
 
@@ -353,19 +350,44 @@ find_first(struct request *r, const struct schedule *x, int64_t now_ms, int64_t 
         return k >= 0;
 }
 
-static bool find_partition(struct request *r,
-                           const struct topic *t,
-                           const Drmq__Proto__Schedule *m,
-                           bool is_copy,
-                           struct schedule *x) {
-        const uint32_t number =
-                m->has_partition ? m->partition
-                                 : partitioner_pick(PARTITIONER_MURMUR2,
-                                                    m->has_key ? (void *) m->key.data : m->name,
-                                                    m->has_key ? m->key.len : strlen(m->name),
-                                                    t->n_partitions);
-        enum schedule_problem problem;
+static bool has_key_of(const struct schedule *x, const Drmq__Proto__Schedule *m) {
+        struct schedule_message old;
 
+        (void) schedule_message_decode(x->message, x->message_bytes, &old);
+        if (!old.key || !m->has_key)
+                return !old.key && !m->has_key;
+        return old.key_size == m->key.len &&
+               (old.key_size == 0 || memcmp(old.key, m->key.data, old.key_size) == 0);
+}
+
+/* A schedule that keeps its topic and its key stays in its partition, even if the topic has grown. */
+static bool find_partition(struct request *r,
+                           const Drmq__Proto__Schedule *m,
+                           const struct schedule *old,
+                           struct schedule *x) {
+        const struct state *metadata = broker_metadata_state(r->broker);
+        const struct topic_partition *tp =
+                old ? state_topic_partition(metadata, old->partition_id) : NULL;
+        const struct topic *t = state_topic(metadata, m->topic);
+        uint32_t number;
+
+        if (!t) {
+                request_fail(r,
+                             DRMQ_ERROR_UNKNOWN_TOPIC,
+                             "Topic %s does not exist. Create it with: drmqctl topics create %s",
+                             m->topic,
+                             m->topic);
+                return false;
+        }
+        if (m->has_partition)
+                number = m->partition;
+        else if (tp && tp->topic == t && has_key_of(old, m))
+                number = tp->number;
+        else
+                number = partitioner_pick(PARTITIONER_MURMUR2,
+                                          m->has_key ? (void *) m->key.data : m->name,
+                                          m->has_key ? m->key.len : strlen(m->name),
+                                          t->n_partitions);
         if (number >= t->n_partitions) {
                 request_fail(r,
                              DRMQ_ERROR_UNKNOWN_PARTITION,
@@ -375,7 +397,12 @@ static bool find_partition(struct request *r,
                 return false;
         }
         x->partition_id = t->partitions[number]->id;
-        problem = is_copy ? SCHEDULE_OK : schedule_check_message(r->broker, x);
+        return true;
+}
+
+static bool check_message(struct request *r, const struct schedule *x) {
+        const enum schedule_problem problem = schedule_check_message(r->broker, x);
+
         if (problem != SCHEDULE_OK)
                 request_fail(r,
                              schedule_problem_error(problem),
@@ -389,16 +416,21 @@ static int64_t now_ms_of(const struct request *r) {
                    CALENDAR_SECONDS_MAX * 1000);
 }
 
+static bool is_admin(const struct request *r) {
+        return conn_grants(r->conn).role == ROLE_ADMIN;
+}
+
 /* Only an administrator may add a schedule in the name of another user. */
-static void keep_owner(const struct request *r, char *name, struct schedule *x) {
+static bool keep_owner(const struct request *r, char *name, struct schedule *x) {
         const struct access_user *u =
                 access_find_user(&broker_metadata_state(r->broker)->access, name);
 
-        if (!u || conn_grants(r->conn).role != ROLE_ADMIN)
-                return;
+        if (!u || !is_admin(r))
+                return false;
         x->owner_kind = SCHEDULE_OWNER_USER;
         x->owner = name;
         x->owner_id = u->id;
+        return true;
 }
 
 /* Fails the request of a mirror whose topic has been promoted or stopped. */
@@ -412,23 +444,144 @@ static bool is_fenced(struct request *r, const Drmq__Proto__ScheduleChangeReques
         return true;
 }
 
-static void add(struct request *r, Drmq__Proto__ScheduleChangeRequest **q) {
-        _cleanup_(byte_writer_done) struct byte_writer message = {}, w = {};
+static const char *topic_of(const struct request *r, const struct schedule *x) {
+        return state_topic_partition(broker_metadata_state(r->broker), x->partition_id)
+                ->topic->name;
+}
+
+static bool owns_or_may(const struct request *r, const struct schedule *x, unsigned right) {
+        return schedule_is_owned_by(x, &r->conn->principal) ||
+               conn_may(r->conn, right, RESOURCE_TOPIC, topic_of(r, x));
+}
+
+static bool check_caller(struct request *r, const struct schedule *x) {
+        if (owns_or_may(r, x, RIGHT_MANAGE))
+                return true;
+        request_fail(r,
+                     DRMQ_ERROR_NOT_PERMITTED,
+                     "Schedule %s belongs to %s, and user %s may not manage topic \"%s\"",
+                     x->name,
+                     x->owner,
+                     r->conn->principal.name,
+                     topic_of(r, x));
+        return false;
+}
+
+static bool check_owner(struct request *r, const struct schedule *x) {
+        if (schedule_owner_may_write(r->broker, x))
+                return true;
+        request_fail(
+                r,
+                DRMQ_ERROR_NOT_PERMITTED,
+                "Schedule %s cannot fire for %s, who was removed or may not write to topic \"%s\". An administrator can take it over with: drmqctl schedules take-over %s",
+                x->name,
+                x->owner,
+                topic_of(r, x),
+                x->name);
+        return false;
+}
+
+/* The author of a definition becomes its owner, so nobody writes with another user's rights or quota. An
+ * administrator leaves the owner as it is, except by declaring a schedule that could not fire otherwise. */
+static bool choose_owner(struct request *r,
+                         const Drmq__Proto__ScheduleChangeRequest *q,
+                         const struct schedule *old,
+                         struct schedule *x) {
+        if (old && is_admin(r) && q->mirror_epoch == 0) {
+                x->owner_kind = old->owner_kind;
+                x->owner = old->owner;
+                x->owner_id = old->owner_id;
+                if (q->action == ACTION(ALTER) || schedule_owner_may_write(r->broker, x))
+                        return check_owner(r, x);
+        }
+        schedule_set_owner(x, &r->conn->principal);
+        if (q->mirror_epoch != 0)
+                (void) keep_owner(r, q->schedule->owner, x);
+        else if (!schedule_owner_may_write(r->broker, x)) {
+                request_fail(
+                        r,
+                        DRMQ_ERROR_NOT_PERMITTED,
+                        "The schedule would never fire, because ACLs for a host or a certificate "
+                        "do not apply to schedules. Add it as a user who may write to topic \"%s\" from any host",
+                        topic_of(r, x));
+                return false;
+        }
+        return true;
+}
+
+/* Proposes @x, in place of @old unless that is NULL. */
+static void store(struct request *r,
+                  const Drmq__Proto__ScheduleChangeRequest *q,
+                  const struct schedule *old,
+                  const struct schedule *x) {
         const struct state *metadata = broker_metadata_state(r->broker);
-        const Drmq__Proto__Schedule *m = (*q)->schedule;
-        const struct topic *t = state_topic(metadata, m->topic);
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+
+        if (old && metadata->cluster.feature_level < FEATURE_LEVEL_SCHEDULE_REPLACE)
+                request_fail(
+                        r,
+                        DRMQ_ERROR_NOT_PERMITTED,
+                        "A schedule cannot be changed until every node of the cluster runs this version (see drmqctl nodes)");
+        else if ((schedule_find_id(metadata, x->id) ?: old) != old)
+                respond(r, CHANGE_TAKEN, /* x= */ NULL, q->call);
+        else if (!schedules_have_room(metadata, old, x->message_bytes))
+                request_fail(r,
+                             DRMQ_ERROR_TOO_MANY,
+                             "The cluster has reached its limit of %u schedules, or of %zu MiB for "
+                             "their messages",
+                             SCHEDULES_MAX,
+                             SCHEDULES_BYTES_MAX >> 20);
+        else if (!is_admin(r) && !schedule_fits_share(r->broker, old, x))
+                request_fail(
+                        r,
+                        DRMQ_ERROR_TOO_MANY,
+                        "User %s has used up its share of the space for schedules, which is half of what the other users leave. Remove some, or make their messages smaller",
+                        x->owner);
+        else {
+                if (old)
+                        schedule_write_replace(&w, q->call, old, x);
+                else
+                        schedule_write_add(&w, q->call, x);
+                propose(r, q->call, &w, x);
+        }
+}
+
+/* Lets @x continue @old as far as they agree. Returns whether they have the same definition. */
+static bool inherit(struct schedule *x, const struct schedule *old) {
+        x->is_paused = old->is_paused;
+        x->epoch = old->epoch + 1;
+        /* A status belongs to one partition, so a schedule that moves needs a new id. */
+        if (x->partition_id != old->partition_id)
+                return false;
+        x->id = old->id;
+        if (x->every_ms != old->every_ms || !streq(x->cron, old->cron) ||
+            !streq(x->zone[0] ? x->zone : "UTC", old->zone[0] ? old->zone : "UTC"))
+                return false;
+        x->epoch = old->epoch;
+        x->started_ms = old->started_ms;
+        x->first_ms = old->first_ms;
+        return x->priority == old->priority && x->message_bytes == old->message_bytes &&
+               memcmp(x->message, old->message, x->message_bytes) == 0;
+}
+
+/* @old is the schedule that has the name, or NULL. */
+static void
+define(struct request *r, const Drmq__Proto__ScheduleChangeRequest *q, const struct schedule *old) {
+        _cleanup_(byte_writer_done) struct byte_writer message = {};
+        const Drmq__Proto__Schedule *m = q->schedule;
         const char *problem = check_fields(m);
         const int64_t now_ms = now_ms_of(r);
-        const bool is_copy = (*q)->mirror_epoch != 0;
+        const bool is_copy = q->mirror_epoch != 0;
         struct schedule x = {
-                .id = is_copy ? m->id : (*q)->call,
+                .id = is_copy ? m->id : q->call,
                 .name = m->name,
                 .cron = m->cron,
                 .zone = m->zone,
                 .every_ms = (int64_t) m->every_ms,
                 .created_ms =
-                        is_copy ? MIN(MAX(m->created_ms, INT64_C(0)), CALENDAR_SECONDS_MAX * 1000)
-                                : now_ms,
+                        old       ? old->created_ms
+                        : is_copy ? MIN(MAX(m->created_ms, INT64_C(0)), CALENDAR_SECONDS_MAX * 1000)
+                                  : now_ms,
                 .is_paused = is_copy && m->is_paused,
                 .priority = (uint8_t) m->priority,
                 .epoch = 1,
@@ -436,60 +589,64 @@ static void add(struct request *r, Drmq__Proto__ScheduleChangeRequest **q) {
         };
 
         if (problem) {
-                request_fail(r, DRMQ_ERROR_INVALID_ARGUMENT, "%s", problem);
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_ARGUMENT,
+                             "%s%s",
+                             problem,
+                             text_invisible_note(m->zone));
                 return;
         }
         if (!find_first(r, &x, now_ms, &x.first_ms) || !pack_message(r, m, &message))
                 return;
         x.message = message.data;
         x.message_bytes = message.size;
-        if (!t || schedule_find(metadata, m->name) ||
-            !schedules_have_room(metadata, message.size)) {
-                respond(r, *q, message.size);
+        if (old ? q->action == ACTION(ADD) || !owns_or_may(r, old, RIGHT_DESCRIBE)
+                : q->action == ACTION(ALTER)) {
+                respond(r, old ? CHANGE_TAKEN : CHANGE_GONE, /* x= */ NULL, q->call);
                 return;
         }
-        if (!find_partition(r, t, m, is_copy, &x))
+        if (!find_partition(r, m, old, &x))
                 return;
+        /* A caller who may not read the message must not learn it by guessing. */
+        if (old && inherit(&x, old) && owns_or_may(r, old, RIGHT_READ) &&
+            schedule_owner_may_write(r->broker, old))
+                respond(r, CHANGE_NEEDLESS, /* x= */ NULL, q->call);
+        else if ((!old || check_caller(r, old)) && (is_copy || check_message(r, &x)) &&
+                 choose_owner(r, q, old, &x))
+                store(r, q, old, &x);
+}
+
+static void take_over(struct request *r,
+                      const Drmq__Proto__ScheduleChangeRequest *q,
+                      const struct schedule *old) {
+        char *name = q->schedule->owner;
+        struct schedule x = *old;
+
         schedule_set_owner(&x, &r->conn->principal);
-        if (is_copy)
-                keep_owner(r, m->owner, &x);
-        else if (!schedule_owner_may_write(r->broker, &x)) {
-                request_fail(
-                        r,
-                        DRMQ_ERROR_NOT_PERMITTED,
-                        "The schedule would never fire, because ACLs for a host or a certificate "
-                        "do not apply to schedules. Add it as a user who may write to topic \"%s\" from any host",
-                        t->name);
-                return;
-        }
-        schedule_write_add(&w, (*q)->call, &x);
-        propose(r, q, &w, message.size);
+        if (!is_admin(r))
+                request_fail(r,
+                             DRMQ_ERROR_NOT_PERMITTED,
+                             "Only an administrator may take over a schedule");
+        else if (name[0] && !keep_owner(r, name, &x))
+                request_fail(r, DRMQ_ERROR_INVALID_ARGUMENT, "There is no user \"%.128s\"", name);
+        else if (check_owner(r, &x))
+                store(r, q, old, &x);
 }
 
 static void
-alter(struct request *r, Drmq__Proto__ScheduleChangeRequest **q, const struct schedule *x) {
-        const enum schedule_op op = (enum schedule_op)(*q)->action;
-        const struct topic *t =
-                state_topic_partition(broker_metadata_state(r->broker), x->partition_id)->topic;
+alter(struct request *r, const Drmq__Proto__ScheduleChangeRequest *q, const struct schedule *x) {
+        const enum schedule_op op = (enum schedule_op) q->action;
         _cleanup_(byte_writer_done) struct byte_writer w = {};
         const int64_t now_ms = now_ms_of(r);
         int64_t first_ms = 0;
 
-        if (!schedule_is_owned_by(x, &r->conn->principal) &&
-            !conn_may(r->conn, RIGHT_MANAGE, RESOURCE_TOPIC, t->name)) {
-                request_fail(r,
-                             DRMQ_ERROR_NOT_PERMITTED,
-                             "Schedule %s belongs to %s, and user %s may not manage topic \"%s\"",
-                             x->name,
-                             x->owner,
-                             r->conn->principal.name,
-                             t->name);
+        if (!check_caller(r, x))
                 return;
-        }
-        if (op == SCHEDULE_OP_RESUME && !find_first(r, x, now_ms, &first_ms))
+        if (op == SCHEDULE_OP_RESUME &&
+            ((q->mirror_epoch == 0 && !check_owner(r, x)) || !find_first(r, x, now_ms, &first_ms)))
                 return;
-        schedule_write_change(&w, op, (*q)->call, x->id, now_ms, first_ms);
-        propose(r, q, &w, /* message_bytes= */ 0);
+        schedule_write_change(&w, op, q->call, x->id, now_ms, first_ms);
+        propose(r, q->call, &w, /* x= */ NULL);
 }
 
 static_assert((int) DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_PAUSE == (int) SCHEDULE_OP_PAUSE &&
@@ -508,7 +665,7 @@ void handle_schedule_change(struct request *r) {
 
         if (!request_unpack(r, &drmq__proto__schedule_change_request__descriptor, (void **) &q))
                 return;
-        if (!q->schedule || q->call == 0 || (unsigned) q->action > SCHEDULE_OP_REMOVE) {
+        if (!q->schedule || q->call == 0 || (unsigned) q->action > ACTION(TAKE_OVER)) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The schedule request is malformed");
                 return;
         }
@@ -516,24 +673,28 @@ void handle_schedule_change(struct request *r) {
             !share_groups_are_known(r, "Schedules", handle_schedule_change) || is_fenced(r, q))
                 return;
 
+        x = schedule_find(metadata, q->schedule->name);
+        if (state_has_done(metadata, q->call) || (has_definition(q) && x && x->id == q->call)) {
+                respond(r, CHANGE_DONE, x, q->call);
+                return;
+        }
         /* Permission was checked for the partition that the request names. */
-        x = schedule_find_id(metadata, q->schedule->id);
-        if (x &&
-            (x->partition_id != q->schedule->partition_id || !streq(x->name, q->schedule->name)))
-                x = NULL;
-        is_run = x && q->action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_RUN;
-        if (state_has_done(metadata, q->call) || (!x && !is_add(q))) {
-                respond(r, q, /* message_bytes= */ 0);
+        if (!has_definition(q) &&
+            (!x || x->id != q->schedule->id || x->partition_id != q->schedule->partition_id)) {
+                respond(r, CHANGE_GONE, /* x= */ NULL, q->call);
                 return;
         }
 
+        is_run = q->action == ACTION(RUN);
         s = route(r,
                   is_run ? broker_shard_number(r->broker, x->partition_id) : SHARD_METADATA,
                   handle_schedule_change);
-        if (s && is_add(q))
-                add(r, &q);
+        if (s && has_definition(q))
+                define(r, q, x);
+        else if (s && q->action == ACTION(TAKE_OVER))
+                take_over(r, q, x);
         else if (s && is_run)
                 scheduler_run(s->scheduler, r, x, q->call);
         else if (s)
-                alter(r, &q, x);
+                alter(r, q, x);
 }

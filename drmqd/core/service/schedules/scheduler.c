@@ -7,6 +7,7 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "base/messages.h"
+#include "drmqd/core/conn/quota.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -18,6 +19,8 @@
 #define RETRY_USEC (200 * USEC_PER_MSEC)
 /* An entry ends early once this many missed occurrences have been counted for it. */
 #define STEPS_MAX 50000u
+/* An occurrence that waits for a quota is a problem of the cluster only after this time. */
+#define THROTTLED_MS 60000
 #define WARNINGS_PER_MINUTE 10u
 
 /* The leader's state for a schedule, or for the status of a removed one. */
@@ -164,6 +167,7 @@ static bool plan_examine(struct scheduler *sc,
                          struct schedule_timing *timing) {
         const struct schedule *x = schedule_find_id(broker_metadata_state(sc->broker), p->id);
         enum schedule_problem problem;
+        bool is_throttled;
 
         *item = (struct firing_item){ .kind = FIRING_FORGET, .id = p->id, .schedule = x };
         if (!x && !schedule_status_find(sc->shard->state, p->id)) {
@@ -179,7 +183,9 @@ static bool plan_examine(struct scheduler *sc,
         problem = schedule_check(sc->broker, sc->shard, x, &item->status, now_ms, timing);
         if (x->is_paused || item->status.next_ms > now_ms)
                 p->failure = SCHEDULE_OK;
-        plan_set_state(sc, p, x, problem ?: p->failure);
+        is_throttled =
+                problem == SCHEDULE_OVER_QUOTA && now_ms - item->status.next_ms < THROTTLED_MS;
+        plan_set_state(sc, p, x, problem == SCHEDULE_OK || is_throttled ? p->failure : problem);
         plan_queue(sc,
                    p,
                    x->is_paused || problem != SCHEDULE_OK        ? SCHEDULE_NEVER_MS
@@ -352,6 +358,10 @@ static void fire(struct scheduler *sc, int64_t now_ms) {
                                             : FIRING_STATUS;
                         item.n_missed = item.status.n_missed - n_missed;
                 }
+                if (item.kind == FIRING_OCCURRENCE)
+                        quota_charge_write(sc->broker,
+                                           schedule_user(sc->broker, item.schedule),
+                                           schedule_cost(item.schedule));
                 r = firing_add(&sc->firing, &item);
                 if (r >= 0)
                         plan_queue(sc, p, SCHEDULE_NEVER_MS);
@@ -370,7 +380,11 @@ void scheduler_run(struct scheduler *sc,
                 .schedule = x,
                 .status = schedule_status_of(sc->shard->state, x),
         };
-        const enum schedule_problem problem = schedule_check_append(sc->broker, sc->shard, x);
+        const struct access_user *caller = conn_grants(r->conn).user;
+        const enum schedule_problem problem =
+                quota_allows_write(sc->broker, caller)
+                        ? schedule_check_append(sc->broker, sc->shard, x)
+                        : SCHEDULE_OVER_QUOTA;
 
         assert(!sc->is_flying);
 
@@ -385,6 +399,7 @@ void scheduler_run(struct scheduler *sc,
                              x->name,
                              schedule_problem_text(problem));
         else {
+                quota_charge_write(sc->broker, caller, schedule_cost(x));
                 sc->run = r;
                 sc->firing.call = call;
                 propose(sc, firing_add(&sc->firing, &item));

@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+// Requests to drmq-gateway, over connections that are kept open.
+import http from "node:http";
+import https from "node:https";
+import { setTimeout as sleep } from "node:timers/promises";
+import { GatewayError, isRetriable } from "./errors.js";
+
+// The gateway gives up on the brokers after 10 s, and closes a connection that is idle for 75 s.
+export const RESPONSE_MS = 15_000;
+export const POLL_MS = 20_000;
+const IDLE_MS = 30_000;
+
+export interface Call {
+  method: string;
+  path: string;
+  body?: string;
+  idempotencyKey?: string;
+  timeout?: number;
+  /** Ends a long poll. Only the sending side is closed, so that a response that is on its way still arrives. */
+  signal?: AbortSignal;
+}
+
+/** Returns early if `signal` is aborted. */
+export async function backoff(failures: number, signal?: AbortSignal): Promise<void> {
+  await sleep(Math.min(2000, 25 * 2 ** failures) * (0.5 + Math.random() / 2), undefined, { signal }).catch(() => {});
+}
+
+export class Gateway {
+  readonly #url: URL;
+  readonly #transport: typeof http | typeof https;
+  readonly #agent: http.Agent;
+  readonly #headers: Record<string, string> = { "Content-Type": "application/json" };
+
+  /** Requests beyond `maxSockets` wait for a connection. */
+  constructor(url: string, token: string | undefined, maxSockets: number) {
+    if (!/^https?:\/\/[^/@]+(\/|$)/.test(url)) throw new TypeError("The URL must look like http://127.0.0.1:8080; pass a login as a token");
+    if (token && !/^[!-~]+$/.test(token.trim())) throw new TypeError("The token contains blanks or characters that are not ASCII");
+    if (token) this.#headers.Authorization = `Bearer ${token.trim()}`;
+    this.#url = new URL(url);
+    this.#transport = this.#url.protocol === "https:" ? https : http;
+    this.#agent = new this.#transport.Agent({ keepAlive: true, timeout: IDLE_MS, maxSockets });
+  }
+
+  #exchange({ method, path, body, idempotencyKey, timeout = RESPONSE_MS, signal }: Call): Promise<[number, string]> {
+    return new Promise((resolve, reject) => {
+      const fail = (error: Error) => reject(new GatewayError(`No response from ${this.#url}: ${error.message || error}`));
+      const headers = idempotencyKey ? { ...this.#headers, "Idempotency-Key": idempotencyKey } : this.#headers;
+      const options = { method, path: this.#url.pathname.replace(/\/+$/, "") + path, headers, timeout, agent: this.#agent };
+      const request = this.#transport.request(this.#url, options, (response) => {
+        let text = "";
+        signal?.removeEventListener("abort", end);
+        response.setEncoding("utf8").on("data", (chunk: string) => (text += chunk));
+        response.on("error", fail).on("end", () => resolve([response.statusCode ?? 0, text]));
+      });
+      const end = () => {
+        request.shouldKeepAlive = false;
+        if (request.socket && !request.socket.connecting) request.socket.end();
+        else request.destroy(new Error("aborted"));
+      };
+      signal?.addEventListener("abort", end);
+      request.on("close", () => signal?.removeEventListener("abort", end));
+      request.on("timeout", () => request.destroy(new Error("timed out"))).on("error", fail).end(body);
+    });
+  }
+
+  async once<T>(call: Call): Promise<T> {
+    const [status, text] = await this.#exchange(call);
+    let reply: Record<string, unknown>;
+    try {
+      reply = JSON.parse(text || "{}") ?? {};
+    } catch {
+      throw new GatewayError(`The response from ${this.#url} has status ${status} and is not JSON`, status);
+    }
+    if (status >= 300) throw new GatewayError(String(reply.detail ?? `Status ${status} from ${this.#url}`), status, reply);
+    return reply as T;
+  }
+
+  /** Repeats an idempotent request for `ms`. */
+  async retry<T>(call: Call, ms: number): Promise<T> {
+    const deadline = performance.now() + ms;
+    for (let failures = 0; ; failures++) {
+      try {
+        return await this.once<T>({ ...call, timeout: Math.min(RESPONSE_MS, ms + 5000) });
+      } catch (error) {
+        if (!isRetriable(error) || performance.now() >= deadline) throw error;
+      }
+      await backoff(failures);
+    }
+  }
+}

@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+// A real, temporary node with a gateway, for tests. drmqd and drmq-gateway must be on the PATH.
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { basename, join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { DrmqError } from "./errors.js";
+import { Gateway } from "./gateway.js";
+import { Queue } from "./queue.js";
+
+const START_MS = 30_000;
+
+class TemporaryNode {
+  readonly #directory = mkdtempSync(join(tmpdir(), "drmq-"));
+  readonly #children = new Set<ChildProcess>();
+  /** The node's address, for the tools. */
+  readonly brokers = `unix:${this.#directory}/socket`;
+  /** The gateway's address. */
+  url = "http://127.0.0.1:0";
+
+  constructor(private readonly options: string[]) {
+    process.on("exit", this.#remove);
+  }
+
+  queue<Data = unknown, Result = unknown>(name: string): Queue<Data, Result> {
+    return new Queue(name, { url: this.url, token: "" });
+  }
+
+  /** Simulates a crash of the node and the gateway. */
+  async kill(): Promise<void> {
+    for (const child of this.#children) {
+      child.ref();
+      child.kill("SIGKILL");
+      await once(child, "exit");
+    }
+  }
+
+  /** Starts them again after `kill`, with the same data and addresses. */
+  async start(): Promise<void> {
+    const address = await this.#spawn("drmqd", [
+      "--config=/dev/null", `--node=${basename(this.#directory)}`, `--data-dir=${this.#directory}/data`,
+      "--port=0", `--listen=${this.brokers}`, "--set=log.segment_size=1M", ...this.options,
+    ]);
+    this.url = `http://${await this.#spawn("drmq-gateway", ["-b", address, "--listen", new URL(this.url).host])}`;
+    await new Gateway(this.url, undefined, 1).retry({ method: "GET", path: "/health" }, START_MS);
+  }
+
+  /** Stops them, and deletes the data. */
+  async close(): Promise<void> {
+    await this.kill();
+    this.#remove();
+  }
+
+  readonly #remove = (): void => {
+    process.off("exit", this.#remove);
+    for (const child of this.#children) child.kill("SIGKILL");
+    rmSync(this.#directory, { recursive: true, force: true, maxRetries: 3 });
+  };
+
+  async #spawn(program: string, args: string[]): Promise<string> {
+    const log = join(this.#directory, `${program}.log`);
+    const output = openSync(log, "w");
+    const child = spawn(program, args, { stdio: ["ignore", output, output], env: { PATH: process.env.PATH, XDG_RUNTIME_DIR: this.#directory } });
+    closeSync(output);
+    await once(child, "spawn").catch((cause: unknown) => {
+      throw new DrmqError(`Cannot run ${program}. Install DRMQ, or add its build/bin to the PATH`, { cause });
+    });
+    this.#children.add(child);
+    child.on("exit", () => this.#children.delete(child)).unref();
+    for (const deadline = performance.now() + START_MS; this.#children.has(child) && performance.now() < deadline; await sleep(5)) {
+      const match = /Listening on (?:http:\/\/)?(127\.0\.0\.1:\d+)\D/.exec(readFileSync(log, "utf8"));
+      if (match) return match[1];
+    }
+    throw new DrmqError(`${program} did not start: ${readFileSync(log, "utf8")}`);
+  }
+}
+
+export type { TemporaryNode };
+
+/** Starts an empty node. `options` are passed to drmqd. */
+export async function startNode(...options: string[]): Promise<TemporaryNode> {
+  const node = new TemporaryNode(options);
+  try {
+    await node.start();
+  } catch (error) {
+    await node.close();
+    throw error;
+  }
+  return node;
+}

@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+// Conversions between JavaScript values and those of the HTTP API.
+
+/** Milliseconds, or a number with a unit, such as "30s" or "1h". */
+export type Duration = number | string;
+export type Bytes = string | { base64: string };
+
+const UNIT_MS = new Map(Object.entries({ ms: 1, s: 1000, m: 60_000, min: 60_000, h: 3_600_000, d: 86_400_000 }));
+export const KEEP_HEADER = "drmq-keep-result-ms";
+export const KEEP_MS_MAX = 30 * 86_400_000;
+
+export function milliseconds(name: string, value: Duration, low = 0, high = Number.MAX_SAFE_INTEGER): number {
+  const match = /^(\d+(?:\.\d+)?) ?([a-z]+)$/.exec(String(value));
+  const ms = typeof value === "number" ? value : Number(match?.[1]) * (UNIT_MS.get(match?.[2] ?? "") ?? NaN);
+  if (Number.isNaN(ms)) throw new RangeError(`${name}: "${value}" is not a number with one of the units ${[...UNIT_MS.keys()].join(", ")}`);
+  if (ms < low || ms > high) throw new RangeError(`${name} must be between ${low} and ${high} ms, not ${value}`);
+  return Math.ceil(ms);
+}
+
+/** A misspelled option would otherwise be ignored. */
+export function rejectOptions(unknown: object): void {
+  for (const name in unknown) throw new TypeError(`Unknown option "${name}"`);
+}
+
+export function encode(value: unknown): string {
+  const text: string | undefined = JSON.stringify(value ?? null);
+  if (text === undefined) throw new TypeError(`A ${typeof value} cannot be written as JSON`);
+  return text;
+}
+
+/** A command can print anything, so a result that is not JSON stays a string or a Buffer. */
+export function decodeResult(value: Bytes): unknown {
+  if (typeof value !== "string") return Buffer.from(value.base64, "base64");
+  try {
+    return JSON.parse(value);
+  } catch {
+    return value;
+  }
+}
+
+export function decodeText(value: Bytes): string {
+  return typeof value === "string" ? value : Buffer.from(value.base64, "base64").toString();
+}
+
+/** Removes and returns the first items of `list`: at least one, and as many as fit into a request. */
+export function takeBatch<T>(list: T[], maxBytes: number, text: (item: T) => string): T[] {
+  let n = 0;
+  for (let size = 0; n < Math.min(list.length, 1000); n++) {
+    size += Buffer.byteLength(text(list[n]));
+    if (n > 0 && size > maxBytes) break;
+  }
+  return list.splice(0, n);
+}

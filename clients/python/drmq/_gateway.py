@@ -1,0 +1,121 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Requests to drmq-gateway, over connections that are kept open."""
+
+import contextlib
+import http.client
+import json
+import os
+import random
+import re
+import socket
+import time
+import weakref
+from typing import Any
+from urllib.parse import urlsplit
+
+from ._errors import GatewayError
+
+# The gateway gives up on the brokers after 10 s, and closes a connection that is idle for 75 s.
+RESPONSE_SECONDS = 15.0
+IDLE_SECONDS = 30.0
+POLL_SECONDS = 20.0
+
+Idle = list[tuple[http.client.HTTPConnection, int, float]]  # with the process id and the time of last use
+
+
+def backoff(failures: int) -> float:
+    return min(2.0, 0.025 * 2.0 ** min(failures, 10)) * random.uniform(0.5, 1)
+
+
+def close_all(idle: Idle) -> None:
+    for connection, _, _ in idle:
+        connection.close()
+
+
+class Gateway:
+    """It is safe to use in several threads, and after a fork."""
+
+    def __init__(self, url: str, token: str | None) -> None:
+        self.url, self.token = url, token
+        self._parts = urlsplit(url)
+        if self._parts.scheme not in ("http", "https") or not self._parts.hostname or "@" in self._parts.netloc:
+            raise ValueError("The URL must look like http://127.0.0.1:8080; pass a login as a token")
+        self._headers = {"Content-Type": "application/json"}
+        if token:
+            if not re.fullmatch("[!-~]+", token.strip()):
+                raise ValueError("The token contains blanks or characters that are not ASCII")
+            self._headers["Authorization"] = f"Bearer {token.strip()}"
+        self._idle: Idle = []
+        self._active: set[socket.socket] = set()
+        weakref.finalize(self, close_all, self._idle)
+
+    def _connect(self, timeout: float) -> http.client.HTTPConnection:
+        with contextlib.suppress(IndexError):
+            while True:
+                connection, pid, used = self._idle.pop()
+                if connection.sock and pid == os.getpid() and time.monotonic() < used + IDLE_SECONDS:
+                    connection.sock.settimeout(timeout)
+                    return connection
+                connection.close()
+        kind = http.client.HTTPSConnection if self._parts.scheme == "https" else http.client.HTTPConnection
+        connection = kind(self._parts.netloc, timeout=timeout)
+        connection.connect()
+        return connection
+
+    def _exchange(self, method: str, path: str, body: str, key: str | None, timeout: float) -> tuple[int, bytes]:
+        connection = self._connect(timeout)
+        sock = connection.sock
+        self._active.add(sock)
+        try:
+            headers = {**self._headers, "Idempotency-Key": key} if key else self._headers
+            # The gateway may reject a request, and close the connection, before it has read the body.
+            with contextlib.suppress(ConnectionError):
+                connection.request(method, self._parts.path.rstrip("/") + path, body.encode() or None, headers)
+            response = connection.getresponse()
+            content = response.read()
+        except BaseException:
+            connection.close()
+            raise
+        finally:
+            self._active.discard(sock)
+        self._idle.append((connection, os.getpid(), time.monotonic()))
+        return response.status, content
+
+    def once(
+        self, method: str, path: str, body: str = "", *, key: str | None = None, timeout: float = RESPONSE_SECONDS
+    ) -> dict[str, Any]:
+        try:
+            status, content = self._exchange(method, path, body, key, timeout)
+        except (OSError, http.client.HTTPException) as error:
+            raise GatewayError(f"No response from {self.url}: {error}") from error
+        try:
+            reply = json.loads(content or "{}")
+        except ValueError:
+            reply = None
+        if not isinstance(reply, dict):
+            raise GatewayError(f"The response from {self.url} has status {status} and is not a JSON object", status)
+        if status >= 300:
+            raise GatewayError(reply.get("detail", f"Status {status} from {self.url}"), status, reply)
+        return reply
+
+    def retry(
+        self, method: str, path: str, body: str = "", *, seconds: float, key: str | None = None, wait: float = 0
+    ) -> dict[str, Any]:
+        """Repeats an idempotent request for `seconds`. A long poll may also take `wait` seconds."""
+        deadline, failures = time.monotonic() + seconds, 0
+        while True:
+            try:
+                timeout = min(wait + RESPONSE_SECONDS, max(0, deadline - time.monotonic()) + 5)
+                return self.once(method, path, body, key=key, timeout=timeout)
+            except GatewayError as error:
+                left = deadline - time.monotonic()
+                if not error.retriable or left <= 0:
+                    raise
+            time.sleep(min(left, backoff(failures)))
+            failures += 1
+
+    def end_polls(self) -> None:
+        """Closes only the sending side, also below TLS, so that a response that is on its way still arrives."""
+        for sock in self._active.copy():
+            with contextlib.suppress(OSError):
+                socket.socket.shutdown(sock, socket.SHUT_WR)

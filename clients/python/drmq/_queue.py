@@ -1,0 +1,217 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Sends jobs, declares schedules, and waits for results."""
+
+import asyncio
+import contextlib
+import math
+import os
+import re
+import time
+import uuid
+from collections.abc import Iterable, Iterator
+from dataclasses import KW_ONLY, dataclass
+from typing import Any
+from urllib.parse import quote
+
+from ._errors import GatewayError, JobFailed, NoResult, ResultTimeout
+from ._gateway import POLL_SECONDS, Gateway
+from ._values import KEEP_HEADER, KEEP_MS_MAX, Duration, decode_result, decode_text, encode, milliseconds
+from ._worker import Handler, Worker
+
+BATCH_JOBS = 1000
+BATCH_BYTES = 1 << 20
+
+
+@dataclass(frozen=True)
+class NewJob:
+    """A job with the options of `Queue.send`, for `Queue.send_many`."""
+
+    data: Any
+    _: KW_ONLY
+    id: str | None = None
+    key: str | None = None
+    delay: Duration | None = None
+    priority: int = 0
+    keep_result: Duration | None = None
+
+
+def message_of(job: NewJob, needs_id: bool = False) -> dict[str, Any]:
+    message: dict[str, Any] = {"value": encode(job.data)}
+    if needs_id:
+        message["dedup_id"] = uuid.uuid4().hex if job.id is None else job.id
+    if job.key is not None:
+        message["key"] = job.key
+    if job.priority:
+        message["priority"] = job.priority
+    if job.delay and (delay_ms := milliseconds("delay", job.delay)):
+        message["delay_ms"] = delay_ms
+    if job.keep_result is not None:
+        message["headers"] = {KEEP_HEADER: str(milliseconds("keep_result", job.keep_result, 1, KEEP_MS_MAX))}
+    return message
+
+
+def batches(messages: list[str]) -> Iterator[list[str]]:
+    first = size = 0
+    for i, message in enumerate(messages):
+        if i > first and (i - first == BATCH_JOBS or size + len(message) > BATCH_BYTES):
+            yield messages[first:i]
+            first, size = i, 0
+        size += len(message)
+    if messages:
+        yield messages[first:]
+
+
+def deadline_of(timeout: Duration | None) -> float:
+    return math.inf if timeout is None else time.monotonic() + milliseconds("timeout", timeout) / 1000
+
+
+@dataclass(frozen=True)
+class SentJob:
+    """`id` is PARTITION:OFFSET, as in the tools. `duplicate` says that the queue already had the job."""
+
+    queue: "Queue"
+    id: str
+    duplicate: bool = False
+
+    def result(self, timeout: Duration | None = None) -> Any:
+        """Waits for the handler's return value. Raises JobFailed, NoResult, ResultTimeout or GatewayError."""
+        deadline = deadline_of(timeout)
+        while not (result := self._poll(deadline, POLL_SECONDS)):
+            pass
+        return result[0]
+
+    async def result_async(self, timeout: Duration | None = None) -> Any:
+        """Like `result`. It occupies no thread between its requests."""
+        begin, deadline = time.monotonic(), deadline_of(timeout)
+        while not (result := await asyncio.to_thread(self._poll, deadline, 0)):
+            await asyncio.sleep(min(0.5, 0.005 + (time.monotonic() - begin) / 8))
+        return result[0]
+
+    def _poll(self, deadline: float, wait: float) -> tuple[Any] | None:
+        partition, offset = self.id.split(":")
+        wait = max(0, min(wait, deadline - time.monotonic()))
+        path = f"{self.queue._path}/partitions/{partition}/results/{offset}?wait_ms={math.ceil(wait * 1000)}"
+        try:
+            reply = self.queue._gateway.retry("GET", path, seconds=wait, wait=wait)
+        except GatewayError as error:
+            if error.retriable and time.monotonic() < deadline:
+                return None
+            raise
+        name = f"Job {self.id} of queue {self.queue.name}"
+        if reply["state"] == "done":
+            return (decode_result(reply["value"]),)
+        if reply["state"] == "dead":
+            status = f" with exit status {reply['exit_status']}" if "exit_status" in reply else ""
+            raise JobFailed(f"{name} failed{status}: {decode_text(reply['error'])}")
+        if reply["state"] != "pending":
+            raise NoResult(f"{name} has no result: {reply['error']}")
+        if time.monotonic() >= deadline:
+            raise ResultTimeout(f"{name} has not ended in time")
+        return None
+
+
+class Queue:
+    """A topic, and the consumer group of its workers. A failed send is repeated until `timeout`."""
+
+    def __init__(
+        self, name: str, *, url: str | None = None, token: str | None = None, group: str = "workers",
+        timeout: Duration = 30,
+    ) -> None:
+        self.name, self.group = name, group
+        self._gateway = Gateway(
+            url or os.environ.get("DRMQ_URL") or "http://127.0.0.1:8080",
+            os.environ.get("DRMQ_TOKEN") if token is None else token,
+        )
+        self._path = f"/topics/{quote(name, safe='')}"
+        self._seconds = milliseconds("timeout", timeout) / 1000
+        self._exists = False
+
+    def __repr__(self) -> str:
+        return f"Queue({self.name!r})"
+
+    def send(
+        self, data: Any, *, id: str | None = None, key: str | None = None, delay: Duration | None = None,
+        priority: int = 0, keep_result: Duration | None = None,
+    ) -> SentJob:
+        """Stores a job. If one with the same `id` was sent before, it returns that one instead."""
+        job = NewJob(data, id=id, key=key, delay=delay, priority=priority, keep_result=keep_result)
+        return self.send_many([job])[0]
+
+    async def send_async(self, data: Any, **options: Any) -> SentJob:
+        return await asyncio.to_thread(self.send, data, **options)
+
+    def send_many(self, jobs: Iterable[Any]) -> list[SentJob]:
+        """Each item is a job's data, or a NewJob. After an error, some of them may be stored."""
+        if isinstance(jobs, str | bytes | dict):
+            raise TypeError("send_many takes a list of jobs; use send for a single one")
+        new = [job if isinstance(job, NewJob) else NewJob(job) for job in jobs]
+        # Either ids or an idempotency key make a request safe to repeat, and it cannot have both.
+        has_ids = any(job.id is not None for job in new)
+        sent = []
+        for batch in batches([encode(message_of(job, has_ids)) for job in new]):
+            self._create()
+            key = None if has_ids else uuid.uuid4().hex
+            reply = self._request("POST", f"{self._path}/produce", f"[{','.join(batch)}]", key)
+            sent += [SentJob(self, f"{r['partition']}:{r['offset']}", "duplicate" in r) for r in reply["results"]]
+        return sent
+
+    def job(self, id: str) -> SentJob:
+        """Returns the job with this `SentJob.id`, for example in another process."""
+        if not re.fullmatch("[0-9]+:[0-9]+", id):
+            raise ValueError(f"{id!r} is not the id of a sent job, which is PARTITION:OFFSET")
+        return SentJob(self, id)
+
+    def schedule(
+        self, name: str, data: Any = None, *, cron: str | None = None, zone: str | None = None,
+        every: Duration | None = None, key: str | None = None, priority: int = 0,
+    ) -> None:
+        """Adds a recurring job, or changes the one of that name. The same definition changes nothing."""
+        times = {"cron": cron, "zone": zone, "every": None if every is None else f"{milliseconds('every', every)}ms"}
+        body = message_of(NewJob(data, key=key, priority=priority)) | {k: v for k, v in times.items() if v is not None}
+        self._create()
+        self._request("PUT", f"/schedules/{quote(name, safe='')}", encode(body | {"topic": self.name}))
+
+    def unschedule(self, name: str) -> None:
+        """Removes a schedule, if it exists."""
+        with ignoring(404):
+            self._request("DELETE", f"/schedules/{quote(name, safe='')}")
+
+    def worker(
+        self, handler: Handler, *, concurrency: int = 1, lease: Duration = 30, attempts: int | None = None,
+        prefetch: int = 2000,
+    ) -> Worker:
+        """Returns a worker that has not started. `attempts` applies to the whole group."""
+        path = f"/consumer-groups/{quote(self.group, safe='')}{self._path}"
+        lease_ms = milliseconds("lease", lease, 1000, 12 * 3_600_000)
+        return Worker(self._gateway, path, handler, concurrency, lease_ms, attempts, prefetch)
+
+    def work(
+        self, handler: Handler, *, concurrency: int = 1, lease: Duration = 30, attempts: int | None = None,
+        prefetch: int = 2000,
+    ) -> None:
+        """Runs a plain or an async handler for each job, until SIGTERM or SIGINT."""
+        self.worker(handler, concurrency=concurrency, lease=lease, attempts=attempts, prefetch=prefetch).run()
+
+    def _request(self, method: str, path: str, body: str = "", key: str | None = None) -> dict[str, Any]:
+        return self._gateway.retry(method, path, body, seconds=self._seconds, key=key)
+
+    def _create(self) -> None:
+        """Creates a missing topic so that it deletes finished jobs, if the user may."""
+        if self._exists:
+            return
+        with ignoring(403, 404):
+            self._request("GET", self._path)
+            self._exists = True
+            return
+        with ignoring(401, 403, 409):
+            self._request("POST", self._path, encode({"num_partitions": 1, "cleanup": "acked"}))
+        self._exists = True
+
+
+@contextlib.contextmanager
+def ignoring(*statuses: int) -> Iterator[None]:
+    try:
+        yield
+    except GatewayError as error:
+        if error.status not in statuses:
+            raise

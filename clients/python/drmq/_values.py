@@ -1,0 +1,44 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Conversions between Python values and those of the HTTP API."""
+
+import base64
+import json
+import math
+import re
+from datetime import timedelta
+from typing import Any
+
+Duration = float | str | timedelta
+KEEP_HEADER = "drmq-keep-result-ms"
+UNIT_MS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
+KEEP_MS_MAX = 30 * UNIT_MS["d"]
+
+encode = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
+
+
+def milliseconds(name: str, value: Duration, low: int = 0, high: int = 2**53) -> int:
+    """A number is in seconds, and a string has a unit."""
+    if isinstance(value, str):
+        match = re.fullmatch(r"(\d+(?:\.\d+)?) ?([a-z]+)", value)
+        if not match or match[2] not in UNIT_MS:
+            raise ValueError(f"{name}: {value!r} is not a number with one of the units {', '.join(UNIT_MS)}")
+        ms = float(match[1]) * UNIT_MS[match[2]]
+    else:
+        ms = 1000 * (value.total_seconds() if isinstance(value, timedelta) else value)
+    if not low <= ms <= high:
+        raise ValueError(f"{name} must be between {low} and {high} ms, not {value!r}")
+    return math.ceil(ms)
+
+
+def decode_result(value: str | dict[str, str]) -> Any:
+    """A command can print anything, so a result that is not JSON stays text or bytes."""
+    if not isinstance(value, str):
+        return base64.b64decode(value["base64"])
+    try:
+        return json.loads(value)
+    except ValueError:
+        return value
+
+
+def decode_text(value: str | dict[str, str]) -> str:
+    return value if isinstance(value, str) else base64.b64decode(value["base64"]).decode(errors="replace")

@@ -1,0 +1,19 @@
+# SPDX-License-Identifier: Apache-2.0
+"""pytest loads this module by itself when the package is installed."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from .testing import TemporaryNode
+
+
+@pytest.fixture
+def drmq_node(monkeypatch: pytest.MonkeyPatch) -> Iterator[TemporaryNode]:
+    """An empty node. The tools, and queues that are created during the test, use it by default."""
+    with TemporaryNode() as node:
+        monkeypatch.setenv("DRMQ_URL", node.url)
+        monkeypatch.setenv("DRMQ_BROKERS", node.brokers)
+        for name in ("DRMQ_TOKEN", "DRMQ_TOKEN_FILE", "DRMQ_USER", "DRMQ_PASSWORD_FILE"):
+            monkeypatch.delenv(name, raising=False)
+        yield node

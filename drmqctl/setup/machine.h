@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * The node on this machine, as "drmqctl cluster" sees it: its files, its data and its processes. It is either an
+ * instance of drmqd@.service, or lives in a directory. Functions return 0, or a negative errno after logging it.
+ *
+ *  I1  Every step can be repeated, so the commands may be interrupted anywhere.
+ *  I2  The file "restart-needed" exists from before the first change of a file until the processes have restarted.
+ *  I3  A data directory is discarded only while it is locked, and only if it has never stored anything.
+ */
+
+#include <sys/types.h>
+
+#include "base/text/parse.h"
+#include "drmqctl/view.h"
+
+struct machine {
+        /* From the command line */
+        const char *name, *dir, *listen, *certificates;
+        struct address advertise;
+        uint32_t tls_port, https_port;
+        bool is_dry_run;
+        usec_t timeout_usec;
+
+        const char *config;  /* NAME.conf, which belongs to the operator */
+        const char *drop_in; /* the configuration that these commands write */
+        const char *files;   /* the directory of the secrets and certificates */
+        const char *socket, *data_dir;
+        uid_t owner; /* the daemon's user */
+};
+
+/* The contents of the files. @issuer is NULL with the operator's certificates. */
+struct machine_keys {
+        const char *secret, *metrics_token, *issuer, *ca, *certificate, *key;
+};
+
+struct machine_data {
+        bool exists, has_others, is_used;
+        uint8_t cluster_id[16];
+};
+
+/* machine.c. Texts stay valid until the program ends. It ends at once if memory runs out (I1). */
+const char *setup_keep(char *text);
+#define setup_text(...) setup_keep(mem_asprintf(__VA_ARGS__))
+const char *setup_random(void);
+const char *setup_address(const char *host, uint32_t port);
+/* Sets *@ret to NULL if an optional file does not exist. */
+int setup_read(const char *path, bool is_optional, const char **ret);
+/* Makes a path absolute, and rejects characters that the written files could not quote. */
+int setup_path(const char *path, const char **ret);
+/* Waits briefly. Returns false after the deadline or an interruption. */
+bool setup_pause(usec_t deadline_usec);
+
+int machine_locate(struct machine *m);
+const char *machine_file(const struct machine *m, const char *name);
+int machine_connect(const struct machine *m, struct view *v);
+int machine_inspect(struct machine *m, struct machine_data *ret);
+int machine_discard_data(struct machine *m);
+
+/* files.c. @join is NULL on the first node. */
+int machine_read_certificates(const char *dir, struct machine_keys *k);
+int machine_certify(const struct machine *m, struct machine_keys *k);
+int machine_write(const struct machine *m, const struct machine_keys *k, const char *join);
+/* Keeps the first node from creating a second cluster if it loses its disk. Call it once the node runs. */
+int machine_require_data(const struct machine *m);
+
+/* services.c */
+int machine_get(const struct machine *m, const char *key, const char **ret);
+const char *machine_gateway_options(const struct machine *m);
+const char *machine_log(const struct machine *m);
+int machine_stop(const struct machine *m);
+int machine_start(const struct machine *m);
+int machine_reload(const struct machine *m);

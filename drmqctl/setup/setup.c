@@ -1,0 +1,266 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* The command line of "drmqctl cluster", and the steps that its verbs share. */
+
+#include "drmqctl/setup/setup.h"
+
+#include <glob.h>
+#include <netdb.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "base/alloc.h"
+#include "base/fs.h"
+#include "base/logging.h"
+#include "cli/connect.h"
+#include "cli/exit-code.h"
+
+#define HOST_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-:"
+
+static struct machine arg_machine = {
+        .name = "node1",
+        .advertise.port = PLAIN_DEFAULT_PORT,
+        .tls_port = TLS_DEFAULT_PORT,
+        .https_port = 8443,
+};
+static usec_t arg_lifetime_usec = 3600 * USEC_PER_SEC;
+static uint64_t arg_replaced_id;
+static unsigned arg_format;
+static const char *arg_password_file;
+
+static bool is_host(const char *text) {
+        return text && text[0] && !text[strspn(text, HOST_CHARACTERS)];
+}
+
+static const char *default_listen(const char *host) {
+        if (streq(host, "localhost"))
+                return "127.0.0.1";
+        if (streq(host, "::1") || strncmp(host, "127.", strlen("127.")) == 0)
+                return host;
+        return strchr(host, ':') ? "::" : "0.0.0.0";
+}
+
+/* The gateway connects to this name, and a member cannot correct a misspelled one. */
+static int check_resolves(const char *host) {
+        struct addrinfo *all;
+        const int r =
+                getaddrinfo(host, NULL, &(struct addrinfo){ .ai_socktype = SOCK_STREAM }, &all);
+
+        if (r != 0)
+                return log_error_errno(
+                        -EINVAL,
+                        "Cannot resolve %s: %s. Correct --advertise, or add the name to DNS or /etc/hosts",
+                        host,
+                        gai_strerror(r));
+        freeaddrinfo(all);
+        return 0;
+}
+
+/* Two nodes in one directory would share the data and the PID files. */
+static bool has_other_node(const struct machine *m) {
+        glob_t found;
+
+        if (!m->dir || access(m->files, F_OK) >= 0 ||
+            glob(setup_text("%s/*.cluster/live", m->dir), 0, NULL, &found) != 0)
+                return false;
+        globfree(&found);
+        return true;
+}
+
+int setup_check(struct machine *m, bool is_member) {
+        const char *certificate, *address;
+
+        m->listen = m->listen ?: default_listen(m->advertise.host);
+        if (!is_host(m->advertise.host) || !is_host(m->listen) ||
+            (strchr(m->listen, ':') && strchr(m->listen, '.')))
+                return log_error_errno(
+                        -EINVAL,
+                        "--advertise needs a host name or an IP address, and --bind an IP address without a port");
+        if (m->advertise.port == m->tls_port || m->advertise.port == m->https_port ||
+            m->tls_port == m->https_port)
+                return log_error_errno(
+                        -EINVAL,
+                        "--advertise, --tls-port and --https-port need three different ports");
+        if (machine_get(m, "tls.certificate_file", &certificate) < 0 ||
+            machine_get(m, "node.advertise", &address) < 0)
+                return -EINVAL;
+        if (!m->certificates && !streq(certificate, "none") && access(m->drop_in, F_OK) < 0)
+                return log_error_errno(
+                        -EEXIST,
+                        "The node already uses the certificate %s. Pass it with --certificates, or remove tls.certificate_file",
+                        certificate);
+        if (is_member && !streq(address, setup_address(m->advertise.host, m->advertise.port)))
+                return log_error_errno(
+                        -EINVAL,
+                        "The other nodes know this one as %s; use that for --advertise",
+                        address);
+        if (has_other_node(m))
+                return log_error_errno(
+                        -EEXIST,
+                        "%s belongs to a node with another name. Give each node its own --dir",
+                        m->dir);
+        return m->is_dry_run ? 0 : check_resolves(m->advertise.host);
+}
+
+int setup_connect_tls(struct view *v, const char *address, const char *ca) {
+        /* It stays open, because the client checks its CA file at each connection. */
+        const int fd = memfd_create("ca", MFD_CLOEXEC);
+        int r = fd < 0 ? -errno : fd_write_full(fd, ca, strlen(ca));
+
+        if (r < 0)
+                return log_error_errno(r, "Cannot create a temporary file: %m");
+        drmq_client_free(TAKE_PTR(v->client));
+        r = connect_new(setup_text(TLS_SCHEME "%s", address), v->timeout_usec, &v->client);
+        if (r < 0)
+                return r;
+        r = drmq_client_set_tls(v->client, setup_text("/proc/self/fd/%d", fd), NULL, NULL);
+        return r < 0 ? connect_error(v->client, r, "Cannot use the cluster's CA") : 0;
+}
+
+int setup_find_user(drmq_client *c, const char *name, const struct drmq_user_info **ret) {
+        const struct drmq_user_info *users;
+        size_t n;
+        const int r = drmq_users_list(c, NULL, &users, &n);
+
+        *ret = NULL;
+        if (r < 0)
+                return connect_error(c, r, "Cannot list the users");
+        for (size_t i = 0; i < n; i++)
+                if (streq(users[i].name, name))
+                        *ret = users + i;
+        return 0;
+}
+
+/* The verbs act as the node's owner, whatever login the caller's environment has. */
+static int begin(struct view *v, bool needs_cluster) {
+        static const char *const variables[] = {
+                "DRMQ_USER", "DRMQ_PASSWORD_FILE", "DRMQ_TOKEN_FILE", "DRMQ_CA"
+        };
+        int r;
+
+        if (v->brokers || options_have_tls()) {
+                log_error(
+                        "This verb works on the local node. Use --node, --dir and --certificates instead of --brokers, --ca and --cert");
+                return EXIT_USAGE;
+        }
+        for (size_t i = 0; i < ELEMENTSOF(variables); i++)
+                (void) unsetenv(variables[i]);
+        arg_machine.timeout_usec = v->timeout_usec;
+        r = machine_locate(&arg_machine);
+        if (r < 0 || !needs_cluster)
+                return r;
+        if (access(arg_machine.drop_in, F_OK) < 0)
+                return log_error_errno(
+                        -ENOENT,
+                        "Cannot find %s. Run this on a node that \"drmqctl cluster init\" or \"join\" has set up",
+                        arg_machine.drop_in);
+        return machine_connect(&arg_machine, v);
+}
+
+static int end(int r) {
+        return fflush(stdout) != 0 ? log_error_errno(-errno, "Cannot write to stdout: %m") : r;
+}
+
+static int verb_init(_unused_ char **args, _unused_ size_t n_args, void *v) {
+        if (!arg_machine.advertise.host) {
+                log_error(
+                        "cluster init needs --advertise, with the name by which other machines reach this one");
+                return EXIT_USAGE;
+        }
+        return begin(v, false) ?: end(setup_init(&arg_machine, v, arg_lifetime_usec));
+}
+
+static int verb_join(char **args, _unused_ size_t n_args, void *v) {
+        return begin(v, false)
+                       ?: end(setup_join(&arg_machine, v, args[0], args[1], arg_replaced_id));
+}
+
+static int verb_token(_unused_ char **args, _unused_ size_t n_args, void *v) {
+        return begin(v, true) ?: end(setup_token(&arg_machine, v, arg_lifetime_usec));
+}
+
+static int verb_client(char **args, _unused_ size_t n_args, void *v) {
+        return begin(v, true)
+                       ?: end(setup_client(&arg_machine,
+                                           v,
+                                           args[0],
+                                           args[1],
+                                           arg_format,
+                                           arg_password_file));
+}
+
+static int parse_advertise(const struct options *o, _unused_ int key, const char *value) {
+        struct address *a = &arg_machine.advertise;
+
+        address_done(a);
+        if (parse_address(value, PLAIN_DEFAULT_PORT, a) < 0 || !is_host(a->host) || a->port == 0 ||
+            address_is_any(a))
+                return options_error(
+                        o,
+                        "--advertise takes the HOST or HOST:PORT at which other machines reach this one");
+        return 0;
+}
+
+static int parse_lifetime(const struct options *o, _unused_ int key, const char *value) {
+        const int r = options_duration(o, value, &arg_lifetime_usec);
+
+        if (r >= 0 && (arg_lifetime_usec < USEC_PER_MSEC || arg_lifetime_usec == USEC_INFINITY))
+                return options_error(o, "A join token must expire; use a time such as 1h");
+        return r;
+}
+
+static int parse_format(const struct options *o, _unused_ int key, const char *value) {
+        static const char *const names[] = { "drmq", "librdkafka", "java", "aws", NULL };
+
+        return options_choice(o, value, names, &arg_format);
+}
+
+/* clang-format off */
+#define OPTIONS_LOCATION \
+        { "node", "NAME", "the instance of drmqd@.service (default node1)", .text = &arg_machine.name }, \
+        { "dir", "DIR", "keep the node in DIR, without systemd or root", .text = &arg_machine.dir }
+#define OPTIONS_MACHINE \
+        { "advertise", "ADDRESS", "this machine's name, and the port for nodes (default 9092)", .parse = parse_advertise }, \
+        { "tls-port", "N", "the port for clients (default 9093)", .u32 = &arg_machine.tls_port, .min = 1, .max = UINT16_MAX }, \
+        { "https-port", "N", "the gateway's port (default 8443)", .u32 = &arg_machine.https_port, .min = 1, .max = UINT16_MAX }, \
+        { "bind", "IP", "listen only on this address", .text = &arg_machine.listen }, \
+        { "certificates", "DIR", "use ca.pem, node.pem and node.key from DIR", .text = &arg_machine.certificates }, \
+        { "dry-run", NULL, "show the files, and change nothing", .flag = &arg_machine.is_dry_run }, \
+        OPTIONS_LOCATION
+#define OPTION_LIFETIME { "expires", "TIME", "the join token's lifetime (default 1h)", .parse = parse_lifetime }
+
+static const struct verb_option init_options[] = { OPTIONS_MACHINE, OPTION_LIFETIME, {} };
+static const struct verb_option token_options[] = { OPTION_LIFETIME, OPTIONS_LOCATION, {} };
+static const struct verb_option join_options[] = {
+        OPTIONS_MACHINE,
+        { "replace", "ID", "take the place of a node whose disk is lost", .u64 = &arg_replaced_id, .min = 1 },
+        {},
+};
+static const struct verb_option client_options[] = {
+        { "format", "KIND", "drmq (default), librdkafka, java or aws", "drmq|librdkafka|java|aws", .parse = parse_format },
+        { "password-file", "FILE", "the password of USER", .text = &arg_password_file },
+        OPTIONS_LOCATION,
+        {},
+};
+
+/* The tests run the examples, so each must fail before it changes the machine. */
+const struct verb setup_verbs[] = {
+        { "cluster init", "", "make this machine the first node of a secured cluster", verb_init,
+          .example = "cluster init --advertise a.example.org --certificates ./tls",
+          .details = "Without --certificates, it creates a private CA. Existing data is kept.",
+          .options = init_options, .is_offline = true },
+        { "cluster join", "HOST TOKEN", "add this machine to the cluster of HOST", verb_join,
+          .example = "cluster join a.example.org ./token", .completes = "HOST FILE",
+          .details = "TOKEN is a join token, a file that contains one, or - for stdin.",
+          .options = join_options, .is_offline = true },
+        { "cluster token", "", "print a join command with a new token", verb_token,
+          .example = "cluster token --dir ./node --expires 10min",
+          .options = token_options, .is_offline = true },
+        { "cluster client", "USER DIR", "write a user's client settings to DIR", verb_client,
+          .example = "cluster client billing ./billing --format java --dir ./node",
+          .options = client_options, .is_offline = true },
+        {},
+};
+/* clang-format on */

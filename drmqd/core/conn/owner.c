@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/conn/owner.h"
+
+#include "drmqd/core/conn/auth.h"
+
+struct owner owner_of(const struct principal *p) {
+        return (struct owner){
+                .kind = p->kind == PRINCIPAL_USER    ? SCHEDULE_OWNER_USER
+                        : p->kind == PRINCIPAL_OWNER ? SCHEDULE_OWNER_ROOT
+                        : p->kind == PRINCIPAL_LOCAL ? SCHEDULE_OWNER_LOCAL
+                                                     : SCHEDULE_OWNER_ANONYMOUS,
+                .name = p->name,
+        };
+}
+
+const struct access_user *owner_user(const struct broker *b, struct owner o) {
+        return o.kind == SCHEDULE_OWNER_USER || o.kind == SCHEDULE_OWNER_LOCAL
+                       ? access_find_user(auth_state(b), o.name)
+                       : NULL;
+}
+
+/* Follows conn_grants(). */
+bool owner_may(const struct broker *b, struct owner o, enum access_right right, const char *topic) {
+        struct grants g = { .is_admitted = true, .role_rights = RIGHT_READ | RIGHT_WRITE };
+        const bool is_anonymous = o.kind == SCHEDULE_OWNER_ANONYMOUS;
+        const struct access_user *u = owner_user(b, o);
+
+        if (o.kind == SCHEDULE_OWNER_ROOT)
+                return true;
+        if (u) {
+                if (auth_review(b) == REVIEW_USERS)
+                        return false;
+                g = user_grants(u);
+        } else if (is_anonymous ? auth_anonymous(b) == ANONYMOUS_NONE
+                                : o.kind != SCHEDULE_OWNER_LOCAL)
+                return false;
+        else if (auth_anonymous(b) == ANONYMOUS_ADMIN)
+                return true;
+
+        grants_add_acls(&g,
+                        &auth_state(b)->acls,
+                        (struct acl_client){ .user = is_anonymous ? "ANONYMOUS" : o.name });
+        return grants_rights(&g, RESOURCE_TOPIC, topic) & right;
+}

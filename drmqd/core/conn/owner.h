@@ -1,0 +1,20 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The client on whose behalf the broker writes later, for a schedule or a redrive policy. Its rights are looked up
+ * for each write. It has no connection then, so ACLs for a host or a certificate do not apply. */
+
+#include "drmqd/core/conn/principal.h"
+#include "state/topics/schedules.h"
+
+struct broker;
+
+struct owner {
+        enum schedule_owner kind;
+        const char *name;
+};
+
+struct owner owner_of(const struct principal *p);
+/* Returns the user whose rules and quotas apply, or NULL. */
+const struct access_user *owner_user(const struct broker *b, struct owner o);
+bool owner_may(const struct broker *b, struct owner o, enum access_right right, const char *topic);

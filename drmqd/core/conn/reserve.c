@@ -1,0 +1,140 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/conn/reserve.h"
+
+#include "base/alloc.h"
+#include "drmqd/core/conn/auth.h"
+
+/* For reserve_reject(). The other kinds are reported like the limit itself. */
+static const struct {
+        const char *what;
+        enum drmq_error code;
+} rejections[_RESERVE_MAX] = {
+        [RESERVE_POSITIONS] = { "committed offsets (limits.positions)", DRMQ_ERROR_TOO_MANY },
+        [RESERVE_GROUPS] = { "groups (limits.positions)", DRMQ_ERROR_TOO_MANY },
+        [RESERVE_MEMBERS] = { "group members (limits.positions)", DRMQ_ERROR_TOO_MANY },
+        [RESERVE_OFFSET_METADATA] = { "offset metadata", DRMQ_ERROR_TOO_MANY },
+        [RESERVE_GROUP_SETTINGS] = { "group settings", DRMQ_ERROR_TOO_MANY },
+        [RESERVE_ORDERED_GROUPS] = { "ordered groups", DRMQ_ERROR_TOO_MANY },
+        [RESERVE_SUBSCRIPTIONS] = { "topic subscriptions", DRMQ_ERROR_TOO_MANY },
+        [RESERVE_ASSIGNMENTS] = { "assigned partitions (limits.positions)", DRMQ_ERROR_TOO_MANY },
+        [RESERVE_DELAYED] = { "delayed messages (limits.delayed)", DRMQ_ERROR_BUSY },
+        [RESERVE_TRANSACTION_IDS] = { "transactional ids (transactions.max_ids)",
+                                      DRMQ_ERROR_TOO_MANY },
+        [RESERVE_PENDING_OFFSETS] = { "offsets in open transactions", DRMQ_ERROR_BUSY },
+        [RESERVE_PENDING_BYTES] = { "offset metadata in open transactions", DRMQ_ERROR_BUSY },
+        [RESERVE_OPEN_PARTITIONS] = { "partitions in open transactions", DRMQ_ERROR_BUSY },
+        [RESERVE_ABORTED] = { "aborted transactions (transactions.max_aborted)",
+                              DRMQ_ERROR_TOO_MANY },
+        [RESERVE_WATCHERS] = { "clients that watch the cluster", DRMQ_ERROR_BUSY },
+};
+
+struct holding {
+        struct map_node node;
+        uint64_t reserve, user_id;
+        uint64_t held;
+        uint64_t asked; /* admitted, and not yet matched by growth */
+        uint64_t peak;  /* only use above this is growth, so replacing objects costs nothing */
+};
+
+static int holding_compare(const void *key, const struct map_node *n) {
+        const struct holding *a = key, *b = CONTAINER_OF(n, struct holding, node);
+
+        return CMP(a->reserve, b->reserve) ?: CMP(a->user_id, b->user_id);
+}
+
+void reserves_init(struct broker *b) {
+        map_init(&b->auth->holdings, holding_compare);
+}
+
+static void forget(struct map *all, uint64_t first, uint64_t last) {
+        for (struct map_node *n; (n = map_find_ge(all, &(struct holding){ .reserve = first }));) {
+                struct holding *h = CONTAINER_OF(n, struct holding, node);
+
+                if (h->reserve > last)
+                        return;
+                map_remove(all, n);
+                mem_free(h);
+        }
+}
+
+void reserves_done(struct broker *b) {
+        forget(&b->auth->holdings, 0, UINT64_MAX);
+}
+
+static struct holding *holding_get(struct map *all, const struct holding *initial) {
+        struct map_node *n = map_find(all, initial);
+        struct holding *h =
+                n ? CONTAINER_OF(n, struct holding, node) : mem_dup(initial, sizeof(*h));
+
+        if (!n && h)
+                (void) map_insert(all, h, &h->node, NULL);
+        return h;
+}
+
+bool reserve_allows(struct conn *c,
+                    enum reserve kind,
+                    uint64_t shard,
+                    uint64_t used,
+                    uint64_t n,
+                    uint64_t limit) {
+        const uint64_t mark = limit - limit / 4, reserve = shard * _RESERVE_MAX + kind;
+        const uint64_t level = MAX(used, mark);
+        struct holding *h;
+        uint64_t grown;
+
+        if (!c || n == 0 || c->principal.kind != PRINCIPAL_USER)
+                return true;
+        if (used + n <= mark) {
+                forget(&c->broker->auth->holdings, reserve, reserve);
+                return true;
+        }
+        if (conn_grants(c).role == ROLE_ADMIN)
+                return true;
+        h = holding_get(&c->broker->auth->holdings,
+                        &(struct holding){ .reserve = reserve,
+                                           .user_id = c->principal.user_id,
+                                           .peak = level });
+        if (!h)
+                return false;
+
+        grown = level > h->peak ? MIN(level - h->peak, h->asked) : 0;
+        h->asked -= grown;
+        h->held += grown;
+        h->peak = MAX(h->peak, level);
+        n -= level - used; /* the part below the reserve */
+        if (level + 2 * n + MIN(h->held, level - mark) > limit)
+                return false;
+        h->asked += n;
+        return true;
+}
+
+void reserve_reject(struct request *r, enum reserve kind) {
+        assert(rejections[kind].what);
+
+        request_fail(
+                r,
+                rejections[kind].code,
+                "The limit of %s is nearly reached, and user %s has used its share; the rest is reserved for other users",
+                rejections[kind].what,
+                r->conn->principal.name);
+}
+
+bool reserve_admit(struct request *r,
+                   enum reserve kind,
+                   uint64_t shard,
+                   uint64_t used,
+                   uint64_t n,
+                   uint64_t limit) {
+        if (reserve_allows(r->conn, kind, shard, used, n, limit))
+                return true;
+        reserve_reject(r, kind);
+        return false;
+}
+
+int reserve_charge_poll(struct broker *b, struct conn *c, size_t n_bytes) {
+        if (b->polls.used_bytes > 0 &&
+            !reserve_allows(
+                    c, RESERVE_POLLS, 0, b->polls.used_bytes, n_bytes, b->polls.limit_bytes))
+                return -EAGAIN;
+        return budget_charge(&b->polls, n_bytes);
+}

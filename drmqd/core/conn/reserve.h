@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Keeps one user from exhausting a limit that all users share. The last quarter of a limit is its reserve, and a
+ * user must leave as much of that free as it holds. A user alone therefore stops at seven eighths.
+ *
+ * Stored objects have no owner, so the node estimates what a user holds: the growth that followed its requests, up to
+ * the amount that they asked for. The estimate is kept in memory, and only while the reserve is in use.
+ * Administrators and clients that are not users can use the whole limit.
+ */
+
+#include "drmqd/core/conn/request.h"
+
+enum reserve {
+        RESERVE_PARTITIONS,
+        RESERVE_POSITIONS,
+        RESERVE_GROUPS,
+        RESERVE_MEMBERS,
+        RESERVE_OFFSET_METADATA,
+        RESERVE_GROUP_SETTINGS,
+        RESERVE_ORDERED_GROUPS,
+        RESERVE_SUBSCRIPTIONS,
+        RESERVE_ASSIGNMENTS,
+        RESERVE_CLASSIC_GROUPS,
+        RESERVE_CLASSIC_BYTES,
+        RESERVE_DELAYED,
+        RESERVE_TRANSACTION_IDS,
+        RESERVE_PENDING_OFFSETS,
+        RESERVE_PENDING_BYTES,
+        RESERVE_OPEN_PARTITIONS,
+        RESERVE_ABORTED,
+        RESERVE_JOB_MARKS,
+        RESERVE_JOB_CALLS,
+        RESERVE_WATCHERS,
+        RESERVE_POLLS,
+        _RESERVE_MAX,
+};
+
+void reserves_init(struct broker *b);
+void reserves_done(struct broker *b);
+
+/* Whether the client may add @n to the @used units of a limit. The caller enforces @limit itself for exempt
+ * clients. @c may be NULL. @shard is 0 for a limit of the node or the cluster. */
+bool reserve_allows(struct conn *c,
+                    enum reserve kind,
+                    uint64_t shard,
+                    uint64_t used,
+                    uint64_t n,
+                    uint64_t limit);
+void reserve_reject(struct request *r, enum reserve kind);
+/* Combines the two. If it returns false, the request has ended. */
+bool reserve_admit(struct request *r,
+                   enum reserve kind,
+                   uint64_t shard,
+                   uint64_t used,
+                   uint64_t n,
+                   uint64_t limit);
+/* Like budget_charge() on the memory for long polls. */
+int reserve_charge_poll(struct broker *b, struct conn *c, size_t n_bytes);

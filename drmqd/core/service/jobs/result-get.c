@@ -1,0 +1,321 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * FRAME_RESULT_GET: what has become of one job. The group state answers for an unfinished job. Otherwise the
+ * index (result-index.h) names its result or its dead letter. Blocks that the index lacks are read first, newest first.
+ *
+ *  I1  The groups are examined before the messages, so a job that finishes in between is reported as pending.
+ *  I2  The index is only a hint: a message is checked again when it is read. An unreadable one is never indexed.
+ */
+#include <inttypes.h>
+
+#include "base/alloc.h"
+#include "drmqd/core/groups/letter.h"
+#include "drmqd/core/node/mirrored.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/job-call.h"
+#include "drmqd/core/service/jobs/result-index.h"
+#include "drmqd/core/service/jobs/results.h"
+
+#define STATE(name) DRMQ__PROTO__RESULT_STATE__RESULT_##name
+
+/* In job_call.extra. */
+struct search {
+        uint64_t topic_id, offset;
+        Drmq__Proto__ResultState fallback; /* if no message is found */
+        bool is_fetching;                  /* the read is for the response, not for the index */
+        bool has_unreadable;
+        size_t at, n_places;
+        struct place {
+                uint64_t partition_id;
+                uint64_t end; /* offsets from here on have been searched */
+                bool has_letters;
+        } places[];
+};
+
+static void search_go_on(struct job_call *call);
+
+static uint64_t job_number(uint32_t partition, uint64_t offset) {
+        return offset * PARTITIONS_PER_TOPIC_MAX + partition;
+}
+
+/* Frees the call. @item is NULL if there is no message. */
+static void
+respond(struct job_call *call, Drmq__Proto__ResultState state, const struct job_item *item) {
+        Drmq__Proto__ResultGetResponse answer = DRMQ__PROTO__RESULT_GET_RESPONSE__INIT;
+
+        answer.state = state;
+        answer.exit_status = item ? item->row.exit_status : 0;
+        request_answer(call->request,
+                       &answer,
+                       NULL,
+                       0,
+                       item ? &item->bytes : NULL,
+                       item && item->bytes.size > 0);
+        job_call_free(call);
+}
+
+/* ---- Reading ---- */
+
+/* Leaves the partition id 0 if the record is not a result. */
+static void result_parse(const struct record *record, struct letter_contents *ret) {
+        const uint8_t *colon = record->key ? memchr(record->key, ':', record->key_size) : NULL;
+        const size_t n = colon ? (size_t) (colon - record->key) : 0;
+        struct header_iterator it;
+        struct record_header h;
+        uint64_t partition;
+
+        *ret = (struct letter_contents){ .text = record->value, .n_text = record->value_size };
+        header_iterator_init(&it, record);
+        if (colon && result_parse_number(record->key, n, &partition) &&
+            partition < PARTITIONS_PER_TOPIC_MAX &&
+            result_parse_number(colon + 1, record->key_size - n - 1, &ret->offset) &&
+            header_iterator_next(&it, &h) &&
+            result_parse_number(h.value, h.value_size, &ret->partition_id))
+                ret->partition = (uint32_t) partition;
+}
+
+static int visit(struct job_call *call, struct job_item *item, const struct record *record) {
+        const struct search *x = call->extra;
+        struct letter_contents c;
+        struct buf *b;
+
+        if (x->places[x->at].has_letters)
+                letter_parse(record, 0, &c);
+        else
+                result_parse(record, &c);
+        if (c.n_text > RESULT_BYTES_MAX)
+                return 0;
+        item->partition = c.partition;
+        item->origin_id = c.partition_id;
+        item->origin = c.offset;
+        item->row.exit_status = c.exit_status;
+        if (c.n_text == 0 || c.offset != x->offset || c.partition != call->partition)
+                return 0;
+        b = buf_new(c.n_text);
+        if (!b)
+                return -ENOMEM;
+        item->bytes = slice_of(b, memcpy(b->data, c.text, c.n_text), c.n_text);
+        buf_unref(b);
+        return 0;
+}
+
+static uint64_t job_of(const struct job_call *call, const struct job_item *item) {
+        const struct topic *t =
+                state_topic(broker_metadata_state(call->request->broker), call->topic);
+
+        return t && item->presence == JOB_PRESENT &&
+                               topic_had_partition(t, item->partition, item->origin_id)
+                       ? job_number(item->partition, item->origin)
+                       : RESULT_NO_JOB;
+}
+
+/* Returns the block of the offset before @end. */
+static struct result_block *block_before(struct job_call *call, uint64_t end) {
+        const struct search *x = call->extra;
+        const struct result_block_key key = { x->places[x->at].partition_id,
+                                              x->topic_id,
+                                              (end - 1) / RESULT_BLOCK * RESULT_BLOCK };
+
+        return result_index_get(&call->request->broker->result_index,
+                                &key,
+                                (unsigned) (end - key.first),
+                                job_number(call->partition, x->offset));
+}
+
+static void start_read(struct job_call *call, uint64_t first, uint64_t end) {
+        const struct search *x = call->extra;
+
+        for (size_t i = 0; i < call->n_items; i++) {
+                mem_free(call->items[i].owner);
+                slice_done(&call->items[i].bytes);
+        }
+        call->partition_id = x->places[x->at].partition_id;
+        call->n_read = call->read_bytes = call->kept_bytes = 0;
+        call->n_items = (size_t) (end - first);
+        for (size_t i = 0; i < call->n_items; i++)
+                call->items[i] = (struct job_item){ .offset = first + i };
+        job_call_read(call);
+}
+
+static void on_read(struct job_call *call) {
+        struct search *x = call->extra;
+        struct place *place = x->places + x->at;
+        struct result_block *b = block_before(call, place->end);
+        const struct job_item *found = NULL;
+        bool has_unreadable = false;
+
+        for (const struct job_item *item = call->items; item < call->items + call->n_read; item++) {
+                const uint64_t job = job_of(call, item);
+
+                if (item->presence == JOB_UNREADABLE) /* I2 */
+                        x->has_unreadable = has_unreadable = true;
+                else if (b && b->jobs && item->offset == b->key.first + b->n)
+                        result_block_add(b, job);
+                if (job == job_number(call->partition, x->offset) &&
+                    (item->expires_at_ms == 0 || item->expires_at_ms > shard_now_ms(call->shard)))
+                        found = item;
+        }
+        if (found) {
+                respond(call, place->has_letters ? STATE(DEAD) : STATE(DONE), found);
+                return;
+        }
+        if (x->is_fetching || has_unreadable)
+                place->end = call->items[0].offset;
+        search_go_on(call);
+}
+
+/* ---- Searching ---- */
+
+/* Return: 1 a read has taken the call; 0 the place has no more candidates; -ENOMEM. */
+static int search_place(struct job_call *call, struct place *place) {
+        const struct partition *p = state_partition(call->shard->state, place->partition_id);
+        struct search *x = call->extra;
+        const uint64_t job = job_number(call->partition, x->offset);
+
+        while (p && place->end > p->first_offset) {
+                const uint64_t first = (place->end - 1) / RESULT_BLOCK * RESULT_BLOCK;
+                struct result_block *b;
+
+                /* A read of deleted messages would end at once, and recurse. */
+                if (partition_next_live(p, first) >= place->end) {
+                        place->end = first;
+                        continue;
+                }
+                b = block_before(call, place->end);
+                if (!b)
+                        return -ENOMEM;
+                x->is_fetching = first + b->n >= place->end;
+                if (!x->is_fetching) {
+                        start_read(call, first + b->n, place->end);
+                        return 1;
+                }
+                for (; job >= b->min && job <= b->max && place->end > first; place->end--)
+                        if (b->jobs[place->end - 1 - first] == job &&
+                            partition_next_live(p, place->end - 1) < place->end) {
+                                start_read(call, place->end - 1, place->end);
+                                return 1;
+                        }
+                place->end = first;
+        }
+        return 0;
+}
+
+static void search_go_on(struct job_call *call) {
+        struct search *x = call->extra;
+
+        for (; x->at < x->n_places; x->at++) {
+                const int r = search_place(call, x->places + x->at);
+
+                if (r < 0) {
+                        job_call_fail(call, r);
+                        job_call_free(call);
+                }
+                if (r != 0)
+                        return;
+        }
+        if (x->has_unreadable) {
+                request_fail(call->request,
+                             DRMQ_ERROR_DAMAGED,
+                             "The result may be in a message that cannot be read");
+                job_call_free(call);
+        } else
+                respond(call, x->fallback, /* item= */ NULL);
+}
+
+/* Adds the partitions of @t that are on the shard, the likeliest first. @t may be NULL. Returns false without memory. */
+static bool add_places(struct job_call *call, const struct topic *t, bool has_letters) {
+        struct search *x = call->extra;
+
+        if (!t)
+                return true;
+        x = mem_realloc(x, sizeof(*x) + (x->n_places + t->n_partitions) * sizeof(x->places[0]));
+        if (!x)
+                return false;
+        call->extra = x;
+        for (uint32_t i = 0; i < t->n_partitions; i++) {
+                const struct partition *p =
+                        state_partition(call->shard->state,
+                                        t->partitions[(call->partition + i) % t->n_partitions]->id);
+
+                if (p)
+                        x->places[x->n_places++] =
+                                (struct place){ p->id, partition_stable_offset(p), has_letters };
+        }
+        return true;
+}
+
+static bool is_finished(struct group *g, uint64_t offset) {
+        return offset < g->first_offset || offsets_has(&g->done, offset);
+}
+
+/* I1. Returns false without memory. */
+static bool search_plan(struct job_call *call, const struct partition *p, uint64_t offset) {
+        const struct state *metadata = broker_metadata_state(call->request->broker);
+        const struct topic *t = state_topic(metadata, call->topic);
+        struct group *first = groups_first_of(&call->shard->state->groups, p);
+        struct offsets *cancelled = jobs_cancelled(&call->shard->state->groups.jobs, p->id);
+        bool has_finished = false, is_wanted = !first, is_running = false;
+        struct search *x = call->extra = new0(struct search, 1);
+        char name[DEAD_LETTER_NAME_SIZE];
+
+        if (!x)
+                return false;
+        for (struct group *g = first; g; g = group_next_of(g))
+                if (is_finished(g, offset))
+                        has_finished = true;
+                else {
+                        is_wanted = true;
+                        is_running |= group_lease(g, offset) != NULL;
+                }
+        x->topic_id = t->partitions[0]->id;
+        x->offset = offset;
+        if (!is_running && cancelled && offsets_has(cancelled, offset))
+                x->fallback = STATE(CANCELLED);
+        else
+                x->fallback = is_wanted && partition_next_live(p, offset) == offset ? STATE(PENDING)
+                                                                                    : STATE(GONE);
+        if (first && !has_finished && x->fallback == STATE(PENDING))
+                return true;
+
+        if (!add_places(call,
+                        state_topic(metadata, result_topic_name(t->name, name)),
+                        /* has_letters= */ false))
+                return false;
+        for (struct group *g = first; g; g = group_next_of(g))
+                if (is_finished(g, offset) &&
+                    !add_places(call,
+                                state_topic(metadata, dead_letter_name(g->name, t->name, name)),
+                                /* has_letters= */ true))
+                        return false;
+        return add_places(call, queue_dead_target(metadata, t), /* has_letters= */ true);
+}
+
+void handle_result_get(struct request *r) {
+        _cleanup_(message_freep) void *message = NULL;
+        _cleanup_(job_call_freep) struct job_call *call = NULL;
+        const Drmq__Proto__ResultGetRequest *q;
+        const struct partition *p;
+
+        if (!request_unpack(r, &drmq__proto__result_get_request__descriptor, &message) ||
+            !results_are_known(r, handle_result_get))
+                return;
+        q = message;
+        call = job_call_new(
+                r, &message, q->partition_id, /* group= */ "", RESULT_BLOCK, handle_result_get);
+        if (!call)
+                return;
+        call->visit = visit;
+        call->on_read = on_read;
+        p = state_partition(call->shard->state, q->partition_id);
+        if (!p || q->offset >= p->next_offset)
+                request_fail(r,
+                             DRMQ_ERROR_OFFSET_OUT_OF_RANGE,
+                             "Topic %s has no job %" PRIu32 ":%" PRIu64,
+                             call->topic,
+                             call->partition,
+                             q->offset);
+        else if (!search_plan(call, p, q->offset))
+                job_call_fail(call, -ENOMEM);
+        else
+                search_go_on(TAKE_PTR(call));
+}

@@ -1,0 +1,309 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * FRAME_RESULT_STORE: acknowledges jobs, and appends their results. The leader builds the messages, so a worker
+ * needs no right to write, and can store a result only for a job that it holds.
+ *
+ *  I1  A result and its acknowledgement are one entry. That cannot be withdrawn, so the lease is claimed at a barrier.
+ *  I2  A request for a finished job stores nothing, so it can be repeated.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "batch/builder.h"
+#include "drmqd/core/groups/dead-letter.h"
+#include "drmqd/core/groups/outcomes.h"
+#include "drmqd/core/node/mirrored.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/results.h"
+#include "drmqd/core/service/service.h"
+#include "drmqd/core/service/topic-policy.h"
+#include "proto/table.h"
+
+#define ROWS_MAX 1000u
+
+struct result_store {
+        struct request *request;
+        struct shard *shard;
+        struct group_barrier barrier;
+        struct waiter waiter;
+        const struct settle_row *rows;
+        size_t n;
+        struct settle_result *outcomes;
+        struct stored {
+                struct job_result result;
+                uint64_t target;    /* the partition that takes it; 0: it is not stored */
+                uint32_t partition; /* the number of the job's partition */
+                struct slice batch;
+        } items[];
+};
+
+static struct result_store *result_store_free(struct result_store *x) {
+        if (!x)
+                return NULL;
+        for (size_t i = 0; i < x->n; i++)
+                slice_done(&x->items[i].batch);
+        mem_free(x->outcomes);
+        return mem_free(x);
+}
+DEFINE_CLEANUP(struct result_store *, result_store_free)
+
+bool results_are_known(struct request *r, void (*handler)(struct request *r)) {
+        if (broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_RESULTS)
+                return true;
+        if (!request_await_metadata(r, handler))
+                request_fail(
+                        r,
+                        DRMQ_ERROR_UNKNOWN_TYPE,
+                        "Jobs have no results until the cluster is at feature level 9 (see drmqctl nodes)");
+        return false;
+}
+
+static void finish(struct waiter *w, int error) {
+        _cleanup_(result_store_freep) struct result_store *x =
+                CONTAINER_OF(w, struct result_store, waiter);
+        Drmq__Proto__GroupSettleResponse answer = DRMQ__PROTO__GROUP_SETTLE_RESPONSE__INIT;
+
+        if (error >= 0)
+                request_answer(
+                        x->request, &answer, x->outcomes, x->n * sizeof(x->outcomes[0]), NULL, 0);
+        else
+                request_fail_of(x->request,
+                                x->shard->number,
+                                broker_outcome(x->shard, error),
+                                "Cannot store the result: %s",
+                                drmq_error_text(broker_outcome(x->shard, error)));
+}
+
+/* Returns the partition for the results of @source. If there is none, it fails the request and returns 0. */
+static uint64_t find_target(struct result_store *x, const struct topic_partition *source) {
+        struct request *r = x->request;
+        char name[RESULT_NAME_SIZE];
+        const struct topic *t = state_topic(broker_metadata_state(r->broker),
+                                            result_topic_name(source->topic->name, name));
+
+        for (uint32_t i = 0; t && i < t->n_partitions; i++) {
+                const struct topic_partition *tp =
+                        t->partitions[(source->number + i) % t->n_partitions];
+
+                if (tp->shard == source->shard && !mirror_rejects_writers(r->broker, tp->id))
+                        return tp->id;
+        }
+        if (strlen(name) > TOPIC_NAME_MAX)
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_NAME,
+                             "Cannot store the result: the name " RESULT_PREFIX
+                             "TOPIC would be longer than %u characters",
+                             TOPIC_NAME_MAX);
+        else if (topic_is_mirrored(t))
+                request_fail(r, DRMQ_ERROR_MIRRORED, MIRRORED_ERROR, name, name);
+        else {
+                dead_letters_make_topic(
+                        coordinator_dead_letters(x->shard->coordinator), name, source->topic);
+                request_fail(r,
+                             DRMQ_ERROR_BUSY,
+                             "Topic %s does not exist yet; if this lasts, check limits.partitions",
+                             name);
+        }
+        return 0;
+}
+
+/* Returns false if the request has failed. */
+static bool place(struct result_store *x) {
+        for (size_t i = 0; i < x->n; i++) {
+                const uint64_t id = le64_get(x->rows[i].partition_id),
+                               offset = le64_get(x->rows[i].first_offset);
+                const struct topic_partition *source =
+                        state_topic_partition(broker_metadata_state(x->request->broker), id);
+                struct group *g =
+                        groups_find_id(&x->shard->state->groups, le64_get(x->rows[i].group_id));
+
+                x->outcomes[i].error = le32_of(DRMQ_ERROR_STALE_LEASE);
+                if (!source || !g || g->partition->id != id ||
+                    g->n_resets != le32_get(x->rows[i].n_resets))
+                        continue;
+                if (offset < g->first_offset || offsets_has(&g->done, offset))
+                        x->outcomes[i].error = le32_of(DRMQ_ERROR_DUPLICATE); /* I2 */
+                else if (group_lease(g, offset)) {
+                        x->items[i].partition = source->number;
+                        x->items[i].target = find_target(x, source);
+                        if (x->items[i].target == 0)
+                                return false;
+                }
+        }
+        return true;
+}
+
+/* I1. Return: the number of results to store; -ENOMEM. */
+static int claim(struct result_store *x) {
+        int n = 0;
+
+        for (size_t i = 0; i < x->n; i++) {
+                const struct settle_row *row = x->rows + i;
+                const struct group_settle q = {
+                        .group_id = le64_get(row->group_id),
+                        .n_resets = le32_get(row->n_resets),
+                        .first = le64_get(row->first_offset),
+                        .last = le64_get(row->first_offset),
+                        .delivery = le32_get(row->delivery),
+                };
+                const int r =
+                        x->items[i].target > 0 ? coordinator_claim(x->shard->coordinator, &q) : 0;
+
+                if (r < 0)
+                        return r;
+                if (r == 0)
+                        x->items[i].target = 0;
+                else
+                        x->outcomes[i].error = le32_of(DRMQ_ERROR_NONE);
+                n += r;
+        }
+        return n;
+}
+
+static int pack(struct stored *item, const struct settle_row *row, int64_t time_ms) {
+        char key[32], id[21];
+        const int n_key = snprintf(key,
+                                   sizeof(key),
+                                   "%" PRIu32 ":%" PRIu64,
+                                   item->partition,
+                                   le64_get(row->first_offset));
+        const int n_id = snprintf(id, sizeof(id), "%" PRIu64, le64_get(row->partition_id));
+        const struct record_header header = {
+                .key = (const uint8_t *) RESULT_HEADER_PARTITION_ID,
+                .key_size = strlen(RESULT_HEADER_PARTITION_ID),
+                .value = (const uint8_t *) id,
+                .value_size = (size_t) n_id,
+        };
+        struct builder b;
+        int r;
+
+        builder_init(&b, BATCH_BYTES_MAX, BATCH_BYTES_MAX);
+        r = builder_append(&b,
+                           key,
+                           (size_t) n_key,
+                           item->result.value ?: "",
+                           item->result.size,
+                           &header,
+                           1,
+                           time_ms);
+        if (r >= 0)
+                r = builder_seal(&b, &SEAL_INIT, &item->batch);
+        builder_done(&b);
+        return r;
+}
+
+/* Each result is a batch of its own, because a time to live belongs to a batch. */
+static int fill_proposal(struct result_store *x, struct proposal *p, int64_t time_ms) {
+        _cleanup_(byte_writer_done) struct byte_writer operations = {};
+        struct shard *s = x->shard;
+        const uint64_t ticket = shard_next_ticket(s);
+        unsigned n = 0;
+
+        for (size_t i = 0; i < x->n; i++) {
+                struct stored *item = x->items + i;
+                struct batch_view v;
+
+                if (item->target == 0)
+                        continue;
+                if (pack(item, x->rows + i, time_ms) < 0 ||
+                    batch_view_init(item->batch.data, item->batch.size, &v) != 0)
+                        return -ENOMEM;
+                p->slices[n] = (struct entry_slice){
+                        .partition_id = item->target,
+                        .base_offset = head_next_offset(&s->head, item->target),
+                        .expires_at_ms = shard_now_ms(s) + (int64_t) item->result.keep_ms,
+                        .batch = item->batch.data,
+                        .batch_bytes = (uint32_t) item->batch.size,
+                };
+                if (head_add(&s->head,
+                             ticket,
+                             item->target,
+                             &v,
+                             p->slices[n++].base_offset,
+                             time_ms) < 0)
+                        return -ENOMEM;
+                settle_row_write(&operations, x->rows + i);
+        }
+        return outcomes_add(p, n, s, &operations, ticket, time_ms);
+}
+
+static void on_barrier(struct group_barrier *barrier, int error) {
+        struct result_store *x = CONTAINER_OF(barrier, struct result_store, barrier);
+        struct proposal *p;
+        int64_t time_ms;
+        int n;
+
+        if (error >= 0 && !place(x)) {
+                result_store_free(x);
+                return;
+        }
+        n = error < 0 ? error : claim(x);
+        if (n <= 0) {
+                finish(&x->waiter, n);
+                return;
+        }
+        policy_prepare_expiry(x->request->broker, x->shard);
+        time_ms = shard_append_time_ms(x->shard);
+        p = proposal_new(ENTRY_PRODUCE, (unsigned) n + 1);
+        if (!p || fill_proposal(x, p, time_ms) < 0) {
+                proposal_free(p);
+                shard_forget_head(x->shard);
+                finish(&x->waiter, -ENOMEM);
+                return;
+        }
+        for (size_t i = 0; i < x->n; i++)
+                slice_done(&x->items[i].batch); /* the proposal has a copy */
+        shard_propose(x->shard, p, time_ms, &x->waiter, finish);
+}
+
+static bool parse(struct result_store *x) {
+        const struct frame *f = &x->request->frame;
+        struct byte_reader b;
+
+        if (x->n == 0 || f->table.size != x->n * sizeof(x->rows[0]) || f->body.size == 0 ||
+            f->body.size > MESSAGE_BYTES_MAX)
+                return false;
+        byte_reader_init(&b, f->body.data, f->body.size);
+        for (size_t i = 0; i < x->n; i++) {
+                struct job_result *result = &x->items[i].result;
+                const struct settle_row *row = x->rows + i;
+                const uint64_t keep_ms = byte_reader_uleb(&b);
+
+                result->keep_ms = MIN(keep_ms, RESULT_KEEP_MS_MAX);
+                result->value = byte_reader_blob(&b, &result->size);
+                if (b.failed || keep_ms == 0 || result->size > RESULT_BYTES_MAX ||
+                    !settle_row_is_valid(row) || row->kind != SETTLE_ACK ||
+                    le64_get(row->first_offset) != le64_get(row->last_offset))
+                        return false;
+        }
+        return byte_reader_left(&b) == 0;
+}
+
+void handle_result_store(struct request *r) {
+        const size_t n = MIN(r->frame.table.size / sizeof(struct settle_row), (size_t) ROWS_MAX);
+        _cleanup_(result_store_freep) struct result_store *x =
+                mem_alloc0(sizeof(*x) + n * sizeof(x->items[0]));
+        uint64_t ids[ROWS_MAX] = {};
+
+        if (x)
+                x->outcomes = new0(struct settle_result, n + 1);
+        if (!x || !x->outcomes) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+        x->request = r;
+        x->rows = (const void *) r->frame.table.data;
+        x->n = n;
+        if (!parse(x)) {
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The request to store results is malformed");
+                return;
+        }
+        for (size_t i = 0; i < n; i++)
+                ids[i] = le64_get(x->rows[i].partition_id);
+        if (!results_are_known(r, handle_result_store) ||
+            !group_route(r, ids, n, handle_result_store, &x->shard))
+                return;
+        coordinator_wait(x->shard->coordinator, &x->barrier, on_barrier);
+        x = NULL; /* on_barrier() takes it */
+}

@@ -1,0 +1,12 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* Stores and finds the results of jobs (base/text/job-result.h). */
+
+#include "base/text/job-result.h"
+#include "drmqd/core/conn/request.h"
+
+void handle_result_store(struct request *r);
+void handle_result_get(struct request *r);
+/* Whether the cluster has FEATURE_LEVEL_RESULTS. If not, the request is answered, or deferred to @handler. */
+bool results_are_known(struct request *r, void (*handler)(struct request *r));

@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "api/join.h"
+
+#include "api/api.h"
+
+struct fetching {
+        drmq_client *client;
+        struct cluster_secrets *secrets;
+};
+
+static int on_response(int r, const ProtobufCMessage *response, void *userdata) {
+        const Drmq__Proto__ConfigResponse *m = (const Drmq__Proto__ConfigResponse *) response;
+        const struct fetching *f = userdata;
+        struct cluster_secrets *s = f->secrets;
+
+        if (r < 0)
+                return r;
+        if (!m->secret[0] || !m->metrics_token[0]) {
+                client_say(f->client, "the cluster was not set up with \"drmqctl cluster init\"");
+                return -EOPNOTSUPP;
+        }
+        s->secret = client_keep_string(f->client, m->secret);
+        s->metrics_token = client_keep_string(f->client, m->metrics_token);
+        s->issuer = client_keep_string(f->client, m->issuer);
+        return s->secret && s->metrics_token && s->issuer ? 0 : client_no_memory(f->client);
+}
+
+int client_cluster_secrets(drmq_client *c, struct cluster_secrets *ret) {
+        Drmq__Proto__ConfigRequest m = DRMQ__PROTO__CONFIG_REQUEST__INIT;
+        struct fetching f = { c, ret };
+
+        client_forget(c);
+        m.for_join = true;
+        return client_call(
+                c, FRAME_CONFIG, &m, &drmq__proto__config_response__descriptor, on_response, &f);
+}

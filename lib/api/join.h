@@ -1,0 +1,12 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+#include "drmq.h"
+
+/* Valid until the client's next call. A text is empty if the node has no such file. */
+struct cluster_secrets {
+        const char *secret, *metrics_token, *issuer;
+};
+
+/* The client must have logged in with a join token, over TLS. */
+int client_cluster_secrets(drmq_client *c, struct cluster_secrets *ret);

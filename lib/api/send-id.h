@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* A variant of drmq_send_with_id() for the tools and the gateway. libdrmq does not export it. */
+
+#include "drmq.h"
+
+struct id_options {
+        enum drmq_partitioner partitioner;
+        uint32_t window_ms; /* an id counts only for this time; 0: no limit */
+        bool needs_topic;   /* never create the topic */
+};
+
+/* If a message fails, so do the later ones for its topic that were started with the same pointer @options. */
+int operation_send_with_id(drmq_client *c,
+                           const struct id_options *options,
+                           const char *id,
+                           const struct drmq_outgoing *message,
+                           uint8_t priority,
+                           drmq_operation **ret);
+/* Whether drmq_operation_wait() would return -EINPROGRESS. It is cheaper, because it sets no error message. */
+bool operation_would_block(const drmq_operation *op);

@@ -1,0 +1,220 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "auth/authority.h"
+
+#include <arpa/inet.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/rand.h>
+#include <openssl/x509v3.h>
+
+#include "base/alloc.h"
+
+#define CA_DAYS 7300
+#define NODE_DAYS 90
+#define RENEWAL_DAYS 30
+#define SECONDS_PER_DAY 86400L
+
+static void x509_freep(X509 **x) {
+        X509_free(*x);
+}
+
+static void key_freep(EVP_PKEY **k) {
+        EVP_PKEY_free(*k);
+}
+
+/* An error that stays in OpenSSL's queue would be blamed on the thread's next TLS connection. */
+static void bio_freep(BIO **b) {
+        BIO_free(*b);
+        ERR_clear_error();
+}
+
+static X509 *read_certificate(const char *pem) {
+        _cleanup_(bio_freep) BIO *b = BIO_new_mem_buf(pem, -1);
+
+        return b ? PEM_read_bio_X509(b, NULL, NULL, (void *) "") : NULL;
+}
+
+static STACK_OF(X509) * read_certificates(const char *pem) {
+        _cleanup_(bio_freep) BIO *b = BIO_new_mem_buf(pem, -1);
+        STACK_OF(X509) *all = sk_X509_new_null();
+        X509 *x;
+
+        while (b && all && (x = PEM_read_bio_X509(b, NULL, NULL, (void *) "")))
+                if (sk_X509_push(all, x) <= 0)
+                        X509_free(x);
+        return all;
+}
+
+/* The empty passphrase keeps OpenSSL from prompting. */
+static EVP_PKEY *read_key(const char *pem) {
+        _cleanup_(bio_freep) BIO *b = BIO_new_mem_buf(pem, -1);
+
+        return b ? PEM_read_bio_PrivateKey(b, NULL, NULL, (void *) "") : NULL;
+}
+
+static char *to_pem(X509 *leaf, X509 *ca, EVP_PKEY *key) {
+        _cleanup_(bio_freep) BIO *b = BIO_new(BIO_s_mem());
+        char *text = NULL;
+        long n;
+
+        if (!b || (leaf && !PEM_write_bio_X509(b, leaf)) || (ca && !PEM_write_bio_X509(b, ca)) ||
+            (key && !PEM_write_bio_PrivateKey(b, key, NULL, NULL, 0, NULL, NULL)))
+                return NULL;
+        n = BIO_get_mem_data(b, &text);
+        return n > 0 ? mem_strndup(text, (size_t) n) : NULL;
+}
+
+static bool extend(X509 *x, X509 *ca, int nid, const char *value) {
+        X509_EXTENSION *e;
+        X509V3_CTX context = {};
+        bool is_added;
+
+        X509V3_set_ctx(&context, ca, x, NULL, NULL, 0);
+        e = X509V3_EXT_conf_nid(NULL, &context, nid, value);
+        is_added = e && X509_add_ext(x, e, -1);
+        X509_EXTENSION_free(e);
+        return is_added;
+}
+
+static bool describe(X509 *x, X509 *ca, const char *name, EVP_PKEY *key) {
+        return X509_set_version(x, X509_VERSION_3) && X509_set_pubkey(x, key) &&
+               X509_NAME_add_entry_by_NID(X509_get_subject_name(x),
+                                          NID_commonName,
+                                          MBSTRING_ASC,
+                                          (const uint8_t *) name,
+                                          -1,
+                                          -1,
+                                          0) &&
+               X509_set_issuer_name(x, X509_get_subject_name(ca)) &&
+               extend(x, ca, NID_subject_key_identifier, "hash");
+}
+
+/* The certificate is backdated by a day, for clients whose clocks are behind. */
+static bool sign(X509 *x, EVP_PKEY *key, int days) {
+        uint64_t serial;
+
+        return RAND_bytes((uint8_t *) &serial, sizeof(serial)) == 1 &&
+               ASN1_INTEGER_set_uint64(X509_get_serialNumber(x), serial | 1) &&
+               X509_time_adj_ex(X509_getm_notBefore(x), -1, 0, NULL) &&
+               X509_time_adj_ex(X509_getm_notAfter(x), days, 0, NULL) &&
+               X509_sign(x, key, EVP_sha256()) > 0;
+}
+
+static bool is_ip_address(const char *host) {
+        struct in6_addr a;
+
+        return inet_pton(AF_INET, host, &a) == 1 || inet_pton(AF_INET6, host, &a) == 1;
+}
+
+char *authority_new_key(void) {
+        _cleanup_(key_freep) EVP_PKEY *key = EVP_EC_gen("P-256");
+
+        return to_pem(NULL, NULL, key);
+}
+
+char *authority_new_issuer(void) {
+        _cleanup_(key_freep) EVP_PKEY *key = EVP_EC_gen("P-256");
+        _cleanup_(x509_freep) X509 *x = X509_new();
+
+        if (!key || !x || !describe(x, x, "DRMQ cluster CA", key) ||
+            !extend(x, x, NID_basic_constraints, "critical,CA:TRUE,pathlen:0") ||
+            !extend(x, x, NID_key_usage, "critical,keyCertSign") || !sign(x, key, CA_DAYS))
+                return NULL;
+        return to_pem(NULL, x, key);
+}
+
+char *authority_issue(const char *issuer, const char *key, const char *host) {
+        _cleanup_(key_freep) EVP_PKEY *ca_key = read_key(issuer), *own = read_key(key);
+        _cleanup_(x509_freep) X509 *ca = read_certificate(issuer), *x = X509_new();
+        _cleanup_(mem_freep) char *name =
+                mem_asprintf("%s:%s", is_ip_address(host) ? "IP" : "DNS", host);
+
+        if (!ca_key || !own || !ca || !x || !name || !describe(x, ca, "DRMQ node", own) ||
+            !extend(x, ca, NID_authority_key_identifier, "keyid") ||
+            !extend(x, ca, NID_basic_constraints, "critical,CA:FALSE") ||
+            !extend(x, ca, NID_key_usage, "critical,digitalSignature") ||
+            !extend(x, ca, NID_ext_key_usage, "serverAuth,clientAuth") ||
+            !extend(x, ca, NID_subject_alt_name, name) || !sign(x, ca_key, NODE_DAYS))
+                return NULL;
+        return to_pem(x, ca, NULL);
+}
+
+int authority_renew(const char *issuer, const char *certificate, char **ret) {
+        _cleanup_(x509_freep) X509 *ca = read_certificate(issuer),
+                                   *x = read_certificate(certificate);
+        _cleanup_(key_freep) EVP_PKEY *key = read_key(issuer);
+        time_t due = time(NULL) + RENEWAL_DAYS * SECONDS_PER_DAY;
+
+        if (!ca || !x || !key)
+                return -EBADMSG;
+        if (X509_cmp_time(X509_get0_notAfter(x), &due) > 0 &&
+            X509_cmp_current_time(X509_get0_notBefore(x)) < 0)
+                return 0;
+        if (X509_verify(x, key) != 1) {
+                ERR_clear_error();
+                return -EKEYREJECTED;
+        }
+        *ret = sign(x, key, NODE_DAYS) ? to_pem(x, ca, NULL) : NULL;
+        return *ret ? 1 : -EBADMSG;
+}
+
+static const char *verify(STACK_OF(X509) * chain, STACK_OF(X509) * trusted) {
+        X509_STORE_CTX *c = X509_STORE_CTX_new();
+        const char *error = "out of memory";
+
+        if (c && X509_STORE_CTX_init(c, NULL, sk_X509_value(chain, 0), chain) &&
+            X509_STORE_CTX_set_purpose(c, X509_PURPOSE_SSL_SERVER)) {
+                X509_STORE_CTX_set0_trusted_stack(c, trusted);
+                X509_STORE_CTX_set_flags(c, X509_V_FLAG_PARTIAL_CHAIN);
+                error = X509_verify_cert(c) == 1
+                                ? NULL
+                                : X509_verify_cert_error_string(X509_STORE_CTX_get_error(c));
+        }
+        X509_STORE_CTX_free(c);
+        return error;
+}
+
+const char *
+certificate_check(const char *chain, const char *key, const char *ca, const char *host) {
+        STACK_OF(X509) *all = read_certificates(chain), *trusted = read_certificates(ca);
+        _cleanup_(key_freep) EVP_PKEY *own = read_key(key);
+        X509 *x = sk_X509_value(all, 0);
+        const char *error;
+
+        if (!x || !own || !trusted)
+                error = "the certificate or the key is not in unencrypted PEM format";
+        else if (X509_check_private_key(x, own) != 1)
+                error = "the key does not belong to the certificate";
+        else if ((is_ip_address(host)
+                          ? X509_check_ip_asc(x, host, 0)
+                          : X509_check_host(
+                                    x, host, 0, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT, NULL)) != 1)
+                error = "the certificate is for another host";
+        else
+                error = verify(all, trusted);
+        sk_X509_pop_free(all, X509_free);
+        sk_X509_pop_free(trusted, X509_free);
+        ERR_clear_error();
+        return error;
+}
+
+char *certificate_to_pem(X509 *certificate) {
+        return to_pem(certificate, NULL, NULL);
+}
+
+char *certificate_first(const char *pem) {
+        _cleanup_(x509_freep) X509 *x = read_certificate(pem);
+
+        return certificate_to_pem(x);
+}
+
+char *certificate_fingerprint(const char *pem) {
+        _cleanup_(x509_freep) X509 *x = read_certificate(pem);
+        uint8_t hash[FINGERPRINT_DIGITS / 2];
+        char text[FINGERPRINT_DIGITS + 1];
+
+        if (!x || !X509_digest(x, EVP_sha256(), hash, NULL) ||
+            !OPENSSL_buf2hexstr_ex(text, sizeof(text), NULL, hash, sizeof(hash), '\0'))
+                return NULL;
+        return mem_strdup(text);
+}

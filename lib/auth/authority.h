@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* A cluster's private CA. All arguments and results are PEM texts. An "issuer" is the CA's certificate followed by
+ * its key. Results are new strings, or NULL if an input is malformed or memory has run out. */
+
+#include "base/macro.h"
+
+#define PEM_BYTES_MAX (1u << 20)
+#define FINGERPRINT_DIGITS 64u
+
+struct x509_st;
+
+char *authority_new_issuer(void);
+char *authority_new_key(void);
+/* Returns a certificate for a host name or an IP address, followed by that of the CA. */
+char *authority_issue(const char *issuer, const char *key, const char *host);
+/* Gives a certificate new dates. Return: 1; 0 it is not due; -EKEYREJECTED it is another CA's; -EBADMSG. */
+int authority_renew(const char *issuer, const char *certificate, char **ret);
+
+/* Returns NULL if clients that trust @ca accept @chain for @host, and @key belongs to it. Otherwise says why not. */
+const char *certificate_check(const char *chain, const char *key, const char *ca, const char *host);
+char *certificate_to_pem(struct x509_st *certificate);
+char *certificate_first(const char *pem);
+/* The SHA-256 hash of the first certificate, in hexadecimal. */
+char *certificate_fingerprint(const char *pem);

@@ -1,0 +1,340 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The invariants are those of id-batcher.h. */
+#include "client/id-batcher.h"
+
+#include "base/alloc.h"
+
+#define BATCH_BYTES ((size_t) 1 << 20)
+/* Below feature level 9, each message of a batch is a request of its own, and up to this many run at once. If one
+ * is retried or rejected, I1 then holds only for messages with the same key. */
+#define REQUESTS_MAX 128u
+
+struct queue {
+        struct map_node node;
+        struct id_batcher *batcher;
+        struct roster *roster;
+        struct once_config options;
+        struct list sends; /* unfinished, oldest first; those in flight are at the front */
+        struct io_timer timer;
+        struct once *requests[REQUESTS_MAX]; /* one for the batch, or one for each message */
+        size_t n_requests, n_running;
+        size_t n_sent, n_max; /* the sizes of this batch and the next */
+        usec_t success_usec;
+        char topic[];
+};
+
+struct id_send {
+        struct list link;
+        struct queue *queue; /* NULL: finished */
+        size_t index;        /* in the batch; SIZE_MAX: not in flight */
+        const void *chain;
+        void (*on_done)(void *userdata);
+        void *userdata;
+        usec_t begun_usec, timeout_usec;
+        int result;
+        char *error;
+        struct id_outcome outcome;
+
+        const char *id;
+        size_t n_bytes;
+        struct producer_message message;
+        struct record_header headers[]; /* followed by the bytes of all fields */
+};
+
+static uint64_t pack_options(const struct once_config *c) {
+        return (uint64_t) c->max_age_ms << 32 | c->partitioner << 2 | c->ignores_keys << 1 |
+               c->needs_topic;
+}
+
+static int queue_compare(const void *key, const struct map_node *n) {
+        const struct queue *q = CONTAINER_OF(n, struct queue, node);
+        const struct once_config *c = key;
+
+        return CMP(pack_options(c), pack_options(&q->options))
+                       ?: strcmp(c->messages->topic, q->topic);
+}
+
+void id_batcher_init(struct id_batcher *b) {
+        map_init(&b->queues, queue_compare);
+}
+
+static void free_requests(struct queue *q) {
+        while (q->n_requests > 0)
+                once_free(q->requests[--q->n_requests]);
+        q->n_running = 0;
+}
+
+static void queue_free(struct queue *q) {
+        io_timer_cancel(roster_io(q->roster), &q->timer);
+        map_remove(&q->batcher->queues, &q->node);
+        free_requests(q);
+        mem_free(q);
+}
+
+void id_batcher_done(struct id_batcher *b) {
+        MAP_FOREACH(&b->queues, n)
+                queue_free(CONTAINER_OF(n, struct queue, node));
+}
+
+/* Waiting behind batches that succeed does not count against the timeout. */
+static usec_t deadline_of(const struct queue *q, const struct id_send *s) {
+        return usec_add(MAX(s->begun_usec, q->success_usec), s->timeout_usec);
+}
+
+static void finish(struct id_send *s, int result, const char *text) {
+        list_remove(&s->link);
+        s->queue = NULL;
+        s->result = result;
+        s->error = text ? mem_strdup(text) : NULL;
+        s->on_done(s->userdata);
+}
+
+static struct id_send *oldest_of(const struct queue *q) {
+        return list_first(&q->sends, struct id_send, link);
+}
+
+static void fail_oldest(struct queue *q, int error, const char *text) {
+        struct id_send *oldest = CONTAINER_OF(q->sends.next, struct id_send, link);
+
+        finish(oldest, error, text);
+        if (!oldest->chain)
+                return;
+        LIST_FOREACH(&q->sends, s, struct id_send, link)
+                if (s->chain == oldest->chain)
+                        finish(s, error, text);
+}
+
+static void fail_no_memory(struct queue *q) {
+        LIST_FOREACH(&q->sends, s, struct id_send, link)
+                finish(s, -ENOMEM, /* text= */ NULL);
+}
+
+static const struct once *first_failed(const struct queue *q) {
+        for (size_t i = 0; i < q->n_requests; i++)
+                if (once_result(q->requests[i]) < 0)
+                        return q->requests[i];
+        return NULL;
+}
+
+static void take_results(struct queue *q) {
+        const usec_t now = io_now(roster_io(q->roster));
+        const struct once *failed = first_failed(q);
+        bool has_failed = false;
+
+        LIST_FOREACH(&q->sends, s, struct id_send, link) {
+                if (s->index == SIZE_MAX)
+                        break;
+                if (q->n_requests > 1 ? once_id_outcome(q->requests[s->index], 0, &s->outcome)
+                                      : once_id_outcome(q->requests[0], s->index, &s->outcome))
+                        finish(s, 0, /* text= */ NULL);
+                else
+                        has_failed = true;
+                s->index = SIZE_MAX;
+        }
+        if (!failed) {
+                q->success_usec = now;
+                q->n_max = MIN(2 * q->n_max, (size_t) PRODUCE_IDS_MAX);
+                return;
+        }
+        q->n_max = (q->n_sent + 1) / 2; /* I2 */
+        if (has_failed && q->n_sent == 1)
+                fail_oldest(q, once_result(failed), once_error(failed));
+        while (oldest_of(q) && deadline_of(q, oldest_of(q)) <= now)
+                fail_oldest(q, once_result(failed), once_error(failed));
+}
+
+/* The timer lets callers add messages first, and a request cannot be freed within its own callback. */
+static int queue_wake(struct queue *q) {
+        struct io *io = roster_io(q->roster);
+
+        return io_timer_set(io, &q->timer, io_now(io));
+}
+
+static void on_request_done(void *userdata) {
+        struct queue *q = userdata;
+
+        if (--q->n_running > 0)
+                return;
+        take_results(q);
+        if (queue_wake(q) < 0)
+                fail_no_memory(q);
+}
+
+static bool have_same_key(const struct producer_message *a, const struct producer_message *b) {
+        return a->key && b->key && a->key_size == b->key_size &&
+               memcmp(a->key, b->key, a->key_size) == 0;
+}
+
+/* Whether @s may be in flight beside all older messages. The first goes alone, because it may create the topic. */
+static bool may_overtake(const struct queue *q, const struct id_send *s) {
+        LIST_FOREACH(&q->sends, older, struct id_send, link) {
+                if (older == s)
+                        break;
+                if (streq(older->id, s->id) || have_same_key(&older->message, &s->message))
+                        return false;
+        }
+        return q->success_usec > 0;
+}
+
+static size_t count_batch(const struct queue *q, bool is_split) {
+        const size_t n_max = is_split ? MIN(q->n_max, (size_t) REQUESTS_MAX) : q->n_max;
+        size_t n = 0, n_bytes = 0;
+
+        LIST_FOREACH(&q->sends, s, struct id_send, link) {
+                n_bytes += s->n_bytes;
+                if (n > 0 &&
+                    (n == n_max || n_bytes > BATCH_BYTES || (is_split && !may_overtake(q, s))))
+                        break;
+                n++;
+        }
+        return n;
+}
+
+static int send_batch(struct queue *q, const struct id_send *oldest) {
+        const uint32_t level = roster_feature_level(q->roster);
+        const bool is_split = level > 0 && level < ONCE_LEVEL_ID_LISTS;
+        const size_t n = count_batch(q, is_split);
+        _cleanup_(mem_freep) struct producer_message *messages = new (struct producer_message, n);
+        _cleanup_(mem_freep) const char **ids = new (const char *, n);
+        struct once_config config = q->options;
+
+        if (!messages || !ids)
+                return -ENOMEM;
+        q->n_sent = 0;
+        LIST_FOREACH(&q->sends, s, struct id_send, link) {
+                if (q->n_sent == n)
+                        break;
+                s->index = q->n_sent++;
+                messages[s->index] = s->message;
+                ids[s->index] = s->id;
+        }
+        config.n_messages = is_split ? 1 : n;
+        config.deadline_usec = deadline_of(q, oldest);
+        config.on_done = on_request_done;
+        config.userdata = q;
+        for (size_t i = 0; i < q->n_sent; i += config.n_messages) {
+                config.key = ids[i];
+                config.ids = ids + i;
+                config.messages = messages + i;
+                if (once_new(q->roster, &config, q->requests + i) < 0)
+                        return -ENOMEM;
+                q->n_requests++;
+                q->n_running += once_result(q->requests[i]) == -EINPROGRESS;
+        }
+        return 0;
+}
+
+static void on_timer(_unused_ struct io_timer *t, void *userdata) {
+        struct queue *q = userdata;
+
+        for (const struct id_send *oldest; (oldest = oldest_of(q));) {
+                free_requests(q);
+                if (send_batch(q, oldest) < 0)
+                        fail_no_memory(q);
+                else if (q->n_running > 0)
+                        return;
+                else
+                        take_results(q);
+        }
+        queue_free(q);
+}
+
+static struct queue *
+queue_get(struct id_batcher *b, struct roster *roster, const struct once_config *config) {
+        struct map_node *n = map_find(&b->queues, config);
+        const char *topic = config->messages->topic;
+        struct queue *q = n ? CONTAINER_OF(n, struct queue, node)
+                            : mem_alloc0(sizeof(*q) + strlen(topic) + 1);
+
+        if (n || !q)
+                return q;
+        q->batcher = b;
+        q->roster = roster;
+        q->options = *config;
+        q->n_max = PRODUCE_IDS_MAX;
+        q->timer = (struct io_timer){ .on_timer = on_timer, .userdata = q };
+        memcpy(q->topic, topic, strlen(topic) + 1);
+        list_init(&q->sends);
+        (void) map_insert(&b->queues, config, &q->node, NULL);
+        return q;
+}
+
+static const void *copy_field(uint8_t **at, const void *p, size_t n) {
+        *at += n;
+        return p ? memcpy(*at - n, p, n) : NULL;
+}
+
+static struct id_send *send_copy(const struct producer_message *m, const char *id) {
+        const size_t n_id = strlen(id) + 1;
+        const size_t n_bytes = once_message_bytes(m) + n_id + m->n_headers * sizeof(m->headers[0]);
+        struct id_send *s = mem_alloc(sizeof(*s) + n_bytes);
+        uint8_t *at;
+
+        if (!s)
+                return NULL;
+        *s = (struct id_send){
+                .index = SIZE_MAX, .result = -EINPROGRESS, .n_bytes = n_bytes, .message = *m
+        };
+        at = (uint8_t *) (s->headers + m->n_headers);
+        s->id = copy_field(&at, id, n_id);
+        s->message.key = copy_field(&at, m->key, m->key_size);
+        s->message.value = copy_field(&at, m->value, m->value_size);
+        s->message.headers = s->headers;
+        for (size_t i = 0; i < m->n_headers; i++) {
+                struct record_header *h = s->headers + i;
+
+                *h = m->headers[i];
+                h->key = copy_field(&at, h->key, h->key_size);
+                h->value = copy_field(&at, h->value, h->value_size);
+        }
+        return s;
+}
+
+bool id_send_is_possible(const struct once_config *config) {
+        return config->is_id && config->key[0] && strlen(config->key) <= PRODUCE_KEY_BYTES_MAX &&
+               once_message_bytes(config->messages) != SIZE_MAX;
+}
+
+int id_send_new(struct id_batcher *b,
+                struct roster *roster,
+                const struct once_config *config,
+                const void *chain,
+                struct id_send **ret) {
+        _cleanup_(mem_freep) struct id_send *s = send_copy(config->messages, config->key);
+        struct queue *q = s ? queue_get(b, roster, config) : NULL;
+
+        if (!q || (!oldest_of(q) && queue_wake(q) < 0))
+                return -ENOMEM;
+        s->queue = q;
+        s->message.topic = q->topic;
+        s->chain = chain;
+        s->on_done = config->on_done;
+        s->userdata = config->userdata;
+        s->begun_usec = io_now(roster_io(roster));
+        s->timeout_usec = usec_sub(config->deadline_usec, s->begun_usec);
+        list_append(&q->sends, &s->link);
+        *ret = TAKE_PTR(s);
+        return 0;
+}
+
+struct id_send *id_send_free(struct id_send *s) {
+        if (!s)
+                return NULL;
+        list_remove(&s->link);
+        if (s->queue && !oldest_of(s->queue))
+                queue_free(s->queue);
+        mem_free(s->error);
+        return mem_free(s);
+}
+
+int id_send_result(const struct id_send *s) {
+        return s->result;
+}
+
+const char *id_send_error(const struct id_send *s) {
+        return s->error ?: "out of memory";
+}
+
+const struct id_outcome *id_send_outcome(const struct id_send *s) {
+        return &s->outcome;
+}

@@ -1,0 +1,510 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+#include "log/journal/journal.h"
+
+#include "base/alloc.h"
+#include "base/bug.h"
+#include "base/crc32c.h"
+#include "log/datadir.h"
+#include "log/journal/file.h"
+
+#define RECORD_QUEUE (DATADIR_QUEUE - 1)
+/* A record takes at most this fraction of the ring. */
+#define RECORD_PART 16u
+/* A larger group is not worth writing twice. */
+#define GROUP_BYTES_SMALL ((size_t) 64 << 10)
+/* A large group costs a seal, so this many small ones must follow it before the next run begins. */
+#define SMALL_STREAK 8u
+#define TICK_USEC USEC_PER_SEC
+/* With fewer small writes in a tick, the node is not busy. */
+#define BUSY_WRITES 32u
+
+enum journal_state {
+        STATE_CLOSED,
+        STATE_CREATING,
+        STATE_OPEN,
+        STATE_REMOVING,
+        STATE_FAILED,
+};
+
+struct journal_member {
+        struct journal *journal;
+        struct list link;
+        struct list run_link;
+        struct list waiting_link;
+        struct list record_link;
+        const struct journal_member_events *events; /* NULL after journal_leave() */
+        void *userdata;
+        unsigned n_until_small;
+
+        struct io_file *file; /* the segment; NULL if there is no run */
+        struct journal_row row;
+        uint64_t run_sequence; /* of the run's first record */
+        uint32_t sector_bytes;
+        struct io_job seal;
+};
+
+struct journal {
+        struct io *io;
+        struct journal_config config;
+        const struct journal_events *events;
+        void *userdata;
+        enum journal_state state;
+        bool is_closing;
+
+        struct list members;
+        struct list runs; /* oldest first */
+        size_t n_runs;
+        struct list waiting;
+        struct io_timer turn;
+
+        struct journal_file file; /* belongs to the job that is pending, if any */
+        struct io_job file_job;
+        usec_t created_usec;
+
+        struct io_job record_job;
+        struct list in_record;
+        bool is_gathering;
+        size_t record_bytes;
+        uint64_t sequence;
+        uint64_t n_records;
+
+        struct io_timer tick;
+        usec_t tick_usec;
+        uint64_t n_tick_writes;
+        uint64_t n_busy_writes;
+};
+
+static void fail(struct journal *j, int error, const char *what) {
+        if (j->state == STATE_FAILED)
+                return;
+
+        j->state = STATE_FAILED; /* N7 */
+        LIST_FOREACH(&j->members, m, struct journal_member, link)
+                if (m->events)
+                        m->events->on_failed(m->userdata, error, what);
+}
+
+static void set_timer(struct journal *j, struct io_timer *t, usec_t deadline_usec) {
+        const int r = io_timer_set(j->io, t, deadline_usec);
+
+        if (r < 0)
+                fail(j, r, "setting a timer");
+}
+
+/* ---- Runs ---- */
+
+static void member_free(struct journal_member *m) {
+        io_cancel(m->journal->io, &m->seal);
+        io_file_unref(m->file);
+        list_remove(&m->link);
+        mem_free(m);
+}
+
+static uint64_t sealed_end(const struct journal_member *m) {
+        return ALIGN_TO(journal_row_end(&m->row), (uint64_t) m->sector_bytes);
+}
+
+static int run_seal(struct io_job *job) {
+        const struct journal_member *m = CONTAINER_OF(job, struct journal_member, seal);
+        const uint64_t pos = journal_row_end(&m->row);
+        const size_t n = (size_t) (sealed_end(m) - pos);
+        uint8_t padding[IO_SECTOR_BYTES_MAX];
+        int r;
+
+        journal_padding_encode(&m->row, padding, n);
+        r = io_pwrite(m->file, padding, n, pos);
+        return r < 0 || BUG(JOURNAL_SKIP_SEAL) ? r : io_fdatasync(m->file);
+}
+
+static void start_seal(struct journal_member *m) {
+        if (io_job_is_pending(&m->seal) || !list_is_empty(&m->record_link))
+                return;
+
+        m->seal.queue = m->row.shard;
+        io_submit(m->journal->io, IO_LANE_LOG, &m->seal);
+}
+
+/* The part of the ring that the member's run keeps from being reused. */
+static uint64_t held_bytes(const struct journal_member *m) {
+        return m->journal->sequence - m->run_sequence;
+}
+
+/* Starts the seals that are due, and the removal of the file after the last one (N2). */
+static void release_ring(struct journal *j) {
+        if (j->state != STATE_OPEN)
+                return;
+
+        LIST_FOREACH(&j->runs, m, struct journal_member, run_link) {
+                if (!j->is_closing && held_bytes(m) < j->file.ring_bytes / 4 * 3)
+                        break;
+                start_seal(m);
+        }
+        if (j->is_closing && j->n_runs == 0) {
+                j->state = STATE_REMOVING;
+                io_timer_cancel(j->io, &j->tick);
+                io_submit(j->io, IO_LANE_LOG, &j->file_job);
+        }
+}
+
+static void on_seal_done(struct io_job *job, int r) {
+        struct journal_member *m = CONTAINER_OF(job, struct journal_member, seal);
+        struct journal *j = m->journal;
+
+        if (r < 0)
+                fail(j, r, "syncing the log");
+        if (j->state == STATE_FAILED)
+                return;
+
+        m->file = io_file_unref(m->file);
+        list_remove(&m->run_link);
+        j->n_runs--;
+        if (m->events)
+                m->events->on_sealed(m->userdata, sealed_end(m));
+        else
+                member_free(m);
+        release_ring(j);
+}
+
+/* ---- Records ---- */
+
+static int run_record(struct io_job *job) {
+        struct journal *j = CONTAINER_OF(job, struct journal, record_job);
+        int r;
+
+        r = journal_file_write(&j->file, j->sequence, j->record_bytes); /* N1 */
+        LIST_FOREACH(&j->in_record, m, struct journal_member, record_link)
+                if (r >= 0)
+                        r = io_pwrite(m->file,
+                                      j->file.record + m->row.data_pos,
+                                      m->row.group_bytes,
+                                      m->row.group_pos);
+        return r;
+}
+
+static void submit_record(struct journal *j) {
+        const struct journal_record record = {
+                .sequence = j->sequence,
+                .rows_pos = (uint32_t) j->record_bytes,
+                .n_rows = (uint32_t) j->n_runs,
+        };
+        uint8_t *p = j->file.record + record.rows_pos;
+
+        LIST_FOREACH(&j->runs, m, struct journal_member, run_link) { /* N3 */
+                journal_row_encode(&m->row, p);
+                p += JOURNAL_ROW_BYTES;
+        }
+        j->record_bytes = journal_record_encode(&record, j->file.salt, j->file.record);
+        j->record_job.n_bytes = j->record_bytes;
+        io_submit(j->io, IO_LANE_LOG, &j->record_job);
+}
+
+/* Groups are collected only now, so that they keep growing while the previous record is written. Half
+ * of a record is filled freely, a quarter is for the last group, and a quarter for the rows. */
+static void on_turn(_unused_ struct io_timer *t, void *userdata) {
+        struct journal *j = userdata;
+        struct journal_member *m;
+
+        if (io_job_is_pending(&j->record_job))
+                return;
+
+        j->record_bytes = JOURNAL_RECORD_HEADER_BYTES;
+        j->record_job.off_loop = false;
+        j->is_gathering = true;
+        while (j->record_bytes <= j->file.record_bytes_max / 2 &&
+               (m = list_pop(&j->waiting, struct journal_member, waiting_link)))
+                m->events->on_turn(m->userdata);
+        j->is_gathering = false;
+        if (j->state == STATE_OPEN && !list_is_empty(&j->in_record))
+                submit_record(j);
+}
+
+static void on_record_done(struct io_job *job, int r) {
+        struct journal *j = CONTAINER_OF(job, struct journal, record_job);
+        struct journal_member *m;
+
+        if (r < 0) {
+                fail(j, r, "writing to the log");
+                return;
+        }
+
+        j->sequence += j->record_bytes;
+        j->n_records++;
+        while (j->state != STATE_FAILED &&
+               (m = list_pop(&j->in_record, struct journal_member, record_link))) {
+                m->row.data_pos = 0;
+                if (m->events)
+                        m->events->on_written(m->userdata);
+        }
+        release_ring(j);
+        if (!list_is_empty(&j->waiting))
+                set_timer(j, &j->turn, 0);
+}
+
+void journal_write(struct journal_member *m,
+                   const struct segment *s,
+                   const struct group_header *header,
+                   const uint8_t *data) {
+        struct journal *j = m->journal;
+
+        assert(j->is_gathering);
+
+        if (!m->file) {
+                m->file = io_file_ref(s->file);
+                m->run_sequence = j->sequence;
+                m->row = (struct journal_row){
+                        .shard = s->header.shard,
+                        .first_index = s->header.first_index,
+                        .salt = s->header.salt,
+                        .run_pos = (uint32_t) s->end_pos,
+                };
+                list_append(&j->runs, &m->run_link);
+                j->n_runs++;
+        }
+        m->row.last_index = header->last_index;
+        m->row.last_term = header->last_term;
+        m->row.commit_index = header->commit_index;
+        m->row.group_pos = (uint32_t) s->end_pos;
+        m->row.group_bytes = header->length_bytes;
+        m->row.group_checksum = crc32c(0, data, header->length_bytes);
+        m->row.data_pos = (uint32_t) j->record_bytes;
+        memcpy(j->file.record + j->record_bytes, data, header->length_bytes);
+        j->record_bytes += header->length_bytes;
+        list_append(&j->in_record, &m->record_link);
+}
+
+/* ---- Creating and removing the file ---- */
+
+static void begin_tick(struct journal *j) {
+        j->tick_usec = io_now(j->io);
+        j->n_tick_writes = 0;
+        if (j->state == STATE_OPEN)
+                set_timer(j,
+                          &j->tick,
+                          MIN(usec_add(j->tick_usec, TICK_USEC),
+                              usec_add(j->created_usec, j->config.erase_usec)));
+}
+
+static bool is_busy(const struct journal *j) {
+        return j->n_tick_writes >= MIN((uint64_t) BUSY_WRITES, j->config.start_writes);
+}
+
+static void on_tick(_unused_ struct io_timer *t, void *userdata) {
+        struct journal *j = userdata;
+
+        if (is_busy(j) && io_now(j->io) < usec_add(j->created_usec, j->config.erase_usec))
+                begin_tick(j);
+        else if (!BUG(JOURNAL_KEEP))
+                (void) journal_close(j); /* N6 */
+}
+
+static int run_create(struct io_job *job) {
+        return journal_file_create(&CONTAINER_OF(job, struct journal, file_job)->file);
+}
+
+static int run_remove(struct io_job *job) {
+        struct journal_file *f = &CONTAINER_OF(job, struct journal, file_job)->file;
+
+        journal_file_done(f);
+        return journal_file_remove(f->io, f->dir);
+}
+
+static void on_file_done(struct io_job *job, int r) {
+        struct journal *j = CONTAINER_OF(job, struct journal, file_job);
+
+        if (r < 0)
+                fail(j, r, "creating or removing the commit journal");
+        if (j->state == STATE_FAILED)
+                return;
+
+        if (j->file.file) {
+                j->state = STATE_OPEN;
+                j->file_job.run = run_remove;
+                j->created_usec = io_now(j->io);
+                j->sequence = 0;
+                begin_tick(j);
+                release_ring(j);
+                return;
+        }
+
+        /* is_closing keeps one member from creating the file again before the others had their turn. */
+        j->state = STATE_CLOSED;
+        j->is_closing = true;
+        LIST_FOREACH(&j->members, m, struct journal_member, link)
+                m->events->on_turn(m->userdata);
+        j->is_closing = false;
+        j->n_busy_writes = 0;
+        j->events->on_closed(j->userdata);
+}
+
+static void count_small_write(struct journal *j) {
+        j->n_tick_writes++;
+        if (j->state != STATE_CLOSED || j->is_closing || j->config.ring_bytes == 0)
+                return;
+
+        if (io_now(j->io) >= usec_add(j->tick_usec, TICK_USEC)) {
+                if (!is_busy(j))
+                        j->n_busy_writes = 0;
+                begin_tick(j);
+        }
+        if (++j->n_busy_writes < j->config.start_writes || !j->events->is_allowed(j->userdata))
+                return;
+
+        j->state = STATE_CREATING;
+        j->file.ring_bytes = ALIGN_TO(MAX(j->config.ring_bytes, JOURNAL_BYTES_MIN),
+                                      RECORD_PART * JOURNAL_BLOCK_BYTES);
+        j->file.record_bytes_max = (size_t) (j->file.ring_bytes / RECORD_PART);
+        j->file.reserve_bytes = j->config.reserve_bytes;
+        j->file.is_cached = j->config.is_cached;
+        j->file.salt = segment_new_salt(j->io);
+        j->file_job.run = run_create;
+        io_submit(j->io, IO_LANE_LOG, &j->file_job);
+}
+
+bool journal_close(struct journal *j) {
+        if (!j || j->state == STATE_CLOSED)
+                return true;
+
+        j->is_closing = true;
+        release_ring(j);
+        return false;
+}
+
+/* ---- Members ---- */
+
+static bool can_take(const struct journal_member *m, const struct journal_request *request) {
+        const struct journal *j = m->journal;
+        const struct journal_member *oldest = list_first(&j->runs, struct journal_member, run_link);
+        const size_t n_max = j->file.record_bytes_max;
+
+        if (j->state != STATE_OPEN || j->is_closing || request->n_bytes > n_max / 4)
+                return false;
+        if (oldest && held_bytes(oldest) + n_max > j->file.ring_bytes && !BUG(JOURNAL_OVERRUN))
+                return false; /* N2 */
+        if (m->file)
+                return true;
+
+        return (j->n_runs + 1) * JOURNAL_ROW_BYTES <= n_max / 4 &&
+               (request->segment->end_pos % request->sector_bytes == 0 || /* N1 */
+                BUG(JOURNAL_MID_SECTOR));
+}
+
+enum journal_route journal_route(struct journal_member *m, const struct journal_request *request) {
+        struct journal *j = m->journal;
+        bool is_small, takes;
+
+        if (j->state == STATE_FAILED || io_job_is_pending(&m->seal))
+                return JOURNAL_WAIT;
+
+        if (request->n_bytes > GROUP_BYTES_SMALL)
+                m->n_until_small = SMALL_STREAK;
+        is_small = !request->must_bypass && m->n_until_small == 0;
+        takes = is_small && can_take(m, request);
+        if (!takes && m->file) {
+                start_seal(m); /* N4 */
+                return JOURNAL_WAIT;
+        }
+        if (takes && !j->is_gathering) {
+                if (list_is_empty(&j->waiting) && !io_job_is_pending(&j->record_job))
+                        set_timer(j, &j->turn, 0);
+                if (list_is_empty(&m->waiting_link))
+                        list_append(&j->waiting, &m->waiting_link);
+                return JOURNAL_WAIT;
+        }
+
+        if (is_small && request->n_bytes > GROUP_HEADER_BYTES)
+                count_small_write(j);
+        if (m->n_until_small > 0)
+                m->n_until_small--;
+        if (!takes)
+                return JOURNAL_BYPASS;
+
+        m->sector_bytes = request->sector_bytes;
+        j->record_job.off_loop |= request->off_loop;
+        return JOURNAL_WRITE;
+}
+
+int journal_join(struct journal *j,
+                 const struct journal_member_events *events,
+                 void *userdata,
+                 struct journal_member **ret) {
+        struct journal_member *m = new0(struct journal_member, 1);
+
+        if (!m)
+                return -ENOMEM;
+
+        m->journal = j;
+        m->events = events;
+        m->userdata = userdata;
+        m->seal = (struct io_job){ .run = run_seal, .done = on_seal_done, .off_loop = true };
+        list_init(&m->waiting_link);
+        list_init(&m->record_link);
+        list_append(&j->members, &m->link);
+        *ret = m;
+        return 0;
+}
+
+struct journal_member *journal_leave(struct journal_member *m) {
+        if (!m)
+                return NULL;
+
+        m->events = NULL;
+        list_remove(&m->waiting_link);
+        if (!m->file)
+                member_free(m);
+        return NULL;
+}
+
+int journal_new(struct io *io,
+                struct datadir *dir,
+                const struct journal_events *events,
+                void *userdata,
+                struct journal **ret) {
+        struct journal *j = new0(struct journal, 1);
+
+        if (!j)
+                return -ENOMEM;
+
+        *j = (struct journal){
+                .io = io,
+                .events = events,
+                .userdata = userdata,
+                .file = { .io = io, .dir = dir },
+                .file_job = { .done = on_file_done, .queue = DATADIR_QUEUE, .off_loop = true },
+                .record_job = { .run = run_record, .done = on_record_done, .queue = RECORD_QUEUE },
+                .turn = { .on_timer = on_turn, .userdata = j },
+                .tick = { .on_timer = on_tick, .userdata = j },
+        };
+        list_init(&j->members);
+        list_init(&j->runs);
+        list_init(&j->waiting);
+        list_init(&j->in_record);
+        *ret = j;
+        return 0;
+}
+
+struct journal *journal_free(struct journal *j) {
+        if (!j)
+                return NULL;
+
+        io_cancel(j->io, &j->record_job);
+        io_cancel(j->io, &j->file_job);
+        io_timer_cancel(j->io, &j->turn);
+        io_timer_cancel(j->io, &j->tick);
+        LIST_FOREACH(&j->members, m, struct journal_member, link)
+                member_free(m);
+        journal_file_done(&j->file);
+        return mem_free(j);
+}
+
+void journal_configure(struct journal *j, const struct journal_config *config) {
+        assert(config->ring_bytes <= JOURNAL_BYTES_MAX);
+
+        if (config->ring_bytes != j->config.ring_bytes)
+                (void) journal_close(j);
+        j->config = *config;
+}
+
+uint64_t journal_n_records(const struct journal *j) {
+        return j->n_records;
+}

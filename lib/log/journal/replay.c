@@ -1,0 +1,233 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+#include "log/journal/replay.h"
+
+#include "base/alloc.h"
+#include "base/bug.h"
+#include "base/crc32c.h"
+#include "log/datadir.h"
+
+struct ring {
+        uint8_t *data;
+        size_t n;
+        uint32_t salt;
+};
+
+static void ring_done(struct ring *ring) {
+        mem_free(ring->data);
+}
+
+/* Unreadable blocks are filled with bytes that count as corrupt. */
+static int read_blocks(struct io_file *file, uint8_t *p, size_t n, uint64_t pos) {
+        ssize_t k = io_pread(file, p, n, pos, /* flags= */ 0);
+
+        if (k != -EIO)
+                return k < 0 ? (int) k : 0;
+
+        for (size_t i = 0; i < n; i += JOURNAL_BLOCK_BYTES) {
+                const size_t n_block = MIN(n - i, JOURNAL_BLOCK_BYTES);
+
+                k = io_pread(file, p + i, n_block, pos + i, /* flags= */ 0);
+                if (k == -EIO)
+                        memset(p + i, 0xff, n_block);
+                else if (k < 0)
+                        return (int) k;
+        }
+        return 0;
+}
+
+static int read_ring(struct io *io, const char *dir, unsigned flags, struct ring *ring) {
+        _cleanup_(mem_freep) char *path = mem_asprintf("%s/" JOURNAL_FILE_NAME, dir);
+        _cleanup_(io_file_unrefp) struct io_file *file = NULL;
+        uint64_t size;
+        int r;
+
+        r = path ? io_open(io, path, flags, &file) : -ENOMEM;
+        if (r >= 0 && flags & IO_OPEN_WRITE)
+                r = io_fdatasync(file); /* N1: a killed process may have left a record unsynced */
+        if (r >= 0)
+                r = io_file_size(file, &size);
+        if (r < 0)
+                return r;
+        if (size < JOURNAL_RING_POS || size > 2 * JOURNAL_BYTES_MAX)
+                return -EBADMSG;
+
+        ring->n = (size_t) size;
+        ring->data = mem_alloc0(ring->n);
+        r = ring->data ? read_blocks(file, ring->data, ring->n, 0) : -ENOMEM;
+        if (r < 0)
+                return r;
+
+        r = journal_header_decode(ring->data, &ring->salt);
+        return r == -EBADMSG ? journal_header_decode(ring->data + JOURNAL_BLOCK_BYTES, &ring->salt)
+                             : r;
+}
+
+/* Returns the next intact record in the file after @previous, or the first if that is NULL. */
+static const uint8_t *
+next_record(const struct ring *ring, const uint8_t *previous, struct journal_record *ret) {
+        size_t pos = previous ? (size_t) (previous - ring->data) + JOURNAL_BLOCK_BYTES
+                              : JOURNAL_RING_POS;
+
+        for (; pos < ring->n; pos += JOURNAL_BLOCK_BYTES)
+                if (journal_record_decode(ring->data + pos, ring->n - pos, ring->salt, ret))
+                        return ring->data + pos;
+        return NULL;
+}
+
+/* Reads what the segment has of the run, and the sector after it. A shortened file reads as zeroes. */
+static int load_patch(struct io *io, const char *dir, unsigned flags, struct journal_patch *patch) {
+        const struct journal_row *row = &patch->row;
+        const uint64_t end = journal_row_end(row);
+        _cleanup_(mem_freep) char *shard_dir = datadir_path_of_shard(dir, row->shard);
+        _cleanup_(io_file_unrefp) struct io_file *file = NULL;
+        uint8_t block[SEGMENT_HEADER_BYTES] = {};
+        struct segment_header header;
+        int r;
+
+        patch->path = shard_dir ? segment_path(shard_dir, row->first_index, ".log") : NULL;
+        r = patch->path ? io_open(io, patch->path, flags, &file) : -ENOMEM;
+        if (r >= 0)
+                r = read_blocks(file, block, sizeof(block), 0);
+        if (r < 0)
+                return r == -ENOENT ? 0 : r;
+        if (segment_header_decode(block, &header) >= 0 && header.salt != row->salt &&
+            !BUG(JOURNAL_ANY_FILE))
+                return 0; /* the shard was removed and created again */
+
+        patch->sector_bytes = io_sector_size(file);
+        patch->n_bytes = (size_t) (end - row->run_pos);
+        patch->data = mem_alloc0(patch->n_bytes + IO_SECTOR_BYTES_MAX);
+        if (!patch->data)
+                return -ENOMEM;
+        return read_blocks(file, patch->data, patch->n_bytes + IO_SECTOR_BYTES_MAX, row->run_pos);
+}
+
+static void
+apply_group(struct journal_patch *patch, const struct journal_row *row, const uint8_t *data) {
+        const size_t n = row->group_bytes, n_zeroes = (size_t) group_padded_bytes(n) - n;
+        uint8_t *p;
+
+        if (!patch->data || row->shard != patch->row.shard || row->salt != patch->row.salt ||
+            row->first_index != patch->row.first_index || row->run_pos != patch->row.run_pos ||
+            journal_row_end(row) > journal_row_end(&patch->row))
+                return;
+
+        p = patch->data + (row->group_pos - row->run_pos);
+        patch->differs |= memcmp(p, data, n) != 0 || !bytes_are_zero(p + n, n_zeroes);
+        memcpy(p, data, n);
+        memset(p + n, 0, n_zeroes);
+}
+
+/* Extends the patch by an empty group. Returns false if the log already continues there. */
+static bool pad(struct journal_patch *patch) {
+        uint8_t *p = patch->data + patch->n_bytes;
+        struct segment_footer footer;
+        struct group_header g;
+
+        if (segment_footer_decode(p, patch->row.salt, &footer) >= 0)
+                return false;
+        if (group_header_decode(p, patch->row.salt, &g) < 0) {
+                journal_padding_encode(&patch->row, p, LOG_SECTOR_BYTES);
+                patch->differs = true;
+        } else if (g.last_index >= g.first_index)
+                return false;
+
+        patch->n_bytes += LOG_SECTOR_BYTES;
+        return true;
+}
+
+static bool lacks_last_group(const struct journal_patch *patch) {
+        const struct journal_row *row = &patch->row;
+
+        return patch->data &&
+               crc32c(0, patch->data + (row->group_pos - row->run_pos), row->group_bytes) !=
+                       row->group_checksum;
+}
+
+static int
+read_patches(struct io *io, const char *dir, unsigned flags, struct journal_patches *patches) {
+        _cleanup_(ring_done) struct ring ring = {};
+        struct journal_record record, newest = {};
+        const uint8_t *newest_data = NULL;
+        struct journal_row row;
+        int r;
+
+        r = read_ring(io, dir, flags, &ring);
+        if (r < 0)
+                return r;
+
+        patches->salt = ring.salt;
+        for (const uint8_t *p = NULL; (p = next_record(&ring, p, &record));)
+                if (record.sequence >= newest.sequence || BUG(JOURNAL_OLD_LAP)) {
+                        newest = record;
+                        newest_data = p;
+                }
+        if (newest.n_rows == 0)
+                return 0;
+
+        patches->items = new0(struct journal_patch, newest.n_rows);
+        if (!patches->items)
+                return -ENOMEM;
+        patches->n = newest.n_rows;
+        for (size_t i = 0; i < patches->n; i++) {
+                if (!journal_row_decode(&newest, newest_data, i, &row) ||
+                    journal_row_end(&row) - row.run_pos > ring.n)
+                        return -EBADMSG;
+                patches->items[i].row = row;
+                r = load_patch(io, dir, flags, patches->items + i);
+                if (r < 0)
+                        return r;
+        }
+
+        for (const uint8_t *p = NULL; (p = next_record(&ring, p, &record));)
+                for (size_t i = 0; i < record.n_rows; i++)
+                        if (journal_row_decode(&record, p, i, &row) && row.data_pos > 0)
+                                for (size_t k = 0; k < patches->n; k++)
+                                        apply_group(patches->items + k, &row, p + row.data_pos);
+
+        for (size_t i = 0; i < patches->n; i++)
+                if (lacks_last_group(patches->items + i) && !BUG(JOURNAL_HIDE_LOSS))
+                        (void) pad(patches->items + i);
+        return 0;
+}
+
+void journal_patches_done(struct journal_patches *patches) {
+        for (size_t i = 0; i < patches->n; i++) {
+                mem_free(patches->items[i].path);
+                mem_free(patches->items[i].data);
+        }
+        mem_free(patches->items);
+        *patches = (struct journal_patches){};
+}
+
+int journal_read(struct io *io, const char *dir, struct journal_patches *patches) {
+        return read_patches(io, dir, IO_OPEN_READ, patches);
+}
+
+static int write_patch(struct io *io, struct journal_patch *patch) {
+        _cleanup_(io_file_unrefp) struct io_file *file = NULL;
+        int r;
+
+        while ((patch->row.run_pos + patch->n_bytes) % patch->sector_bytes != 0)
+                if (!pad(patch))
+                        break;
+
+        r = io_open(io, patch->path, IO_OPEN_WRITE, &file);
+        if (r >= 0 && patch->differs)
+                r = io_pwrite(file, patch->data, patch->n_bytes, patch->row.run_pos);
+        return r < 0 ? r : io_fdatasync(file);
+}
+
+int journal_replay(struct io *io, const char *dir) {
+        /* After a failed sync, the page cache can show bytes that the disk does not have. */
+        const unsigned direct = BUG(JOURNAL_TRUST_CACHE) ? 0 : IO_OPEN_DIRECT;
+        _cleanup_(journal_patches_done) struct journal_patches patches = {};
+        int r;
+
+        r = read_patches(io, dir, IO_OPEN_READ | IO_OPEN_WRITE | direct, &patches);
+        for (size_t i = 0; r >= 0 && i < patches.n; i++)
+                if (patches.items[i].data)
+                        r = write_patch(io, patches.items + i);
+        return r;
+}

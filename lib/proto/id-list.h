@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The items of ProduceKey.ids. */
+
+#include "base/bytes.h"
+
+#define LISTED_ID_BYTES_MIN 11u
+
+struct listed_id {
+        uint64_t fingerprint;
+        uint8_t has_message, length;
+        const void *text;
+};
+
+static inline void listed_id_write(struct byte_writer *w, const struct listed_id *id) {
+        byte_writer_le64(w, id->fingerprint);
+        byte_writer_u8(w, id->has_message);
+        byte_writer_u8(w, id->length);
+        byte_writer_bytes(w, id->text, id->length);
+}
+
+/* Returns false if the item is malformed. */
+static inline bool listed_id_read(struct byte_reader *b, struct listed_id *ret) {
+        ret->fingerprint = byte_reader_le64(b);
+        ret->has_message = byte_reader_u8(b);
+        ret->length = byte_reader_u8(b);
+        ret->text = byte_reader_take(b, ret->length);
+        return !b->failed && ret->length > 0 && ret->has_message <= 1;
+}

@@ -1,0 +1,199 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# "drmqctl cluster" with --dir. tests/systemd/production.sh covers it with systemd.
+
+load ../lib/drmq
+load ../lib/cluster
+load ../lib/tls
+
+patience=40
+
+setup() {
+        # The paths of the sockets must be short.
+        top=$(mktemp -d /tmp/drmq-init.XXXXXX)
+        cd "$top" || return
+        mapfile -t ports < <(cluster_ports 15)
+        ca=$top/1/node1.cluster/ca.pem
+}
+
+teardown() {
+        [ -n "${BATS_TEST_COMPLETED-}" ] || tail -n 12 ./*/drmqd.log || true
+        for n in 1 2 3 4; do crash "$n"; done
+        cd / && rm -rf "$top"
+}
+
+crash() { # N
+        cat "$1"/*.pid 2>/dev/null | xargs -r kill -KILL || true
+        rm -f "$1"/*.pid
+}
+plain() { echo "127.0.0.1:${ports[$1]}"; }
+secure() { echo "127.0.0.1:${ports[$1 + 5]}"; }
+on() { drmqctl -b "unix:$top/$1/node1.sock" "${@:2}"; }
+set_up() { drmqctl cluster "${@:2}" --dir "$1" --advertise "$(plain "$1")" --tls-port "${ports[$1 + 5]}" --https-port "${ports[$1 + 10]}"; }
+init() { set_up 1 init --json "$@" >invitation && jq -r .token invitation >token; }
+join() { set_up "$1" join "$(secure 1)" token "${@:2}"; }
+fails() { # PATTERN COMMAND...
+        if "${@:2}" 2>error; then return 1; fi
+        grep -E -- "$1" error || { cat error && return 1; }
+}
+
+# alone N COMMAND...: runs a command against a node that is a cluster of its own.
+alone() {
+        mkdir "$1"
+        drmqd --data-dir "$1/data" --port 0 --listen "unix:$top/$1/node1.sock" 2>"$1/drmqd.log" 3>&- &
+        echo $! >"$1/alone.pid"
+        wait_until on "$1" status >/dev/null
+        DRMQ_BROKERS=unix:$top/$1/node1.sock "${@:2}"
+        kill $!
+        wait $!
+        rm "$1/alone.pid"
+}
+
+@test "three commands make one secured cluster, which keeps the data and survives the loss of its first node" {
+        alone 1 drmq-send orders kept
+        alone 2 true
+        init
+        set_up 2 join "$(secure 1)" - <token 3>&- &
+        set_up 3 join "$(secure 1)" "$(<token)"
+        wait $!
+        wait_until on 3 status >/dev/null
+        on 3 shards --json | jq -es 'length >= 6 and all(.votes == "yes") and (group_by(.shard) | all(length == 3))'
+        grep -q 'encrypted link' 3/drmqd.log
+
+        before=$(cat ./*/*.pid ./*/node1.cluster/live/*)
+        init
+        join 2
+        [ "$before" = "$(cat ./*/*.pid ./*/node1.cluster/live/*)" ]
+        fails 'cluster token' set_up 2 init
+        fails 'still running' join 4 --replace 2
+
+        login=(--user admin --password-file 1/node1.cluster/admin.password)
+        fails 'requires TLS' drmqctl -b "$(plain 2)" "${login[@]}" topics list
+        fails 'requires TLS' drmqctl -b "$(plain 2)" topics list
+        fails anonymous drmqctl -b "tls://$(secure 2)" --ca "$ca" topics list
+        scrape=(curl -fsS --noproxy '*' -o /dev/null --cacert "$ca" --oauth2-bearer "$(<1/node1.cluster/metrics-token)")
+        "${scrape[@]}" "https://$(secure 3)/metrics"
+        fails '40[13]' "${scrape[@]}" "http://$(plain 3)/metrics"
+
+        drmqctl cluster token --dir 2 --json | jq -r .token >token
+        crash 1
+        rm -r 1/data
+        fails 'has no data' timeout 20 drmqd --config 1/node1.conf
+        wait_until fails 'add --replace 1' set_up 1 join "$(secure 2)" token
+        set_up 1 join "$(secure 2)" token --replace 1
+        wait_until on 1 status
+        [ "$(drmq-recv -b "unix:$top/1/node1.sock" orders -e)" = kept ]
+}
+
+@test "a dry run, a bad token and a used node change nothing" {
+        set_up 1 init --dry-run >shown
+        grep -qx required=yes shown
+        [ "$(grep -c PRIVATE shown)" = 0 ]
+        [ ! -e 1 ]
+        init
+        join 2 --dry-run | grep -x "join=$(plain 1)"
+        drmqctl cluster token --dir 1 | set_up 2 join "$(secure 1)" - --dry-run
+        fails 'its own --dir' set_up 1 init --node second
+        # The resolver rejects an empty label without a query.
+        fails 'Cannot resolve' drmqctl cluster join "$(secure 1)" token --dir 2 --advertise b..invalid --bind 127.0.0.1
+        alone 3 drmq-send orders mine
+        fails 'has stored data.*move that directory' join 3
+        [ "$(drmq-recv --dir 3/data orders -e)" = mine ]
+
+        good=$(<token)
+        fails malformed set_up 2 join "$(secure 1)" "${good%?}"
+        fails 'another CA' set_up 2 join "$(secure 1)" "${good%.*}.$(printf %064d 0)"
+        fails 'a token from' set_up 2 join "$(secure 1)" "$(on 1 tokens create admin).${good#*.}"
+        on 1 tokens revoke "$(jq -r .id invitation)"
+        fails revoked join 2
+        init --expires 1ms
+        fails expired join 2
+        printf '[cluster]\njoin_tokens=no\n' >1/node1.conf.d/60-closed.conf
+        touch 1/node1.cluster/restart-needed
+        init
+        fails cluster.join_tokens join 2
+        [ ! -e 2 ]
+        [ "$(on 1 nodes | wc -l)" = 1 ]
+}
+
+@test "an interrupted command can be repeated" {
+        mkdir -p {1,2}/node1.cluster/gateway-url 2/drmqd.pid
+        fails gateway-url init
+        cp "$ca" first.pem
+        rmdir 1/node1.cluster/gateway-url
+        init
+        cmp "$ca" first.pem
+        fails gateway-url join 2
+        rmdir 2/node1.cluster/gateway-url
+        fails 'has not started' join 2
+        rmdir 2/drmqd.pid
+        join 2
+        [ "$(on 2 nodes | wc -l)" = 2 ]
+}
+
+@test "an existing override cannot leave a new cluster open" {
+        mkdir -p 1/node1.conf.d
+        printf '[auth]\nanonymous=admin\n' >1/node1.conf.d/local.conf
+        fails 'auth.anonymous=admin overrides' init
+        [ ! -e 1/node1.conf.d/50-cluster.conf ]
+        [ ! -e 1/drmqd.pid ]
+        rm 1/node1.conf.d/local.conf
+        init
+        printf '[tls]\nrequired=no\n' >1/node1.conf.d/local.conf
+        init 2>warning
+        grep 'tls.required=no overrides' warning
+}
+
+serves_for_days() { # PORT DAYS
+        openssl s_client -connect "127.0.0.1:$1" -CAfile "$ca" -verify_return_error </dev/null | openssl x509 -checkend $(($2 * 86400))
+}
+expires_soon() { ! serves_for_days "$1" 10 && serves_for_days "$1" 1; }
+
+@test "the node and the gateway get a renewed certificate without a restart" {
+        init
+        openssl x509 -x509toreq -in 1/node1.cluster/live/node.pem -key 1/node1.cluster/node.key -copy_extensions copy -ext subjectAltName |
+                openssl x509 -req -CA 1/node1.cluster/issuer.pem -copy_extensions copy -days 5 -out short.pem
+        mv short.pem 1/node1.cluster/live/node.pem
+        for i in 6 11; do wait_until expires_soon "${ports[i]}"; done
+        drmqd --reload "$(<1/drmqd.pid)"
+        for i in 6 11; do wait_until serves_for_days "${ports[i]}" 80; done
+}
+
+@test "the operator's certificates are checked and used" {
+        tls_setup
+        tls_certificate other DNS:other.example.org
+        mkdir own
+        cp "$tls/ca.pem" own
+        for type in pem key; do cp "$tls/other.$type" "own/node.$type"; done
+        fails 'another host' init --certificates own
+        cp "$tls"/node.{pem,key} own
+        init --certificates own
+        fails --certificates join 2
+        join 2 --certificates own
+        [ ! -e 2/node1.cluster/issuer.pem ]
+        curl -fsS --noproxy '*' --cacert own/ca.pem -u "admin:$(<1/node1.cluster/admin.password)" "https://127.0.0.1:${ports[12]}/topics"
+}
+
+@test "the written settings work in real clients" {
+        init
+        fails 'no such user' drmqctl cluster client app app --dir 1
+        on 1 users add app --admin --no-password
+        for format in drmq librdkafka java aws; do drmqctl cluster client app app --dir 1 --format "$format"; done
+        [ -z "$(find app -perm /077)" ]
+        fails 'already has a password' drmqctl cluster client app second --dir 1
+        fails 'Cannot log in' drmqctl cluster client app second --dir 1 --password-file token
+        on 1 users add other --no-password
+        fails 'another user' drmqctl cluster client other app --dir 1
+        echo 'long-enough-ä€😀' >unicode
+        drmqctl cluster client other other --dir 1 --format java --password-file unicode
+        grep -F 'password="long-enough-\u00e4\u20ac\ud83d\ude00";' other/client.properties
+
+        sh -ac '. app/drmq.env && drmq-send orders hello'
+        [ "$(timeout 60 kcat -F app/librdkafka.conf -C -t orders -c 1)" = hello ]
+        grep -F "username=\"app\" password=\"$(<app/password)\";" app/client.properties
+        # Debian's boto3 is too old to read the endpoint from the file.
+        grep -x "endpoint_url = https://127.0.0.1:${ports[11]}" app/aws.config
+        env -i HOME="$top" AWS_CONFIG_FILE=app/aws.config AWS_EC2_METADATA_DISABLED=true timeout 60 /usr/bin/python3 -c \
+                'import boto3, sys; boto3.client("sqs", endpoint_url=sys.argv[1]).create_queue(QueueName="jobs")' "https://127.0.0.1:${ports[11]}"
+}

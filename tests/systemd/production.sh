@@ -1,0 +1,189 @@
+#!/usr/bin/env bash
+# SPDX-License-Identifier: Apache-2.0
+#
+# Follows docs/production.md on three containers. This script has a network of its own, and is the machine of the
+# application and of Prometheus. It prints TAP.
+set -Eeuo pipefail
+cd "$(dirname "$0")/../.."
+tree=$PWD
+page=$tree/docs/production.md
+
+if [ "${1-}" != --inside ]; then
+        prometheus=$(tests/lib/promtool.sh --fetch prometheus)
+        exec unshare --net --mount --propagation private tests/systemd/production.sh --inside "$prometheus"
+fi
+prometheus=$2
+umask 022
+work=$(mktemp -d)
+mount -t tmpfs tmpfs "$work"
+mount -t tmpfs tmpfs /srv
+cd "$work"
+exec 3>&1 >log 2>&1
+
+declare -A number=([a]=1 [b]=2 [c]=3) container=() init=()
+token='' n_passed=0 n_links=0
+
+finish() {
+        local status=$? name
+
+        set +e
+        if [ "$status" != 0 ]; then
+                echo "not ok $((n_passed + 1)) - the next step of production.md"
+                {
+                        tail -n 40 log
+                        for name in "${!init[@]}"; do on "$name" 'journalctl -q -n 15 -u "drmq*"'; done
+                } | sed 's/^/# /'
+        fi >&3
+        touch stop
+        jobs -p | xargs -r kill
+        wait
+        cd / && umount -l "$work" && rmdir "$work"
+}
+trap finish EXIT
+trap 'echo "Line $LINENO has failed"' ERR
+trap 'exit 143' HUP INT TERM
+
+passed() { echo "ok $((++n_passed)) - $1" >&3; }
+
+await() {
+        local deadline=$((SECONDS + 90))
+
+        until "$@"; do
+                [ "$SECONDS" -lt "$deadline" ] || { echo "Timed out: $*" && return 1; }
+                read -r -t 0.2 _ <> <(:) || true
+        done
+}
+
+on() { # MACHINE COMMAND
+        timeout 180 nsenter --target "${init[$1]}" --mount --uts --ipc --net --pid --cgroup --root --wd -- \
+                env -i -C /root PATH=/usr/sbin:/usr/bin bash -ec "$2" </dev/null
+}
+
+boot() { # MACHINE
+        local pid link=veth$((++n_links))
+
+        : >"$1.state"
+        DRMQ_CONTAINER_ROOT=$work/root DRMQ_STORES='' setpriv --pdeathsig TERM "$tree/tests/systemd/container.sh" \
+                sh -c 'echo booted; exec sleep infinity' > >(cat >"$1.state") 2> >(cat) 3>&- &
+        pid=$!
+        container[$1]=$pid
+        await test -s "$1.state"
+        pid=$(pgrep -P "$pid" -x unshare)
+        until [ "$(<"/proc/$pid/comm")" = systemd ]; do pid=$(pgrep -o -P "$pid"); done
+        init[$1]=$pid
+
+        cp hosts "/proc/$pid/root/etc/hosts"
+        ip link add "$link" up master switch type veth peer name eth0 address "02:00:00:00:00:0$1" netns "$pid"
+        nsenter --target "$pid" --net sh -ec "ip address add 192.0.2.${number[$1]}/24 dev eth0; ip link set eth0 up"
+}
+
+follow() { # HEADING
+        local lines line machines name command
+
+        mapfile -t lines < <(sed -n "/^## $1/,/^## /p" "$page" | grep -E '^[abc,]+\$ ')
+        [ "${#lines[@]}" -gt 0 ]
+        for line in "${lines[@]}"; do
+                machines=${line%%\$*} command=${line#* }
+                for name in ${machines//,/ }; do
+                        echo "$name\$ $command"
+                        on "$name" "${command/TOKEN/$token}" | tee output
+                        token=$(grep -oE 'drmq_[0-9a-f_]+\.[0-9A-F]{64}' output || echo "$token")
+                        [ ! -e orders.out ] || await_progress
+                done
+        done
+}
+
+has_lines() { [ "$(wc -l <"$1")" -ge "$2" ]; }
+await_progress() {
+        await has_lines orders.out $(($(wc -l <orders.out) + 1))
+        await has_lines jobs.out $(($(wc -l <jobs.out) + 1))
+}
+has_all() { sort -u "$1.out" | cmp -s - "$1.in"; }
+generate() { perl -e '$| = 1; until (-e "stop") { printf "%0200d\n", ++$n for 1 .. 10; select undef, undef, undef, 0.1 }' | tee "$1.in"; }
+prometheus_has() { curl -fsS --noproxy '*' -m 10 127.0.0.1:9090/api/v1/query --data-urlencode "query=$1" | jq -en 'input.data.result != []' >/dev/null; }
+node_pids() { for name in a b c; do on "$name" "echo $name \$(systemctl show -P MainPID drmqd@node1)"; done; }
+
+echo 1..5 >&3
+package=$(echo "$tree"/build/deb/drmq_*.deb)
+"$tree/tests/systemd/minimal-root.sh" root "apt, dbus, sudo, systemd, $(dpkg-deb -f "$package" Depends)"
+[ ! -e root/usr/bin/curl ]
+dpkg-deb -R "$package" unpacked
+mkdir root/root/new
+dpkg-deb -Znone -b unpacked root/root
+sed -i 's/^Version: .*/&+1/' unpacked/DEBIAN/control
+dpkg-deb -Znone -b unpacked root/root/new
+PATH=$work/unpacked/usr/bin:$PATH
+
+echo '127.0.0.1 localhost drmq-test' >hosts
+for name in a b c; do echo "192.0.2.${number[$name]} $name.example.org"; done >>hosts
+mount --bind hosts /etc/hosts
+ip link set lo up
+ip link add switch up address 02:00:00:00:00:01 type bridge
+ip address add 192.0.2.100/24 dev switch
+for name in a b c; do boot "$name"; done
+
+# As in installing.md, two machines already run nodes of their own.
+for name in a b; do on "$name" 'dpkg -i drmq_*.deb; systemctl enable --now drmqd@node1'; done
+on a 'drmq-send early kept'
+follow 'Create the cluster'
+await on c 'drmqctl status'
+on c 'drmqctl shards --json' | jq -es 'length >= 6 and all(.votes == "yes") and (group_by(.shard) | all(length == 3))'
+on c 'drmqd --check-config; systemctl is-enabled drmqd@node1; systemctl is-enabled drmq-gateway@8443.socket'
+on c 'cd /etc/drmq/node1.cluster
+        openssl req -x509 -config /dev/null -key node.key -subj /CN=short -CA issuer.pem -days 5 -out short \
+                -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:c.example.org
+        mv short live/node.pem
+        systemctl reload drmqd@node1; openssl x509 -in live/node.pem -checkend 5000000'
+passed 'three machines form one cluster, and a node can renew its certificate'
+
+follow 'Connect an application'
+follow 'Set up alerts'
+on a 'tar -C /srv -c .' | tar -C /srv -x
+curl -fsS --noproxy '*' -m 60 --cacert /srv/shop/ca.pem -u "shop:$(</srv/shop/password)" https://c.example.org:8443/topics/orders
+{
+        echo 'global: {scrape_interval: 2s, evaluation_interval: 2s}'
+        awk '/^```/ { inside = $0 == "```yaml"; next } inside' "$page"
+} >/srv/monitoring/prometheus.yml
+"$prometheus" --config.file=/srv/monitoring/prometheus.yml --web.listen-address=127.0.0.1:9090 --storage.tsdb.path=metrics --log.level=warn &
+
+set -a
+# shellcheck source=/dev/null
+. /srv/shop/drmq.env
+set +a
+touch orders.out jobs.out
+generate orders | timeout 600 kcat -F /srv/shop/librdkafka.conf -E -P -t orders -X enable.idempotence=true &
+producers=($!)
+generate jobs | timeout 600 drmq-send jobs --timeout 2min &
+producers+=($!)
+kcat -F /srv/shop/librdkafka.conf -E -C -t orders -o beginning -uq >orders.out &
+drmq-recv jobs -g shop --timeout 2min >jobs.out &
+await prometheus_has 'sum(up) == 3'
+await_progress
+passed 'the clients and Prometheus connect with the written settings'
+
+follow 'Back up and drill'
+passed 'a backup passes its drill'
+
+kill "${container[a]}"
+wait "${container[a]}" || true
+unset 'init[a]'
+await prometheus_has 'ALERTS{instance="a.example.org:9093"}'
+await_progress
+boot a
+follow 'Replace a lost machine'
+await prometheus_has 'sum(up) == 3'
+passed 'the loss of the first machine is noticed, and it is replaced under load'
+
+node_pids >before
+follow Upgrade
+node_pids >after
+[ -z "$(comm -12 before after)" ]
+touch stop
+for pid in "${producers[@]}"; do wait "$pid"; done
+for topic in orders jobs; do
+        await has_all "$topic"
+        drmq-recv "$topic" -e | cmp - "$topic.in"
+done
+[ "$(on a 'drmq-recv early -e')" = kept ]
+echo "# $(wc -l <orders.in) Kafka messages and $(wc -l <jobs.in) jobs" >&3
+passed 'an upgrade under load loses nothing'

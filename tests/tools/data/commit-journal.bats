@@ -1,0 +1,114 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# The commit journal in the daemon and the tools. In the fixture, only the journal has the messages of the topic "last".
+
+bats_require_minimum_version 1.5.0
+load ../../lib/drmq
+
+setup() {
+        node=n$BATS_TEST_NUMBER
+        data=$(drmqd_dir "$node")/data
+        DRMQ_BROKERS=unix:$(drmqd_dir "$node")/socket
+        export DRMQ_BROKERS
+        cd "$BATS_TEST_TMPDIR" || return
+        mkdir -p "$(drmqd_dir "$node")"
+        tar -xzf "$BATS_TEST_DIRNAME/../../golden/journal/cut.tar.gz"
+}
+
+teardown() {
+        [ ! -e "$(drmqd_dir "$node")/pid" ] || stop_drmqd "$node" KILL
+}
+
+has_all() { # [OPTION]...
+        [ "$(drmq-recv last -e "$@" | xargs)" = "needle-1 needle-2 needle-3" ]
+}
+
+syncs_after_load() {
+        drmq-bench send load --in-flight 1 -n 400 >/dev/null
+        drmqctl metrics | awk '$1 == "drmq_journal_syncs_total" { print $2 }'
+}
+
+@test "a start replays the journal" {
+        run -1 grep -rq needle data/shard-1
+        mv data "$data"
+        start_drmqd_as "$node"
+        has_all
+        [ ! -e "$data/journal" ]
+}
+
+@test "reading, verifying and salvaging see the journal, and change nothing" {
+        cp -a data before
+        has_all --dir data
+        drmqctl log verify data
+        drmqctl log salvage data --to salvaged
+        has_all --dir salvaged
+        diff -r data before
+}
+
+@test "a backup of the directory includes what is in the journal" {
+        drmq-snapshot create --dir data --to backup.tar.zst
+        drmq-snapshot restore backup.tar.zst --data-dir restored
+        has_all --dir restored
+}
+
+@test "an unreadable or missing journal is reported, and the rest can be salvaged" {
+        for how in 'truncate -s 0' rm; do
+                $how data/journal
+                run ! drmq-recv last -e --dir data
+                [[ $output = *data/journal*"drmqctl log salvage"* ]]
+                run ! timeout 60 drmqd --data-dir data --port 0 --listen "$DRMQ_BROKERS"
+                [[ $output = *data/journal*"drmqctl log salvage"* ]]
+                run ! drmqctl log verify data
+                [[ $output = *"commit journal is corrupt or missing"* ]]
+                run ! drmqctl log salvage data --to "salvaged by $how"
+                [[ $output = *"may lack the newest messages"* ]]
+                [ "$(drmq-recv load -e --dir "salvaged by $how" -f '%o\n' | wc -l)" -gt 256 ]
+        done
+        mv "salvaged by rm" "$data"
+        start_drmqd_as "$node"
+        echo more | drmq-send load
+}
+
+@test "the journal completes a shortened segment, and what it lacks is corruption" {
+        segment=data/shard-1/00000000000000000254.log # the journal has all from 48K on
+        truncate -s 48K "$segment"
+        has_all --dir data
+        drmqctl log verify data
+        cp -a data "$data"
+        start_drmqd_as "$node"
+        has_all
+        echo more | drmq-send load
+        stop_drmqd "$node"
+        drmqctl log verify "$data"
+
+        truncate -s 16K "$segment"
+        run -7 drmqctl log salvage data --to salvaged
+        has_all --dir salvaged
+        rm -r "$data"
+        mv data "$data"
+        run ! drmqctl log verify "$data"
+        run drmqctl log accept-loss "$data" --yes
+        start_drmqd_as "$node"
+        has_all
+}
+
+@test "a busy node uses the journal, and a clean stop removes it" {
+        start_drmqd_as "$node"
+        for _ in {1..20}; do
+                n=$(syncs_after_load)
+                [ "$n" = 0 ] || break
+        done
+        [ "$n" -gt 0 ]
+        stop_drmqd "$node"
+        [ ! -e "$data/journal" ]
+        drmqctl log verify "$data"
+}
+
+@test "the journal is not used below feature level 9, or if it is off" {
+        for setting in cluster.feature_level=8 log.journal_size=off; do
+                start_drmqd_as "$node" --set "$setting"
+                [ "$(syncs_after_load)" = 0 ]
+                stop_drmqd "$node"
+        done
+}

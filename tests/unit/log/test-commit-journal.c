@@ -1,0 +1,442 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* Tests the commit journal with three logs on a simulated disk. Each scenario must hold with every seed,
+ * and must fail with some seed if one of its bugs is planted. */
+
+#include "base/alloc.h"
+#include "base/bug.h"
+#include "log/datadir.h"
+#include "log/file-check.h"
+#include "log/journal/journal.h"
+#include "offline/offline.h"
+#include "offline/overlay.h"
+#include "tests/lib/log-fixture.h"
+#include "tests/lib/test.h"
+
+#define N_LOGS 3u
+#define N_SEEDS 12u
+#define JOURNAL "data/journal"
+#define ERASE_USEC (5 * USEC_PER_SEC)
+
+struct node {
+        struct sim_disk *disk;
+        struct io *io;
+        struct datadir *dir;
+        struct journal *journal;
+        struct log_fixture logs[N_LOGS];
+        uint64_t acknowledged[N_LOGS]; /* before the last crash */
+        bool is_forbidden;
+        unsigned n_closed;
+};
+
+static bool is_allowed(void *userdata) {
+        return !((struct node *) userdata)->is_forbidden;
+}
+
+static void on_closed(void *userdata) {
+        ((struct node *) userdata)->n_closed++;
+}
+
+static int node_open(struct node *n) {
+        static const struct journal_events events = { is_allowed, on_closed };
+        static const char *const dirs[] = { "data/shard-1", "data/shard-2", "data/shard-3" };
+        int r = datadir_open(n->io, "data", 1, NULL, &n->dir, NULL);
+
+        if (r < 0)
+                return r;
+        ASSERT_OK(journal_new(n->io, n->dir, &events, n, &n->journal));
+        journal_configure(n->journal,
+                          &(struct journal_config){ .ring_bytes = JOURNAL_BYTES_MIN,
+                                                    .start_writes = 1,
+                                                    .erase_usec = ERASE_USEC });
+        for (unsigned i = 0; i < N_LOGS && r >= 0; i++) {
+                if (!datadir_has_shard(n->dir, i + 1))
+                        ASSERT_OK(datadir_create_shard(n->dir,
+                                                       &(struct datadir_shard){ .number = i + 1 }));
+                n->logs[i] = (struct log_fixture){
+                        .disk = n->disk,
+                        .io = n->io,
+                        .term = 1,
+                        .config = { .dir = dirs[i],
+                                    .shard = i + 1,
+                                    .segment_bytes = 4 * SEGMENT_BYTES_MIN,
+                                    .group_bytes = GROUP_BYTES_DEFAULT,
+                                    .append_budget_bytes = APPEND_BUDGET_BYTES_DEFAULT,
+                                    .journal = n->journal },
+                };
+                r = log_fixture_open(n->logs + i);
+        }
+        return r;
+}
+
+static void node_close(struct node *n) {
+        for (unsigned i = 0; i < N_LOGS; i++)
+                log_fixture_close(n->logs + i);
+        n->journal = journal_free(n->journal);
+        n->dir = datadir_free(n->dir);
+}
+
+static void node_init(struct node *n, uint64_t seed) {
+        *n = (struct node){};
+        ASSERT_OK(sim_disk_new(seed, &n->disk));
+        if (seed % 3 != 0)
+                sim_disk_set_large_sectors(n->disk, /* destroys= */ true);
+        n->io = sim_disk_io(n->disk);
+        ASSERT_OK(node_open(n));
+}
+
+static void node_done(struct node *n) {
+        node_close(n);
+        sim_disk_free(n->disk);
+}
+
+static void advance(struct node *n, usec_t usec) {
+        sim_disk_advance(n->disk, usec);
+        while (sim_disk_run_jobs(n->disk) > 0)
+                sim_disk_advance(n->disk, 0);
+}
+
+/* In each round, the first @n_logs logs get one entry. */
+static void write_rounds(struct node *n, unsigned n_logs, unsigned n_rounds) {
+        for (unsigned round = 0; round < n_rounds; round++) {
+                for (unsigned i = 0; i < n_logs; i++)
+                        (void) log_fixture_append(n->logs + i, 1);
+                advance(n, 0);
+        }
+}
+
+static void crash(struct node *n, void (*how)(struct sim_disk *d)) {
+        for (unsigned i = 0; i < N_LOGS; i++)
+                n->acknowledged[i] = MAX(n->acknowledged[i], n->logs[i].synced_index);
+        how(n->disk);
+        node_close(n);
+        sim_disk_restart(n->disk);
+}
+
+static bool has_file(const struct node *n) {
+        uint64_t size;
+
+        return sim_disk_peek_size(n->disk, JOURNAL, &size) >= 0;
+}
+
+static bool survives(struct node *n) {
+        crash(n, sim_disk_power_cut);
+        ASSERT_OK(node_open(n));
+        ASSERT_FALSE(has_file(n));
+        for (unsigned i = 0; i < N_LOGS; i++) {
+                const struct recovery_report *report = &n->logs[i].report;
+
+                if (report->n_damaged_regions > 0 || report->last_index < n->acknowledged[i])
+                        return false;
+                log_fixture_check(n->logs + i, 1, report->last_index, NULL);
+        }
+        return true;
+}
+
+static bool ring_wraps(struct node *n) {
+        write_rounds(n, N_LOGS, 80);
+        return survives(n);
+}
+
+static bool run_follows_a_pause(struct node *n) {
+        n->is_forbidden = true;
+        write_rounds(n, N_LOGS, 1);
+        advance(n, USEC_PER_SEC);
+        n->is_forbidden = false;
+        write_rounds(n, 1, 1);
+        write_rounds(n, N_LOGS, 2);
+        return survives(n);
+}
+
+static const struct io_ops *disk_ops;
+
+static void submit_except_for_last_log(struct io *io, enum io_lane lane, struct io_job *job) {
+        list_init(&job->link);
+        if (job->queue != N_LOGS)
+                disk_ops->submit(io, lane, job);
+}
+
+static bool seal_hangs(struct node *n) {
+        struct io_ops ops = *n->io->ops;
+
+        write_rounds(n, N_LOGS, 5);
+        disk_ops = n->io->ops;
+        ops.submit = submit_except_for_last_log;
+        n->io->ops = &ops;
+        write_rounds(n, 1, 80);
+        n->io->ops = disk_ops;
+        ASSERT_EQ(n->logs[0].synced_index, 85);
+        return survives(n);
+}
+
+static bool log_is_truncated(struct node *n) {
+        write_rounds(n, N_LOGS, 9);
+        ASSERT_OK(shard_log_truncate(n->logs[0].log, 4));
+        advance(n, 0);
+        ASSERT_EQ(n->logs[0].n_truncated, 1);
+        return survives(n) && n->logs[0].report.last_index == 4;
+}
+
+static bool shard_is_replaced(struct node *n) {
+        _cleanup_(mem_freep) char *removed = NULL;
+
+        write_rounds(n, N_LOGS, 5);
+        log_fixture_close(n->logs);
+        n->logs[0].synced_index = 0;
+        ASSERT_OK(datadir_remove_shard(n->dir, 1, 1, &removed));
+        ASSERT_OK(datadir_create_shard(n->dir, &(struct datadir_shard){ .number = 1 }));
+        return survives(n) && n->logs[0].report.last_index == 0 && n->logs[0].report.cut_index == 0;
+}
+
+/* The first record has the last write of two logs. */
+static bool record_is_corrupt(struct node *n) {
+        write_rounds(n, N_LOGS, 2);
+        write_rounds(n, 1, 3);
+        crash(n, sim_disk_power_cut);
+        ASSERT_OK(sim_disk_flip_bit(n->disk, JOURNAL, JOURNAL_RING_POS + 100, 0));
+        ASSERT_OK(node_open(n));
+        for (unsigned i = 0; i < N_LOGS; i++)
+                if (n->logs[i].report.last_index < n->acknowledged[i] &&
+                    n->logs[i].report.n_damaged_regions == 0)
+                        return false;
+        return true;
+}
+
+static bool seal_fails(struct node *n) {
+        write_rounds(n, N_LOGS, 9);
+        sim_disk_fail(n->disk, SIM_DISK_SYNC, ".log", 1, EIO);
+        ASSERT_FALSE(journal_close(n->journal));
+        advance(n, 0);
+        ASSERT_EQ(n->logs[1].error, -EIO);
+        crash(n, sim_disk_kill);
+        ASSERT_OK(node_open(n));
+        return survives(n);
+}
+
+/* The log outgrows its first step of zeroed space. Any entry may be rejected, but the log must not fail. */
+static bool disk_fills_up(struct node *n) {
+        write_rounds(n, N_LOGS, 2);
+        sim_disk_set_capacity(n->disk, sim_disk_used_bytes(n->disk));
+        for (unsigned i = 0; i < 1000 && log_fixture_append(n->logs, 4) >= 0; i++)
+                advance(n, 0);
+        return n->logs[0].error == 0 && survives(n);
+}
+
+static bool tool_reads(struct node *n) {
+        _cleanup_(offline_node_freep) struct offline_node *node = NULL;
+        _cleanup_(offline_log_freep) struct offline_log *log = NULL;
+        uint64_t n_ops, n_entries = 0;
+        struct entry e;
+
+        write_rounds(n, N_LOGS, 9);
+        crash(n, sim_disk_power_cut);
+        n_ops = sim_disk_n_ops(n->disk);
+        ASSERT_OK(offline_node_open(n->io, "data", &node, NULL));
+        ASSERT_OK(offline_node_open_log(node, 1, &log));
+        offline_log_seek(log, 1);
+        while (offline_log_next(log, offline_log_last_index(log), &e) > 0)
+                n_entries++;
+        ASSERT_EQ(sim_disk_n_ops(n->disk), n_ops);
+        return n_entries == 9;
+}
+
+static bool node_goes_idle(struct node *n) {
+        write_rounds(n, N_LOGS, 3);
+        ASSERT_TRUE(has_file(n));
+        advance(n, 2 * USEC_PER_SEC);
+        return !has_file(n) && survives(n);
+}
+
+static bool node_stays_busy(struct node *n) {
+        for (unsigned i = 0; i < 10; i++) {
+                ASSERT_EQ(n->n_closed, 0);
+                write_rounds(n, N_LOGS, 2);
+                advance(n, ERASE_USEC / 10);
+        }
+        return !has_file(n);
+}
+
+static bool always_holds(bool (*scenario)(struct node *n)) {
+        for (uint64_t seed = 0; seed < N_SEEDS; seed++) {
+                _cleanup_(node_done) struct node n;
+
+                node_init(&n, seed);
+                if (!scenario(&n))
+                        return false;
+        }
+        return true;
+}
+
+static void check(bool (*scenario)(struct node *n), const char *bug) {
+        bool is_found;
+
+        ASSERT_TRUE(always_holds(scenario));
+        ASSERT_OK(bug_plant(bug));
+        is_found = !always_holds(scenario);
+        ASSERT_OK(bug_plant("none"));
+        ASSERT_TRUE(is_found);
+}
+
+TEST(the_ring_is_reused_only_after_a_sync) {
+        check(ring_wraps, "journal-skip-seal");
+}
+
+TEST(the_previous_lap_is_not_taken_for_the_newest) {
+        check(ring_wraps, "journal-old-lap");
+}
+
+TEST(a_destroyed_sector_is_restored_whole) {
+        check(run_follows_a_pause, "journal-mid-sector");
+}
+
+TEST(a_full_ring_is_bypassed) {
+        check(seal_hangs, "journal-overrun");
+}
+
+TEST(a_truncated_suffix_stays_away) {
+        check(log_is_truncated, "journal-truncate");
+}
+
+TEST(a_removed_shard_stays_away) {
+        check(shard_is_replaced, "journal-any-file");
+}
+
+TEST(a_corrupt_record_is_not_a_torn_tail) {
+        check(record_is_corrupt, "journal-hide-loss");
+}
+
+TEST(a_failed_sync_of_a_segment_loses_nothing) {
+        check(seal_fails, "journal-trust-cache");
+}
+
+TEST(space_is_reserved_before_the_acknowledgement) {
+        check(disk_fills_up, "skip-reserve");
+}
+
+TEST(offline_tools_see_the_ring) {
+        check(tool_reads, "journal-unseen");
+}
+
+TEST(messages_leave_the_ring_in_time) {
+        check(node_goes_idle, "journal-keep");
+        check(node_stays_busy, "journal-keep");
+}
+
+TEST(all_logs_share_one_sync) {
+        _cleanup_(node_done) struct node n;
+        struct shard_log_segment s;
+        uint64_t n_syncs;
+
+        node_init(&n, 1);
+        write_rounds(&n, N_LOGS, 1);
+        n_syncs = sim_disk_n_syncs(n.disk);
+        write_rounds(&n, N_LOGS, 20);
+        ASSERT_EQ(sim_disk_n_syncs(n.disk) - n_syncs, 20);
+        ASSERT_EQ(n.logs[2].synced_index, 21);
+
+        /* Replay pads the run, so recovery need not copy the segment. */
+        ASSERT_TRUE(survives(&n));
+        shard_log_segment(n.logs[0].log, 0, &s);
+        ASSERT_EQ(s.generation, 1);
+}
+
+TEST(a_crash_at_any_step_loses_nothing) {
+        for (uint64_t step = 3, has_crashed = true; has_crashed; step++) {
+                _cleanup_(node_done) struct node n;
+
+                node_init(&n, step);
+                sim_disk_crash_at(n.disk, step / 3);
+                write_rounds(&n, N_LOGS, 4);
+                (void) log_fixture_append(n.logs, 30);
+                (void) shard_log_roll(n.logs[1].log);
+                write_rounds(&n, N_LOGS, 4);
+                advance(&n, 2 * USEC_PER_SEC);
+                has_crashed = sim_disk_has_crashed(n.disk);
+                crash(&n, step % 2 ? sim_disk_kill : sim_disk_power_cut);
+                sim_disk_crash_at(n.disk, 1 + step % 13);
+                (void) node_open(&n);
+                ASSERT_TRUE(survives(&n));
+        }
+}
+
+TEST(a_full_disk_neither_stops_writes_nor_replay) {
+        for (unsigned n_before = 0; n_before < 2; n_before++) {
+                _cleanup_(node_done) struct node n;
+
+                node_init(&n, 1);
+                write_rounds(&n, N_LOGS, n_before);
+                sim_disk_set_capacity(n.disk, sim_disk_used_bytes(n.disk) + 4096);
+                write_rounds(&n, N_LOGS, 9);
+                ASSERT_EQ(has_file(&n), n_before > 0);
+                ASSERT_EQ(n.logs[0].synced_index, n_before + 9);
+                ASSERT_TRUE(survives(&n));
+        }
+}
+
+/* rsync without --delete leaves such a file. */
+TEST(the_journal_of_an_earlier_copy_is_ignored) {
+        _cleanup_(node_done) struct node n;
+        struct overlay *overlay;
+
+        node_init(&n, 3);
+        write_rounds(&n, N_LOGS, 9);
+        ASSERT_OK(io_link(n.io, JOURNAL, "aside"));
+        n.is_forbidden = true;
+        ASSERT_OK(shard_log_truncate(n.logs[0].log, 4));
+        advance(&n, 0);
+        write_rounds(&n, 1, 2);
+        ASSERT_OK(io_link(n.io, "aside", JOURNAL));
+        ASSERT_OK(io_sync_dir(n.io, "data"));
+        ASSERT_OK(overlay_new(n.io, "data", &overlay));
+        ASSERT_TRUE(!overlay);
+        ASSERT_TRUE(survives(&n));
+        ASSERT_EQ(n.logs[0].report.last_index, 6);
+}
+
+TEST(an_overlay_does_not_outlive_its_journal) {
+        _cleanup_(node_done) struct node n;
+        _cleanup_(overlay_freep) struct overlay *overlay = NULL;
+
+        node_init(&n, 1);
+        write_rounds(&n, N_LOGS, 9);
+        crash(&n, sim_disk_power_cut);
+        ASSERT_OK(overlay_new(n.io, "data", &overlay));
+        ASSERT_FALSE(overlay_is_stale(overlay));
+        ASSERT_OK(node_open(&n));
+        write_rounds(&n, N_LOGS, 3);
+        ASSERT_TRUE(has_file(&n));
+        ASSERT_TRUE(overlay_is_stale(overlay));
+}
+
+TEST(the_scrubber_restores_the_mark) {
+        _cleanup_(node_done) struct node n;
+        _cleanup_(file_check_freep) struct file_check *c = NULL;
+        struct file_check_order order = { .kind = FILE_NODE };
+
+        node_init(&n, 1);
+        order.log = n.logs[0].log;
+        order.datadir = n.dir;
+        ASSERT_EQ(file_check_new(n.io, &order, &c), 1);
+        write_rounds(&n, N_LOGS, 9);
+        ASSERT_OK(sim_disk_flip_bit(n.disk, "data/node", 100, 0));
+        ASSERT_OK(sim_disk_flip_bit(n.disk, "data/node", NODE_COPY_BYTES + 100, 0));
+        ASSERT_OK(file_check_step(c));
+        ASSERT_TRUE(survives(&n));
+}
+
+TEST(a_lost_journal_stops_the_start) {
+        _cleanup_(node_done) struct node n;
+
+        node_init(&n, 1);
+        write_rounds(&n, N_LOGS, 5);
+        crash(&n, sim_disk_power_cut);
+        ASSERT_OK(io_rename(n.io, JOURNAL, "aside"));
+        ASSERT_EQ(node_open(&n), -EBADMSG);
+        ASSERT_OK(io_rename(n.io, "aside", JOURNAL));
+        ASSERT_OK(sim_disk_flip_bit(n.disk, JOURNAL, 12, 0));
+        ASSERT_OK(sim_disk_flip_bit(n.disk, JOURNAL, JOURNAL_BLOCK_BYTES, 0));
+        ASSERT_EQ(node_open(&n), -EBADMSG);
+        ASSERT_OK(sim_disk_flip_bit(n.disk, JOURNAL, JOURNAL_BLOCK_BYTES, 0));
+        ASSERT_OK(node_open(&n));
+        ASSERT_TRUE(survives(&n));
+}
