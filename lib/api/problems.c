@@ -400,6 +400,24 @@ check_leader(struct inquiry *x, const Drmq__Proto__ShardView *first, struct prob
                 problem_add_no_leader(l, first->shard);
 }
 
+/* A node that has just joined hears the leader before it has the metadata. It does not list the other
+ * nodes as members yet, so they were not asked for their problems. */
+static void check_census(struct inquiry *x, struct problem_list *l) {
+        const Drmq__Proto__ShardView *view = view_in(x->first, 0);
+        const struct census_node *leader =
+                view ? census_find(&x->census, view->leader_node_id) : NULL;
+
+        if (!leader || leader->id == x->first->node_id || leader->state[0])
+                return;
+        x->is_settling = true;
+        problem_add(l,
+                    PROBLEM_REPLICA_BEHIND,
+                    x->first->node_id,
+                    0,
+                    "node %" PRIu64 " is catching up on shard 0",
+                    x->first->node_id);
+}
+
 static int inquire(struct inquiry *x, struct problem_list *l) {
         _cleanup_(problem_list_done) struct problem_list derived = {};
         int r;
@@ -423,6 +441,7 @@ static int inquire(struct inquiry *x, struct problem_list *l) {
         }
         for (size_t i = 0; i < x->first->n_shard; i++)
                 check_leader(x, x->first->shard[i], &derived);
+        check_census(x, &derived);
         if (x->has_old_node && problem_list_is_healthy(l) && derived.n == 0)
                 add_old_listings(x->client, &derived);
         problem_list_merge(l, &derived, /* is_first= */ true, x->first->node_id);

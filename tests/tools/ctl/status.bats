@@ -57,6 +57,22 @@ is_healthy_somewhere() {
         [ "$(health 1)" = "ok, but node 2 is down 200" ]
 }
 
+@test "a wiped node is not healthy while it hears the leader but has no metadata" {
+        cd "$BATS_TEST_TMPDIR"
+        cc -shared -fPIC -D_GNU_SOURCE -o slow-sync.so "$BATS_TEST_DIRNAME/../../preload/slow-sync.c"
+        cluster_start 3
+        cluster_kill 3
+        cluster_wipe 3
+        echo 100 >slow
+        ASAN_OPTIONS=${ASAN_OPTIONS:-}:verify_asan_link_order=0 LD_PRELOAD=$PWD/slow-sync.so SLOW_SYNC=$PWD/slow \
+                cluster_node_start 3
+
+        hears_leader() { drmqctl -b "$(cluster_address 3)" status --json >status || [ $? = 1 ]; }
+        cluster_until 30 grep -q 'Node 3 .*joined' "$cluster/3/log"
+        cluster_until 30 hears_leader
+        jq -e '.state != "healthy" or (.replicas | length == 6 and all(.votes == "yes"))' status
+}
+
 @test "status fits 80x24, shows the resident memory, and keeps its keys in a pipe" {
         cluster_start 3
         cluster_until 10 eval 'show_screen 1 && grep -qx "     State: healthy" "$screen"'
