@@ -371,6 +371,7 @@ int shard_apply_stored(struct shard *s, uint64_t to_index) {
 static void shard_apply_one(struct shard *s, const struct entry *e, uint64_t ticket) {
         const enum entry_kind kind = e->kind;
         const uint64_t index = e->index;
+        const size_t n_groups = s->state->groups.by_id.n_nodes;
         int r;
 
         r = state_apply(s->state, e); /* I1: asserted there */
@@ -393,6 +394,9 @@ static void shard_apply_one(struct shard *s, const struct entry *e, uint64_t tic
                 watches_wake(&s->watches, s->state->transactions.released[i]);
         if (kind == ENTRY_ADMIN)
                 watches_wake_all(&s->watches);
+        /* Deleting a topic removes its groups, whose members must be notified. */
+        if (kind == ENTRY_ADMIN && s->state->groups.by_id.n_nodes < n_groups)
+                watches_wake_all(&s->member_watches);
         if (kind == ENTRY_CHECKPOINT_MARK) {
                 s->mark_index = index;
                 shard_checkpoint_marked(s);

@@ -5,6 +5,7 @@
 #include "client/sharer.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "proto/table.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 
@@ -227,6 +228,64 @@ TEST(who_takes_no_more_keeps_what_he_has_when_another_leads, .timeout_sec = 60) 
         expect_kept(&f, &slow, hand_over);
         worker_end(&slow);
         cluster_fixture_done(&f);
+}
+
+static void crash(struct cluster_fixture *f) {
+        sim_server_end(wait_leader(f, SHARD_FIRST), /* power_cut= */ false, USEC_PER_SEC);
+}
+
+/* The next leader gets two join requests, and the second one closes the window. */
+TEST(a_member_that_closes_its_window_during_a_failover_keeps_its_job, .timeout_sec = 60) {
+        for (unsigned yields = 0; yields <= 1; yields++) {
+                struct cluster_fixture f;
+                struct worker slow, other;
+
+                begin(&f, /* n_messages= */ 1);
+                worker_begin(&slow, &f, "slow", /* buffer_bytes= */ 1 << 20);
+                while (sharer_take(slow.sharer, 1) == 0)
+                        cluster_fixture_run(&f, USEC_PER_MSEC);
+                worker_begin(&other, &f, "other", /* buffer_bytes= */ 1 << 20);
+
+                crash(&f);
+                if (yields)
+                        ASSERT_OK(sharer_yield(slow.sharer));
+                else {
+                        cluster_fixture_run(&f, 10 * USEC_PER_MSEC);
+                        sharer_stop(slow.sharer);
+                }
+                for (unsigned i = 0; i < 100; i++) {
+                        cluster_fixture_run(&f, 100 * USEC_PER_MSEC);
+                        ASSERT_EQ(sharer_take(other.sharer, 10), 0);
+                }
+                worker_end(&other);
+                worker_end(&slow);
+                cluster_fixture_done(&f);
+        }
+}
+
+/* A member of many partitions has a fetch session. */
+TEST(a_waiting_member_learns_at_once_that_its_topic_was_deleted, .timeout_sec = 60) {
+        static const unsigned sizes[] = { 1, FETCH_SESSION_PARTITIONS_MIN };
+
+        for (size_t i = 0; i < ELEMENTSOF(sizes); i++) {
+                struct cluster_fixture f;
+                struct broker_client c;
+                struct worker w;
+
+                cluster_fixture_init(&f, 1);
+                cluster_fixture_run(&f, 20 * USEC_PER_SEC);
+                connect_to(&f, SHARD_METADATA, &c);
+                (void) broker_client_topic(&c, "t", sizes[i]);
+                worker_begin(&w, &f, "idle", /* buffer_bytes= */ 1 << 20);
+                cluster_fixture_run(&f, 6 * USEC_PER_SEC);
+
+                ASSERT_EQ(broker_client_delete(&c, "t"), DRMQ_ERROR_NONE);
+                cluster_fixture_run(&f, 500 * USEC_PER_MSEC);
+                ASSERT_EQ(sharer_take(w.sharer, 1), -ENOENT);
+                broker_client_end(&c);
+                worker_end(&w);
+                cluster_fixture_done(&f);
+        }
 }
 
 static void take_and_ack(struct cluster_fixture *f, struct worker *w) {

@@ -364,8 +364,8 @@ static bool join_is_valid(struct request *r, const Drmq__Proto__GroupJoinRequest
 }
 
 /* Members that are there stay until it is answered. Who takes no more: what has not been sent to him goes to
- * others, once his window is closed. Who has no seat yet may have been sent it by the leader before: he says
- * so, or its time ends. */
+ * others, once his window is closed. A lease that an earlier leader or connection may have delivered stays until
+ * its deadline, because the member may be running that job. */
 static void join_note_members(struct group_call *call) {
         const Drmq__Proto__GroupJoinRequest *q = call->message;
 
@@ -375,7 +375,7 @@ static void join_note_members(struct group_call *call) {
                 if (m)
                         m->joining = call;
                 if (m && m->owner && q->window == 0)
-                        coordinator_recall(call->coordinator, m, /* is_all= */ true);
+                        coordinator_recall(call->coordinator, m, /* is_all= */ false);
         }
 }
 
