@@ -185,7 +185,16 @@ static int resume_schedule(struct http_request *q, drmq_client *c) {
 }
 
 static int remove_schedule(struct http_request *q, drmq_client *c) {
-        return http_reply_done(q, drmq_schedule_remove(c, http_param(q, "schedule")));
+        const char *name = http_param(q, "schedule"), *topic = http_query(q, "topic");
+        const struct drmq_schedule_info *info;
+        size_t n;
+        const int r = topic ? drmq_schedules_list(c, name, &info, &n) : 0;
+
+        if (r < 0)
+                return r;
+        if (topic && !streq(topic, info->schedule.topic))
+                return http_fail(q, 409, "Schedule %s belongs to another topic.", name);
+        return http_reply_done(q, drmq_schedule_remove(c, name));
 }
 
 static int take_over_schedule(struct http_request *q, drmq_client *c) {

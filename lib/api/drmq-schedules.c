@@ -276,8 +276,11 @@ static int send_change(drmq_client *c,
         if (r >= 0 && ret->is_taken) {
                 client_say(
                         c,
-                        "A schedule named %s already exists; its owner can change it with: drmqctl schedules alter",
-                        m->name);
+                        "A schedule named %s already exists%s; its owner can change it with: drmqctl schedules alter",
+                        m->name,
+                        action == DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_DECLARE
+                                ? " for another topic"
+                                : "");
                 return -EEXIST;
         }
         return r >= 0 && ret->is_gone ? not_found(c, m->name) : explain(c, r);

@@ -148,6 +148,8 @@ END
         drmqctl topics alter "$topic" --partitions 7
         drmqctl schedules add moving "$topic" --or-alter --every 1s --key k
         has moving '.state == "paused" and .fired > 0 and .value == "" and .partition == 0'
+        run -1 drmqctl schedules add moving "$topic-new" --or-alter --every 1s
+        [[ $output == *'exists for another topic'* ]]
         drmqctl schedules alter moving "$topic-new" --value moved
         drmqctl schedules resume moving
         [ "$(timeout 30 drmq-recv "$topic-new" -n 1)" = moved ]

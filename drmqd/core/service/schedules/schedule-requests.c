@@ -600,7 +600,8 @@ define(struct request *r, const Drmq__Proto__ScheduleChangeRequest *q, const str
                 return;
         x.message = message.data;
         x.message_bytes = message.size;
-        if (old ? q->action == ACTION(ADD) || !owns_or_may(r, old, RIGHT_DESCRIBE)
+        if (old ? q->action == ACTION(ADD) || !owns_or_may(r, old, RIGHT_DESCRIBE) ||
+                            (q->action == ACTION(DECLARE) && !streq(topic_of(r, old), m->topic))
                 : q->action == ACTION(ALTER)) {
                 respond(r, old ? CHANGE_TAKEN : CHANGE_GONE, /* x= */ NULL, q->call);
                 return;
