@@ -9,7 +9,8 @@
 /* As in drmq.proto. */
 enum result_state { RESULT_PENDING, RESULT_DONE, RESULT_DEAD, RESULT_CANCELLED, RESULT_GONE };
 
-#define RESULT_GONE_TEXT "its worker stored none, the result has expired, or the job was removed"
+#define RESULT_GONE_TEXT                                                                           \
+        "its worker stored none, the job or its result has expired, or the job was removed"
 
 /* Like an acknowledgement by drmq_receipts_settle(), with a result for each receipt unless @results is NULL. */
 int operation_complete(drmq_client *c,

@@ -6,6 +6,8 @@
 load gateway
 load ../lib/access
 
+patience=60
+
 setup_file() { start_drmqd && start_gateway; }
 teardown_file() { stop_gateway && stop_drmqd; }
 setup() {
@@ -27,7 +29,7 @@ receive() {
 finish() { # VALUE KEEP_MS [CURL OPTION]...
         http POST "$queue/ack" -d "{\"lease\":$lease,\"results\":[{\"value\":\"$1\",\"keep_ms\":$2}]}" "${@:3}"
 }
-result() { http GET "/topics/$topic/partitions/0/results/$1" "${@:2}"; }
+result() { http GET "/topics/$topic/partitions/${partition:-0}/results/$1" "${@:2}"; }
 result_is() { result "$1" && replies 200 "(.value // .state) == \"$2\""; }
 
 @test "only the holder of the lease stores a result, and only once" {
@@ -66,10 +68,25 @@ result_is() { result "$1" && replies 200 "(.value // .state) == \"$2\""; }
         http GET "/topics/drmq-results.$topic/usage"
         grep -q 2592000000 "$reply"
         http DELETE "/topics/$topic"
+        http GET "/topics/drmq-results.$topic"
+        problem 404
         drmq-send "$topic" --partition 0 a b
         result_is 0 pending
         drmqctl jobs cancel "$topic" 1
         result_is 1 cancelled
+}
+
+@test "a job that expires without a worker is gone, also after a restart" {
+        drmq-send "$topic" lasting
+        drmq-send "$topic" --ttl 1h later
+        drmq-send "$topic" --ttl 200ms brief
+        result_is '2?wait=30s' gone
+        receive
+        stop_drmqd
+        start_drmqd
+        wait_until result_is 2 gone
+        result_is 1 pending
+        result_is 0 pending
 }
 
 @test "drmq-send --wait-result prints the output of the command, or its error" {
@@ -109,8 +126,7 @@ result_is() { result "$1" && replies 200 "(.value // .state) == \"$2\""; }
         http GET /topics/spread/partitions/0
         cluster_kill "$(jq -e .leader "$reply")"
         while read -r _ partition offset; do
-                http GET "/topics/spread/partitions/$partition/results/$offset"
-                replies 200 ".value == \"$partition:$offset\""
+                topic=spread wait_until result_is "$offset" "$partition:$offset"
         done <"$BATS_TEST_TMPDIR/jobs"
 }
 
@@ -134,4 +150,10 @@ result_is() { result "$1" && replies 200 "(.value // .state) == \"$2\""; }
         allow sender read topic "drmq-results.$topic"
         result 0 -u 'sender:the secret of sender'
         replies 200 '.value == "private"'
+        http DELETE "/topics/drmq-results.$topic" -u 'worker:the secret of worker'
+        problem 403
+        allow worker manage topic "$topic"
+        http DELETE "/topics/$topic" -u 'worker:the secret of worker'
+        http GET "/topics/drmq-results.$topic" -u 'sender:the secret of sender'
+        problem 404
 }

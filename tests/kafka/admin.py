@@ -120,8 +120,11 @@ def python_client():
     assert described("topic", "python") == configs
     assert described("broker", "3")["num.partitions"] == "2"
     assert len(client.describe_cluster()["brokers"]) == 3
-    client.delete_topics(["python"])
-    assert "python" not in client.list_topics()
+    # Results are deleted with their topic, whether or not the request names them.
+    names = ["python", "drmq-results.python", "queue", "drmq-results.queue"]
+    client.create_topics([api.NewTopic(name, 1, 1) for name in names[1:]])
+    client.delete_topics(names[:3])
+    assert not set(names) & set(client.list_topics())
 
 
 def any_node():

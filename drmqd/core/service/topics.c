@@ -798,6 +798,45 @@ static void change_alter(struct change *c, struct byte_writer *w) {
         }
 }
 
+static bool note_dropped(struct change *c, const struct topic *t) {
+        if (!grow(c->dropped, c->n_dropped_allocated, c->n_dropped + t->n_partitions))
+                return false;
+        for (uint32_t k = 0; k < t->n_partitions; k++)
+                c->dropped[c->n_dropped++] = (struct dropped){
+                        .id = t->partitions[k]->id,
+                        .shard = t->partitions[k]->shard,
+                };
+        return true;
+}
+
+static int dropped_compare(const void *a, const void *b) {
+        return CMP(((const struct dropped *) a)->id, ((const struct dropped *) b)->id);
+}
+
+/* Deletes the results of the deleted topics, unless the request names them too. Otherwise the readers of a later
+ * topic of the same name could read them. */
+static void delete_results(struct change *c, struct byte_writer *w) {
+        const Drmq__Proto__TopicDeleteRequest *q = c->message;
+        const struct state *state = broker_metadata_state(c->broker);
+        const size_t n = c->n_dropped;
+        char name[RESULT_NAME_SIZE];
+
+        if (n == 0 || state->cluster.feature_level < FEATURE_LEVEL_RESULTS)
+                return;
+        qsort(c->dropped, n, sizeof(*c->dropped), dropped_compare);
+        for (size_t i = 0; i < q->n_name; i++) {
+                const struct topic *t = state_topic(state, result_topic_name(q->name[i], name));
+                const struct dropped key = { .id = t ? t->partitions[0]->id : 0 };
+
+                if (!t || c->errors[i] != DRMQ_ERROR_NONE ||
+                    bsearch(&key, c->dropped, n, sizeof(key), dropped_compare))
+                        continue;
+                (void) note_dropped(c, t); /* topics_reconcile() drops any that are left */
+                byte_writer_u8(w, ADMIN_TOPIC_DELETE);
+                byte_writer_string(w, name);
+        }
+}
+
 static void change_delete(struct change *c, struct byte_writer *w) {
         const Drmq__Proto__TopicDeleteRequest *q = c->message;
         const struct state *state = broker_metadata(c->broker)->state;
@@ -809,17 +848,13 @@ static void change_delete(struct change *c, struct byte_writer *w) {
                         c->errors[i] = DRMQ_ERROR_UNKNOWN_TOPIC;
                         continue;
                 }
-                if (!grow(c->dropped, c->n_dropped_allocated, c->n_dropped + t->n_partitions)) {
+                if (!note_dropped(c, t)) {
                         c->errors[i] = DRMQ_ERROR_NO_MEMORY;
                         continue;
                 }
-                for (uint32_t k = 0; k < t->n_partitions; k++)
-                        c->dropped[c->n_dropped++] = (struct dropped){
-                                .id = t->partitions[k]->id,
-                                .shard = t->partitions[k]->shard,
-                        };
                 write_op(c, w, ADMIN_TOPIC_DELETE, q->name[i]);
         }
+        delete_results(c, w);
 }
 
 /* Answers */

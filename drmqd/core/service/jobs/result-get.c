@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * FRAME_RESULT_GET: what has become of one job. The group state answers for an unfinished job. Otherwise the
- * index (result-index.h) names its result or its dead letter. Blocks that the index lacks are read first, newest first.
+ * index (result-index.h) names its result or its dead letter. Blocks that the index lacks are read first.
+ *
+ * Jobs finish roughly in order, so a binary search finds most of them. For the others, all blocks are searched, newest
+ * first.
  *
  *  I1  The groups are examined before the messages, so a job that finishes in between is reported as pending.
  *  I2  The index is only a hint: a message is checked again when it is read. An unreadable one is never indexed.
@@ -15,6 +18,10 @@
 #include "drmqd/core/service/jobs/job-call.h"
 #include "drmqd/core/service/jobs/result-index.h"
 #include "drmqd/core/service/jobs/results.h"
+#include "drmqd/core/shard/lag.h"
+
+/* How many blocks on each side of the end of a binary search are searched too. */
+#define NEAR_BLOCKS UINT64_C(32)
 
 #define STATE(name) DRMQ__PROTO__RESULT_STATE__RESULT_##name
 
@@ -27,11 +34,14 @@ struct search {
         size_t at, n_places;
         struct place {
                 uint64_t partition_id;
-                uint64_t end; /* offsets from here on have been searched */
+                uint64_t first, end; /* the offsets that are searched next, downwards */
+                uint64_t limit;      /* the end of the partition */
+                uint64_t low, high;  /* the blocks that a binary search has left, if any */
                 bool has_letters;
         } places[];
 };
 
+static void search_begin(struct job_call *call);
 static void search_go_on(struct job_call *call);
 
 static uint64_t job_number(uint32_t partition, uint64_t offset) {
@@ -122,14 +132,12 @@ static struct result_block *block_before(struct job_call *call, uint64_t end) {
                                 job_number(call->partition, x->offset));
 }
 
-static void start_read(struct job_call *call, uint64_t first, uint64_t end) {
-        const struct search *x = call->extra;
-
+static void start_read(struct job_call *call, uint64_t partition_id, uint64_t first, uint64_t end) {
         for (size_t i = 0; i < call->n_items; i++) {
                 mem_free(call->items[i].owner);
                 slice_done(&call->items[i].bytes);
         }
-        call->partition_id = x->places[x->at].partition_id;
+        call->partition_id = partition_id;
         call->n_read = call->read_bytes = call->kept_bytes = 0;
         call->n_items = (size_t) (end - first);
         for (size_t i = 0; i < call->n_items; i++)
@@ -160,11 +168,46 @@ static void on_read(struct job_call *call) {
                 return;
         }
         if (x->is_fetching || has_unreadable)
-                place->end = call->items[0].offset;
+                place->end = place->low < place->high ? 0 : call->items[0].offset;
         search_go_on(call);
 }
 
 /* ---- Searching ---- */
+
+/* Whether most jobs of the block were sent after @job. */
+static bool is_after(const struct result_block *b, uint64_t job) {
+        int votes = 0;
+
+        if (job < b->min || job > b->max)
+                return job < b->max;
+        for (unsigned i = 0; i < b->n; i++)
+                if (b->jobs[i] != RESULT_NO_JOB)
+                        votes += CMP(b->jobs[i], job);
+        return votes > 0;
+}
+
+/* Moves on from the block at @first. A binary search begins with steps that double from the end, so that it reads no
+ * old data for a recent job. */
+static void leave_block(struct place *place, uint64_t first, bool is_too_late) {
+        const uint64_t block = first / RESULT_BLOCK, last = (place->limit - 1) / RESULT_BLOCK;
+        uint64_t next;
+
+        place->end = first;
+        if (place->low >= place->high)
+                return;
+        if (is_too_late || block == last)
+                place->high = block;
+        else
+                place->low = block + 1;
+        if (place->low < place->high)
+                next = place->high -
+                       MIN((place->high - place->low + 1) / 2, last + 1 - place->high);
+        else {
+                place->first = (block - MIN(block, NEAR_BLOCKS)) * RESULT_BLOCK;
+                next = block + NEAR_BLOCKS;
+        }
+        place->end = MIN((next + 1) * RESULT_BLOCK, place->limit);
+}
 
 /* Return: 1 a read has taken the call; 0 the place has no more candidates; -ENOMEM. */
 static int search_place(struct job_call *call, struct place *place) {
@@ -172,13 +215,13 @@ static int search_place(struct job_call *call, struct place *place) {
         struct search *x = call->extra;
         const uint64_t job = job_number(call->partition, x->offset);
 
-        while (p && place->end > p->first_offset) {
+        while (p && place->end > MAX(p->first_offset, place->first)) {
                 const uint64_t first = (place->end - 1) / RESULT_BLOCK * RESULT_BLOCK;
                 struct result_block *b;
 
                 /* A read of deleted messages would end at once, and recurse. */
                 if (partition_next_live(p, first) >= place->end) {
-                        place->end = first;
+                        leave_block(place, first, /* is_too_late= */ false);
                         continue;
                 }
                 b = block_before(call, place->end);
@@ -186,16 +229,16 @@ static int search_place(struct job_call *call, struct place *place) {
                         return -ENOMEM;
                 x->is_fetching = first + b->n >= place->end;
                 if (!x->is_fetching) {
-                        start_read(call, first + b->n, place->end);
+                        start_read(call, p->id, first + b->n, place->end);
                         return 1;
                 }
                 for (; job >= b->min && job <= b->max && place->end > first; place->end--)
                         if (b->jobs[place->end - 1 - first] == job &&
                             partition_next_live(p, place->end - 1) < place->end) {
-                                start_read(call, place->end - 1, place->end);
+                                start_read(call, p->id, place->end - 1, place->end);
                                 return 1;
                         }
-                place->end = first;
+                leave_block(place, first, is_after(b, job));
         }
         return 0;
 }
@@ -222,8 +265,12 @@ static void search_go_on(struct job_call *call) {
                 respond(call, x->fallback, /* item= */ NULL);
 }
 
-/* Adds the partitions of @t that are on the shard, the likeliest first. @t may be NULL. Returns false without memory. */
-static bool add_places(struct job_call *call, const struct topic *t, bool has_letters) {
+/* Adds the partitions of @t that are on the shard, the likeliest first. @t may be NULL. Returns false without memory.
+ * With @only, they get a binary search, if all their messages can be from that group. */
+static bool add_places(struct job_call *call,
+                       const struct topic *t,
+                       bool has_letters,
+                       const struct group *only) {
         struct search *x = call->extra;
 
         if (!t)
@@ -236,10 +283,17 @@ static bool add_places(struct job_call *call, const struct topic *t, bool has_le
                 const struct partition *p =
                         state_partition(call->shard->state,
                                         t->partitions[(call->partition + i) % t->n_partitions]->id);
+                const uint64_t end = p ? partition_stable_offset(p) : 0;
 
-                if (p)
-                        x->places[x->n_places++] =
-                                (struct place){ p->id, partition_stable_offset(p), has_letters };
+                if (end > 0 && (!only || end <= (has_letters ? only->n_dead : only->n_acked)))
+                        x->places[x->n_places++] = (struct place){
+                                .partition_id = p->id,
+                                .end = end,
+                                .limit = end,
+                                .low = p->first_offset / RESULT_BLOCK,
+                                .high = only ? (end - 1) / RESULT_BLOCK + 1 : 0,
+                                .has_letters = has_letters,
+                        };
         }
         return true;
 }
@@ -248,53 +302,126 @@ static bool is_finished(struct group *g, uint64_t offset) {
         return offset < g->first_offset || offsets_has(&g->done, offset);
 }
 
-/* I1. Returns false without memory. */
-static bool search_plan(struct job_call *call, const struct partition *p, uint64_t offset) {
+static bool add_topics(struct job_call *call,
+                       const struct topic *t,
+                       struct group *first,
+                       const struct group *only) {
         const struct state *metadata = broker_metadata_state(call->request->broker);
-        const struct topic *t = state_topic(metadata, call->topic);
-        struct group *first = groups_first_of(&call->shard->state->groups, p);
-        struct offsets *cancelled = jobs_cancelled(&call->shard->state->groups.jobs, p->id);
-        bool has_finished = false, is_wanted = !first, is_running = false;
-        struct search *x = call->extra = new0(struct search, 1);
+        const uint64_t offset = ((const struct search *) call->extra)->offset;
         char name[DEAD_LETTER_NAME_SIZE];
-
-        if (!x)
-                return false;
-        for (struct group *g = first; g; g = group_next_of(g))
-                if (is_finished(g, offset))
-                        has_finished = true;
-                else {
-                        is_wanted = true;
-                        is_running |= group_lease(g, offset) != NULL;
-                }
-        x->topic_id = t->partitions[0]->id;
-        x->offset = offset;
-        if (!is_running && cancelled && offsets_has(cancelled, offset))
-                x->fallback = STATE(CANCELLED);
-        else
-                x->fallback = is_wanted && partition_next_live(p, offset) == offset ? STATE(PENDING)
-                                                                                    : STATE(GONE);
-        if (first && !has_finished && x->fallback == STATE(PENDING))
-                return true;
 
         if (!add_places(call,
                         state_topic(metadata, result_topic_name(t->name, name)),
-                        /* has_letters= */ false))
+                        /* has_letters= */ false,
+                        only))
                 return false;
         for (struct group *g = first; g; g = group_next_of(g))
                 if (is_finished(g, offset) &&
                     !add_places(call,
                                 state_topic(metadata, dead_letter_name(g->name, t->name, name)),
-                                /* has_letters= */ true))
+                                /* has_letters= */ true,
+                                only))
                         return false;
-        return add_places(call, queue_dead_target(metadata, t), /* has_letters= */ true);
+        return add_places(call, queue_dead_target(metadata, t), /* has_letters= */ true, only);
+}
+
+/* Only its batch says when a job expires. So that polls do not read it again, the index also has blocks of the jobs'
+ * own partition, whose lists hold those times. */
+static struct result_block *expiry_block(struct job_call *call) {
+        const struct search *x = call->extra;
+        const struct result_block_key key = { .partition_id = call->partition_id,
+                                              .first = x->offset / RESULT_BLOCK * RESULT_BLOCK };
+
+        return result_index_get(&call->request->broker->result_index, &key, RESULT_BLOCK + 1, 0);
+}
+
+static void on_expiry_read(struct job_call *call) {
+        struct result_block *b = expiry_block(call);
+
+        for (const struct job_item *item = call->items; item < call->items + call->n_read; item++)
+                if (b && item->offset == b->key.first + b->n)
+                        result_block_add(b,
+                                         item->presence == JOB_ABSENT
+                                                 ? 0
+                                                 : (uint64_t) (item->expires_at_ms ?: INT64_MAX));
+        search_begin(call);
+}
+
+/* I1. Return: 0; 1 a read has taken the call; -ENOMEM. */
+static int search_plan(struct job_call *call, const struct topic *t, const struct partition *p) {
+        struct group *first = groups_first_of(&call->shard->state->groups, p);
+        struct offsets *cancelled = jobs_cancelled(&call->shard->state->groups.jobs, p->id);
+        bool has_finished = false, is_wanted = !first, is_running = false;
+        struct search *x = call->extra;
+        const uint64_t offset = x->offset;
+
+        for (struct group *g = first; g; g = group_next_of(g))
+                if (is_finished(g, offset))
+                        has_finished = true;
+                else {
+                        const struct waiting *w = group_waiting(g, offset);
+
+                        is_wanted = true;
+                        is_running |= group_lease(g, offset) || (w && w->state == WAITING_DYING);
+                }
+        x->topic_id = t->partitions[0]->id;
+        is_wanted &= partition_next_live(p, offset) == offset;
+        x->fallback = is_wanted ? STATE(PENDING) : STATE(GONE);
+        if (!is_running && cancelled && offsets_has(cancelled, offset))
+                x->fallback = STATE(CANCELLED);
+        else if (is_wanted && !is_running && offset < partition_stable_offset(p)) {
+                const struct result_block *b = expiry_block(call);
+
+                if (!b)
+                        return -ENOMEM;
+                if (b->key.first + b->n <= offset) {
+                        call->on_read = on_expiry_read;
+                        start_read(call, p->id, b->key.first + b->n, offset + 1);
+                        return 1;
+                }
+                if ((int64_t) b->jobs[offset % RESULT_BLOCK] <= shard_expiry_ms(call->shard))
+                        x->fallback = STATE(GONE);
+        }
+        if (first && !has_finished && is_wanted)
+                return 0;
+
+        call->visit = visit;
+        call->on_read = on_read;
+        /* If a job can have ended more than once, a binary search might not find its newest result. */
+        if (first && !group_next_of(first) && first->n_resets == 0 &&
+            !add_topics(call, t, first, first))
+                return -ENOMEM;
+        return add_topics(call, t, first, /* only= */ NULL) ? 0 : -ENOMEM;
+}
+
+/* Takes the call. */
+static void search_begin(struct job_call *call) {
+        const struct topic *t =
+                state_topic(broker_metadata_state(call->request->broker), call->topic);
+        const struct partition *p = state_partition(call->shard->state, call->partition_id);
+        const uint64_t offset = ((const struct search *) call->extra)->offset;
+        const int r = t && p && offset < p->next_offset ? search_plan(call, t, p) : -ERANGE;
+
+        if (r == -ERANGE)
+                request_fail(call->request,
+                             DRMQ_ERROR_OFFSET_OUT_OF_RANGE,
+                             "Topic %s has no job %" PRIu32 ":%" PRIu64,
+                             call->topic,
+                             call->partition,
+                             offset);
+        else if (r < 0)
+                job_call_fail(call, r);
+        if (r < 0)
+                job_call_free(call);
+        else if (r == 0)
+                search_go_on(call);
 }
 
 void handle_result_get(struct request *r) {
         _cleanup_(message_freep) void *message = NULL;
         _cleanup_(job_call_freep) struct job_call *call = NULL;
         const Drmq__Proto__ResultGetRequest *q;
-        const struct partition *p;
+        struct search *x;
 
         if (!request_unpack(r, &drmq__proto__result_get_request__descriptor, &message) ||
             !results_are_known(r, handle_result_get))
@@ -304,18 +431,11 @@ void handle_result_get(struct request *r) {
                 r, &message, q->partition_id, /* group= */ "", RESULT_BLOCK, handle_result_get);
         if (!call)
                 return;
-        call->visit = visit;
-        call->on_read = on_read;
-        p = state_partition(call->shard->state, q->partition_id);
-        if (!p || q->offset >= p->next_offset)
-                request_fail(r,
-                             DRMQ_ERROR_OFFSET_OUT_OF_RANGE,
-                             "Topic %s has no job %" PRIu32 ":%" PRIu64,
-                             call->topic,
-                             call->partition,
-                             q->offset);
-        else if (!search_plan(call, p, q->offset))
+        x = call->extra = new0(struct search, 1);
+        if (!x) {
                 job_call_fail(call, -ENOMEM);
-        else
-                search_go_on(TAKE_PTR(call));
+                return;
+        }
+        x->offset = q->offset;
+        search_begin(TAKE_PTR(call));
 }
