@@ -21,10 +21,17 @@ setup_file() {
 }
 teardown_file() { stop_gateway && stop_drmqd; }
 setup() { cd "$app"; }
-teardown() { kill "${pids[@]}" 2>/dev/null || true; }
+teardown() {
+        kill "${pids[@]}" 2>/dev/null || true
+        if [ -n "${secured:-}" ]; then
+                cat "$secured"/*.pid | xargs -r kill -KILL || true
+                rm -rf "$secured"
+        fi
+}
 
+# Without --foreground, timeout passes a signal on twice, and the second one kills a worker.
 spawn() {
-        timeout -k 5 120 "$@" 3>&- &
+        timeout --foreground -k 5 120 "$@" 3>&- &
         pids+=($!)
 }
 
@@ -32,17 +39,37 @@ block() { # LANGUAGE N
         awk -v fence="\`\`\`$1" -v n="$2" '/^```/ { inside = $0 == fence && ++i == n; next } inside' "$root/docs/clients.md"
 }
 
-@test "the guide's senders get results from the worker of the other language" {
+@test "the guide's senders get results from the worker of the other language, over HTTPS with a private CA" {
+        secured=$(mktemp -d /tmp/drmq-init.XXXXXX) # the path of a socket must be short
+        mapfile -t ports < <(cluster_ports 3)
+        drmqctl cluster init --dir "$secured" --advertise "127.0.0.1:${ports[0]}" --tls-port "${ports[1]}" --https-port "${ports[2]}" 3>&-
+        DRMQ_BROKERS=unix:$secured/node1.sock
+        drmqctl users add app --no-password
+        drmqctl acl allow app read,write --topic thumbnails
+        drmqctl acl allow app read --group workers
+        drmqctl topics create thumbnails
+        DRMQ_TOKEN=$(drmqctl tokens create app)
+        export DRMQ_TOKEN DRMQ_URL=https://127.0.0.1:${ports[2]}
         block python 1 >send.py
         block python 2 >work.py
         block js 1 >send.mjs
         block js 2 >work.mjs
+        run_timeout "$python" work.py
+        expect 1
+        says 'Cannot trust.*DRMQ_CA'
+        run_timeout node work.mjs
+        expect 1
+        says 'Cannot trust.*DRMQ_CA'
+
+        export DRMQ_CA=$secured/node1.cluster/ca.pem
         spawn node work.mjs
         [ "$("$python" send.py)" = small-a.png ]
         kill "${pids[0]}"
         wait "${pids[0]}"
         spawn "$python" work.py
         [ "$(node send.mjs)" = small-b.png ]
+        kill "${pids[1]}"
+        wait "${pids[1]}"
 }
 
 @test "both packages have the version of DRMQ" {

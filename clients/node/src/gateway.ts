@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // Requests to drmq-gateway, over connections that are kept open.
+import { readFileSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
 import { setTimeout as sleep } from "node:timers/promises";
+import type { TLSSocket } from "node:tls";
 import { GatewayError, isRetriable } from "./errors.js";
 
 // The gateway gives up on the brokers after 10 s, and closes a connection that is idle for 75 s.
@@ -32,18 +34,23 @@ export class Gateway {
   readonly #headers: Record<string, string> = { "Content-Type": "application/json" };
 
   /** Requests beyond `maxSockets` wait for a connection. */
-  constructor(url: string, token: string | undefined, maxSockets: number) {
+  constructor(url: string, token: string | undefined, maxSockets: number, caFile?: string) {
     if (!/^https?:\/\/[^/@]+(\/|$)/.test(url)) throw new TypeError("The URL must look like http://127.0.0.1:8080; pass a login as a token");
     if (token && !/^[!-~]+$/.test(token.trim())) throw new TypeError("The token contains blanks or characters that are not ASCII");
     if (token) this.#headers.Authorization = `Bearer ${token.trim()}`;
     this.#url = new URL(url);
     this.#transport = this.#url.protocol === "https:" ? https : http;
-    this.#agent = new this.#transport.Agent({ keepAlive: true, timeout: IDLE_MS, maxSockets });
+    const ca = caFile && this.#transport === https ? readFileSync(caFile) : undefined;
+    this.#agent = new this.#transport.Agent({ keepAlive: true, timeout: IDLE_MS, maxSockets, ca });
   }
 
   #exchange({ method, path, body, idempotencyKey, timeout = RESPONSE_MS, signal }: Call): Promise<[number, string]> {
     return new Promise((resolve, reject) => {
-      const fail = (error: Error) => reject(new GatewayError(`No response from ${this.#url}: ${error.message || error}`));
+      const fail = (error: Error) => {
+        if ((request.socket as TLSSocket | null)?.authorizationError)
+          reject(Object.assign(new GatewayError(`Cannot trust ${this.#url}: ${error.message}. Check the URL and DRMQ_CA`), { retriable: false }));
+        else reject(new GatewayError(`No response from ${this.#url}: ${error.message || error}`));
+      };
       const headers = idempotencyKey ? { ...this.#headers, "Idempotency-Key": idempotencyKey } : this.#headers;
       const options = { method, path: this.#url.pathname.replace(/\/+$/, "") + path, headers, timeout, agent: this.#agent };
       const request = this.#transport.request(this.#url, options, (response) => {

@@ -18,6 +18,8 @@ export interface QueueOptions {
   url?: string;
   /** The default is DRMQ_TOKEN. */
   token?: string;
+  /** A file of the CAs to trust for HTTPS. The default is DRMQ_CA, or else Node's own CAs. */
+  ca?: string;
   /** The consumer group of the workers. The default is "workers". */
   group?: string;
   /** How long a failed send is repeated. The default is 30 s. */
@@ -97,10 +99,11 @@ export class Queue<Data = unknown, Result = unknown> {
   #longPolls = 0;
 
   constructor(readonly name: string, options: QueueOptions = {}) {
-    const { url = process.env.DRMQ_URL, token = process.env.DRMQ_TOKEN, group = "workers", timeout = "30s", ...unknown } = options;
+    const { env } = process;
+    const { url = env.DRMQ_URL, token = env.DRMQ_TOKEN, ca = env.DRMQ_CA, group = "workers", timeout = "30s", ...unknown } = options;
     rejectOptions(unknown);
     this.group = group;
-    this.#connect = () => new Gateway(url || "http://127.0.0.1:8080", token, SOCKETS_MAX);
+    this.#connect = () => new Gateway(url || "http://127.0.0.1:8080", token, SOCKETS_MAX, ca);
     this.#gateway = this.#connect();
     this.#path = `/topics/${encodeURIComponent(name)}`;
     this.#timeout = milliseconds("timeout", timeout);
@@ -135,7 +138,7 @@ export class Queue<Data = unknown, Result = unknown> {
     return this.#sent(id);
   }
 
-  /** Adds a recurring job, or changes the one of that name. The same definition changes nothing. */
+  /** Adds a recurring job, or changes this queue's of that name. The same definition changes nothing. */
   async schedule(name: string, data: Data, { cron, zone, every, ...options }: ScheduleOptions): Promise<void> {
     const times = { cron, zone, every: every === undefined ? undefined : `${milliseconds("every", every)}ms` };
     const body = encode({ ...messageOf({ ...options, data }), ...times, topic: this.name });
@@ -143,9 +146,10 @@ export class Queue<Data = unknown, Result = unknown> {
     await this.#request({ method: "PUT", path: `/schedules/${encodeURIComponent(name)}`, body });
   }
 
-  /** Removes a schedule, if it exists. */
+  /** Removes a schedule of this queue, if it exists. */
   async unschedule(name: string): Promise<void> {
-    await this.#request({ method: "DELETE", path: `/schedules/${encodeURIComponent(name)}` }).catch(ignoring(404));
+    const path = `/schedules/${encodeURIComponent(name)}?topic=${encodeURIComponent(this.name)}`;
+    await this.#request({ method: "DELETE", path }).catch(ignoring(404));
   }
 
   /** Runs the handler for each job. It resolves after SIGTERM, SIGINT or `options.signal`, once the running jobs are finished. */

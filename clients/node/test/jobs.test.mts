@@ -126,6 +126,8 @@ await test("schedules are declared", async () => {
   await queue.schedule("s", 1, { every: "1h" });
   await queue.schedule("s", 1, { every: "1h" });
   await queue.schedule("s", { n: 2 }, { cron: "0 3 29 2 *", zone: "Europe/Berlin" });
+  await assert.rejects(node.queue("other").schedule("s", 1, { every: "1h" }), { status: 409, message: /another topic/ });
+  await assert.rejects(node.queue("other").unschedule("s"), { status: 409, message: /another topic/ });
   tool("drmqctl", "schedules run s");
   assert.match(tool("drmq-recv", "scheduled -e"), /\{"n":2\}\n$/);
   await queue.unschedule("s");

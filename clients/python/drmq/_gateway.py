@@ -8,6 +8,7 @@ import os
 import random
 import re
 import socket
+import ssl
 import time
 import weakref
 from typing import Any
@@ -35,8 +36,8 @@ def close_all(idle: Idle) -> None:
 class Gateway:
     """It is safe to use in several threads, and after a fork."""
 
-    def __init__(self, url: str, token: str | None) -> None:
-        self.url, self.token = url, token
+    def __init__(self, url: str, token: str | None, ca: str | None = None) -> None:
+        self.url, self.token, self.ca = url, token, ca
         self._parts = urlsplit(url)
         if self._parts.scheme not in ("http", "https") or not self._parts.hostname or "@" in self._parts.netloc:
             raise ValueError("The URL must look like http://127.0.0.1:8080; pass a login as a token")
@@ -45,6 +46,10 @@ class Gateway:
             if not re.fullmatch("[!-~]+", token.strip()):
                 raise ValueError("The token contains blanks or characters that are not ASCII")
             self._headers["Authorization"] = f"Bearer {token.strip()}"
+        try:
+            self._tls = ssl.create_default_context(cafile=ca) if self._parts.scheme == "https" else None
+        except OSError as error:
+            raise ValueError(f"Cannot load the CA file {ca}: {error}") from None
         self._idle: Idle = []
         self._active: set[socket.socket] = set()
         weakref.finalize(self, close_all, self._idle)
@@ -57,8 +62,10 @@ class Gateway:
                     connection.sock.settimeout(timeout)
                     return connection
                 connection.close()
-        kind = http.client.HTTPSConnection if self._parts.scheme == "https" else http.client.HTTPConnection
-        connection = kind(self._parts.netloc, timeout=timeout)
+        if self._tls:
+            connection = http.client.HTTPSConnection(self._parts.netloc, timeout=timeout, context=self._tls)
+        else:
+            connection = http.client.HTTPConnection(self._parts.netloc, timeout=timeout)
         connection.connect()
         return connection
 
@@ -69,7 +76,7 @@ class Gateway:
         try:
             headers = {**self._headers, "Idempotency-Key": key} if key else self._headers
             # The gateway may reject a request, and close the connection, before it has read the body.
-            with contextlib.suppress(ConnectionError):
+            with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
                 connection.request(method, self._parts.path.rstrip("/") + path, body.encode() or None, headers)
             response = connection.getresponse()
             content = response.read()
@@ -86,6 +93,10 @@ class Gateway:
     ) -> dict[str, Any]:
         try:
             status, content = self._exchange(method, path, body, key, timeout)
+        except ssl.SSLCertVerificationError as error:
+            untrusted = GatewayError(f"Cannot trust {self.url}: {error.verify_message}. Check the URL and DRMQ_CA")
+            untrusted.retriable = False
+            raise untrusted from error
         except (OSError, http.client.HTTPException) as error:
             raise GatewayError(f"No response from {self.url}: {error}") from error
         try:

@@ -52,11 +52,11 @@ def message_of(job: NewJob, needs_id: bool = False) -> dict[str, Any]:
 
 def batches(messages: list[str]) -> Iterator[list[str]]:
     first = size = 0
-    for i, message in enumerate(messages):
-        if i > first and (i - first == BATCH_JOBS or size + len(message) > BATCH_BYTES):
+    for i, length in enumerate(len(message.encode()) for message in messages):
+        if i > first and (i - first == BATCH_JOBS or size + length > BATCH_BYTES):
             yield messages[first:i]
             first, size = i, 0
-        size += len(message)
+        size += length
     if messages:
         yield messages[first:]
 
@@ -115,12 +115,13 @@ class Queue:
 
     def __init__(
         self, name: str, *, url: str | None = None, token: str | None = None, group: str = "workers",
-        timeout: Duration = 30,
+        timeout: Duration = 30, ca: str | None = None,
     ) -> None:
         self.name, self.group = name, group
         self._gateway = Gateway(
             url or os.environ.get("DRMQ_URL") or "http://127.0.0.1:8080",
             os.environ.get("DRMQ_TOKEN") if token is None else token,
+            os.environ.get("DRMQ_CA") if ca is None else ca,
         )
         self._path = f"/topics/{quote(name, safe='')}"
         self._seconds = milliseconds("timeout", timeout) / 1000
@@ -165,16 +166,16 @@ class Queue:
         self, name: str, data: Any = None, *, cron: str | None = None, zone: str | None = None,
         every: Duration | None = None, key: str | None = None, priority: int = 0,
     ) -> None:
-        """Adds a recurring job, or changes the one of that name. The same definition changes nothing."""
+        """Adds a recurring job, or changes this queue's of that name. The same definition changes nothing."""
         times = {"cron": cron, "zone": zone, "every": None if every is None else f"{milliseconds('every', every)}ms"}
         body = message_of(NewJob(data, key=key, priority=priority)) | {k: v for k, v in times.items() if v is not None}
         self._create()
         self._request("PUT", f"/schedules/{quote(name, safe='')}", encode(body | {"topic": self.name}))
 
     def unschedule(self, name: str) -> None:
-        """Removes a schedule, if it exists."""
+        """Removes a schedule of this queue, if it exists."""
         with ignoring(404):
-            self._request("DELETE", f"/schedules/{quote(name, safe='')}")
+            self._request("DELETE", f"/schedules/{quote(name, safe='')}?topic={quote(self.name, safe='')}")
 
     def worker(
         self, handler: Handler, *, concurrency: int = 1, lease: Duration = 30, attempts: int | None = None,

@@ -13,7 +13,13 @@ KEEP_HEADER = "drmq-keep-result-ms"
 UNIT_MS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
 KEEP_MS_MAX = 30 * UNIT_MS["d"]
 
-encode = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
+_encode = json.JSONEncoder(separators=(",", ":"), allow_nan=False, ensure_ascii=False).encode
+
+
+def encode(value: object) -> str:
+    """Returns JSON. Lone surrogates are escaped, because UTF-8 cannot hold them."""
+    text = _encode(value)
+    return text if text.isascii() else text.encode(errors="backslashreplace").decode()
 
 
 def milliseconds(name: str, value: Duration, low: int = 0, high: int = 2**53) -> int:

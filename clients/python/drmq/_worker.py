@@ -47,7 +47,7 @@ class Job:
         self._message = message
         self._since = now  # when it was received, and later when it was started
         self._deadline = now + lease_seconds  # 0 once the lease is known to have ended
-        self._result = ""
+        self._result, self._result_bytes = "", 0
 
     @property
     def lost(self) -> bool:
@@ -72,9 +72,9 @@ class Job:
             result = encode({"value": encode(value), "keep_ms": min(int(keep), KEEP_MS_MAX)})
         except (TypeError, ValueError) as error:
             raise PermanentFailure(f"The result is not JSON: {error}") from None
-        if len(result) > RESULT_BYTES_MAX:
-            raise PermanentFailure(f"The result has {len(result)} bytes, and the limit is {RESULT_BYTES_MAX}")
-        self._result = result
+        if (size := len(result.encode())) > RESULT_BYTES_MAX:
+            raise PermanentFailure(f"The result has {size} bytes, and the limit is {RESULT_BYTES_MAX}")
+        self._result, self._result_bytes = result, size
 
 
 Handler = Callable[[Job], object]
@@ -112,7 +112,7 @@ class Worker:
             raise TypeError("The handler must be a function")
         if concurrency < 1 or prefetch < 0:
             raise ValueError("concurrency must be at least 1, and prefetch at least 0")
-        self._gateway, self._polls = gateway, Gateway(gateway.url, gateway.token)
+        self._gateway, self._polls = gateway, Gateway(gateway.url, gateway.token, gateway.ca)
         self._path, self._handler = path, handler
         self._concurrency, self._lease_ms, self._attempts, self._prefetch = concurrency, lease_ms, attempts, prefetch
         self._lock = threading.RLock()
@@ -354,7 +354,7 @@ class Worker:
             outcome = next(iter(self._outcomes))
             rest, size = self._outcomes.pop(outcome), 0
             jobs: list[Job] = []
-            while rest and len(jobs) < LEASES_MAX and (size := size + len(rest[0]._result)) <= RESULT_BYTES_MAX:
+            while rest and len(jobs) < LEASES_MAX and (size := size + rest[0]._result_bytes) <= RESULT_BYTES_MAX:
                 jobs.append(rest.popleft())
             if rest:
                 self._outcomes[outcome] = rest

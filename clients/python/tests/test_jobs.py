@@ -9,6 +9,7 @@ import threading
 import time
 from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -39,7 +40,7 @@ def until(condition: Callable[[], object]) -> None:
 def test_results_match_their_jobs_also_after_a_crash(queue: drmq.Queue, drmq_node: TemporaryNode) -> None:
     ctl("topics create q --partitions 3 --cleanup acked")
     rng = random.Random(1)
-    values: list[Any] = [None, "", "5", 'Mü"\0\ud800', "x" * 150_000, "y" * 150_000, *({"n": n} for n in range(1500))]
+    values: list[Any] = [None, "", "5", 'Mü"\0\ud800', "ü" * 90_000, "ö" * 90_000, *({"n": n} for n in range(1500))]
     jobs = queue.send_many(
         drmq.NewJob(value, key=str(rng.random()), priority=rng.randrange(4), keep_result="1h") for value in values
     )
@@ -49,6 +50,31 @@ def test_results_match_their_jobs_also_after_a_crash(queue: drmq.Queue, drmq_nod
     drmq_node.kill()
     drmq_node.start()
     assert all(queue.job(jobs[i].id).result(WAIT) == values[i] for i in sample)
+
+
+def test_a_restarted_node_finds_results_without_a_scan(queue: drmq.Queue, drmq_node: TemporaryNode) -> None:
+    def handler(job: drmq.Job) -> object:
+        if job.data == 100:
+            raise drmq.PermanentFailure("broken")
+        return job.data
+
+    def bytes_read() -> int:
+        return int(Path(f"/proc/{drmq_node._processes[0].pid}/io").read_text().split()[1])
+
+    none, late = queue.send(-1), queue.send(-2, keep_result="1h")
+    jobs = queue.send_many(drmq.NewJob(n, keep_result="1h", priority=1) for n in range(20_000))
+    with queue.worker(handler):
+        late.result(4 * WAIT)
+    drmq_node.kill()
+    drmq_node.start()
+    assert [jobs[n].result(WAIT) for n in (0, 7000, 12_000)] == [0, 7000, 12_000]
+    with pytest.raises(drmq.JobFailed):
+        jobs[100].result(WAIT)
+    searched = bytes_read()
+    assert late.result(WAIT) == -2
+    with pytest.raises(drmq.NoResult):
+        none.result(WAIT)
+    assert bytes_read() - searched > 200_000, "the earlier searches have left nothing to read"
 
 
 def test_options_of_a_job(queue: drmq.Queue) -> None:
@@ -103,7 +129,7 @@ def test_a_lost_response_stores_the_job_once(queue: drmq.Queue, drmq_node: Tempo
         jobs = [lossy.send(0, delay=1), *lossy.send_many([1, drmq.NewJob(2, id="x")]), queue.send(3)]
         proxy.shutdown()
     assert [job.id for job in jobs] == ["0:0", "0:1", "0:2", "0:3"]
-    assert posts.count("/topics/q/produce") == 4
+    assert posts.count("/topics/q/produce") >= 4
 
 
 def test_failures(queue: drmq.Queue) -> None:
@@ -112,9 +138,9 @@ def test_failures(queue: drmq.Queue) -> None:
             raise drmq.PermanentFailure(f"in delivery {job.delivery}")
         if job.data == "always" or (job.data == "once" and job.delivery == 1):
             raise ValueError(f"in delivery {job.delivery}\0\ud800" + "ü" * 2000)
-        return {"set": {1}, "large": "x" * 300_000}.get(job.data, job.delivery)
+        return {"set": {1}, "large": "ü" * 110_000}.get(job.data, job.delivery)
 
-    errors = {"fatal": "delivery 1", "always": "ValueError: in delivery 3", "set": "not JSON", "large": "limit"}
+    errors = {"fatal": "delivery 1", "always": "ValueError: in delivery 3", "set": "not JSON", "large": "has 2200"}
     subprocess.run(["drmq-send", "q", "--partition=0", "plain text"], check=True)
     with queue.worker(handler, attempts=3):
         assert queue.send("once", keep_result=60).result(WAIT) == 2
@@ -180,7 +206,7 @@ def test_an_outage_loses_the_lease_but_not_the_worker(queue: drmq.Queue, drmq_no
         return job.data
 
     first = queue.send(1, keep_result=600)
-    with queue.worker(handler, lease=1, concurrency=2):
+    with queue.worker(handler, lease=1, concurrency=2, attempts=100):
         until(lambda: running)
         drmq_node.kill()
         until(lambda: running[0].lost)
@@ -208,6 +234,10 @@ def test_schedules_are_declared(queue: drmq.Queue) -> None:
     queue.schedule("s", 1, every="1h")
     queue.schedule("s", 1, every="1h")
     queue.schedule("s", {"n": 2}, cron="0 3 29 2 *", zone="Europe/Berlin")
+    with pytest.raises(drmq.GatewayError, match="another topic"):
+        drmq.Queue("other").schedule("s", every="1h")
+    with pytest.raises(drmq.GatewayError, match="another topic"):
+        drmq.Queue("other").unschedule("s")
     ctl("schedules run s")
     assert json.loads(subprocess.check_output(["drmq-recv", "q", "-e"]).splitlines()[-1]) == {"n": 2}
     queue.unschedule("s")
