@@ -27,6 +27,7 @@ struct parser {
         struct http_request *request;
         struct drmq_outgoing defaults;
         size_t n_default_headers; /* the first ones of produce->headers */
+        uint64_t copied_bytes;    /* of the default key and headers, in all JSON messages */
         const char *query_id;
         int64_t now_ms;
         int error;
@@ -215,6 +216,15 @@ static int add_with_headers(struct parser *s, struct drmq_outgoing m) {
         return r < 0 ? r : add_message(s, &m);
 }
 
+static size_t default_header_bytes(const struct parser *s) {
+        const struct drmq_header *headers = s->produce->headers;
+        size_t n_bytes = 0;
+
+        for (size_t i = 0; i < s->n_default_headers; i++)
+                n_bytes += strlen(headers[i].name) + headers[i].value_size;
+        return n_bytes;
+}
+
 /* ---- JSON ---- */
 
 static bool is_message_field(struct json_text name) {
@@ -290,6 +300,14 @@ static int parse_object(struct parser *s, struct json_text object) {
                         return fail_memory(s);
         }
 
+        s->copied_bytes += default_header_bytes(s) +
+                           (m->outgoing.key == s->defaults.key ? s->defaults.key_size : 0);
+        if (s->copied_bytes > s->request->gateway->config.max_body)
+                return fail_message(
+                        s,
+                        413,
+                        "the copies of the URL's key and headers for all messages are larger than --max-body");
+
         message_times_apply(&m->times, s->now_ms, /* may_round= */ false, &m->outgoing);
         keep_bytes(m, s->request->body + (object.p - s->request->body));
         return add_with_headers(s, m->outgoing);
@@ -358,9 +376,8 @@ static size_t next_line(const struct http_request *q, size_t *at, const char **r
 
 /* Each line gets a copy of the key, the headers and the id, so a small body could become a huge one. */
 static int check_lines(struct parser *s, size_t n_lines, size_t id_bytes) {
-        const struct drmq_header *headers = s->produce->headers;
         const uint64_t max = s->request->gateway->config.max_body;
-        size_t n_bytes = s->defaults.key_size + id_bytes;
+        const size_t n_bytes = s->defaults.key_size + default_header_bytes(s) + id_bytes;
 
         if (n_lines > PRODUCE_MESSAGES_MAX)
                 return http_fail(s->request,
@@ -373,8 +390,6 @@ static int check_lines(struct parser *s, size_t n_lines, size_t id_bytes) {
                         400,
                         "With split=lines, a de-duplication id may have at most %zu bytes.",
                         DRMQ_ID_MAX + 1 - LINE_SUFFIX_BYTES);
-        for (size_t i = 0; i < s->n_default_headers; i++)
-                n_bytes += strlen(headers[i].name) + headers[i].value_size;
         if ((uint64_t) n_bytes * n_lines > max)
                 return http_fail(
                         s->request,

@@ -88,6 +88,7 @@ int state_new(struct state **ret) {
         map_init(&s->producers, producer_compare);
         map_init(&s->positions, position_compare);
         list_init(&s->producers_by_age);
+        s->last_idle_producer = &s->producers_by_age;
         groups_init(&s->groups);
         starts_init(&s->starts);
         ordered_init(&s->ordered);
@@ -209,13 +210,35 @@ static int topic_new(struct state *s, const char *name, int64_t created_ms, stru
 
 /* Producers */
 
+size_t state_count_active_producers(struct state *s, int64_t since_ms) {
+        while (s->last_idle_producer->next != &s->producers_by_age) {
+                struct producer *p =
+                        CONTAINER_OF(s->last_idle_producer->next, struct producer, by_age);
+
+                if (p->last_append_ms >= since_ms)
+                        break;
+                p->is_idle = true;
+                s->n_idle_producers++;
+                s->last_idle_producer = &p->by_age;
+        }
+        return s->producers.n_nodes - s->n_idle_producers;
+}
+
+static void producer_unlink(struct state *s, struct producer *p) {
+        if (s->last_idle_producer == &p->by_age)
+                s->last_idle_producer = p->by_age.prev;
+        s->n_idle_producers -= p->is_idle;
+        p->is_idle = false;
+        list_remove(&p->by_age);
+}
+
 static void producer_free(struct state *s, struct producer *p) {
         struct partition *partition = state_partition(s, p->partition_id);
 
         if (partition)
                 partition->n_producers--;
         map_remove(&s->producers, &p->by_key);
-        list_remove(&p->by_age);
+        producer_unlink(s, p);
         mem_free(p);
 }
 
@@ -560,7 +583,7 @@ static int apply_producer(struct state *s,
         }
         producer_window_add(&p->window, v, slice->base_offset, e->append_time_ms);
         p->last_append_ms = e->append_time_ms;
-        list_remove(&p->by_age);
+        producer_unlink(s, p);
         list_append(&s->producers_by_age, &p->by_age);
         return 0;
 }

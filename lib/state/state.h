@@ -170,6 +170,7 @@ struct producer {
         int64_t producer_id;
         int64_t last_append_ms;
         struct producer_window window;
+        bool is_idle; /* not stored; see state_count_active_producers() */
 };
 
 struct position {
@@ -208,6 +209,8 @@ struct state {
         struct map partitions;
         struct map producers;
         struct list producers_by_age;
+        struct list *last_idle_producer; /* the idle ones are at the front of that list */
+        size_t n_idle_producers;
         struct map positions;
         struct map starts; /* state/groups/starts.h */
         size_t position_metadata_bytes;
@@ -264,6 +267,9 @@ void state_write_call(struct byte_writer *w, uint64_t call);
 
 /* As if none had sent anything yet. Idempotency keys are forgotten too. */
 void state_forget_producers(struct state *s);
+/* Marks the producers that have not appended since @since_ms as idle, and counts the others. Only the leader calls
+ * this, so applying an entry must not depend on the marks. */
+size_t state_count_active_producers(struct state *s, int64_t since_ms);
 
 /* The state as bytes. Return: 0 or -ENOMEM. */
 int state_encode(const struct state *s, struct byte_writer *w);

@@ -42,6 +42,16 @@ is_healthy() { http GET /health && replies 200; }
         wait_until is_buffering_nothing
 }
 
+@test "the key and headers of the URL count once for each message" {
+        start_gateway --max-body 4K
+        for name in key header.h; do
+                http POST "$produce?$name=$(printf %01000d 1)" -d "$(printf '{"value":"%d"}' {1..5})"
+                problem 413 max-body
+        done
+        http POST "$produce?key=$(printf %01000d 1)" -d "$(printf '{"value":"%d"}' {1..4})"'{"key":"k","value":"5"}'
+        replies 200 '.count == 5 and .results[0].offset == 0'
+}
+
 @test "deep nesting and large control requests are rejected" {
         start_gateway
         http POST /topics/deep -d "$(printf '[%.0s' {1..10000})"

@@ -50,6 +50,23 @@ start_nodes() { # COUNT
         py_case limits inflating_batches table
 }
 
+@test "a search by time in batches that inflate does not hold up other reads" {
+        start_nodes 1
+        drmqctl topics create large
+        py_case limits store_inflating large
+        py_case limits long_searches large
+}
+
+@test "reading the keys of batches that inflate does not hold up other groups" {
+        start_nodes 1
+        drmqctl topics create large small
+        py_case limits store_inflating large
+        drmq-send small -k key v
+        for topic in large small; do
+                timeout 30 drmq-recv "$topic" -g "$topic" --per-key 1 -n 1 >/dev/null
+        done
+}
+
 @test "the batches after a retriable rejection get a retriable error" {
         cluster_start 1 --set log.segment_size=1M --set log.max_bytes=3M
         drmqctl topics create kept --retention forever

@@ -4,9 +4,10 @@ import select
 import struct
 import subprocess
 
+from kafka.protocol.offset import OffsetRequest
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
-from batches import CODECS, batch, produce, produce_request
+from batches import CODECS, batch, list_offset, produce, produce_request
 from group_wire import Connection, encode_struct, until
 
 MIB = 1 << 20
@@ -121,6 +122,26 @@ def inflating_batches(topic):
     results = c.call(produce_request(topic, {i: data for i in range(100)})).topics[0][1]
     assert [r[1] for r in results] == [0] * 5 + [6] * 95, results
     assert produce(c, topic, batch([bytes(200)], codec="zstd"))[0] == 87
+
+
+def store_inflating(topic):
+    """Stores 120 GiB of records in 4 MiB. Each header has a later time than its record."""
+    data, c = batch([bytes(60 * MIB)], codec="zstd", keys=[b"key"], max_time=3000), Connection()
+    request = produce_request(topic, data)
+    for _ in range(40):
+        for correlation in [c.send(request) for _ in range(50)]:
+            assert c.receive(request.RESPONSE_TYPE, correlation).topics[0][1][0][1] == 0
+
+
+def long_searches(topic):
+    """More searches than the node has threads would each need a minute."""
+    clients = [Connection() for _ in range(8)]
+    for c in clients:
+        c.send(OffsetRequest[1](-1, [(topic, [(0, 2000)])]))
+    sample = b'drmq_kafka_requests_total{api="ListOffsets"} 8\n'
+    until(lambda: sample in subprocess.check_output(["drmqctl", "metrics"]))
+    assert list_offset(Connection(), topic, 1000) == (0, 1000, 0)
+    assert not select.select([c.socket for c in clients], [], [], 0)[0]
 
 
 def fill_connections(*addresses):

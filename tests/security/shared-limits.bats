@@ -56,6 +56,16 @@ with_ids() { seq "$1" "$2" | jq -c "{topic: $3, dedup_id: ., value: tostring}"; 
         drmqctl topics create rest --partitions 4
 }
 
+@test "a dead-letter topic takes only one partition for each shard from the reserve" {
+        drmqctl shards add
+        as greedy drmqctl topics create wide --partitions 16
+        for partition in 14 15; do drmq-send wide --partition $partition $partition; done
+        as greedy timeout 30 drmq-recv wide -g g --exec 'exit 100' -n 2
+        wait_until drmqctl topics describe dlq.g.wide
+        [ "$(timeout 30 drmq-recv dlq.g.wide -n 2 | sort | xargs)" = '14 15' ]
+        drmqctl topics create rest --partitions 14
+}
+
 @test "a user leaves room for delayed messages" {
         seq 1400 | as greedy drmq-send t --delay 1h --atomic
         run --separate-stderr as greedy drmq-send t --delay 1h --compress zstd --timeout 2s v w

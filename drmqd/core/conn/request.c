@@ -4,6 +4,7 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/alloc.h"
 #include "drmqd/core/conn/filter.h"
@@ -373,4 +374,29 @@ void requests_on_peer_gone(struct list *requests) {
                 if (r->on_gone)
                         r->on_gone(r);
         }
+}
+
+static int id_compare(const void *a, const void *b) {
+        return CMP(*(const uint64_t *) a, *(const uint64_t *) b);
+}
+
+bool request_repeats_partition(struct request *r, const uint64_t *ids, size_t n) {
+        _cleanup_(mem_freep) uint64_t *sorted = NULL;
+        const size_t repeats_max = 8;
+
+        if (n <= repeats_max)
+                return false;
+        sorted = mem_dup(ids, n * sizeof(*ids));
+        if (!sorted) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return true;
+        }
+        qsort(sorted, n, sizeof(*sorted), id_compare);
+        for (size_t i = repeats_max; i < n; i++)
+                if (sorted[i] == sorted[i - repeats_max]) {
+                        request_fail(
+                                r, DRMQ_ERROR_TOO_LARGE, "The request names a partition too often");
+                        return true;
+                }
+        return false;
 }

@@ -221,3 +221,7 @@ void error_init(Drmq__Proto__Error *e,
                 const struct broker *b,
                 enum drmq_error code,
                 const char *text);
+
+/* For a request whose work for one partition can be large. If it names a partition more than a few times, this
+ * fails it and returns true. */
+bool request_repeats_partition(struct request *r, const uint64_t *ids, size_t n);

@@ -18,6 +18,7 @@ static const struct {
         [RESERVE_SUBSCRIPTIONS] = { "topic subscriptions", DRMQ_ERROR_TOO_MANY },
         [RESERVE_ASSIGNMENTS] = { "assigned partitions (limits.positions)", DRMQ_ERROR_TOO_MANY },
         [RESERVE_DELAYED] = { "delayed messages (limits.delayed)", DRMQ_ERROR_BUSY },
+        [RESERVE_PRODUCERS] = { "active producers on a shard", DRMQ_ERROR_BUSY },
         [RESERVE_TRANSACTION_IDS] = { "transactional ids (transactions.max_ids)",
                                       DRMQ_ERROR_TOO_MANY },
         [RESERVE_PENDING_OFFSETS] = { "offsets in open transactions", DRMQ_ERROR_BUSY },
@@ -77,7 +78,7 @@ bool reserve_allows(struct conn *c,
                     uint64_t used,
                     uint64_t n,
                     uint64_t limit) {
-        const uint64_t mark = limit - limit / 4, reserve = shard * _RESERVE_MAX + kind;
+        const uint64_t mark = reserve_start(limit), reserve = shard * _RESERVE_MAX + kind;
         const uint64_t level = MAX(used, mark);
         struct holding *h;
         uint64_t grown;

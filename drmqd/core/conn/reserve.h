@@ -25,6 +25,7 @@ enum reserve {
         RESERVE_CLASSIC_GROUPS,
         RESERVE_CLASSIC_BYTES,
         RESERVE_DELAYED,
+        RESERVE_PRODUCERS,
         RESERVE_TRANSACTION_IDS,
         RESERVE_PENDING_OFFSETS,
         RESERVE_PENDING_BYTES,
@@ -36,6 +37,10 @@ enum reserve {
         RESERVE_POLLS,
         _RESERVE_MAX,
 };
+
+static inline uint64_t reserve_start(uint64_t limit) {
+        return limit - limit / 4;
+}
 
 void reserves_init(struct broker *b);
 void reserves_done(struct broker *b);

@@ -24,6 +24,8 @@
 #define SPANS_PER_LEVEL_MAX 8u
 /* A job starts no further read once it holds this much. */
 #define JOB_BYTES_MAX ((size_t) 8 << 20)
+/* A job opens no further batch once it has decompressed this much, because other groups wait for it. */
+#define JOB_UNPACKED_BYTES_MAX ((size_t) 32 << 20)
 #define FLIGHTS_MAX 256u
 
 struct span {
@@ -126,7 +128,7 @@ static bool is_in_flight(struct admission *a, const struct group *g) {
 /* ---- The job ---- */
 
 /* Returns 0 or -ENOMEM. The messages that cannot be decoded keep KEY_HASH_NONE (I3). */
-static int span_hash_batch(struct span *s, const struct batch_view *v) {
+static int span_hash_batch(struct span *s, const struct batch_view *v, size_t *n_unpacked) {
         _cleanup_(batch_iterator_done) struct batch_iterator it = { 0 };
         struct record record;
         int r;
@@ -134,6 +136,7 @@ static int span_hash_batch(struct span *s, const struct batch_view *v) {
         if (batch_is_control(v))
                 return 0;
         r = batch_iterator_init(&it, v, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX);
+        *n_unpacked += r < 0 ? BATCH_UNPACKED_BYTES_MAX : it.decompressed.size;
         while (r >= 0 && (r = batch_iterator_next(&it, &record)) > 0 &&
                (uint64_t) record.offset < s->end)
                 if ((uint64_t) record.offset >= s->first)
@@ -143,7 +146,7 @@ static int span_hash_batch(struct span *s, const struct batch_view *v) {
 }
 
 /* Returns 0, -ENOMEM, or -EBADMSG if the first message cannot be read. */
-static int span_read(struct span *s, const char *group) {
+static int span_read(struct span *s, const char *group, size_t *n_unpacked) {
         const struct log_read_slice *slices;
         size_t n;
         int r;
@@ -156,7 +159,7 @@ static int span_read(struct span *s, const char *group) {
                 return r == -ENOMEM ? r : -EBADMSG;
 
         slices = log_read_slices(s->read, &n);
-        for (size_t i = 0; i < n; i++) {
+        for (size_t i = 0; i < n && *n_unpacked < JOB_UNPACKED_BYTES_MAX; i++) {
                 struct envelope envelope;
                 struct batch_view v;
 
@@ -164,7 +167,7 @@ static int span_read(struct span *s, const char *group) {
                         return i == 0 ? -EBADMSG : 0;
                 if (envelope_parse(slices[i].batch, &envelope)) /* a retried job keeps its key */
                         v = envelope.inner;
-                if (span_hash_batch(s, &v) < 0)
+                if (span_hash_batch(s, &v, n_unpacked) < 0)
                         return -ENOMEM;
                 s->read_end = MIN(s->end, (uint64_t) batch_next_offset(&v));
         }
@@ -174,12 +177,14 @@ static int span_read(struct span *s, const char *group) {
 static int job_run(struct io_job *job) {
         struct admission *a = CONTAINER_OF(job, struct admission, job);
         unsigned stopped_level = PRIORITY_LEVELS;
-        size_t n_bytes = 0;
+        size_t n_bytes = 0, n_unpacked = 0;
 
         for (struct span *s = a->spans; s < a->spans + a->n_spans && n_bytes < JOB_BYTES_MAX; s++) {
                 if (s->level == stopped_level)
                         continue; /* I1 */
-                s->error = span_read(s, a->group);
+                s->error = span_read(s, a->group, &n_unpacked);
+                if (n_unpacked >= JOB_UNPACKED_BYTES_MAX)
+                        break;
                 n_bytes += log_read_bytes(s->read);
                 if (s->read_end < s->end)
                         stopped_level = s->level;

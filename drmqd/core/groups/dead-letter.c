@@ -17,6 +17,7 @@
 #include "base/bug.h"
 #include "base/messages.h"
 #include "drmqd/core/cold/read.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/envelopes.h"
 #include "drmqd/core/groups/letter.h"
@@ -197,6 +198,23 @@ static void on_topic_made(struct peer_call *c, int error, const struct frame *an
                 on_no_room(d, g);
 }
 
+/* No user is charged for these partitions. From the reserve of limits.partitions (conn/reserve.h), the topic
+ * therefore takes only enough to have one on each shard of its source. */
+static uint32_t count_partitions(const struct broker *b, const struct topic *source) {
+        bool is_seen[SHARD_NUMBER_MAX + 1] = {};
+        uint32_t n = 0;
+
+        if (broker_metadata_state(b)->topic_partitions.n_nodes + source->n_partitions <=
+            reserve_start(b->partitions_max))
+                return source->n_partitions;
+        for (uint32_t i = 0; i < source->n_partitions; i++) {
+                if (!is_seen[source->partitions[i]->shard])
+                        n = i + 1;
+                is_seen[source->partitions[i]->shard] = true;
+        }
+        return n;
+}
+
 /* @g: NULL for an ordered group. */
 static void
 make_topic(struct dead_letters *d, struct group *g, const char *name, const struct topic *source) {
@@ -204,16 +222,15 @@ make_topic(struct dead_letters *d, struct group *g, const char *name, const stru
         Drmq__Proto__NewTopic topic = DRMQ__PROTO__NEW_TOPIC__INIT, *topics[] = { &topic };
         const struct shard *metadata = broker_metadata(d->broker);
 
+        topic.partitions = count_partitions(d->broker, source);
         if (shard_is_writable(metadata)) {
-                if (topics_make(d->broker, name, source->n_partitions, source->name) == -ENOSPC &&
-                    g)
+                if (topics_make(d->broker, name, topic.partitions, source->name) == -ENOSPC && g)
                         on_no_room(d, g);
                 return; /* the retry sees whether it is there */
         }
         if (!metadata->raft || peer_call_is_pending(&d->call))
                 return;
         topic.name = (char *) name;
-        topic.partitions = source->n_partitions;
         topic.if_missing = true;
         topic.with = source->name;
         q.topic = topics;

@@ -140,6 +140,8 @@ void handle_partition(struct request *r) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request is malformed");
                 return;
         }
+        if (request_repeats_partition(r, q->partition_id, q->n_partition_id))
+                return;
         /* How far they go is what was acknowledged before, wherever it is asked. */
         if (request_await_partitions(r, q->partition_id, q->n_partition_id, handle_partition))
                 return;

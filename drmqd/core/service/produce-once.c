@@ -286,6 +286,15 @@ bool once_admit(struct request *r,
                              "The list of ids is malformed, or does not match the messages");
                 return false;
         }
+        /* A retry would store the messages of the evicted ids again. The client halves the list. */
+        if (ks && !ks->has_duplicate && ks->n > 1 &&
+            ks->n > keys_room(&s->state->keys, ks->owner, q->once->topic_id)) {
+                request_fail(
+                        r,
+                        DRMQ_ERROR_TOO_LARGE,
+                        "The shard cannot remember so many ids of this topic (limits.dedup_ids); send fewer at once");
+                return false;
+        }
         if (ks && !ks->has_duplicate && r->frame.table.size > 0) {
                 *ret_keys = TAKE_PTR(ks);
                 return true;

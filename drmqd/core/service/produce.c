@@ -38,6 +38,8 @@
 
 /* Of a batch whose partition is not here. */
 #define NO_PART UINT_MAX
+/* How long a producer may still retry its last batch: Kafka's default delivery.timeout.ms. */
+#define PRODUCER_ACTIVE_MS 120000
 
 /* The batches of one shard. */
 struct produce_part {
@@ -820,6 +822,51 @@ static bool produce_exceeds_reserve(const struct produce *p,
         return false;
 }
 
+/* A full shard forgets its oldest producer, whose retry could then be stored twice. The reserve therefore keeps
+ * one user from filling the shard with active producers. */
+static bool
+part_has_room_for_producers(const struct produce *p, const struct judged *judged, struct shard *s) {
+        const size_t limit = s->state->n_producers_max;
+        size_t used = state_count_active_producers(s->state,
+                                                   shard_append_time_ms(s) - PRODUCER_ACTIVE_MS);
+        size_t n = 0;
+
+        if (used + s->head.producers.n_nodes + p->n_results <= limit / 2)
+                return true;
+        for (const struct judged *j = judged; j < judged + p->n_results; j++) {
+                struct batch_view v;
+
+                n += j->shard == s && batch_view_init(j->batch, j->batch_bytes, &v) == 0 &&
+                     batch_has_producer(&v) &&
+                     !head_producer_is_active(&s->head, j->partition_id, v.producer_id);
+        }
+        if (n == 0)
+                return true;
+        used += head_count_new_producers(&s->head);
+        /* Only exempt clients can reach the limit, and they must not lock out the users. */
+        return used >= limit ||
+               reserve_allows(p->request->conn, RESERVE_PRODUCERS, s->number, used, n, limit);
+}
+
+/* If it returns true, the request has ended. */
+static bool produce_exceeds_producers(const struct produce *p, const struct judged *judged) {
+        struct request *r = p->request;
+
+        if (!r->conn || r->conn->principal.kind != PRINCIPAL_USER)
+                return false;
+        for (const struct produce_part *k = p->parts; k < p->parts + p->n_parts; k++) {
+                if (k->refusal != DRMQ_ERROR_NONE ||
+                    part_has_room_for_producers(p, judged, k->shard))
+                        continue;
+                if (p->is_silent)
+                        request_drop(r);
+                else
+                        reserve_reject(r, RESERVE_PRODUCERS);
+                return true;
+        }
+        return false;
+}
+
 /* Takes @p: from here on there is an outcome for each batch. */
 static void produce_go(struct produce *p,
                        const struct produce_slice *rows,
@@ -1032,7 +1079,7 @@ void produce_judge(struct request *r) {
                 return;
         }
         if (!produce_is_refused(p, judged, q->atomic) && !produce_exceeds_limits(p, rows, judged) &&
-            !produce_exceeds_reserve(p, rows, judged) &&
+            !produce_exceeds_reserve(p, rows, judged) && !produce_exceeds_producers(p, judged) &&
             (!q->transaction || transaction_admit_produce(r, q->transaction, produce_judge))) {
                 const bool is_atomic = q->atomic;
 

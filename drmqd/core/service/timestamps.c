@@ -281,9 +281,11 @@ int timestamp_search_run(struct timestamp_search *t) {
         for (size_t i = 0; i < n; i++) {
                 const int64_t expires_ms = slices[i].expires_at_ms;
                 struct batch_view v;
+                bool is_live;
 
                 r = batch_view_init(slices[i].batch.data, slices[i].batch.size, &v);
-                if (r >= 0 && v.n_records > 0 && (expires_ms <= 0 || expires_ms > t->now_ms)) {
+                is_live = r >= 0 && v.n_records > 0 && (expires_ms <= 0 || expires_ms > t->now_ms);
+                if (is_live) {
                         t->span.highest_ms = MAX(t->span.highest_ms, v.max_timestamp_ms);
                         t->highest_ms = MAX(t->highest_ms, v.max_timestamp_ms);
                         if (v.max_timestamp_ms >= t->time_ms)
@@ -293,6 +295,9 @@ int timestamp_search_run(struct timestamp_search *t) {
                         return MIN(r, 0);
                 t->offset = t->span.end = (uint64_t) batch_next_offset(&v);
                 t->span_bytes += v.size;
+                /* A header can promise a match that its records lack. Other jobs run before the next is decompressed. */
+                if (v.max_timestamp_ms >= t->time_ms && is_live && batch_codec(&v) != CODEC_NONE)
+                        break;
         }
         return 0;
 }

@@ -145,6 +145,26 @@ uint64_t head_next_offset(const struct head *h, uint64_t partition_id) {
         return p ? p->next_offset : 0;
 }
 
+static bool is_active_in_state(const struct head *h, const struct head_key *key) {
+        const struct producer *p = state_producer(h->state, key->partition_id, key->producer_id);
+
+        return p && !p->is_idle;
+}
+
+bool head_producer_is_active(const struct head *h, uint64_t partition_id, int64_t producer_id) {
+        const struct head_key key = { partition_id, producer_id };
+
+        return head_producer(h, &key) || is_active_in_state(h, &key);
+}
+
+size_t head_count_new_producers(const struct head *h) {
+        size_t n = 0;
+
+        LIST_FOREACH(&h->producers_by_ticket, p, struct head_producer, by_ticket)
+                n += !is_active_in_state(h, &p->key);
+        return n;
+}
+
 enum producer_verdict head_judge(const struct head *h,
                                  uint64_t partition_id,
                                  const struct batch_view *v,

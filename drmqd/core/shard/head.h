@@ -41,6 +41,10 @@ enum producer_verdict head_judge(const struct head *h,
                                  const struct batch_view *v,
                                  struct producer_batch *ret_duplicate,
                                  uint64_t *ret_ticket);
+/* Whether the producer is in flight, or applied and not idle. */
+bool head_producer_is_active(const struct head *h, uint64_t partition_id, int64_t producer_id);
+/* Counts the producers in flight that the applied state does not have as active. */
+size_t head_count_new_producers(const struct head *h);
 /* Notes that proposal @ticket appends this batch. Return: 0; -ENOMEM, nothing noted. */
 int head_add(struct head *h,
              uint64_t ticket,

@@ -87,3 +87,9 @@ struct key *key_shares_victim(const struct key_share *root) {
                 s = CONTAINER_OF(map_last(&s->children_by_size), struct key_share, by_size);
         return CONTAINER_OF(s->keys.next, struct key, in_share);
 }
+
+const struct key_share *key_shares_find(const struct key_share *parent, uint64_t id) {
+        const struct map_node *n = map_find(&parent->children, &id);
+
+        return n ? CONTAINER_OF(n, struct key_share, by_id) : NULL;
+}

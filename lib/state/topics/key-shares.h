@@ -24,3 +24,5 @@ int key_shares_add(struct key_share *root, struct key *k);
 void key_shares_remove(struct key *k);
 /* Returns the oldest key of the largest topic of the largest owner. @root must have a key. */
 struct key *key_shares_victim(const struct key_share *root);
+/* Returns an owner of the root, or a topic of an owner; NULL if it has no keys. */
+const struct key_share *key_shares_find(const struct key_share *parent, uint64_t id);

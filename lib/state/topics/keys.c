@@ -62,6 +62,17 @@ void keys_expire(struct keys *ks, int64_t time_ms) {
         }
 }
 
+uint64_t keys_room(const struct keys *ks, uint64_t owner, uint64_t topic_id) {
+        const struct key_share *user = key_shares_find(&ks->shares, owner);
+        const struct key_share *topic = user ? key_shares_find(user, topic_id) : NULL;
+        const uint64_t n_users = ks->shares.children.n_nodes + !user;
+        const uint64_t n_topics = (user ? user->children.n_nodes : 0) + !topic;
+        const uint64_t n_free = ks->window.n_max - MIN(ks->n_keys, ks->window.n_max);
+
+        /* A topic loses its older keys first, and none while it is within an equal share. */
+        return MAX(n_free + (topic ? topic->n_keys : 0), ks->window.n_max / n_users / n_topics);
+}
+
 int64_t keys_oldest_ms(const struct keys *ks, int64_t time_ms) {
         const struct key *k = list_first(&ks->by_age, struct key, by_age);
 

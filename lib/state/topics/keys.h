@@ -106,6 +106,8 @@ void keys_init(struct keys *ks);
 void keys_clear(struct keys *ks);
 /* Returns NULL if the key is unknown, or has expired at @time_ms. */
 const struct key *keys_find(const struct keys *ks, const struct key_hash *hash, int64_t time_ms);
+/* The number of keys that one entry can add for a topic without evicting any of those same keys. */
+uint64_t keys_room(const struct keys *ks, uint64_t owner, uint64_t topic_id);
 /* Overwrites the start of a hash with the id of a topic's partition 0. Whatever hash a mirror supplies, the result
  * cannot match a key of another topic. */
 struct key_hash key_hash_bind(const uint8_t hash[static sizeof(struct key_hash)],

@@ -320,6 +320,21 @@ serves_store() { # NODE
         [ "$(xargs <taken)" = '1 2 3' ]
 }
 
+@test "a redrive policy keeps its owner" {
+        is_denied() { drmqctl groups describe sqs --json | jq -se 'any(.why_dying // "" | test("RedrivePolicy"))'; }
+
+        mkdir "$(drmqd_dir redrive)"
+        tar -C "$(drmqd_dir redrive)" -xzf "$golden/redrive-owner/stopped.tar.gz"
+        start_drmqd_as redrive
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/redrive/socket
+        drmq-send work one
+        timeout 30 drmq-recv work -g sqs --exec 'exit 100' -n 1
+        wait_until is_denied
+        drmqctl acl allow ann write --topic dead
+        [ "$(timeout 30 drmq-recv dead -n 1)" = one ]
+        stop_drmqd redrive
+}
+
 @test "a produce entry that commits the offset of an ordered group is read, and salvaged" {
         mkdir "$(drmqd_dir rejected)" "$(drmqd_dir rescued)"
         tar -C "$(drmqd_dir rejected)" -xzf "$golden/rejected/killed.tar.gz"

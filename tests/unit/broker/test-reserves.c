@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* The reserves for transactions and job marks. Counters with a fixed limit start just below it. */
+/* The reserves for transactions, job marks, producers and ids. Counters with a fixed limit start just below it. */
 
 #include "batch/builder.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "proto/id-list.h"
 #include "proto/table.h"
 #include "tests/lib/access-fixture.h"
 #include "tests/lib/test.h"
@@ -162,5 +163,117 @@ TEST(a_user_leaves_room_for_job_marks) {
         cancel(&greedy, id, 1, "cancelled");
         cancel(&modest, id, 2, "cancelled");
         shard_state()->groups.jobs.n_marks -= JOB_MARKS_MAX - 4;
+        tear_down();
+}
+
+static enum drmq_error append(struct broker_client *c, int64_t producer_id, int32_t sequence) {
+        return broker_client_try(
+                c, ACCESS_PARTITION, broker_batch(producer_id, 0, sequence, 1, 8), NULL);
+}
+
+TEST(a_user_cannot_evict_an_active_producer) {
+        set_up();
+        shard_state()->n_producers_max = 32;
+        /* The third round revives the idle producers of the second. */
+        for (int round = 0; round < 3; round++) {
+                const int64_t first = round == 0 ? 100 : 200;
+                const int32_t sequence = round == 2;
+
+                ASSERT_EQ(append(&modest.client, 1 + round, 0), DRMQ_ERROR_NONE);
+                for (int i = 0; i < 40; i++)
+                        ASSERT_EQ(append(&greedy.client, first + i, sequence),
+                                  i < 27 ? DRMQ_ERROR_NONE : DRMQ_ERROR_BUSY);
+                ASSERT_EQ(append(&greedy.client, first, sequence), DRMQ_ERROR_DUPLICATE);
+                ASSERT_EQ(append(&modest.client, 10 + round, 0), DRMQ_ERROR_NONE);
+                ASSERT_EQ(append(&modest.client, 1 + round, 0), DRMQ_ERROR_DUPLICATE);
+                broker_fixture_run(&f.node, 121 * USEC_PER_SEC);
+        }
+        for (int i = 0; i < 40; i++)
+                ASSERT_EQ(append(&f.admin, 300 + i, 0), DRMQ_ERROR_NONE);
+        ASSERT_EQ(append(&modest.client, 20, 0), DRMQ_ERROR_NONE);
+        tear_down();
+}
+
+TEST(producers_in_flight_count_against_the_reserve) {
+        set_up();
+        shard_state()->n_producers_max = 32;
+        for (int i = 0; i < 60; i++)
+                broker_client_send_produce(
+                        &greedy.client,
+                        &(struct broker_produce){ ACCESS_PARTITION,
+                                                  broker_batch(100 + i, 0, 0, 1, 8) },
+                        1,
+                        /* atomic= */ false);
+        broker_fixture_run(&f.node, USEC_PER_SEC);
+        ASSERT_EQ(shard_state()->producers.n_nodes, 28);
+        tear_down();
+}
+
+static enum drmq_error send_ids(struct user *u, uint64_t topic_id, unsigned first, unsigned n) {
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+        Drmq__Proto__ProduceKey *key = PROTO(
+                ProduceKey, produce_key, .topic_id = topic_id, .n_partitions = 1, .is_id = true);
+
+        for (unsigned i = first; i < first + n; i++)
+                listed_id_write(&w, &(struct listed_id){ .length = sizeof(i), .text = &i });
+        key->ids = (ProtobufCBinaryData){ .data = w.data, .len = w.size };
+        return access_call(&u->client,
+                           FRAME_PRODUCE_ONCE,
+                           PROTO(ProduceRequest, produce_request, .atomic = true, .once = key));
+}
+
+TEST(a_list_that_would_evict_its_own_ids_is_rejected) {
+        uint64_t other;
+
+        set_up();
+        other = broker_client_topic(&f.admin, "other", 1);
+        f.node.broker->dedup_ids = shard_state()->keys.window.n_max = 40;
+        const struct {
+                struct user *user;
+                uint64_t topic_id;
+                unsigned room;
+        } cases[] = {
+                { &greedy, ACCESS_PARTITION, 40 },
+                { &greedy, ACCESS_PARTITION, 40 },
+                { &modest, ACCESS_PARTITION, 20 },
+                { &modest, other, 10 },
+        };
+        for (unsigned i = 0; i < ELEMENTSOF(cases); i++) {
+                uint64_t n_evicted;
+
+                ASSERT_EQ(send_ids(cases[i].user, cases[i].topic_id, 100 * i, cases[i].room + 1),
+                          DRMQ_ERROR_TOO_LARGE);
+                ASSERT_EQ(send_ids(cases[i].user, cases[i].topic_id, 100 * i, cases[i].room),
+                          DRMQ_ERROR_NONE);
+                /* The oldest id is still known, so it takes no new room. */
+                n_evicted = shard_state()->keys.n_evicted;
+                ASSERT_EQ(send_ids(cases[i].user, cases[i].topic_id, 100 * i, 1), DRMQ_ERROR_NONE);
+                ASSERT_EQ(shard_state()->keys.n_evicted, n_evicted);
+        }
+        tear_down();
+}
+
+TEST(a_request_cannot_repeat_the_work_for_a_partition) {
+        uint64_t ids[9];
+
+        set_up();
+        for (size_t n = 1; n <= ELEMENTSOF(ids); n++) {
+                const enum drmq_error error = n < 9 ? DRMQ_ERROR_NONE : DRMQ_ERROR_TOO_LARGE;
+                const void *describe = PROTO(PartitionRequest,
+                                             partition_request,
+                                             .partition_id = ids,
+                                             .n_partition_id = n,
+                                             .readers = true);
+                const void *leave = PROTO(GroupLeaveRequest,
+                                          group_leave_request,
+                                          .group = (char *) "g",
+                                          .partition_id = ids,
+                                          .n_partition_id = n,
+                                          .keeps_leases = true);
+
+                ids[n - 1] = ACCESS_PARTITION;
+                ASSERT_EQ(access_call(&f.admin, FRAME_PARTITION, describe), error);
+                ASSERT_EQ(access_call(&f.admin, FRAME_GROUP_LEAVE, leave), error);
+        }
         tear_down();
 }

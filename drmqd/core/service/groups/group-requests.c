@@ -813,6 +813,7 @@ void handle_group_leave(struct request *r) {
                 return;
         }
         if (!leave_drop_orphans(r, q) ||
+            (q->keeps_leases && request_repeats_partition(r, q->partition_id, q->n_partition_id)) ||
             !group_route(r, q->partition_id, q->n_partition_id, handle_group_leave, &s))
                 return;
         call = new0(struct group_call, 1);
