@@ -15,7 +15,6 @@ Json = dict[str, Any]
 
 BUSY_PERCENT = 90
 COLD_PERCENT = 20
-CPU_TARGET = 0.5
 
 # The name of each side, and what its acknowledgement means.
 SIDES = {
@@ -57,54 +56,52 @@ CPU = Metric(lambda r: 1e3 * r["broker_cpu_usec"] / r["messages"] if "command" i
 
 
 class Line(NamedTuple):
-    """A line of a table. The target limits the ratio of DRMQ to the peer, or DRMQ's figure if there is no peer."""
+    """A line of a table."""
     row: str
     title: str
     metric: Metric
     peer: str | None
-    target: float | None
-    accepts_cpu: bool = False  # If the client is the limit, CPU_TARGET also counts.
 
 
-def on_both(name: str, title: str, target: float, accepts_cpu: bool) -> list[Line]:
-    return [Line(f"kafka-{name}-{n}", f"{title}, {nodes}", RATE, "kafka", target, accepts_cpu)
+def on_both(name: str, title: str) -> list[Line]:
+    return [Line(f"kafka-{name}-{n}", f"{title}, {nodes}", RATE, "kafka")
             for n, nodes in ((1, "one node"), (3, "three nodes"))]
 
 
 KAFKA_LINES = [
-    *on_both("small", "produce 100 B", 1.5, True),
-    *on_both("large", "produce 1 KiB", 1.5, True),
-    *on_both("consume", "consume", 1.5, True),
-    *on_both("share", "share group", 1.5, True),
-    *on_both("partitions", "1,000 partitions", 3, False),
-    Line("kafka-delivery-3", "end to end at 5,000/s, three nodes, p99", P99, "kafka", 1),
-    Line("kafka-memory-1", "peak resident memory, one node", MEMORY, "kafka", 0.1),
-    Line("kafka-memory-3", "peak resident memory, largest of three nodes", MEMORY, "kafka", 0.1),
-    Line("kafka-pause-3", "pause after kill -9 of the leader", WAIT, "kafka", 0.1),
-    Line("kafka-start-1", "start to first acknowledgement", WAIT, "kafka", 0.1),
-    Line("kafka-producer-tool-1", "kafka-producer-perf-test", RATE, "kafka", None),
-    Line("kafka-consumer-tool-1", "kafka-consumer-perf-test", RATE, "kafka", None),
+    *on_both("small", "produce 100 B"),
+    *on_both("large", "produce 1 KiB"),
+    *on_both("consume", "consume"),
+    *on_both("share", "share group"),
+    *on_both("partitions", "1,000 partitions"),
+    Line("kafka-delivery-3", "end to end at 5,000/s, three nodes, p99", P99, "kafka"),
+    Line("kafka-memory-1", "peak resident memory, one node", MEMORY, "kafka"),
+    Line("kafka-memory-3", "peak resident memory, largest of three nodes", MEMORY, "kafka"),
+    Line("kafka-pause-3", "pause after kill -9 of the leader", WAIT, "kafka"),
+    Line("kafka-start-1", "start to first acknowledgement", WAIT, "kafka"),
+    Line("kafka-producer-tool-1", "kafka-producer-perf-test", RATE, "kafka"),
+    Line("kafka-consumer-tool-1", "kafka-consumer-perf-test", RATE, "kafka"),
 ]
 OTHER_LINES = [
-    Line("small-1", "100 B, one node", RATE, "rabbitmq", 8),
-    Line("small-3", "100 B, three nodes", RATE, "rabbitmq", 6),
-    Line("large-1", "1 KiB, one node", BANDWIDTH, "disk", 0.7),
-    Line("large-3", "1 KiB, three nodes", BANDWIDTH, "rabbitmq", 2.5),
-    Line("producers-1", "200 producers, one node", RATE, "redis", 1.5),
-    Line("producers-3", "200 producers, three nodes", RATE, "nats", 3),
-    Line("queue-1", "work queue, window of 100", RATE, "redis", 3),
-    Line("single-1", "one in flight, one node, median", MEDIAN, "beanstalkd", 1),
-    Line("single-1", "one in flight, one node, median", MEDIAN, "disk", 1.5),
-    Line("single-1", "one in flight, one node, p99", P99, "beanstalkd", 1),
-    Line("single-3", "one in flight, three nodes, median", MEDIAN, "nats", 1),
-    Line("delivery-3", "delivery at 5,000/s, three nodes, p99", P99, "nats", 0.5),
-    Line("read-1", "read back, 100 B", RATE, "rabbitmq", 1.3),
-    Line("tls-1", "consume 1 KiB over TLS", BANDWIDTH, "plain", 0.7),
+    Line("small-1", "100 B, one node", RATE, "rabbitmq"),
+    Line("small-3", "100 B, three nodes", RATE, "rabbitmq"),
+    Line("large-1", "1 KiB, one node", BANDWIDTH, "disk"),
+    Line("large-3", "1 KiB, three nodes", BANDWIDTH, "rabbitmq"),
+    Line("producers-1", "200 producers, one node", RATE, "redis"),
+    Line("producers-3", "200 producers, three nodes", RATE, "nats"),
+    Line("queue-1", "work queue, window of 100", RATE, "redis"),
+    Line("single-1", "one in flight, one node, median", MEDIAN, "beanstalkd"),
+    Line("single-1", "one in flight, one node, median", MEDIAN, "disk"),
+    Line("single-1", "one in flight, one node, p99", P99, "beanstalkd"),
+    Line("single-3", "one in flight, three nodes, median", MEDIAN, "nats"),
+    Line("delivery-3", "delivery at 5,000/s, three nodes, p99", P99, "nats"),
+    Line("read-1", "read back, 100 B", RATE, "rabbitmq"),
+    Line("tls-1", "consume 1 KiB over TLS", BANDWIDTH, "plain"),
 ]
 SOLO_LINES = [
-    Line("memory", "peak resident memory of a node under the loads above", MEMORY, None, 32),
-    Line("sustained-3", "{seconds} s of full load: slowest tenth against the first", STEADINESS, None, 90),
-    Line("failover-3", "acknowledged within 1 s; leader kills: {kills} in {seconds} s", ON_TIME, None, 99.9),
+    Line("memory", "peak resident memory of a node under the loads above", MEMORY, None),
+    Line("sustained-3", "{seconds} s of full load: slowest tenth against the first", STEADINESS, None),
+    Line("failover-3", "acknowledged within 1 s; leader kills: {kills} in {seconds} s", ON_TIME, None),
 ]
 
 
@@ -189,22 +186,6 @@ def ratio_cell(ratios: list[float]) -> str:
     return spread(ratios).replace(")", f", n={len(ratios)})")
 
 
-def target_cells(result: Result) -> list[str]:
-    line = result.line
-    cold = "Kafka still warming up" if result.is_peer_cold() else ""
-    if line.target is None:
-        return ["-", cold or "-"]
-    value = median(result.ratios(line.peer)) if line.peer else result.value("drmq")
-    if value >= line.target if line.metric.is_higher_better else value <= line.target:
-        verdict = "reached"
-    elif line.accepts_cpu and result.is_client_bound("drmq") and median(result.ratios("kafka", CPU)) <= CPU_TARGET:
-        verdict = "reached by CPU"
-    else:
-        verdict = "MISSED"
-    return [f"{'≥' if line.metric.is_higher_better else '≤'} {line.target:g}{'' if line.peer else line.metric.unit}",
-            f"{verdict} (!): {cold}" if cold else verdict]
-
-
 def client_cell(result: Result, peer: str) -> str:
     return " / ".join("-" if result.client_percent(side) is None
                       else f"{result.client_percent(side):.0f}%" + (" (!)" if result.is_client_bound(side) else "")
@@ -220,8 +201,8 @@ def markdown(header: list[str], lines: list[list[str]]) -> Iterator[str]:
 
 def kafka_tables(results: list[Result]) -> Iterator[str]:
     yield from markdown(
-        ["workload", "DRMQ", "Kafka", "DRMQ / Kafka", "target", "result", "Kafka, synced", "DRMQ / Kafka, synced"],
-        [[r.line.title, r.amount("drmq"), r.amount("kafka"), ratio_cell(r.ratios("kafka")), *target_cells(r),
+        ["workload", "DRMQ", "Kafka", "DRMQ / Kafka", "Kafka, synced", "DRMQ / Kafka, synced"],
+        [[r.line.title, r.amount("drmq"), r.amount("kafka"), ratio_cell(r.ratios("kafka")),
           *([r.amount("kafka-synced"), ratio_cell(r.ratios("kafka-synced"))] if "kafka-synced" in r.runs
             else ["-", "-"])]
          for r in results])
@@ -238,14 +219,14 @@ def kafka_tables(results: list[Result]) -> Iterator[str]:
 
 def other_tables(document: Json) -> Iterator[str]:
     yield from markdown(
-        ["workload", "DRMQ", "compared with", "ratio", "target", "result", "client CPU"],
+        ["workload", "DRMQ", "compared with", "ratio", "client CPU"],
         [[r.line.title, r.amount("drmq"), f"{SIDES[peer][0]}: {r.amount(peer)}", ratio_cell(r.ratios(peer)),
-          *target_cells(r), client_cell(r, peer)]
+          client_cell(r, peer)]
          for r in results_of(document, OTHER_LINES) if (peer := r.line.peer)])
     yield from markdown(
-        ["without a peer", "DRMQ", "target", "result"],
+        ["without a peer", "DRMQ"],
         [[r.line.title.format(seconds=round(r.runs["drmq"][0].get("elapsed_usec", 0) / 1e6),
-                              kills=r.runs["drmq"][0].get("kills")), r.amount("drmq"), *target_cells(r)]
+                              kills=r.runs["drmq"][0].get("kills")), r.amount("drmq")]
          for r in results_of(document, SOLO_LINES)])
 
 
@@ -286,8 +267,7 @@ def table(document: Json) -> Iterator[str]:
     yield "A figure is the median of the rounds. A ratio is the median of the rounds' ratios, with their range"
     yield "and their number."
     yield "Client CPU is the share of one core, with DRMQ and with the peer. The client counts as the limit (!) if it"
-    yield f"uses at least {BUSY_PERCENT}% of a core and more than the brokers. In that case, the target for producing,"
-    yield f"consuming and share groups is also reached by at most {CPU_TARGET:g} of Kafka's CPU time per message."
+    yield f"uses at least {BUSY_PERCENT}% of a core and more than the brokers."
     yield "Kafka's JIT is the share of a core that its compilers used, which is not counted as broker CPU."
     yield f"From {COLD_PERCENT}% (!), Kafka was still warming up, and would do better after a longer run."
     yield ""

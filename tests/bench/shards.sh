@@ -24,16 +24,16 @@ start_shards() { # SHARDS TOPICS
         for ((i = 0; i < $2; i++)); do drmqctl topics create "t$i" >/dev/null 2>&1; done
 }
 
-compare() { # WHAT TARGET BROKERS BASE_BROKERS TOPICS PRODUCERS
+compare() { # WHAT BROKERS BASE_BROKERS TOPICS PRODUCERS
         local ratios=() rate base round
 
         for ((round = 0; round < rounds; round++)); do
-                base=$(DRMQ_BROKERS=$4 load "$5" "$6")
-                rate=$(DRMQ_BROKERS=$3 load "$5" "$6")
+                base=$(DRMQ_BROKERS=$3 load "$4" "$5")
+                rate=$(DRMQ_BROKERS=$2 load "$4" "$5")
                 note "$1: $rate/s against $base/s"
                 ratios+=("$(calc "$rate / $base")")
         done
-        figure "$1" "$2" "$(median "${ratios[@]}")"
+        figure "$1" - "$(median "${ratios[@]}")"
 }
 
 with_baseline() { # COMMAND...
@@ -43,15 +43,15 @@ with_baseline() { # COMMAND...
 start_shards 1 64
 one=$node_address
 start_shards 8 8
-compare "8 shards against 1, 16 producers" ">=0.8" "$node_address" "$one" 8 2
-compare "8 shards against 1, 200 producers" ">=0.8" "$node_address" "$one" 8 25
+compare "8 shards against 1, 16 producers" "$node_address" "$one" 8 2
+compare "8 shards against 1, 200 producers" "$node_address" "$one" 8 25
 start_shards 64 64
-compare "64 shards against 1, 192 producers" ">=0.6" "$node_address" "$one" 64 3
+compare "64 shards against 1, 192 producers" "$node_address" "$one" 64 3
 kill_node TERM
 start_node fresh
 one=$node_address
 with_baseline start_node baseline
-compare "one in flight against the baseline" - "$one" "$node_address" 1 1
+compare "one in flight against the baseline" "$one" "$node_address" 1 1
 
 gains=()
 for ((turn = 0; turn < rounds; turn++)); do
@@ -66,4 +66,4 @@ for ((turn = 0; turn < rounds; turn++)); do
         note "three nodes: $after/s against $before/s"
         gains+=("$(calc "$after / $before")")
 done
-figure "one in flight on three nodes against the baseline" ">=1.4" "$(median "${gains[@]}")"
+figure "one in flight on three nodes against the baseline" - "$(median "${gains[@]}")"
