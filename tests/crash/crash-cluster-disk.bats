@@ -140,7 +140,8 @@ one_alone_loses_its_power() { # leader|follower
 @test "the test notices when the sync is skipped" {
         export CLUSTER_DRMQD=$DRMQ_BUILD/planted/bin/drmqd
         disks 512
-        cluster_start 3 --plant skip-fsync
+        # A direct write reaches a loop device even without a sync.
+        cluster_start 3 --plant skip-fsync --set log.direct_io=never
         drmqctl topics create "$topic"
         cluster_load_start "$topic" --rate 20000
         one_alone_loses_its_power follower

@@ -110,7 +110,8 @@ now() { echo "${EPOCHREALTIME/[.,]/}"; }
 
 @test "the test notices when the sync is skipped" {
         daemon=$DRMQ_BUILD/planted/bin/drmqd
-        daemon_options=(--plant skip-fsync)
+        # A direct write reaches a loop device even without a sync.
+        daemon_options=(--plant skip-fsync --set log.direct_io=never)
         lost=no
         for ((i = 0; i < CUTS; i++)); do
                 daemon_start
