@@ -18,6 +18,9 @@
 #define TICK_USEC USEC_PER_SEC
 /* With fewer small writes in a tick, the node is not busy. */
 #define BUSY_WRITES 32u
+/* Creating the file writes the whole ring. If the load returns within this time, the new file is kept
+ * through pauses of that length. */
+#define PAUSE_USEC (30 * USEC_PER_SEC)
 
 enum journal_state {
         STATE_CLOSED,
@@ -61,6 +64,8 @@ struct journal {
         struct journal_file file; /* belongs to the job that is pending, if any */
         struct io_job file_job;
         usec_t created_usec;
+        usec_t pause_end_usec; /* PAUSE_USEC after the last busy tick */
+        bool outlasts_pauses;
 
         struct io_job record_job;
         struct list in_record;
@@ -291,8 +296,12 @@ static bool is_busy(const struct journal *j) {
 
 static void on_tick(_unused_ struct io_timer *t, void *userdata) {
         struct journal *j = userdata;
+        const usec_t now = io_now(j->io);
 
-        if (is_busy(j) && io_now(j->io) < usec_add(j->created_usec, j->config.erase_usec))
+        if (is_busy(j))
+                j->pause_end_usec = usec_add(now, PAUSE_USEC);
+        if ((is_busy(j) || (j->outlasts_pauses && now < j->pause_end_usec)) &&
+            now < usec_add(j->created_usec, j->config.erase_usec))
                 begin_tick(j);
         else if (!BUG(JOURNAL_KEEP))
                 (void) journal_close(j); /* N6 */
@@ -321,6 +330,8 @@ static void on_file_done(struct io_job *job, int r) {
                 j->state = STATE_OPEN;
                 j->file_job.run = run_remove;
                 j->created_usec = io_now(j->io);
+                j->outlasts_pauses = j->created_usec < j->pause_end_usec;
+                j->pause_end_usec = usec_add(j->created_usec, PAUSE_USEC);
                 j->sequence = 0;
                 begin_tick(j);
                 release_ring(j);

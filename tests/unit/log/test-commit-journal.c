@@ -322,6 +322,25 @@ TEST(messages_leave_the_ring_in_time) {
         check(node_stays_busy, "journal-keep");
 }
 
+TEST(a_load_that_returns_keeps_the_file_through_its_pauses) {
+        _cleanup_(node_done) struct node n;
+
+        node_init(&n, 1);
+        journal_configure(n.journal,
+                          &(struct journal_config){ .ring_bytes = JOURNAL_BYTES_MIN,
+                                                    .start_writes = 1,
+                                                    .erase_usec = USEC_INFINITY });
+        for (unsigned burst = 0; burst < 5; burst++) {
+                write_rounds(&n, N_LOGS, 3);
+                advance(&n, 10 * USEC_PER_SEC);
+                ASSERT_EQ(has_file(&n), burst > 0);
+        }
+        ASSERT_EQ(n.n_closed, 1);
+        advance(&n, 30 * USEC_PER_SEC);
+        ASSERT_FALSE(has_file(&n));
+        ASSERT_TRUE(survives(&n));
+}
+
 TEST(all_logs_share_one_sync) {
         _cleanup_(node_done) struct node n;
         struct shard_log_segment s;
