@@ -26,7 +26,7 @@
 #include "loop/worker.h"
 
 #define LOG_INLINE_BYTES_MAX (64u * 1024u)
-#define LOG_INLINE_SYNC_USEC UINT64_C(500)
+#define LOG_INLINE_SYNC_USEC UINT64_C(1000)
 
 struct log_writer;
 
