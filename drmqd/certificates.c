@@ -149,6 +149,10 @@ static const char *check_files(const struct config *c, const struct files *f, bo
                 return "tls.required is set, but node.listen has no tls:// address";
         if (c->broker.requires_tls && !has_secret && (c->peers || c->join))
                 return "in a cluster, tls.required needs a secret (cluster.secret_file)";
+        if (c->broker.requires_tls && has_secret && !c->tls.ca_file)
+                return "in a cluster, tls.required needs tls.ca_file";
+        if (c->tls.ca_file && !first_tls_address(c))
+                return "tls.ca_file is set, but node.listen has no tls:// address";
         if (c->tls.issuer_file && (!c->tls.certificate_file || !c->tls.key_file ||
                                    streq(c->tls.certificate_file, c->tls.key_file)))
                 return "tls.issuer_file needs tls.certificate_file and a separate tls.key_file";
@@ -161,6 +165,15 @@ static const char *check_files(const struct config *c, const struct files *f, bo
         if (c->tls.advertise && !first_tls_address(c))
                 return "tls.advertise is set, but node.listen has no tls:// address";
         return NULL;
+}
+
+static int read_local_ca(struct certificates *t, const char *path) {
+        if (fs_read_file(path, PEM_BYTES_MAX, &t->local_ca, NULL) < 0)
+                return start_failed("tls.ca_file cannot be read");
+        if (!strstr(t->local_ca, "BEGIN CERTIFICATE") || strstr(t->local_ca, "PRIVATE KEY"))
+                return start_failed(
+                        "tls.ca_file must contain PEM certificates, and no private key");
+        return EX_OK;
 }
 
 int certificates_open(struct certificates *t,
@@ -186,6 +199,9 @@ int certificates_open(struct certificates *t,
                                               .key_file = f.key,
                                               .ca_file = f.node_ca },
                          &t->nodes);
+        if (r == EX_OK && c->tls.ca_file)
+                r = read_local_ca(t, c->tls.ca_file);
+        /* Clients of another node's socket have a ticket instead of a certificate: see conn_transport_error(). */
         if (r == EX_OK && first_tls_address(c))
                 r = open_context(
                         t,
@@ -193,7 +209,8 @@ int certificates_open(struct certificates *t,
                                              .certificate_file = f.certificate,
                                              .key_file = f.key,
                                              .ca_file = f.client_ca,
-                                             .requires_certificate = c->tls.requires_certificate },
+                                             .requires_certificate =
+                                                     c->tls.requires_certificate && !t->local_ca },
                         &t->clients);
         if (r == EX_OK)
                 warn_of_expiry(t);
@@ -203,6 +220,7 @@ int certificates_open(struct certificates *t,
 void certificates_done(struct certificates *t) {
         t->clients = tls_context_free(t->clients);
         t->nodes = tls_context_free(t->nodes);
+        t->local_ca = mem_free(t->local_ca);
         t->advertise = mem_free(t->advertise);
 }
 
@@ -240,6 +258,8 @@ int certificates_add_listeners(struct certificates *t,
         for (size_t i = 0; i < s->n; i++) {
                 const uint16_t port = listener_port(s->listeners[i]);
 
+                if (t->local_ca && s->is_tls[i] && (t->local_port == 0 || !has_listener(l, port)))
+                        t->local_port = port;
                 if (!s->is_tls[i] || has_listener(l, port))
                         continue;
                 if (l->n == BROKER_LISTENERS_MAX)

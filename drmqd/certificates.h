@@ -14,6 +14,9 @@ struct certificates {
         struct tls_context *clients; /* NULL: no address is a tls:// one */
         struct tls_context *nodes;
         char *advertise; /* of the listener "tls" */
+        char *local_ca;  /* the content of tls.ca_file, or NULL */
+        uint16_t
+                local_port; /* of the listener whose addresses go to clients of the Unix socket; 0: none */
         uint64_t n_failed_handshakes;
         usec_t next_warning_usec;
 };

@@ -202,6 +202,8 @@ const struct config_key config_keys[] = {
           "the private key of the certificate", {} },
         { "tls.advertise", CONFIG_ADDRESS, MEMBER(tls.advertise), 0, 0, "the node's host and its TLS port", false,
           "address that TLS clients connect to", {} },
+        { "tls.ca_file", CONFIG_FILENAME, MEMBER(tls.ca_file), 0, 0, "none", false,
+          "the CAs with which clients of the Unix socket verify the other nodes", {} },
         { "tls.client_ca_file", CONFIG_FILENAME, MEMBER(tls.client_ca_file), 0, 0, "none", false,
           "the CAs that sign client certificates", {} },
         { "tls.issuer_file", CONFIG_FILENAME, MEMBER(tls.issuer_file), 0, 0, "none", false,
@@ -293,6 +295,7 @@ void config_done(struct config *c) {
         c->tls.certificate_file = mem_free(c->tls.certificate_file);
         c->tls.key_file = mem_free(c->tls.key_file);
         c->tls.client_ca_file = mem_free(c->tls.client_ca_file);
+        c->tls.ca_file = mem_free(c->tls.ca_file);
         c->tls.node_ca_file = mem_free(c->tls.node_ca_file);
         c->tls.issuer_file = mem_free(c->tls.issuer_file);
         c->tls.advertise = mem_free(c->tls.advertise);

@@ -97,7 +97,7 @@ struct config {
         char *admin_user, *admin_password_file, *metrics_token_file;
         struct {
                 char *certificate_file, *key_file, *client_ca_file, *node_ca_file, *issuer_file;
-                char *advertise;
+                char *ca_file, *advertise;
                 bool requires_certificate;
         } tls;
         struct {

@@ -168,6 +168,8 @@ static void warn_peers_ignored(const struct config *c) {
 /* Clients */
 
 static void shell_let_in(struct shell *s, struct io_stream *stream, uint16_t port) {
+        if (stream->is_local)
+                port = s->certificates.local_port;
         (void) broker_accept_on(s->broker, stream, port); /* it counts what it rejects */
         status_line_on_connection(&s->status);
 }
@@ -563,6 +565,7 @@ static int shell_open(struct shell *s, usec_t started_usec) {
         b.secret_bytes = s->secret.n;
         b.must_have_secret = s->is_open;
         b.verifies_nodes = tls_context_config(s->certificates.nodes)->ca_file != NULL;
+        b.local_ca = s->certificates.local_ca;
         b.verifies_clients = c->tls.requires_certificate;
         s->tracer = (struct tracer){
                 .emit = on_trace,

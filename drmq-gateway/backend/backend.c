@@ -52,8 +52,7 @@ static struct shared_client *shared_client_unref(struct shared_client *s) {
 
 int backend_open_node(const struct http_request *q, const char *address, drmq_client **ret) {
         /* A job without a credential runs as the gateway itself. */
-        const int r = q->job.credential ? credential_connect(q->job.credential, address, ret)
-                                        : drmq_client_new(address, ret);
+        const int r = credential_connect(q->job.credential, address, ret);
 
         return r < 0 ? r
                      : drmq_client_set_timeout(*ret,

@@ -2,12 +2,14 @@
 
 #include "drmq-gateway/backend/credential.h"
 
+#include <pthread.h>
 #include <errno.h>
 #include <jansson.h>
 #include <openssl/sha.h>
 #include <string.h>
 #include <strings.h>
 
+#include "api/trust.h"
 #include "auth/access-key.h"
 #include "base/alloc.h"
 #include "base/text/base64.h"
@@ -149,6 +151,21 @@ void credential_forget(struct credential *c) {
         explicit_bzero(c->secret, sizeof(c->secret));
 }
 
+static pthread_mutex_t ca_lock = PTHREAD_MUTEX_INITIALIZER;
+static char *shared_ca;
+
+int credential_share_ca(const char *ca) {
+        char *copy = mem_strdup(ca);
+
+        if (!copy)
+                return -ENOMEM;
+        pthread_mutex_lock(&ca_lock);
+        mem_free(shared_ca);
+        shared_ca = copy;
+        pthread_mutex_unlock(&ca_lock);
+        return 0;
+}
+
 int credential_connect(const struct credential *c, const char *brokers, drmq_client **ret) {
         drmq_client *client = NULL;
         int r;
@@ -156,9 +173,14 @@ int credential_connect(const struct credential *c, const char *brokers, drmq_cli
         r = drmq_client_new(brokers, &client);
         if (r < 0)
                 return r;
-        r = c->kind == CREDENTIAL_PASSWORD    ? drmq_client_set_login(client, c->user, c->secret)
-            : c->kind != CREDENTIAL_ANONYMOUS ? drmq_client_set_token(client, c->secret)
-                                              : drmq_client_set_anonymous(client);
+        pthread_mutex_lock(&ca_lock);
+        r = client_trust(client, shared_ca ?: "");
+        pthread_mutex_unlock(&ca_lock);
+        if (r >= 0 && c)
+                r = c->kind == CREDENTIAL_PASSWORD
+                            ? drmq_client_set_login(client, c->user, c->secret)
+                    : c->kind != CREDENTIAL_ANONYMOUS ? drmq_client_set_token(client, c->secret)
+                                                      : drmq_client_set_anonymous(client);
         if (r < 0) {
                 drmq_client_free(client);
                 return r;

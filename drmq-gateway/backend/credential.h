@@ -45,5 +45,7 @@ int credential_digest(const struct credential *c, uint8_t ret[static CREDENTIAL_
 void credential_forget(struct credential *c);
 
 /* Creates a client that has the rights of @c and no others, whatever the gateway's uid, certificate and
- * environment are. It does not block. */
+ * environment are. If @c is NULL, it acts as the gateway itself. It does not block. */
 int credential_connect(const struct credential *c, const char *brokers, drmq_client **ret);
+/* Gives all later clients the CAs from the Unix socket (api/trust.h). Thread-safe. Return: 0; -ENOMEM. */
+int credential_share_ca(const char *ca);

@@ -2,7 +2,9 @@
 
 #include "drmq-gateway/backend/discovery.h"
 
+#include "api/trust.h"
 #include "base/alloc.h"
+#include "base/text/parse.h"
 #include "cli/writer.h"
 
 #define INTERVAL_USEC (10 * USEC_PER_SEC)
@@ -27,9 +29,10 @@ static void find_nodes(struct job *j, drmq_client *c) {
         const struct drmq_cluster_info *cluster;
         struct writer w;
         const int r = drmq_nodes(c, &cluster);
+        const char *ca = client_learned_ca(c);
 
         d->is_denied = j->discards_client = r == -EPERM;
-        if (r < 0)
+        if (r < 0 || (ca[0] && credential_share_ca(ca) < 0))
                 return;
         writer_init_memory(&w);
         writer_put_string(&w, d->gateway->config.brokers);
@@ -38,8 +41,13 @@ static void find_nodes(struct job *j, drmq_client *c) {
         /* A single node may advertise an address that means another machine here, such as 127.0.0.1. */
         for (size_t i = 0; cluster->n_nodes > 1 && i < cluster->n_nodes; i++)
                 if (*cluster->nodes[i].address && !streq(cluster->nodes[i].state, "removed")) {
+                        const char *address = cluster->nodes[i].address;
+
+                        /* A list with a Unix socket takes no scheme. The shared CAs imply TLS. */
+                        if (ca[0] && strstr(address, TLS_SCHEME) == address)
+                                address += strlen(TLS_SCHEME);
                         writer_put_byte(&w, ',');
-                        writer_put_string(&w, cluster->nodes[i].address);
+                        writer_put_string(&w, address);
                 }
         if (w.error == 0)
                 d->found = mem_strndup(w.data, w.n);

@@ -75,8 +75,7 @@ static drmq_client *borrow_client(struct pool *p, const struct credential *crede
         for (size_t i = p->n_idle; i > 0; i--)
                 if (p->idle[i - 1].credential == credential)
                         return take_idle(p, i - 1);
-        (void) (credential ? credential_connect(credential, p->brokers, &c)
-                           : drmq_client_new(p->brokers, &c));
+        (void) credential_connect(credential, p->brokers, &c);
         return c;
 }
 

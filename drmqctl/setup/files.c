@@ -74,6 +74,7 @@ node_settings(const struct machine *m, const struct machine_keys *k, const char 
                                   "advertise=%s\n"
                                   "certificate_file=%s/live/node.pem\n"
                                   "key_file=%s/node.key\n"
+                                  "ca_file=%s/ca.pem\n"
                                   "issuer_file=%s\n"
                                   "\n[auth]\n"
                                   "anonymous=none\n"
@@ -85,6 +86,7 @@ node_settings(const struct machine *m, const struct machine_keys *k, const char 
                           join ?: "",
                           m->files,
                           setup_address(m->advertise.host, m->tls_port),
+                          m->files,
                           m->files,
                           m->files,
                           k->issuer ? machine_file(m, "issuer.pem") : "",

@@ -292,7 +292,7 @@ static void cannot_create(const struct view *v, const char *name, int r) {
         else if (r == -ENOENT && with)
                 log_error("Cannot create %s: the --with topic %s does not exist", name, with);
         else if (r == -EAGAIN || r == -ENOTCONN || r == -ETIMEDOUT || r == -ENODEV || r == -EPERM ||
-                 r == -EINVAL) /* of the whole request */
+                 r == -EACCES || r == -EINVAL) /* of the whole request */
                 (void) connect_error(v->client, r, "Cannot create %s", name);
         else
                 (void) log_error_errno(r, "Cannot create %s: %m", name);

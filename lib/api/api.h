@@ -10,6 +10,7 @@
 #include <stdatomic.h>
 #include <systemd/sd-event.h>
 
+#include "api/trust.h"
 #include "client/call.h"
 #include "client/id-batcher.h"
 #include "drmq.h"
@@ -29,7 +30,7 @@ struct client_shared {
         struct io_loop *loop;
         struct address *addresses;
         size_t n_addresses;
-        struct tls_context *tls; /* NULL: the brokers are not tls:// addresses */
+        struct tls_context *tls; /* NULL: TCP connections are plain */
         int wake_fd;             /* drmq_client_interrupt() writes to it */
         struct loop_source wake;
         bool is_running;     /* inside of io_loop_run(), or of a partition callback */
@@ -56,8 +57,9 @@ struct drmq_client {
         usec_t up_usec;   /* when a node was last seen to be there, or the wait began */
         struct list kept; /* what the last call handed out */
         struct slice answer_table,
-                answer_body; /* borrow, while the on_answer() of client_call() runs */
-        bool is_in_doubt;    /* then too: an attempt before may have been carried out */
+                answer_body;  /* borrow, while the on_answer() of client_call() runs */
+        bool is_in_doubt;     /* then too: an attempt before may have been carried out */
+        bool is_answer_local; /* then too: the response came from a Unix socket */
         char text[CALL_TEXT_MAX];
         /* Those of the call whose error is in text. client_say() resets them. */
         uint32_t error_code;

@@ -245,6 +245,7 @@ static int client_new(struct client_shared *s, const drmq_client *from, drmq_cli
         c->timeout_usec = from ? from->timeout_usec : CLIENT_TIMEOUT_USEC;
         r = roster_new(c->io, s->addresses, s->n_addresses, &c->roster);
         if (r >= 0) {
+                roster_set_trust(c->roster, client_trust, c);
                 roster_credentials(c->roster)->client_name = program_invocation_short_name;
                 r = from ? client_copy_credentials(c, from) : client_init_login(c);
         }
@@ -621,6 +622,7 @@ static void on_call_done(
         cc->client->answer_table = c->table;
         cc->client->answer_body = c->body;
         cc->client->is_in_doubt = c->in_doubt;
+        cc->client->is_answer_local = answer && session_is_local(c->session);
         cc->result = answer && cc->on_answer ? cc->on_answer(r, answer, cc->userdata) : r;
         cc->has_ended = true;
 }

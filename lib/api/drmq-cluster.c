@@ -69,6 +69,9 @@ static int on_nodes(int r, const ProtobufCMessage *answer, void *userdata) {
         if (m->cluster_id.len != sizeof(ns->info->cluster_id))
                 return client_no_sense(c);
 
+        if (c->is_answer_local && client_trust(c, m->tls_ca) < 0)
+                return client_no_memory(c);
+
         ns->info = client_keep(c, sizeof(*ns->info));
         nodes = client_keep(c, (m->n_node + 1) * sizeof(*nodes));
         labels = client_keep(c, (m->n_node + 1) * sizeof(*labels));

@@ -149,5 +149,7 @@ _public_ int drmq_client_copy_login(drmq_client *c, drmq_client *from) {
                                       from);
                 from->timeout_usec = timeout_usec;
         }
+        if (client_trust(c, client_learned_ca(from)) < 0)
+                return client_no_memory(c);
         return client_copy_credentials(c, from);
 }

@@ -15,14 +15,16 @@ static const char *or_environment(const char *value, const char *name) {
         return value && *value ? value : NULL;
 }
 
-static int new_context(const char *ca_file,
+static int new_context(const char *ca_text,
+                       const char *ca_file,
                        const char *certificate_file,
                        const char *key_file,
                        struct tls_context **ret) {
         return tls_context_new(
                 &(struct tls_config){
                         .role = TLS_CLIENT,
-                        .ca_file = or_environment(ca_file, "DRMQ_CA"),
+                        .ca_text = ca_text,
+                        .ca_file = ca_text ? NULL : or_environment(ca_file, "DRMQ_CA"),
                         .certificate_file = or_environment(certificate_file, "DRMQ_CERT"),
                         .key_file = or_environment(key_file, "DRMQ_CERT_KEY"),
                 },
@@ -38,9 +40,31 @@ int client_init_tls(struct client_shared *s) {
         if (!s->addresses[0].is_tls)
                 return 0;
 
-        r = new_context(NULL, NULL, NULL, &s->tls);
+        r = new_context(NULL, NULL, NULL, NULL, &s->tls);
         io_loop_set_client_tls(s->loop, s->tls);
         return r;
+}
+
+static void use_context(struct client_shared *s, struct tls_context *context) {
+        tls_context_free(s->tls);
+        s->tls = context;
+        io_loop_set_client_tls(s->loop, context);
+}
+
+const char *client_learned_ca(const drmq_client *c) {
+        return c->shared->tls ? tls_context_config(c->shared->tls)->ca_text ?: "" : "";
+}
+
+int client_trust(void *client, const char *ca) {
+        const drmq_client *c = client;
+        struct tls_context *context;
+
+        if (!ca[0] || streq(ca, client_learned_ca(c)))
+                return 0;
+        if (new_context(ca, NULL, NULL, NULL, &context) < 0)
+                return -ENOMEM;
+        use_context(c->shared, context);
+        return 0;
 }
 
 char *client_keep_address(drmq_client *c, const char *address) {
@@ -61,7 +85,7 @@ _public_ int drmq_client_set_tls(drmq_client *c,
 
         assert_return(c, -EINVAL);
 
-        if (!c->shared->tls) {
+        if (!c->shared->addresses[0].is_tls) {
                 client_say(c, "the brokers are not " TLS_SCHEME " addresses");
                 return -EPROTOTYPE;
         }
@@ -72,7 +96,7 @@ _public_ int drmq_client_set_tls(drmq_client *c,
                            "set them before calling drmq_client_new_shared()");
                 return -EBUSY;
         }
-        if (new_context(ca_file, certificate_file, key_file, &context) < 0)
+        if (new_context(NULL, ca_file, certificate_file, key_file, &context) < 0)
                 return client_no_memory(c);
         if (tls_context_config(context)->key_file &&
             !tls_context_config(context)->certificate_file) {
@@ -84,8 +108,6 @@ _public_ int drmq_client_set_tls(drmq_client *c,
                 return -EINVAL;
         }
 
-        tls_context_free(c->shared->tls);
-        c->shared->tls = TAKE_PTR(context);
-        io_loop_set_client_tls(c->shared->loop, c->shared->tls);
+        use_context(c->shared, TAKE_PTR(context));
         return 0;
 }

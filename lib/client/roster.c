@@ -81,6 +81,8 @@ struct roster {
         struct throttle throttle;
         void (*on_notice)(const char *text, void *userdata);
         void *notice_userdata;
+        int (*trust)(void *userdata, const char *ca);
+        void *trust_userdata;
         usec_t notice_usec; /* when the next notice is due */
         struct list links;
         size_t n_links;
@@ -560,6 +562,8 @@ int roster_on_metadata(struct roster *c,
         assert(l);
 
         r = roster_check_id(c, &m->cluster_id);
+        if (r >= 0 && c->trust && session_is_local(session))
+                r = c->trust(c->trust_userdata, m->tls_ca);
         if (r < 0) {
                 link_refuse(l, r); /* C3 */
                 return r;
@@ -818,6 +822,13 @@ void roster_take_ticket(struct roster *c, const Drmq__Proto__MetadataResponse *m
                 (void) credentials_set_ticket(&c->credentials, m->ticket_user, m->ticket_password);
 }
 
+void roster_set_trust(struct roster *c,
+                      int (*trust)(void *userdata, const char *ca),
+                      void *userdata) {
+        c->trust = trust;
+        c->trust_userdata = userdata;
+}
+
 struct io *roster_io(const struct roster *c) {
         return c->io;
 }
@@ -962,8 +973,8 @@ void roster_on_refused(struct roster *c,
         }
 
         shard_lose(c, s);
-        /* A client on a Unix socket first asks for metadata, which brings the ticket for the leader. */
-        if (error && (c->has_id || !roster_may_get_ticket(c)) && error->shard == shard &&
+        /* A client on a Unix socket first asks for metadata, which brings the ticket and the CAs for the leader. */
+        if (error && (c->has_id || !session_is_local(c->main->session)) && error->shard == shard &&
             error->leader_node_id != 0 && error->leader_node_id != l->node_id &&
             s->n_hops < HOPS_MAX && (error->leader_term > s->term || error->leader_term == 0)) {
                 s->n_hops++; /* C2 */
@@ -1025,8 +1036,12 @@ int roster_describe(struct roster *c, uint64_t target, char *dest, size_t n_dest
                 if (s && session_is_denied(l->session))
                         return session_describe(l->session, dest, n_dest);
         if (s && (s->state == SHARD_LOST || !roster_is_alone(c))) {
-                struct link *l = s->state == SHARD_LOST ? NULL : link_of_node(c, s->leader);
+                struct link *l = link_of_node(c, s->leader);
 
+                /* A client of the Unix socket has no other way to learn that TLS fails. */
+                if (l && l->has_failed && session_is_local(c->main->session) &&
+                    session_describe(l->session, dest, n_dest) == -EPERM)
+                        return -EAGAIN;
                 if (s->state == SHARD_LOST || !l || !l->is_usable) {
                         (void) snprintf(dest,
                                         n_dest,

@@ -99,6 +99,10 @@ bool roster_is_denied(const struct roster *c);
 /* Whether the main session's metadata can carry a ticket for the other nodes (client/login.h). */
 bool roster_may_get_ticket(const struct roster *c);
 void roster_take_ticket(struct roster *c, const Drmq__Proto__MetadataResponse *m);
+/* @trust is called with the tls_ca of all metadata from a Unix socket, before its addresses are used. */
+void roster_set_trust(struct roster *c,
+                      int (*trust)(void *userdata, const char *ca),
+                      void *userdata);
 
 struct io *roster_io(const struct roster *c);
 /* Begins to connect, where nothing was asked for before. */

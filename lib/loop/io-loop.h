@@ -74,7 +74,8 @@ int io_loop_watch_signals(struct io_loop *l,
 
 /* Borrows. */
 struct io *io_loop_io(struct io_loop *l);
-/* From now on, every io_connect() uses TLS with @context. Borrows. */
+/* From now on, every io_connect() uses TLS with @context. If that has a ca_text, which came from a Unix socket,
+ * those sockets are excepted. Borrows. */
 void io_loop_set_client_tls(struct io_loop *l, struct tls_context *context);
 /* The context for io_stream_encrypt(). Borrows. */
 void io_loop_set_node_tls(struct io_loop *l, struct tls_context *context);

@@ -723,7 +723,8 @@ int stream_connect(struct io *io,
 
         s->host = mem_strdup(a->host ?: "localhost");
         r = s->host ? 0 : -ENOMEM;
-        if (r >= 0 && s->loop->client_tls)
+        if (r >= 0 && s->loop->client_tls &&
+            !(a->path && tls_context_config(s->loop->client_tls)->ca_text))
                 r = tls_conn_new(s->loop->client_tls, s->host, &s->tls);
         if (r >= 0)
                 r = a->path ? begin_local(s, a->path) : begin_lookup(s, a);

@@ -51,6 +51,7 @@ int tls_context_new(const struct tls_config *config, struct tls_context **ret) {
         is_copied = copy_path(&c->config.certificate_file);
         is_copied = copy_path(&c->config.key_file) && is_copied;
         is_copied = copy_path(&c->config.ca_file) && is_copied;
+        is_copied = copy_path(&c->config.ca_text) && is_copied;
         if (!is_copied) {
                 tls_context_free(c);
                 return -ENOMEM;
@@ -67,6 +68,7 @@ struct tls_context *tls_context_free(struct tls_context *c) {
         mem_free((char *) c->config.certificate_file);
         mem_free((char *) c->config.key_file);
         mem_free((char *) c->config.ca_file);
+        mem_free((char *) c->config.ca_text);
         return mem_free(c);
 }
 
@@ -152,12 +154,25 @@ static int use_temporary_certificate(SSL_CTX *ctx, char *text) {
         return is_made ? 0 : setup_failed(text);
 }
 
+static bool add_anchors(SSL_CTX *ctx, const char *pem) {
+        BIO *bio = BIO_new_mem_buf(pem, -1);
+        bool has_any = false;
+
+        for (X509 *x; bio && (x = PEM_read_bio_X509(bio, NULL, no_passphrase, NULL)); X509_free(x))
+                has_any |= X509_STORE_add_cert(SSL_CTX_get_cert_store(ctx), x) == 1;
+        BIO_free(bio);
+        if (has_any)
+                ERR_clear_error(); /* the end of the text */
+        return has_any;
+}
+
 static int use_trust(SSL_CTX *ctx, const struct tls_config *config, char *text) {
         int mode = SSL_VERIFY_PEER;
 
         if (!config->ca_file && config->role != TLS_CLIENT)
                 return 0;
-        if (!config->ca_file && SSL_CTX_set_default_verify_paths(ctx) != 1)
+        if (config->ca_text ? !add_anchors(ctx, config->ca_text)
+                            : !config->ca_file && SSL_CTX_set_default_verify_paths(ctx) != 1)
                 return setup_failed(text);
         if (config->ca_file && SSL_CTX_load_verify_file(ctx, config->ca_file) != 1)
                 return load_failed(
@@ -167,7 +182,7 @@ static int use_trust(SSL_CTX *ctx, const struct tls_config *config, char *text) 
                         load_error(config->ca_file, "it contains no certificate in PEM format"));
 
         /* Every certificate in the file is a trust anchor, even if it is not a root. */
-        if (config->ca_file &&
+        if ((config->ca_file || config->ca_text) &&
             X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(ctx), X509_V_FLAG_PARTIAL_CHAIN) != 1)
                 return setup_failed(text);
 

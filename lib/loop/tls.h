@@ -27,6 +27,7 @@ struct tls_config {
         const char *certificate_file; /* with its chain; may be NULL except for a server */
         const char *key_file;         /* NULL: the key is in certificate_file */
         const char *ca_file;
+        const char *ca_text;       /* for a client: PEM certificates in place of ca_file */
         bool requires_certificate; /* of a server's clients */
         /* Optional. An accepted connection has failed its handshake. */
         void (*on_failure)(void *userdata, const char *remote, const char *text);

@@ -38,6 +38,36 @@ fails() { # PATTERN COMMAND...
         grep -E -- "$1" error || { cat error && return 1; }
 }
 
+# Clients that begin on the socket of node 1 reach node 2, and only over TLS.
+socket_clients_use_tls() {
+        local socket=unix:$top/1/node1.sock password=1/node1.cluster/admin.password
+        local http=(curl -fsS --noproxy '*' -m 30 --unix-socket gateway.sock -u "admin:$(<$password)")
+
+        on 1 topics create far
+        wait_until lead_on 2
+        drmq-send -b "$socket" far ticket
+        drmq-send -b "$socket" --user admin --password-file $password far login
+        on 1 --user admin --password-file $password topics create other
+        drmq-snapshot rotate -b "$socket" --keep 1 backups
+        drmq-gateway -b "$socket" --listen "unix:$top/gateway.sock" 3>&- &
+        echo $! >1/socket-gateway.pid
+        wait_until "${http[@]}" http://localhost/topics/far/produce -d '{"value": "gateway", "dedup_id": "1"}'
+        [ "$(drmq-recv -b "$socket" far -e | sort | xargs)" = 'gateway login ticket' ]
+        "${http[@]}" http://localhost/connections | jq -en 'input.unavailable_nodes == []'
+        on 1 connections --json | jq -es 'map(select(.login == "ticket")) | length > 0 and all(.encrypted)'
+}
+lead_on() { # N
+        for shard in $(on "$1" shards --json | jq .shard | sort -u); do on "$1" transfer-leader "$shard" --to "$1" || return; done
+}
+restart() { # N SETTINGS
+        printf '[tls]\n%b\n' "$2" >"$1/node1.conf.d/local.conf"
+        crash "$1"
+        wait_until flock -n "$1/data/lock" true
+        drmqd --config "$1/node1.conf" 2>>"$1/drmqd.log" 3>&- &
+        echo $! >"$1/drmqd.pid"
+        wait_until on "$1" nodes
+}
+
 # alone N COMMAND...: runs a command against a node that is a cluster of its own.
 alone() {
         mkdir "$1"
@@ -72,6 +102,7 @@ alone() {
         fails 'requires TLS' drmqctl -b "$(plain 2)" "${login[@]}" topics list
         fails 'requires TLS' drmqctl -b "$(plain 2)" topics list
         fails anonymous drmqctl -b "tls://$(secure 2)" --ca "$ca" topics list
+        socket_clients_use_tls
         scrape=(curl -fsS --noproxy '*' -o /dev/null --cacert "$ca" --oauth2-bearer "$(<1/node1.cluster/metrics-token)")
         "${scrape[@]}" "https://$(secure 3)/metrics"
         fails '40[13]' "${scrape[@]}" "http://$(plain 3)/metrics"
@@ -173,6 +204,25 @@ expires_soon() { ! serves_for_days "$1" 10 && serves_for_days "$1" 1; }
         join 2 --certificates own
         [ ! -e 2/node1.cluster/issuer.pem ]
         curl -fsS --noproxy '*' --cacert own/ca.pem -u "admin:$(<1/node1.cluster/admin.password)" "https://127.0.0.1:${ports[12]}/topics"
+        socket_clients_use_tls
+
+        # A ticket stands in for a client certificate, and a password does not.
+        restart 2 "require_client_certificate=yes\nclient_ca_file=$ca"
+        wait_until lead_on 2
+        drmq-send -b "unix:$top/1/node1.sock" far ticket
+        fails 'requires a client certificate' drmqctl -b "tls://$(secure 2)" --ca "$ca" --user admin \
+                --password-file 1/node1.cluster/admin.password topics list
+
+        restart 2 ''
+        restart 1 "ca_file=$tls/other.pem"
+        wait_until lead_on 2
+        wait_until fails 'not signed by a trusted CA' on 1 topics create never --timeout 1s
+        restart 1 'required=no\nca_file='
+        wait_until lead_on 2
+        wait_until fails 'requires TLS' on 1 topics create never --timeout 1s
+        fails 'needs tls.ca_file' drmqd --config 2/node1.conf --check-config --set tls.ca_file=
+        cat own/node.{pem,key} >both.pem
+        fails 'no private key' drmqd --config 2/node1.conf --check-config --set "tls.ca_file=$top/both.pem"
 }
 
 @test "the written settings work in real clients" {

@@ -40,6 +40,7 @@ int auth_new(struct broker *b, const struct broker_config *config) {
         a->is_reachable = config->must_have_secret;
         a->has_secret = config->secret != NULL;
         a->requires_tls = config->requires_tls;
+        a->local_ca = config->local_ca;
         a->requires_certificate = config->verifies_clients;
         if (a->has_secret && derive_ticket_key(a, config->secret, config->secret_bytes) < 0)
                 return -ENOMEM;

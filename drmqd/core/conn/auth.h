@@ -37,6 +37,7 @@ struct auth {
         bool is_reachable; /* from other machines */
         bool has_secret;
         bool requires_tls;
+        const char *local_ca;
         bool requires_certificate;            /* see conn_transport_error() */
         uint8_t ticket_key[AUTH_PROOF_BYTES]; /* derived from the cluster secret */
         uint8_t local_key[AUTH_PROOF_BYTES];  /* random; never leaves the node */

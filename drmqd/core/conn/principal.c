@@ -166,13 +166,21 @@ static struct grants login_grants(const struct conn *c, const struct access_user
 const char *conn_transport_error(const struct conn *c) {
         const struct auth *a = c->broker->auth;
 
-        if (!c->stream || c->stream->is_local || c->stream->is_encrypted)
+        if (!c->stream || c->stream->is_local)
                 return NULL;
+        if (c->stream->is_encrypted)
+                return a->requires_certificate && !c->stream->certificate_name
+                               ? "This node requires a client certificate (tls.require_client_certificate)"
+                               : NULL;
         if (a->requires_certificate)
                 return "This node requires a client certificate (tls.require_client_certificate); "
                        "use its tls:// address";
         return a->requires_tls ? "This node requires TLS (tls.required); use its tls:// address"
                                : NULL;
+}
+
+const char *conn_tls_ca(const struct conn *c) {
+        return c && c->stream && c->stream->is_local ? c->broker->auth->local_ca ?: "" : "";
 }
 
 const char *conn_certificate_note(const struct conn *c, char dest[static CERTIFICATE_NOTE_MAX]) {

@@ -79,9 +79,11 @@ bool grants_cluster_right(const struct grants *g, enum access_role role, unsigne
 unsigned rights_to_operations(unsigned rights);
 /* Completes "may not" for one right. */
 const char *right_verb(unsigned right);
-/* Returns the error message for a client that came by plain TCP although the node requires TLS, or else NULL.
- * A cluster node needs such a port for the other nodes. It also accepts tickets. */
+/* Returns the error message for a client without the TLS or the certificate that the node requires, or else NULL.
+ * A cluster node needs a plain port for the other nodes. A ticket stands in for a certificate. */
 const char *conn_transport_error(const struct conn *c);
+/* Returns tls.ca_file's content for a client of the Unix socket, and otherwise "". @c may be NULL. */
+const char *conn_tls_ca(const struct conn *c);
 #define CERTIFICATE_NOTE_MAX 200u
 /* If the client is anonymous although it has a valid certificate, says why. Otherwise the text is empty. */
 const char *conn_certificate_note(const struct conn *c, char dest[static CERTIFICATE_NOTE_MAX]);

@@ -474,7 +474,8 @@ static void start(struct request *r, const Drmq__Proto__LoginRequest *q) {
         }
         if (conn_transport_error(c) &&
             (needs_certificate(r->broker, q) ||
-             (r->broker->auth->requires_tls && streq(mechanism, "TOKEN")))) {
+             (c->stream->is_encrypted ? streq(mechanism, "TOKEN")
+                                      : r->broker->auth->requires_tls))) {
                 audit_failed_login(c,
                                    "",
                                    mechanism,

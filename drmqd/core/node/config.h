@@ -145,6 +145,7 @@ struct broker_config {
         bool verifies_nodes;   /* by certificate, so no link may be unencrypted */
         bool verifies_clients; /* tls.require_client_certificate */
         bool requires_tls;     /* tls.required */
+        const char *local_ca;  /* see conn_tls_ca(); borrowed for the life of the broker */
         bool auto_join;        /* admit new nodes that were not added first */
         uint64_t mesh_nodes;   /* this and the next two: cluster/mesh.h; 0: the default */
         usec_t gossip_interval_usec;

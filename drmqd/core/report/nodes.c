@@ -152,6 +152,7 @@ void handle_nodes(struct request *r) {
         answer.cluster_id.data = (uint8_t *) id->cluster_id;
         answer.cluster_id.len = sizeof(id->cluster_id);
         answer.feature_level = (uint32_t) c->feature_level;
+        answer.tls_ca = (char *) conn_tls_ca(r->conn);
         answer.ignores_peers = broker_ignores_peers(b);
         answer.node = view->pointers;
         answer.n_node = view->n;
