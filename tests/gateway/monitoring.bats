@@ -211,3 +211,24 @@ has_alert() { has_result "ALERTS{$1}" 2>/dev/null; }
         drmqctl groups reset queue orders --to end
         cluster_until 60 has_result 'absent(ALERTS{alertname="DrmqGroupStalled",group="queue"})'
 }
+
+has_due() { # GROUP N
+        drmqctl groups list --json | jq -es "any(.group == \"$1\" and .members == 1 and .due == $2)" &&
+                drmqctl metrics | grep -x "drmq_group_due_messages{group=\"$1\",topic=\"$1\"} $2"
+}
+
+@test "the backlog of a Kafka group that has committed nothing counts from where it began" {
+        cluster_start 1
+        for start in earliest latest; do
+                drmq-send $start old old old
+                kcat -b "$(cluster_brokers)" -G $start -X auto.offset.reset=$start -X enable.auto.offset.store=false -uq $start \
+                        >"$BATS_TEST_TMPDIR/$start" 3>&- &
+                pids+=($!)
+        done
+        cluster_until 60 has_due latest 0
+        cluster_until 60 test -s "$BATS_TEST_TMPDIR/earliest"
+        has_due earliest 3
+        drmq-send latest new
+        cluster_until 60 test -s "$BATS_TEST_TMPDIR/latest"
+        has_due latest 1
+}

@@ -323,22 +323,24 @@ ages_of_offset_ms(struct ages *a, const char *group, const struct partition *p, 
         return age_ms(a, group, (struct reader){ a->shard, .partition = p }, offset);
 }
 
-void each_uncommitted(const struct broker *b,
-                      const struct shard *s,
-                      void (*visit)(const char *group, const struct partition *p, void *userdata),
-                      void *userdata) {
+void each_uncommitted(
+        const struct broker *b,
+        const struct shard *s,
+        void (*visit)(const char *group, const struct partition *p, bool is_kafka, void *userdata),
+        void *userdata) {
         uint64_t offset;
 
         MAP_FOREACH(&broker_metadata_state(b)->ordered.by_name, n) {
                 const struct ordered_group *g = CONTAINER_OF(n, struct ordered_group, by_name);
 
                 MAP_FOREACH(&g->partitions, i) {
-                        const struct partition *p = state_partition(
-                                s->state, CONTAINER_OF(i, struct ordered_partition, by_id)->id);
+                        const struct ordered_partition *owned =
+                                CONTAINER_OF(i, struct ordered_partition, by_id);
+                        const struct partition *p = state_partition(s->state, owned->id);
 
                         if (p && !state_position(s->state, g->name, p->id, &offset) &&
                             !groups_find(&s->state->groups, p->id, g->name))
-                                visit(g->name, p, userdata);
+                                visit(g->name, p, owned->owner->details.data, userdata);
                 }
         }
 }

@@ -38,7 +38,8 @@ bool ages_are_pending(const struct ages *a);
 void ages_wait(struct ages *a, struct ages_waiter *w);
 
 /* Visits the partitions of @s that a member of an ordered or Kafka group owns and has committed no offset for. */
-void each_uncommitted(const struct broker *b,
-                      const struct shard *s,
-                      void (*visit)(const char *group, const struct partition *p, void *userdata),
-                      void *userdata);
+void each_uncommitted(
+        const struct broker *b,
+        const struct shard *s,
+        void (*visit)(const char *group, const struct partition *p, bool is_kafka, void *userdata),
+        void *userdata);

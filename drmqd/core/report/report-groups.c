@@ -14,6 +14,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/shard/lag.h"
+#include "drmqd/core/service/groups/group-starts.h"
 #include "state/groups/dead-letter.h"
 #include "state/groups/group-keys.h"
 
@@ -360,7 +361,7 @@ static void report_offset_groups(struct exposition *e, const struct broker *b, s
 }
 
 struct due_readers {
-        const struct state *metadata;
+        struct broker *broker;
         const struct shard *shard;
         struct map *by_names;
         struct series *all;
@@ -370,7 +371,8 @@ static void add_due_reader(const struct due_readers *d,
                            const char *group,
                            uint64_t partition_id,
                            uint64_t offset) {
-        const struct topic_partition *tp = state_topic_partition(d->metadata, partition_id);
+        const struct topic_partition *tp =
+                state_topic_partition(broker_metadata_state(d->broker), partition_id);
         const struct partition *p = state_partition(d->shard->state, partition_id);
         const uint64_t n = shard_offset_lag(d->shard, p, offset);
         struct ages *ages = coordinator_ages(d->shard->coordinator);
@@ -383,14 +385,18 @@ static void add_due_reader(const struct due_readers *d,
                                n > 0 ? ages_of_offset_ms(ages, group, p, offset) : 0);
 }
 
-static void add_uncommitted(const char *group, const struct partition *p, void *userdata) {
-        add_due_reader(userdata, group, p->id, p->first_offset);
+static void
+add_uncommitted(const char *group, const struct partition *p, bool is_kafka, void *userdata) {
+        const struct due_readers *d = userdata;
+
+        add_due_reader(
+                d, group, p->id, is_kafka ? starts_estimate(d->broker, p, group) : p->first_offset);
 }
 
 /* Adds the groups that commit offsets to the series of the lease groups. */
 static void gather_due(const struct broker *b, struct map *by_names, struct series *all) {
         for (size_t i = 0; i < b->n_shards; i++) {
-                struct due_readers d = { broker_metadata_state(b), b->shards[i], by_names, all };
+                struct due_readers d = { (struct broker *) b, b->shards[i], by_names, all };
 
                 if (!d.shard->state || !shard_is_writable(d.shard))
                         continue;

@@ -12,6 +12,9 @@
 /* Without a note of the group's request, the connections that have fetched within this time count. */
 #define RECENT_USEC (30 * USEC_PER_SEC)
 #define READER_IS_GROUP (UINT64_C(1) << 63)
+/* Added to a group's reader for starts_estimate(): its offset is final, or fetches still lower it. */
+#define READER_ESTIMATED (UINT64_C(1) << 32)
+#define READER_WATCHED (UINT64_C(1) << 33)
 
 struct note {
         struct map_node by_key;
@@ -93,12 +96,49 @@ static uint64_t reader_of(const char *group) {
         return READER_IS_GROUP | crc32c(0, group, strlen(group));
 }
 
+/* Returns UINT64_MAX if there is no estimate yet. */
+static uint64_t watch(struct broker *b, uint64_t partition_id, const char *group) {
+        for (uint64_t stage = READER_ESTIMATED; stage <= READER_WATCHED; stage <<= 1) {
+                const struct note *x = note_from(b, partition_id, reader_of(group) | stage);
+
+                if (x && x->reader == (reader_of(group) | stage))
+                        return x->offset;
+        }
+        note_add(b, partition_id, reader_of(group) | READER_WATCHED, UINT64_MAX);
+        return UINT64_MAX;
+}
+
+uint64_t starts_estimate(struct broker *b, const struct partition *p, const char *group) {
+        const uint64_t offset = watch(b, p->id, group);
+
+        return offset > p->next_offset ? p->first_offset : MAX(offset, p->first_offset);
+}
+
+static void lower_estimates(struct broker *b, uint64_t partition_id, uint64_t offset) {
+        struct note *x;
+
+        for (uint64_t reader = READER_IS_GROUP | READER_WATCHED;
+             (x = note_from(b, partition_id, reader));
+             reader++) {
+                reader = x->reader;
+                if (x->offset == UINT64_MAX || io_now(b->io) < x->begun_usec + RECENT_USEC) {
+                        x->offset = MIN(x->offset, offset);
+                        continue;
+                }
+                map_remove(&b->start_notes->by_key, &x->by_key);
+                x->reader ^= READER_WATCHED | READER_ESTIMATED;
+                (void) map_insert(&b->start_notes->by_key, x, &x->by_key, NULL);
+        }
+}
+
 void starts_note_lookup(struct broker *b, uint64_t partition_id, const char *group) {
+        (void) watch(b, partition_id, group);
         if (is_acked(b, partition_id))
                 note_add(b, partition_id, reader_of(group), /* offset= */ 0);
 }
 
 void starts_note_fetch(const struct request *r, uint64_t partition_id, uint64_t offset) {
+        lower_estimates(r->broker, partition_id, offset);
         if (is_acked(r->broker, partition_id))
                 note_add(r->broker, partition_id, r->conn->serial, offset);
 }

@@ -18,6 +18,7 @@
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/shard/lag.h"
+#include "drmqd/core/service/groups/group-starts.h"
 #include "state/groups/group-keys.h"
 
 #define ROWS_MAX 4096u
@@ -37,7 +38,7 @@ struct group_row {
 };
 
 struct listing {
-        const struct broker *broker;
+        struct broker *broker;
         const struct shard *shard;
         usec_t now;
         const Drmq__Proto__GroupsRequest *query;
@@ -318,11 +319,18 @@ listing_add_position(struct listing *l, const char *group, uint64_t partition_id
         return row;
 }
 
-static void listing_add_uncommitted(const char *group, const struct partition *p, void *userdata) {
+static void listing_add_uncommitted(const char *group,
+                                    const struct partition *p,
+                                    bool is_kafka,
+                                    void *userdata) {
         struct listing *l = userdata;
         Drmq__Proto__GroupPosition *row =
                 l->n_positions < POSITIONS_MAX
-                        ? listing_add_position(l, group, p->id, p->first_offset)
+                        ? listing_add_position(l,
+                                               group,
+                                               p->id,
+                                               is_kafka ? starts_estimate(l->broker, p, group)
+                                                        : p->first_offset)
                         : NULL;
 
         if (row)
