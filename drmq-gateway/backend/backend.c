@@ -157,6 +157,12 @@ static struct backend *find(struct backends *all, const uint8_t *digest) {
         return NULL;
 }
 
+const char *backends_find_user(struct backends *all, const struct credential *credential) {
+        uint8_t digest[CREDENTIAL_DIGEST_BYTES];
+
+        return credential_digest(credential, digest) < 0 ? NULL : backend_user(find(all, digest));
+}
+
 /* Wrong credentials must not push out the valid ones, so only verified backends are candidates and count.
  * The queue of the pool for logins limits the others. */
 static void evict(struct backends *all) {

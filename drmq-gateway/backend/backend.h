@@ -43,6 +43,8 @@ int backends_new(struct gateway *g, struct backends **ret);
 /* Replies to the requests that still wait for the brokers. Takes NULL, returns NULL. */
 struct backends *backends_free(struct backends *all);
 
+/* Returns the user of a credential that is cached and verified, or NULL. */
+const char *backends_find_user(struct backends *all, const struct credential *credential);
 /* Returns a reference to the backend for @credential. A new one is not verified. */
 int backend_get(struct backends *all, const struct credential *credential, struct backend **ret);
 /* Takes NULL, returns NULL. */

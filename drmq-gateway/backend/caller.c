@@ -414,6 +414,27 @@ int caller_identify(struct http_request *q) {
         return caller_log_in(q, &credential, routes_run);
 }
 
+void caller_guess(const struct http_request *q, char *name, size_t size) {
+        const char *authorization = http_header(q, "Authorization");
+        const char *token = http_query(q, "token"), *user = "?";
+        _cleanup_(credential_forget) struct credential c = {};
+
+        if (token)
+                (void) credential_from_token(token, &c);
+        else if (signature_has_key(authorization))
+                c.kind = CREDENTIAL_KEY;
+        else if (!credential_from_aws(authorization, http_header(q, "X-Amz-Security-Token"), &c))
+                (void) (authorization
+                                ? credential_from_authorization(authorization, &c)
+                                : credential_from_cookies(http_header(q, "Cookie") ?: "", &c));
+        /* Looking up a password would reveal whether it is right, without the throttle. */
+        if (c.kind == CREDENTIAL_TOKEN)
+                user = backends_find_user(q->gateway->backends, &c) ?: user;
+        else if (c.kind != CREDENTIAL_KEY)
+                user = c.user;
+        (void) snprintf(name, size, "%s", user);
+}
+
 /* ---- Responses ---- */
 
 void caller_set_cookie(const struct http_request *q,

@@ -17,6 +17,10 @@ int caller_log_in(struct http_request *q,
                   const struct credential *credential,
                   int (*next)(struct http_request *q));
 
+/* Names the likely user of an upload, whose login follows its body. The name is not verified and grants no right.
+ * It is empty without credentials. Access keys and tokens that are not cached all share one name. */
+void caller_guess(const struct http_request *q, char *name, size_t size);
+
 /* After the login: rejects a token in the URL that has no limit. */
 int caller_check_url_token(struct http_request *q);
 

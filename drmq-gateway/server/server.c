@@ -18,6 +18,7 @@
 #include "batch/compress.h"
 
 #include "drmq-gateway/backend/backend.h"
+#include "drmq-gateway/backend/caller.h"
 #include "drmq-gateway/server/encoding.h"
 #include "drmq-gateway/server/guard.h"
 #include "drmq-gateway/server/https.h"
@@ -51,6 +52,9 @@ struct connection {
         struct http_request *request;
         char user[CREDENTIAL_USER_MAX + 1]; /* of the last request with a login */
         bool is_over_share;
+        /* For the current request: */
+        char uploader[CREDENTIAL_USER_MAX + 1];
+        bool is_in_margin;
 };
 
 /* One instance of libmicrohttpd serves either plain HTTP or HTTPS. */
@@ -189,9 +193,42 @@ static void charge(struct http_request *q, size_t n) {
         q->gateway->n_buffered += n;
 }
 
+static const char *charged_user(const struct http_request *q) {
+        return backend_user(q->backend) ?: q->peer->uploader;
+}
+
+/* One user may fill --max-memory. Users that hold at most an eighth of it then share a further quarter. */
+static bool margin_admit(struct http_request *q, size_t n) {
+        const uint64_t max = q->gateway->config.max_memory;
+        const char *user = charged_user(q);
+        uint64_t n_own = n, n_margin = n;
+
+        if (!user[0])
+                return false;
+        /* A parser charges for each message, which is too often to count every time. */
+        if (q->peer->is_in_margin && q->n_charged % FREE_BYTES + n < FREE_BYTES)
+                return true;
+        LIST_FOREACH(&q->gateway->server->connections, c, struct connection, link) {
+                if (!c->request)
+                        continue;
+                if (streq(charged_user(c->request), user))
+                        n_own += c->request->n_charged;
+                if (c->is_in_margin || c == q->peer)
+                        n_margin += c->request->n_charged;
+        }
+        if (n_own > max / 8 || n_margin > max / 4)
+                return false;
+        q->peer->is_in_margin = true;
+        return true;
+}
+
 bool server_charge(struct http_request *q, size_t n) {
-        if (q->n_charged + n > FREE_BYTES &&
-            q->gateway->n_buffered + n > q->gateway->config.max_memory)
+        const bool is_large = q->n_charged + n > FREE_BYTES;
+
+        if (is_large && !q->backend && !q->peer->uploader[0])
+                caller_guess(q, q->peer->uploader, sizeof(q->peer->uploader));
+        if (is_large && q->gateway->n_buffered + n > q->gateway->config.max_memory &&
+            !margin_admit(q, n))
                 return false;
         charge(q, n);
         return true;
@@ -339,6 +376,8 @@ static void *on_request_line(void *userdata, const char *uri, struct MHD_Connect
         q->partition = DRMQ_PARTITION_ANY;
         q->has_bad_path = !uri || has_bad_escape(uri);
         list_init(&q->in_watched);
+        c->uploader[0] = '\0';
+        c->is_in_margin = false;
         c->request = q;
         set_deadline(q, 0);
         return q;

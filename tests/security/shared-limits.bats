@@ -136,6 +136,41 @@ with_ids() { seq "$1" "$2" | jq -c "{topic: $3, dedup_id: ., value: tostring}"; 
         replies 200
 }
 
+@test "a user that fills the gateway's memory does not lock out others" {
+        local token socket
+
+        is_full() { [ "$(metric buffered_bytes)" -ge 4180000 ]; }
+        upload() { http POST /topics/t/produce -H 'Content-Type: application/octet-stream' --data-binary "@$1" "${@:2}"; }
+        log_in() {
+                token="Authorization: Bearer $(drmqctl tokens create "$1")"
+                http GET /session -H "$token"
+        }
+        printf '%100000s' '' >small
+        printf '%600000s' '' >large
+        start_gateway --max-memory 4M --max-body 2M --client-timeout 5min
+        for _ in 1 2; do
+                log_in greedy
+                exec {socket}<>"/dev/tcp/127.0.0.1/${url##*:}"
+                printf 'POST /topics/t/produce HTTP/1.1\r\nHost: localhost\r\n%s\r\nContent-Length: 2090000\r\n\r\n%2089999s' "$token" '' >&"$socket"
+        done
+        wait_until is_full
+        log_in greedy
+        upload small -H "$token"
+        problem 503 max-memory
+        upload small -u 'modest:the secret of modest'
+        replies 200
+        http GET /topics/t/partitions/0/consume -H "$token"
+        problem 503 max-memory
+
+        log_in modest
+        upload small -H "$token"
+        replies 200
+        http GET /topics/t/partitions/0/consume -H "$token"
+        replies 200 '.messages[0].value | length == 100000'
+        upload large -H "$token"
+        problem 503 max-memory
+}
+
 @test "a user leaves live feeds to others" {
         local upgrade=(-H 'Upgrade: websocket' -H 'Connection: Upgrade' -H 'Sec-WebSocket-Version: 13' -H 'Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==')
 
