@@ -139,6 +139,22 @@ resumes() { # DIR
         for node in 1 2 3; do holds "$compacted" --read-from "$node"; done
 }
 
+@test "a replica repairs a corrupt pack that it has received from the leader" {
+        cluster_start 3 --set log.clean_within=1s
+        cluster_keep_leaders 1
+        leader=$(cluster_leader 1) new=$(cluster_follower 1)
+        fill
+        for node in 1 2 3; do wait_until holds "$compacted" --read-from "$node"; done
+        drmqctl clean --wait
+
+        corrupt "$leader" ONLY
+        cluster_kill "$new"
+        cluster_wipe "$new"
+        cluster_node_start "$new"
+        # A reader of the running node would start the repair itself.
+        wait_until holds "$compacted" --dir "$(cluster_data "$new")"
+}
+
 @test "a deleted key does not come back through a repair from a replica that has not compacted" {
         cluster_start 3 --set log.clean_within=1s
         cluster_keep_leaders 1

@@ -531,6 +531,7 @@ static void on_finished(struct ship_sink *s, int r) {
                       " place(s)",
                       s->config.shard,
                       s->n_corrupt);
+        s->result.has_corrupt_packs = s->n_corrupt > 0;
         s->has_ended = true;
         s->events->on_received(s->userdata, &s->result);
 }

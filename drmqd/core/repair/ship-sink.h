@@ -46,6 +46,7 @@ struct ship_received {
         uint64_t last_index;
         uint64_t last_term;
         bool joins;
+        bool has_corrupt_packs;
         uint64_t checkpoint_index;           /* the newest that is under incoming/; 0: none */
         uint32_t checkpoint_hash;            /* of that one */
         uint64_t checkpoint_log_start_index; /* what that one says of it */

@@ -11,6 +11,7 @@
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/peer/peer.h"
+#include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/repair/ship-sink.h"
 #include "drmqd/core/repair/ship-source.h"
 #include "log/install.h"
@@ -57,6 +58,7 @@ struct receipt {
         uint64_t term;
         struct ship_sink *sink; /* NULL: all is here, or nothing is under way */
         bool is_waiting;        /* received, to be installed when it can be */
+        bool has_corrupt_packs;
         bool is_installing;
         bool is_done;
         bool replaces_store; /* its packs may not be mixed with those of the sender */
@@ -412,6 +414,7 @@ static void on_received(void *userdata, struct ship_received *received) {
         uint64_t done_bytes;
 
         ship_sink_progress(c->sink, &done_bytes, &c->n_bytes);
+        c->has_corrupt_packs = received->has_corrupt_packs;
         c->snapshot = (struct shard_snapshot){
                 .last_index = received->last_index,
                 .last_term = received->last_term,
@@ -592,6 +595,9 @@ void ship_on_installed(struct ships *ships, struct shard *s) {
         c = receipt_find(ships, s->number);
         if (!c || !c->is_installing)
                 return;
+        /* A third replica may have what the leader lacks. */
+        if (s->install_result == 0 && c->has_corrupt_packs)
+                scrubber_request(ships->broker->scrubber);
         if (s->install_result >= 0)
                 receipt_done(c, s->install_result == 0 ? "files installed" : "nothing was missing");
         else
