@@ -69,6 +69,7 @@
 #define HAND_OVER_USEC (300 * USEC_PER_MSEC)
 /* A directory is made with these: metadata, and one that holds messages. */
 #define N_SHARDS_AT_BIRTH 2u
+#define FEATURE_LEVEL_METADATA_CLEANER 9u
 
 void broker_config_init(struct broker_config *c) {
         *c = (struct broker_config){
@@ -426,9 +427,20 @@ static void on_shard_event_done(void *userdata) {
         broker_settle(userdata);
 }
 
+/* The first topic policy starts the cleaner of shard 0, which removes the segments that two checkpoints
+ * cover. Without any policy, the size of the log has to start it. */
+static void start_metadata_cleaner(struct shard *s) {
+        if (!s->state->policies.is_enabled && shard_is_writable(s) && !s->is_stopping &&
+            s->state->cluster.feature_level >= FEATURE_LEVEL_METADATA_CLEANER &&
+            cleaner_finds_padding(s->cleaner, s->checkpoint_bytes))
+                cleaner_log_entry(s->cleaner);
+}
+
 static void on_shard_rolled(void *userdata, struct shard *s, uint64_t last_index) {
         (void) last_index;
         snapshots_on_rolled(userdata, s);
+        if (s->number == SHARD_METADATA)
+                start_metadata_cleaner(s);
 }
 
 static void on_shard_changed(void *userdata, struct shard *s, unsigned changes) {
@@ -519,7 +531,7 @@ int broker_accept_on(struct broker *b, struct io_stream *s, uint16_t port) {
 
 /* Life */
 
-/* Metadata is never dropped: its log is short. */
+/* These limits are for messages. Only the cleaner truncates shard 0. */
 static struct retention_limits broker_retention(const struct broker_config *config,
                                                 uint64_t number) {
         if (number == SHARD_METADATA)

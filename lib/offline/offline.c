@@ -199,8 +199,9 @@ int offline_node_refresh(struct offline_node *n) {
 
         n_cuts = offline_log_n_cuts(n->meta);
         r = offline_log_refresh(n->meta);
-        /* With them went topics that had never come to be. */
-        if (r >= 0 && offline_log_n_cuts(n->meta) > n_cuts) {
+        /* With them went topics that had never come to be. Truncated entries are in a checkpoint. */
+        if (r >= 0 && (offline_log_n_cuts(n->meta) > n_cuts ||
+                       offline_log_first_index(n->meta) > n->topics->index + 1)) {
                 n->meta = offline_log_free(n->meta);
                 n->topics = state_free(n->topics);
                 r = load_topics(n);
