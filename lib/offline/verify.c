@@ -1249,6 +1249,8 @@ static int verify_segments(struct shard_verify *s, const struct store *store) {
                 return r;
         if (indices[0] > start_index && !store->is_lost)
                 tell_entries(s, true, 0, start_index, indices[0] - 1, "a segment file is missing");
+        else if (indices[0] > 1 && s->n_checkpoints == 0)
+                tell_file(s->v, s->dir, 0, "the log is truncated, and no checkpoint is left");
         r = begin_state(s, indices[0]);
         if (r < 0)
                 return r;
