@@ -27,7 +27,7 @@
 
 /* A queue that has no bound is so for longer than this many events. */
 #define QUEUES_ONE_IN 16u
-#define SHARDS_MAX 16u
+#define SHARDS_MAX 64u
 /* Beside what limits name: what a broker holds for its topics, connections, files; and its clients. */
 #define BYTES_BESIDE (UINT64_C(96) << 20)
 #define STATE_BYTES_MAX ((size_t) 64 << 20)

@@ -238,7 +238,9 @@ static void note_groups_of(struct sim_disk_check *c, const char *path) {
         n_seen = c->n_groups;
         c->n_groups = n_before;
         for (size_t i = n_before; i < n_seen; i++) {
-                if (le64_load(c->groups[i].header + LAST_FIELD) > durable)
+                /* An empty group after the last durable entry can be the padding of an unsynced write. */
+                if (le64_load(c->groups[i].header + LAST_FIELD) > durable ||
+                    le64_load(c->groups[i].header + FIRST_FIELD) > durable)
                         continue;
                 if (!own_path)
                         own_path = must(strdup(path));
