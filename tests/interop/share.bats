@@ -18,7 +18,7 @@ is_finished() { prints_nothing drmq-recv jobs -g workers --peek -e; }
 gets_each_message_once() { # COMMAND...
         drmqctl shards add --replicas 1
         drmqctl topics create jobs --partitions 6
-        seq 20000 | kcat -P -b "$KAFKA" -t jobs -z zstd -X sticky.partitioning.linger.ms=0
+        seq 20000 | kcat -P -b "$KAFKA" -t jobs -z zstd -X enable.idempotence=true -X sticky.partitioning.linger.ms=0
         start consumer "$@" implicit
         eventually has_received 20000
         stop consumer
