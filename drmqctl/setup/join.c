@@ -15,7 +15,7 @@
 #include "cli/connect.h"
 #include "drmqctl/setup/setup.h"
 
-/* What the cluster knows about the joining machine. */
+/* The cluster's record of the joining machine. */
 struct place {
         uint64_t id;
         const char *others; /* for cluster.join */

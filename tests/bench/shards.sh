@@ -7,7 +7,7 @@
 . "$(dirname "$0")/bench.bash"
 bench_begin shards "$@"
 
-# load TOPICS PRODUCERS: prints the total rate, with so many producers for each topic.
+# load TOPICS PRODUCERS: prints the total rate, with PRODUCERS producers for each topic.
 load() {
         local i
 

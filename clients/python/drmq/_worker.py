@@ -36,7 +36,7 @@ log = logging.getLogger("drmq")
 
 
 class Job:
-    """What a handler receives. `id` is PARTITION:OFFSET, and `delivery` counts from 1."""
+    """The argument of a handler. `id` is PARTITION:OFFSET, and `delivery` counts from 1."""
 
     data: Any
 

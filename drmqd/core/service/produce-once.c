@@ -292,7 +292,7 @@ bool once_admit(struct request *r,
                 request_fail(
                         r,
                         DRMQ_ERROR_TOO_LARGE,
-                        "The shard cannot remember so many ids of this topic (limits.dedup_ids); send fewer at once");
+                        "The shard cannot remember this many ids of this topic (limits.dedup_ids); send fewer at once");
                 return false;
         }
         if (ks && !ks->has_duplicate && r->frame.table.size > 0) {

@@ -33,7 +33,7 @@ bool schedule_is_owned_by(const struct schedule *x, const struct principal *p);
 bool schedule_owner_may_write(const struct broker *b, const struct schedule *x);
 /* Returns the user whose quota applies, or NULL. */
 const struct access_user *schedule_user(const struct broker *b, const struct schedule *x);
-/* What one message counts for in a quota. */
+/* The amount that one message is charged to a quota. */
 size_t schedule_cost(const struct schedule *x);
 /* Whether the owner of @x would hold no more of the cluster's limits than remains free. @x takes the place of @old,
  * unless that is NULL. */
