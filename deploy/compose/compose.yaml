@@ -8,7 +8,7 @@
 name: drmq
 
 x-drmq: &drmq
-  image: drmq:0.5.0
+  image: drmq:0.6.0
   pull_policy: never
   restart: unless-stopped
   read_only: true

@@ -80,21 +80,21 @@ restart() { # NODE [OPTION]...
         waits_are_short
 }
 
-# This version supports level 8. The planted daemon offers 9, as a later version will.
+# The planted daemon offers one level more than this version supports, as a later version will.
 @test "a rolling upgrade under load: no send fails, the last node lifts the feature level, and there is no way back" {
         later=$DRMQ_BUILD/planted/bin/drmqd
         cluster_teardown
         rm -rf "${cluster:?}"/[0-9]*
         cluster_start 3
         drmqctl topics create "$topic"
-        cluster_until 20 has_level 9
+        cluster_until 20 has_level 10
         send_timed
         : >"$cluster/gaps"
         for node in 1 2 3; do
-                has_level 9
-                CLUSTER_DRMQD=$later restart "$node" --peers "$(cluster_peers_of "$node")" --plant later-level --set cluster.feature_level=10
+                has_level 10
+                CLUSTER_DRMQD=$later restart "$node" --peers "$(cluster_peers_of "$node")" --plant later-level --set cluster.feature_level=11
         done
-        cluster_until 20 has_level 10
+        cluster_until 20 has_level 11
         settle
         waits_are_short
 
@@ -102,8 +102,8 @@ restart() { # NODE [OPTION]...
         cluster_kill 1 TERM
         cluster_node_start 1 --peers "$(cluster_peers_of 1)"
         cluster_until 20 has_gone 1
-        grep -q 'feature level 10' "$cluster/1/log"
-        CLUSTER_DRMQD=$later cluster_node_start 1 --peers "$(cluster_peers_of 1)" --plant later-level --set cluster.feature_level=10
+        grep -q 'feature level 11' "$cluster/1/log"
+        CLUSTER_DRMQD=$later cluster_node_start 1 --peers "$(cluster_peers_of 1)" --plant later-level --set cluster.feature_level=11
         cluster_wait_healthy
 }
 has_gone() { ! cluster_is_up "$1"; }

@@ -38,7 +38,7 @@
 #define FEATURE_LEVEL_ZEROES 2u
 /* What every cluster can do from its birth on. */
 #define FEATURE_LEVEL_MIN 1u
-#define FEATURE_LEVEL_MAX 9u
+#define FEATURE_LEVEL_MAX 10u
 /* Consumer groups are logged. */
 #define FEATURE_LEVEL_GROUPS 2u
 /* Settings of the cluster are logged. */
