@@ -15,6 +15,7 @@
 #include "state/cluster/cluster.h"
 
 #define WARNING_USEC (10 * USEC_PER_SEC)
+#define RENEWAL_WARNING_USEC (3600 * USEC_PER_SEC)
 #define EXPIRY_WARNING_DAYS 14
 #define SECONDS_PER_DAY INT64_C(86400)
 
@@ -73,6 +74,36 @@ static void warn_of_expiry(const struct certificates *t) {
                           left < 0 ? "has expired" : "expires in less than two weeks");
 }
 
+void certificates_compare(struct certificates *t) {
+        _cleanup_(mem_freep) char *chain = NULL;
+        const char *path, *mismatch = NULL, *detail = NULL;
+
+        /* The file is the certificate in use only if it was accepted. */
+        if (!t->clients || tls_context_problem(t->clients))
+                return;
+        path = tls_context_config(t->clients)->certificate_file;
+        if (fs_read_file(path, PEM_BYTES_MAX, &chain, NULL) < 0)
+                return;
+
+        if (t->local_ca && (detail = certificate_check(chain, /* key= */ NULL, t->local_ca)))
+                mismatch = "the TLS certificate is not trusted by tls.ca_file";
+        for (size_t i = 0; !mismatch && i < t->n_given; i++)
+                if (t->given[i].host && !certificate_covers(chain, t->given[i].host)) {
+                        mismatch =
+                                "the TLS certificate does not cover the name that clients are given";
+                        detail = t->given[i].host;
+                }
+        if (mismatch && mismatch != t->mismatch)
+                log_event(LOG_WARNING,
+                          DRMQ_MESSAGE_CERTIFICATE_PROBLEM,
+                          FIELDS(FIELD_FILE(path)),
+                          "Clients will reject %s: %s (%s)",
+                          path,
+                          mismatch,
+                          detail);
+        t->mismatch = mismatch;
+}
+
 static void on_change(void *userdata, const char *text) {
         if (text) {
                 log_event(LOG_WARNING,
@@ -84,6 +115,7 @@ static void on_change(void *userdata, const char *text) {
         }
         log_info("Reloaded the TLS certificates");
         warn_of_expiry(userdata);
+        certificates_compare(userdata);
 }
 
 static void on_failure(void *userdata, const char *remote, const char *text) {
@@ -222,6 +254,8 @@ void certificates_done(struct certificates *t) {
         t->nodes = tls_context_free(t->nodes);
         t->local_ca = mem_free(t->local_ca);
         t->advertise = mem_free(t->advertise);
+        while (t->n_given > 0)
+                address_done(t->given + --t->n_given);
 }
 
 /* Prefers a name that the operator has written, because that is what the certificate is for. */
@@ -251,6 +285,13 @@ static bool has_listener(const struct config_listeners *l, uint16_t port) {
         return false;
 }
 
+static bool is_tls_port(const struct sockets *s, uint16_t port) {
+        for (size_t i = 0; i < s->n; i++)
+                if (s->is_tls[i] && listener_port(s->listeners[i]) == port)
+                        return true;
+        return false;
+}
+
 int certificates_add_listeners(struct certificates *t,
                                const struct config *c,
                                const struct sockets *s,
@@ -271,6 +312,12 @@ int certificates_add_listeners(struct certificates *t,
                         return no_memory();
                 l->items[l->n++] = (struct broker_listener){ "tls", port, t->advertise };
         }
+        for (size_t i = 0; i < l->n; i++)
+                if (is_tls_port(s, l->items[i].port) &&
+                    parse_address(l->items[i].address, TLS_DEFAULT_PORT, t->given + t->n_given) >=
+                            0)
+                        t->n_given++;
+        certificates_compare(t);
         return EX_OK;
 }
 
@@ -295,20 +342,31 @@ void certificates_report(struct certificates *t, struct broker_usage *usage) {
 }
 
 const char *certificates_problem(struct certificates *t) {
-        return tls_context_problem(t->clients) ?: tls_context_problem(t->nodes);
+        return tls_context_problem(t->clients) ?: tls_context_problem(t->nodes) ?: t->mismatch;
 }
 
-bool certificates_expire_soon(struct certificates *t) {
+void certificates_find_problems(struct certificates *t, uint64_t node_id, struct problem_list *l) {
         int64_t left;
 
         if (!tls_context_config(main_context(t))->certificate_file)
-                return false;
+                return;
+        if (tls_context_is_outdated(t->clients))
+                problem_add(l,
+                            PROBLEM_TLS_UNAVAILABLE,
+                            node_id,
+                            PROBLEM_NO_SHARD,
+                            "no client can connect over TLS");
         tls_context_refresh(main_context(t));
         left = tls_context_expiry(main_context(t)) - now_wall_ms() / 1000;
-        return left > 0 && left < EXPIRY_WARNING_DAYS * SECONDS_PER_DAY;
+        if (left > 0 && left < EXPIRY_WARNING_DAYS * SECONDS_PER_DAY)
+                problem_add(l,
+                            PROBLEM_CERTIFICATE_EXPIRING,
+                            node_id,
+                            PROBLEM_NO_SHARD,
+                            "the TLS certificate expires in less than two weeks");
 }
 
-void certificates_renew(const struct config *c) {
+void certificates_renew(struct certificates *t, const struct config *c) {
         _cleanup_(mem_freep) char *issuer = NULL, *old = NULL, *renewed = NULL;
         const char *path = c->tls.certificate_file;
         int r;
@@ -327,7 +385,8 @@ void certificates_renew(const struct config *c) {
                 r = replace_file(path, renewed, 0644, OWNER_UNCHANGED);
         if (r >= 0)
                 log_info("Renewed the certificate in %s", path);
-        else
+        else if (now_monotonic_usec() >= t->next_renewal_warning_usec) {
+                t->next_renewal_warning_usec = now_monotonic_usec() + RENEWAL_WARNING_USEC;
                 log_event(LOG_WARNING,
                           DRMQ_MESSAGE_CERTIFICATE_PROBLEM,
                           FIELDS(FIELD_FILE(path)),
@@ -335,4 +394,5 @@ void certificates_renew(const struct config *c) {
                           path,
                           c->tls.issuer_file,
                           r == -EKEYREJECTED ? "another CA has signed it" : strerrordesc_np(-r));
+        }
 }

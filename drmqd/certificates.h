@@ -6,6 +6,7 @@
  * from, and the address that TLS clients are given. Failures are logged here.
  */
 
+#include "base/problems.h"
 #include "drmqd/config-listeners.h"
 #include "drmqd/sockets.h"
 #include "loop/tls.h"
@@ -18,7 +19,11 @@ struct certificates {
         uint16_t
                 local_port; /* of the listener whose addresses go to clients of the Unix socket; 0: none */
         uint64_t n_failed_handshakes;
-        usec_t next_warning_usec;
+        usec_t next_warning_usec, next_renewal_warning_usec;
+        struct address given[BROKER_LISTENERS_MAX]; /* the addresses that TLS clients are given */
+        size_t n_given;
+        const char *
+                mismatch; /* why those clients reject the certificate, apart from its dates; or NULL */
 };
 
 /* Loads the files that the configuration names, or else the credentials of those names in the
@@ -42,6 +47,8 @@ int certificates_reload(struct certificates *t);
 void certificates_report(struct certificates *t, struct broker_usage *usage);
 /* Why the certificates need attention, or NULL. */
 const char *certificates_problem(struct certificates *t);
-bool certificates_expire_soon(struct certificates *t);
+void certificates_find_problems(struct certificates *t, uint64_t node_id, struct problem_list *l);
 /* With tls.issuer_file, replaces a certificate file that is due for renewal. The contexts then reload it. */
-void certificates_renew(const struct config *c);
+void certificates_renew(struct certificates *t, const struct config *c);
+/* Compares the certificate with tls.ca_file and with the addresses that clients are given. */
+void certificates_compare(struct certificates *t);

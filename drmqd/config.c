@@ -167,6 +167,8 @@ const struct config_key config_keys[] = {
           "the nodes of the cluster", {} },
         { "cluster.join", CONFIG_ASKED, MEMBER(join), 0, PEERS_MAX, "none", false,
           "nodes that a new node contacts to join a cluster", {} },
+        { "cluster.members_file", CONFIG_FILENAME, MEMBER(members_file), 0, 0, "none", false,
+          "where the node keeps further addresses for cluster.join", {} },
         { "cluster.auto_join", CONFIG_BOOL, MEMBER(broker.auto_join), 0, 1, "no", true,
           "admit a new node without \"drmqctl node add\"", {} },
         { "cluster.join_tokens", CONFIG_BOOL, MEMBER(accepts_join_tokens), 0, 1, "no", false,
@@ -288,6 +290,7 @@ void config_done(struct config *c) {
         c->rack = mem_free(c->rack);
         c->peers = mem_free(c->peers);
         c->join = mem_free(c->join);
+        c->members_file = mem_free(c->members_file);
         c->secret_file = mem_free(c->secret_file);
         c->admin_user = mem_free(c->admin_user);
         c->admin_password_file = mem_free(c->admin_password_file);

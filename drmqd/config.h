@@ -92,7 +92,7 @@ struct config {
         uint64_t n_io_threads;
         char *peers; /* "2:host:port,3:host:port" */
         char *join;  /* "host:port,host:port" */
-        char *secret_file;
+        char *secret_file, *members_file;
         bool accepts_join_tokens, requires_data;
         char *admin_user, *admin_password_file, *metrics_token_file;
         struct {

@@ -4,6 +4,7 @@
 
 #include <fcntl.h>
 #include <pwd.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 #include <sysexits.h>
 #include <unistd.h>
@@ -160,8 +161,19 @@ int secret_check(const struct secret *s,
         return EX_OK;
 }
 
+static char *find_credential(const char *credentials, const char *name) {
+        char *path = credentials ? mem_asprintf("%s/%s", credentials, name) : NULL;
+
+        return path && access(path, F_OK) < 0 ? mem_free(path) : path;
+}
+
 int secret_read_for_join(const struct config *c, struct join_secrets *ret) {
-        const char *const paths[] = { c->secret_file, c->metrics_token_file, c->tls.issuer_file };
+        const char *credentials = getenv("CREDENTIALS_DIRECTORY");
+        _cleanup_(mem_freep) char *secret = find_credential(credentials, CREDENTIAL),
+                                  *token = find_credential(credentials, "metrics-token");
+        const char *const paths[] = { c->secret_file ?: secret,
+                                      c->metrics_token_file ?: token,
+                                      c->tls.issuer_file };
         char **const texts[] = { &ret->secret, &ret->metrics_token, &ret->issuer };
 
         if (!c->accepts_join_tokens)

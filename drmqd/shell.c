@@ -21,6 +21,7 @@
 #include "drmqd/config-cluster.h"
 #include "drmqd/config-drift.h"
 #include "drmqd/config-listeners.h"
+#include "drmqd/members-file.h"
 #include "drmqd/reload.h"
 #include "drmqd/secret.h"
 #include "drmqd/sockets.h"
@@ -43,7 +44,8 @@
 #define PROGRESS_EXTEND_USEC (60 * USEC_PER_SEC)
 /* How often people are told that a start takes its time. */
 #define PROGRESS_LOG_USEC (10 * USEC_PER_SEC)
-#define RENEWAL_CHECK_USEC (3600 * USEC_PER_SEC)
+/* Timers stand still while the machine is suspended, but certificates keep aging. */
+#define RENEWAL_CHECK_USEC (10 * USEC_PER_SEC)
 
 struct shell {
         struct config *config;
@@ -52,6 +54,7 @@ struct shell {
         struct secret secret;
         struct certificates certificates;
         struct config_drift drift;
+        struct members_file members;
         struct io_bucket *bucket;
         struct broker_peer *nodes; /* that the configuration names */
         size_t n_nodes;
@@ -151,6 +154,8 @@ static void on_broker_event_done(void *userdata) {
         struct shell *s = userdata;
 
         status_line_on_event(&s->status);
+        if (s->is_ready)
+                members_file_update(&s->members, s->config, broker_cluster(s->broker));
 }
 
 static void warn_peers_ignored(const struct config *c) {
@@ -253,12 +258,7 @@ static const char *broker_certificate_problem(void *userdata) {
 static void broker_find_problems(void *userdata, uint64_t node_id, struct problem_list *l) {
         struct shell *s = userdata;
 
-        if (certificates_expire_soon(&s->certificates))
-                problem_add(l,
-                            PROBLEM_CERTIFICATE_EXPIRING,
-                            node_id,
-                            PROBLEM_NO_SHARD,
-                            "the TLS certificate expires in less than two weeks");
+        certificates_find_problems(&s->certificates, node_id, l);
         config_drift_update(&s->drift, s->config, s->sources);
         config_drift_report(&s->drift, node_id, !broker_has_others(s->broker), l);
 }
@@ -270,7 +270,8 @@ static int broker_read_join_secrets(void *userdata, struct join_secrets *ret) {
 static void on_renewal_timer(struct io_timer *t, void *userdata) {
         struct shell *s = userdata;
 
-        certificates_renew(s->config);
+        certificates_renew(&s->certificates, s->config);
+        certificates_compare(&s->certificates);
         /* This cannot fail, because the timer was set before. */
         (void) io_timer_set(io_loop_io(s->loop), t, now_monotonic_usec() + RENEWAL_CHECK_USEC);
 }
@@ -424,7 +425,8 @@ static void on_reload(struct shell *s, const struct signalfd_siginfo *si) {
                           "Reload failed, keeping the old configuration: %s",
                           r == -EINVAL ? "the new configuration is invalid" : strerrordesc_np(-r));
         s->drift = (struct config_drift){};
-        certificates_renew(s->config);
+        s->certificates.next_renewal_warning_usec = 0;
+        certificates_renew(&s->certificates, s->config);
         if (certificates_reload(&s->certificates) < 0)
                 r = -EINVAL;
         if (s->is_ready)
@@ -680,7 +682,7 @@ static int shell_start(struct shell *s) {
         if (r < 0)
                 return start_failed(r, "Cannot use the sockets passed by the service manager");
 
-        certificates_renew(s->config);
+        certificates_renew(&s->certificates, s->config);
         r = secret_read(s->config, getenv("CREDENTIALS_DIRECTORY"), &s->secret);
         if (r == EX_OK)
                 r = certificates_open(&s->certificates,
@@ -716,7 +718,7 @@ static int shell_start(struct shell *s) {
         s->watchdog_timer = (struct io_timer){ .on_timer = on_watchdog_timer, .userdata = s };
         r = set_watchdog_timer(s);
         s->renewal_timer = (struct io_timer){ .on_timer = on_renewal_timer, .userdata = s };
-        if (r >= 0 && s->config->tls.issuer_file)
+        if (r >= 0 && s->config->tls.certificate_file)
                 r = io_timer_set(
                         io_loop_io(s->loop), &s->renewal_timer, started_usec + RENEWAL_CHECK_USEC);
         if (r < 0)
@@ -735,7 +737,7 @@ static int shell_start(struct shell *s) {
                 return r;
         r = config_settings_new(s->config, &s->settings);
         if (r >= 0)
-                r = config_nodes_new(s->config->peers, s->config->join, &s->nodes, &s->n_nodes);
+                r = members_file_nodes(s->config, &s->nodes, &s->n_nodes);
         if (r < 0) {
                 log_event(LOG_ERR,
                           DRMQ_MESSAGE_START_FAILED,

@@ -16,8 +16,16 @@
 
 static const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
 
+#define ATTEMPT_USEC (5 * USEC_PER_SEC)
+
+static int set_timeout(int fd, int option, usec_t usec) {
+        const struct timeval timeout = { .tv_sec = (time_t) (usec / USEC_PER_SEC) + 1 };
+
+        return setsockopt(fd, SOL_SOCKET, option, &timeout, sizeof(timeout));
+}
+
+/* A name may have several addresses, of which some lead nowhere. */
 static int connect_to(const struct address *node, usec_t timeout_usec) {
-        const struct timeval timeout = { .tv_sec = (time_t) (timeout_usec / USEC_PER_SEC) + 1 };
         struct addrinfo *all;
         int fd = -EBADF, r;
 
@@ -28,8 +36,10 @@ static int connect_to(const struct address *node, usec_t timeout_usec) {
         for (const struct addrinfo *a = all; a && fd < 0; a = a->ai_next) {
                 fd = socket(a->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
                 if (fd < 0 ||
-                    setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof(timeout)) < 0 ||
-                    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof(timeout)) < 0 ||
+                    set_timeout(fd,
+                                SO_SNDTIMEO,
+                                a->ai_next ? MIN(timeout_usec, ATTEMPT_USEC) : timeout_usec) < 0 ||
+                    set_timeout(fd, SO_RCVTIMEO, timeout_usec) < 0 ||
                     connect(fd, a->ai_addr, a->ai_addrlen) < 0) {
                         r = errno == EINPROGRESS ? ETIMEDOUT : errno;
                         fd = fd_close(fd);
@@ -43,32 +53,16 @@ static int connect_to(const struct address *node, usec_t timeout_usec) {
                                          strerrordesc_np(r));
 }
 
-/* Prefers a qualified name that resolves back to the connection's local address. */
-static int own_host(int fd, const char **ret) {
-        char number[NI_MAXHOST], name[NI_MAXHOST], back[NI_MAXHOST];
+static int own_ip(int fd, const char **ret) {
+        char number[NI_MAXHOST];
         struct sockaddr_storage storage;
         struct sockaddr *own = (struct sockaddr *) &storage;
         socklen_t n = sizeof(storage);
-        struct addrinfo *all;
 
         if (getsockname(fd, own, &n) < 0 ||
             getnameinfo(own, n, number, sizeof(number), NULL, 0, NI_NUMERICHOST) != 0)
                 return log_error_errno(-EIO, "Cannot find this machine's address; use --advertise");
         *ret = setup_text("%s", number);
-        if (getnameinfo(own, n, name, sizeof(name), NULL, 0, NI_NAMEREQD) != 0 ||
-            !strchr(name, '.') || getaddrinfo(name, NULL, &hints, &all) != 0)
-                return 0;
-        for (const struct addrinfo *a = all; a; a = a->ai_next)
-                if (getnameinfo(a->ai_addr,
-                                a->ai_addrlen,
-                                back,
-                                sizeof(back),
-                                NULL,
-                                0,
-                                NI_NUMERICHOST) == 0 &&
-                    streq(back, number))
-                        *ret = setup_text("%s", name);
-        freeaddrinfo(all);
         return 0;
 }
 
@@ -105,7 +99,7 @@ int setup_discover(const struct address *node,
                    const char *fingerprint,
                    usec_t timeout_usec,
                    const char **ca,
-                   const char **ret_host) {
+                   const char **ret_ip) {
         _cleanup_(fd_closep) int fd = connect_to(node, timeout_usec);
         const int r = fd < 0 ? fd : fetch_ca(fd, fingerprint, ca);
 
@@ -115,5 +109,32 @@ int setup_discover(const struct address *node,
                 return log_error_errno(
                         -EKEYREJECTED,
                         "The token is for a cluster with another CA, so it was not sent. If the cluster uses your own certificates, pass --certificates with the same ca.pem");
-        return ret_host ? own_host(fd, ret_host) : 0;
+        return own_ip(fd, ret_ip);
+}
+
+static bool answers(const struct machine *m, const char *host, const char *fingerprint) {
+        const struct address address = { .host = (char *) host, .port = (uint16_t) m->tls_port };
+        _cleanup_(fd_closep) int fd = connect_to(&address, m->timeout_usec);
+        const char *found = NULL;
+
+        if (fd >= 0 && fetch_ca(fd, fingerprint, &found) >= 0 && !found)
+                log_error("Another server answers at %s", setup_address(host, m->tls_port));
+        return found;
+}
+
+int setup_check_answers(const struct machine *m) {
+        const char *host = m->advertise.host, *path, *certificate;
+
+        if (machine_get(m, "tls.certificate_file", &path) < 0 ||
+            setup_read(path, false, &certificate) < 0)
+                return -EIO;
+        if (answers(m, host, setup_keep(certificate_fingerprint(certificate) ?: mem_strdup(""))))
+                return 0;
+        return log_error_errno(
+                -ENOTCONN,
+                "This node does not answer at %s, which its gateway and tools use too. If the name is wrong, choose another with \"drmqctl cluster address\". If it stands for a router (NAT), %s",
+                host,
+                is_ip_address(host)
+                        ? "also add it to the interface lo"
+                        : setup_text("add \"127.0.1.1 %s\" to this machine's /etc/hosts", host));
 }

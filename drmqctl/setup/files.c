@@ -38,22 +38,33 @@ int machine_read_certificates(const char *dir, struct machine_keys *k) {
 }
 
 int machine_certify(const struct machine *m, struct machine_keys *k) {
-        const char *host = m->advertise.host,
-                   *error = "this cluster has no private CA, so use --certificates";
+        const char
+                *hosts[NAMES_MAX + 1] = { m->advertise.host },
+                                   *host = hosts[0], *stored,
+                                   *error = "this cluster has no private CA, so use --certificates";
 
-        if (!m->certificates &&
-            (setup_read(machine_file(m, "node.key"), true, &k->key) < 0 ||
-             setup_read(machine_file(m, "live/node.pem"), true, &k->certificate) < 0))
+        memcpy(hosts + 1, m->names.all, sizeof(m->names.all));
+        if (setup_read(machine_file(m, "names"), true, &stored) < 0 ||
+            (!m->certificates &&
+             (setup_read(machine_file(m, "node.key"), true, &k->key) < 0 ||
+              setup_read(machine_file(m, "live/node.pem"), true, &k->certificate) < 0)))
                 return -EIO;
         if (k->certificate && k->key)
-                error = certificate_check(k->certificate, k->key, k->ca, host);
-        if (!error)
-                return 0;
+                error = certificate_check(k->certificate, k->key, k->ca);
+        /* A good key is kept, so that the two files match whenever the command is interrupted. */
+        if (error && k->issuer)
+                k->key = setup_keep(authority_new_key());
+        for (size_t i = 0; !error && i <= m->names.n; i++)
+                if (!certificate_covers(k->certificate, host = hosts[i]))
+                        error = "the certificate is for another host. Pass one that has this name with --certificates";
         if (!k->issuer)
-                return log_error_errno(-EINVAL, "No usable certificate for %s: %s", host, error);
+                return error ? log_error_errno(
+                                       -EINVAL, "No usable certificate for %s: %s", host, error)
+                             : 0;
 
-        k->key = setup_keep(authority_new_key());
-        k->certificate = setup_keep(authority_issue(k->issuer, k->key, host));
+        if (error || !streq(stored ?: "", names_join(&m->names, "", "\n")))
+                k->certificate =
+                        setup_keep(authority_issue(k->issuer, k->key, hosts, m->names.n + 1));
         return 0;
 }
 
@@ -62,11 +73,12 @@ node_settings(const struct machine *m, const struct machine_keys *k, const char 
         return setup_text(HEADING "[node]\n"
                                   "id=auto\n"
                                   "listen=\n"
-                                  "listen=%s tls://%s%s\n"
+                                  "listen=%s%s%s\n"
                                   "advertise=%s\n"
                                   "\n[cluster]\n"
                                   "peers=\n"
                                   "join=%s\n"
+                                  "members_file=%s/live/members\n"
                                   "join_tokens=yes\n"
                                   "secret_file=%s/secret\n"
                                   "\n[tls]\n"
@@ -79,11 +91,12 @@ node_settings(const struct machine *m, const struct machine_keys *k, const char 
                                   "\n[auth]\n"
                                   "anonymous=none\n"
                                   "metrics_token_file=%s/metrics-token\n",
-                          setup_address(m->listen, m->advertise.port),
-                          setup_address(m->listen, m->tls_port),
+                          machine_listeners(m, " ", m->advertise.port) + 1,
+                          machine_listeners(m, " " TLS_SCHEME, m->tls_port),
                           m->dir ? setup_text(" unix:%s", m->socket) : "",
                           setup_address(m->advertise.host, m->advertise.port),
                           join ?: "",
+                          m->files,
                           m->files,
                           setup_address(m->advertise.host, m->tls_port),
                           m->files,
@@ -109,8 +122,8 @@ static const char *gateway_service(const struct machine *m) {
 }
 
 static const char *gateway_socket(const struct machine *m) {
-        return setup_text(HEADING "[Socket]\nFreeBind=yes\nListenStream=\nListenStream=%s\n",
-                          setup_address(m->listen, m->https_port));
+        return setup_text(HEADING "[Socket]\nFreeBind=yes\nListenStream=%s\n",
+                          machine_listeners(m, "\nListenStream=", m->https_port));
 }
 
 static int write_file(const struct machine *m, const struct file *f) {
@@ -118,7 +131,7 @@ static int write_file(const struct machine *m, const struct file *f) {
         int r;
 
         r = setup_read(f->path, true, &old);
-        if (r < 0 || (old && streq(old, f->text)))
+        if (r < 0 || streq(old ?: "", f->text))
                 return r;
         if (m->is_dry_run) {
                 (void) printf("==> %s <==\n%s\n",
@@ -195,6 +208,7 @@ int machine_write(const struct machine *m, const struct machine_keys *k, const c
                 { machine_file(m, "metrics-token"), k->metrics_token, SECRET },
                 { machine_file(m, "node.key"), k->key, SECRET },
                 { machine_file(m, "live/node.pem"), k->certificate, CERTIFICATE },
+                { machine_file(m, "names"), names_join(&m->names, "", "\n"), SETTINGS },
                 { machine_file(m, "ca.pem"), k->ca, CERTIFICATE },
                 { machine_file(m, "gateway-url"),
                   setup_text("https://%s\n", setup_address(m->advertise.host, m->https_port)),
@@ -218,6 +232,39 @@ int machine_write(const struct machine *m, const struct machine_keys *k, const c
         if (r < 0 && is_first && unlink(m->drop_in) < 0)
                 return log_error_errno(-errno, "Cannot remove %s: %m", m->drop_in);
         return r;
+}
+
+int machine_get_join(const struct machine *m, const char **ret) {
+        const char *text, *line;
+        const int r = setup_read(m->drop_in, true, &text);
+
+        line = text ? strstr(text, "\njoin=") : NULL;
+        line = line ? line + strlen("\njoin=") : "\n";
+        *ret = line[0] == '\n' ? NULL : setup_text("%.*s", (int) strcspn(line, "\n"), line);
+        return r;
+}
+
+/* The list has a file of its own, because cluster.join must come back when it is removed. */
+int machine_write_peers(const struct machine *m, const char *peers) {
+        const struct file f = { setup_text("%s.d/52-moved.conf", m->config),
+                                setup_text(HEADING "[cluster]\njoin=\npeers=\npeers=%s\n",
+                                           peers ?: ""),
+                                SETTINGS };
+        const char *value;
+        int r;
+
+        if (peers && (strpbrk(peers, " \n") || !peers[0]))
+                return log_error_errno(
+                        -EINVAL, "--peers takes ID:HOST:PORT for each node, separated by commas");
+        r = peers ? write_file(m, &f) : 0;
+        if (r < 0 || m->is_dry_run ||
+            (peers ? machine_get(m, "cluster.peers", &value) >= 0 : access(f.path, F_OK) < 0))
+                return r;
+
+        r = replace_file(machine_file(m, "restart-needed"), "", 0644, OWNER_UNCHANGED); /* I2 */
+        if (r < 0 || unlink(f.path) < 0)
+                return log_error_errno(r < 0 ? r : -errno, "Cannot remove %s: %m", f.path);
+        return peers ? log_error_errno(-EINVAL, "--peers is not valid for cluster.peers") : 0;
 }
 
 int machine_require_data(const struct machine *m) {

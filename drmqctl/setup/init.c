@@ -71,11 +71,11 @@ static int configure(struct machine *m) {
         if (data.has_others && access(m->drop_in, F_OK) < 0)
                 return log_error_errno(
                         -EEXIST,
-                        "This node already has peers. See \"Secure a running cluster\" in security.md in the manual");
+                        "This node already has peers. To secure its cluster, and to use \"cluster token\" and \"cluster client\" on it, see security.md in the manual");
         if (!streq(join, "none"))
                 return log_error_errno(
                         -EEXIST,
-                        "This node belongs to the cluster of %s (cluster.join). To add a machine, run: drmqctl cluster token",
+                        "This node belongs to the cluster of %s (cluster.join). To add a machine, run \"drmqctl cluster token\"; to change this node's address, \"drmqctl cluster address\"",
                         join);
 
         if (setup_check(m, data.has_others) < 0 || obtain_ca(m, data.has_others, &k) < 0 ||
@@ -126,6 +126,9 @@ int setup_init(struct machine *m, struct view *v, usec_t lifetime_usec) {
         r = drmq_config_set(v->client, "auth.anonymous", "none");
         if (r < 0)
                 return connect_error(v->client, r, "Cannot require logins");
+        r = setup_check_name(m, v, /* is_listening= */ true);
+        if (r < 0)
+                return r;
 
         log_info("The cluster serves clients at tls://%s, and the dashboard at https://%s",
                  setup_address(m->advertise.host, m->tls_port),
@@ -175,12 +178,15 @@ int setup_token(const struct machine *m, struct view *v, usec_t lifetime_usec) {
         uint64_t id = 0;
         int r;
 
+        if (m->ca_file && setup_check_adopted(m, v) < 0)
+                return -EINVAL;
         if (setup_read(machine_file(m, "ca.pem"), false, &ca) < 0 ||
             machine_get(m, "tls.advertise", &address) < 0)
                 return -EIO;
         fingerprint = certificate_fingerprint(ca);
         if (!fingerprint)
-                return log_error_errno(-EBADMSG, "%s/ca.pem has no certificate", m->files);
+                return log_error_errno(
+                        -EBADMSG, "%s has no certificate", machine_file(m, "ca.pem"));
 
         r = setup_find_user(v->client, JOIN_USER, &user);
         if (r < 0)

@@ -53,7 +53,7 @@ static int fetch_keys(struct machine *m,
                       const char *argument,
                       struct machine_keys *k) {
         _cleanup_(address_done) struct address node = {};
-        const char *host = m->advertise.host;
+        const char *ip;
         struct cluster_secrets secrets = {};
         struct join_token token;
         int r;
@@ -70,13 +70,11 @@ static int fetch_keys(struct machine *m,
         if (r >= 0 && m->certificates)
                 r = machine_read_certificates(m->certificates, k);
         if (r >= 0)
-                r = setup_discover(
-                        &node, token.fingerprint, m->timeout_usec, &k->ca, host ? NULL : &host);
+                r = setup_discover(&node, token.fingerprint, m->timeout_usec, &k->ca, &ip);
         if (r >= 0)
                 r = setup_connect_tls(v, setup_address(node.host, node.port), k->ca);
         if (r < 0)
                 return r;
-        m->advertise.host = (char *) host;
 
         r = drmq_client_set_token(v->client, token.bearer);
         if (r >= 0)
@@ -84,9 +82,13 @@ static int fetch_keys(struct machine *m,
         if (r < 0)
                 return connect_error(v->client, r, "Cannot join");
         k->secret = setup_text("%s", secrets.secret);
-        k->metrics_token = setup_text("%s", secrets.metrics_token);
+        k->metrics_token = secrets.metrics_token[0] ? setup_text("%s", secrets.metrics_token)
+                                                    : setup_text("%s\n", setup_random());
         k->issuer = secrets.issuer[0] && !m->certificates ? setup_text("%s", secrets.issuer) : NULL;
-        return 0;
+        if (m->advertise.host)
+                return 0;
+        return access(m->drop_in, F_OK) >= 0 ? setup_load_address(m)
+                                             : setup_choose_name(m, v->client, ip, k->certificate);
 }
 
 static int find_place(const struct machine *m,
@@ -98,6 +100,7 @@ static int find_place(const struct machine *m,
         const struct drmq_cluster_node *own = NULL;
         const struct drmq_cluster_info *info;
         const int r = drmq_nodes(c, &info);
+        bool is_current = false;
 
         *p = (struct place){ .others = "" };
         if (r < 0)
@@ -112,6 +115,7 @@ static int find_place(const struct machine *m,
                 p->id = MAX(p->id, n->node_id + 1);
                 if (streq(n->state, "removed"))
                         continue;
+                is_current = is_current || n->incarnation == data->incarnation;
                 if (replaced_id > 0 ? n->node_id == replaced_id : streq(plain, address)) {
                         own = n;
                         p->is_registered =
@@ -120,12 +124,26 @@ static int find_place(const struct machine *m,
                         p->others = setup_text("%s%s%s", p->others, p->others[0] ? "," : "", plain);
         }
 
-        if (data->is_used && !(p->is_member && p->is_registered))
+        if (p->is_member && data->is_used && !p->is_registered && !is_current)
                 return log_error_errno(
                         -EEXIST,
-                        "%s has stored data, and is not this cluster's node at %s. To keep the data, run \"drmqctl cluster init\" here and join the other machines to it. To give it up, stop the node, move that directory away and repeat this command",
+                        "%s belongs to a node that was removed or replaced, so the cluster no longer uses it. Stop the node, move that directory away and repeat this command",
+                        m->data_dir);
+        if (p->is_member && data->is_used && !p->is_registered)
+                return log_error_errno(
+                        -EEXIST,
+                        "%s belongs to this cluster, but not at %s. To keep the data and change the node's address, run: drmqctl cluster address %s",
                         m->data_dir,
+                        address,
                         address);
+        if (data->is_used && !p->is_member)
+                return log_error_errno(
+                        -EEXIST,
+                        "%s has stored data of another cluster. To keep the data, %s. To give it up, stop the node, move that directory away and repeat this command",
+                        m->data_dir,
+                        data->has_others
+                                ? "leave this machine in that cluster, or copy its topics with drmq-mirror"
+                                : "run \"drmqctl cluster init\" here and join the other machines to it");
         if (!own)
                 return replaced_id > 0 ? log_error_errno(-ENOENT,
                                                          "There is no node %" PRIu64 " to replace",
@@ -162,6 +180,7 @@ register_node(const struct machine *m, drmq_client *c, bool is_replacement, stru
 static int await_replicas(const struct machine *m, drmq_client *c, uint64_t id) {
         const usec_t deadline = usec_add(now_monotonic_usec(), m->timeout_usec);
         bool has_joined = false;
+        char text[512] = "";
 
         do {
                 _cleanup_(problem_list_done) struct problem_list l = {};
@@ -175,6 +194,7 @@ static int await_replicas(const struct machine *m, drmq_client *c, uint64_t id) 
                         log_info("Joined as node %" PRIu64 " at %s", id, m->advertise.host);
                         return 0;
                 }
+                (void) problem_list_format(&l, text, sizeof(text));
         } while (setup_pause(deadline));
 
         if (!has_joined)
@@ -184,8 +204,9 @@ static int await_replicas(const struct machine *m, drmq_client *c, uint64_t id) 
                         setup_address(m->advertise.host, m->advertise.port),
                         machine_log(m));
         log_warning("Joined as node %" PRIu64
-                    ", but replication is not complete yet; see: drmqctl status",
-                    id);
+                    ", but replication is not complete yet (%s); see: drmqctl status",
+                    id,
+                    text);
         return 0;
 }
 
@@ -207,16 +228,22 @@ int setup_join(struct machine *m,
         if (r >= 0)
                 r = setup_check(m, p.is_member);
         if (r >= 0)
+                r = setup_check_reach(m, v->client, address, /* is_listening= */ false);
+        if (r >= 0)
                 r = machine_certify(m, &k);
         /* A new list would only cause a restart. */
         if (r >= 0 && p.is_member)
-                r = machine_get(m, "cluster.join", &p.others);
+                r = machine_get_join(m, &p.others);
         if (r >= 0 && data.exists && !p.is_member) {
                 log_info("%s has never stored anything, so it will be emptied", m->data_dir);
                 r = m->is_dry_run ? 0 : machine_discard_data(m);
         }
+        if (r >= 0 && !p.is_member && !m->is_dry_run) {
+                (void) unlink(machine_file(m, "live/members"));
+                r = machine_write_peers(m, NULL);
+        }
         if (r >= 0)
-                r = machine_write(m, &k, streq(p.others, "none") ? NULL : p.others);
+                r = machine_write(m, &k, p.others);
         if (r < 0 || m->is_dry_run)
                 return r;
 
@@ -226,5 +253,7 @@ int setup_join(struct machine *m,
                 r = machine_start(m);
         if (r >= 0)
                 r = machine_connect(m, v);
-        return r < 0 ? r : await_replicas(m, v->client, p.id);
+        if (r >= 0)
+                r = await_replicas(m, v->client, p.id);
+        return r < 0 ? r : setup_check_name(m, v, /* is_listening= */ true);
 }

@@ -86,7 +86,7 @@ int machine_locate(struct machine *m) {
                 return log_error_errno(-EINVAL, "Invalid node name: " TOPIC_NAME_RULE);
         if (m->dir && setup_path(m->dir, &m->dir) < 0)
                 return -EINVAL;
-        if (!m->dir && !m->is_dry_run &&
+        if (!m->dir && !m->socket && !m->is_dry_run &&
             (!user || geteuid() != 0 || access("/run/systemd/system", F_OK) < 0))
                 return log_error_errno(
                         -EINVAL,
@@ -96,13 +96,17 @@ int machine_locate(struct machine *m) {
         m->config = setup_text("%s/%s.conf", m->dir ?: "/etc/drmq", m->name);
         m->drop_in = setup_text("%s.d/50-cluster.conf", m->config);
         m->files = setup_text("%s/%s.cluster", m->dir ?: "/etc/drmq", m->name);
-        m->socket = setup_text("%s/%s.sock", m->dir ?: "/run/drmq", m->name);
+        m->socket = m->socket ?: setup_text("%s/%s.sock", m->dir ?: "/run/drmq", m->name);
         if (strlen(m->socket) >= sizeof((struct sockaddr_un){}.sun_path))
                 return log_error_errno(-EINVAL, "The path is too long for a socket: %s", m->socket);
         return 0;
 }
 
 const char *machine_file(const struct machine *m, const char *name) {
+        if (m->ca_file && streq(name, "ca.pem"))
+                return m->ca_file;
+        if (m->issuer_file && streq(name, "issuer.pem"))
+                return m->issuer_file;
         return setup_text("%s/%s", m->files, name);
 }
 
@@ -145,6 +149,7 @@ int machine_inspect(struct machine *m, struct machine_data *ret) {
 
         s = offline_node_topics(node);
         ret->exists = true;
+        ret->incarnation = identity_incarnation(&info.identity);
         ret->has_others = !s || s->cluster.nodes.n_nodes > 1;
         ret->is_used = ret->has_others || info.is_guessed || offline_node_n_lost(node) > 0 ||
                        has_stored(s);

@@ -15,11 +15,20 @@
 #include "base/text/parse.h"
 #include "drmqctl/view.h"
 
+/* The gateway accepts 16 host names, and one is the advertised one. */
+#define NAMES_MAX 15u
+
+struct names {
+        const char *all[NAMES_MAX];
+        size_t n;
+};
+
 struct machine {
         /* From the command line */
         const char *name, *dir, *listen, *certificates;
         struct address advertise;
         uint32_t tls_port, https_port;
+        struct names added, removed; /* further names of the machine */
         bool is_dry_run;
         usec_t timeout_usec;
 
@@ -28,6 +37,11 @@ struct machine {
         const char *files;   /* the directory of the secrets and certificates */
         const char *socket, *data_dir;
         uid_t owner; /* the daemon's user */
+
+        struct names names;      /* certified in addition to the advertised one */
+        const char *also_listen; /* a second address to listen on, or NULL */
+        /* Only for a node that was configured by hand, and so lacks the usual files. */
+        const char *ca_file, *issuer_file, *tls_address;
 };
 
 /* The contents of the files. @issuer is NULL with the operator's certificates. */
@@ -38,6 +52,7 @@ struct machine_keys {
 struct machine_data {
         bool exists, has_others, is_used;
         uint8_t cluster_id[16];
+        uint64_t incarnation;
 };
 
 /* machine.c. Texts stay valid until the program ends. It ends at once if memory runs out (I1). */
@@ -58,10 +73,28 @@ int machine_connect(const struct machine *m, struct view *v);
 int machine_inspect(struct machine *m, struct machine_data *ret);
 int machine_discard_data(struct machine *m);
 
+/* names.c */
+bool is_host(const char *text);
+bool names_have(const struct names *names, const char *name);
+int names_add(struct names *names, const char *name);
+/* Returns the names, each between @prefix and @suffix. */
+const char *names_join(const struct names *names, const char *prefix, const char *suffix);
+/* Sets m->names from the stored names and the command line. */
+int machine_load_names(struct machine *m);
+/* Returns "PREFIXhost:port" for each address to listen on. */
+const char *machine_listeners(const struct machine *m, const char *prefix, uint32_t port);
+const char *setup_default_listen(const char *host);
+/* Checks that the advertised name resolves, and chooses the addresses to listen on. */
+int machine_choose_listeners(struct machine *m);
+
 /* files.c. @join is NULL on the first node. */
 int machine_read_certificates(const char *dir, struct machine_keys *k);
 int machine_certify(const struct machine *m, struct machine_keys *k);
 int machine_write(const struct machine *m, const struct machine_keys *k, const char *join);
+/* The value of cluster.join that machine_write() has written, or NULL. */
+int machine_get_join(const struct machine *m, const char **ret);
+/* Gives the node new addresses of all others, for a cluster that has moved as a whole. NULL takes them back. */
+int machine_write_peers(const struct machine *m, const char *peers);
 /* Keeps the first node from creating a second cluster if it loses its disk. Call it once the node runs. */
 int machine_require_data(const struct machine *m);
 

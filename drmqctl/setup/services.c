@@ -20,7 +20,7 @@
 #include "base/logging.h"
 #include "drmqctl/setup/machine.h"
 
-#define WORDS_MAX 16u
+#define WORDS_MAX 48u
 
 /* Runs in a child. No argument has a space (setup_path()). A program next to drmqctl is preferred to one in $PATH. */
 __attribute__((noreturn)) static void execute(const char *command) {
@@ -65,6 +65,10 @@ int machine_get(const struct machine *m, const char *key, const char **ret) {
         char value[PATH_MAX];
         ssize_t n;
 
+        if (m->tls_address && streq(key, "tls.advertise")) {
+                *ret = m->tls_address;
+                return 0;
+        }
         if (fd < 0)
                 return log_error_errno(-errno, "Cannot create a temporary file: %m");
         if (run(setup_text("%s --set=node.log_level=warning --get=%s", node_command(m), key), fd) <
@@ -77,14 +81,21 @@ int machine_get(const struct machine *m, const char *key, const char **ret) {
         return 0;
 }
 
+/* The gateway accepts any IP address as a host. */
+static const char *allow_host(const char *name) {
+        return strchr(name, ':') ? "" : setup_text(" --allow-host=%s", name);
+}
+
 const char *machine_gateway_options(const struct machine *m) {
+        const char *hosts = allow_host(m->advertise.host);
+
+        for (size_t i = 0; i < m->names.n; i++)
+                hosts = setup_text("%s%s", hosts, allow_host(m->names.all[i]));
         return setup_text("--brokers=tls://%s --ca=%s/ca.pem --https-cert=%s/live/node.pem%s",
                           setup_address(m->advertise.host, m->tls_port),
                           m->files,
                           m->files,
-                          strchr(m->advertise.host, ':')
-                                  ? ""
-                                  : setup_text(" --allow-host=%s", m->advertise.host));
+                          hosts);
 }
 
 const char *machine_log(const struct machine *m) {
@@ -194,10 +205,10 @@ int machine_start(const struct machine *m) {
         if (r >= 0 && m->dir)
                 r = start_process(m,
                                   "drmq-gateway",
-                                  setup_text("drmq-gateway %s --https-key=%s/node.key --listen=%s",
+                                  setup_text("drmq-gateway %s --https-key=%s/node.key%s",
                                              machine_gateway_options(m),
                                              m->files,
-                                             setup_address(m->listen, m->https_port)));
+                                             machine_listeners(m, " --listen=", m->https_port)));
         if (r >= 0)
                 (void) unlink(marker);
         return r;

@@ -5,19 +5,17 @@
 #include "drmqctl/setup/setup.h"
 
 #include <glob.h>
-#include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "auth/authority.h"
 #include "base/alloc.h"
 #include "base/fs.h"
 #include "base/logging.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
-
-#define HOST_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-:"
 
 static struct machine arg_machine = {
         .name = "node1",
@@ -28,35 +26,7 @@ static struct machine arg_machine = {
 static usec_t arg_lifetime_usec = 3600 * USEC_PER_SEC;
 static uint64_t arg_replaced_id;
 static unsigned arg_format;
-static const char *arg_password_file;
-
-static bool is_host(const char *text) {
-        return text && text[0] && !text[strspn(text, HOST_CHARACTERS)];
-}
-
-static const char *default_listen(const char *host) {
-        if (streq(host, "localhost"))
-                return "127.0.0.1";
-        if (streq(host, "::1") || strncmp(host, "127.", strlen("127.")) == 0)
-                return host;
-        return strchr(host, ':') ? "::" : "0.0.0.0";
-}
-
-/* The gateway connects to this name, and a member cannot correct a misspelled one. */
-static int check_resolves(const char *host) {
-        struct addrinfo *all;
-        const int r =
-                getaddrinfo(host, NULL, &(struct addrinfo){ .ai_socktype = SOCK_STREAM }, &all);
-
-        if (r != 0)
-                return log_error_errno(
-                        -EINVAL,
-                        "Cannot resolve %s: %s. Correct --advertise, or add the name to DNS or /etc/hosts",
-                        host,
-                        gai_strerror(r));
-        freeaddrinfo(all);
-        return 0;
-}
+static const char *arg_password_file, *arg_peers;
 
 /* Two nodes in one directory would share the data and the PID files. */
 static bool has_other_node(const struct machine *m) {
@@ -72,9 +42,9 @@ static bool has_other_node(const struct machine *m) {
 int setup_check(struct machine *m, bool is_member) {
         const char *certificate, *address;
 
-        m->listen = m->listen ?: default_listen(m->advertise.host);
-        if (!is_host(m->advertise.host) || !is_host(m->listen) ||
-            (strchr(m->listen, ':') && strchr(m->listen, '.')))
+        if (!is_host(m->advertise.host) ||
+            (m->listen &&
+             (!is_host(m->listen) || (strchr(m->listen, ':') && strchr(m->listen, '.')))))
                 return log_error_errno(
                         -EINVAL,
                         "--advertise needs a host name or an IP address, and --bind an IP address without a port");
@@ -94,14 +64,15 @@ int setup_check(struct machine *m, bool is_member) {
         if (is_member && !streq(address, setup_address(m->advertise.host, m->advertise.port)))
                 return log_error_errno(
                         -EINVAL,
-                        "The other nodes know this one as %s; use that for --advertise",
-                        address);
+                        "The other nodes know this one as %s. To change that, run: drmqctl cluster address %s",
+                        address,
+                        setup_address(m->advertise.host, m->advertise.port));
         if (has_other_node(m))
                 return log_error_errno(
                         -EEXIST,
                         "%s belongs to a node with another name. Give each node its own --dir",
                         m->dir);
-        return m->is_dry_run ? 0 : check_resolves(m->advertise.host);
+        return machine_choose_listeners(m) ?: machine_load_names(m);
 }
 
 int setup_connect_tls(struct view *v, const char *address, const char *ca) {
@@ -140,7 +111,11 @@ static int begin(struct view *v, bool needs_cluster) {
         };
         int r;
 
-        if (v->brokers || options_have_tls()) {
+        /* A node that was configured by hand may have its socket anywhere. */
+        if (needs_cluster && v->brokers && strncmp(v->brokers, "unix:", strlen("unix:")) == 0 &&
+            !strchr(v->brokers, ','))
+                arg_machine.socket = v->brokers + strlen("unix:");
+        if ((v->brokers && !arg_machine.socket) || options_have_tls()) {
                 log_error(
                         "This verb works on the local node. Use --node, --dir and --certificates instead of --brokers, --ca and --cert");
                 return EXIT_USAGE;
@@ -151,12 +126,10 @@ static int begin(struct view *v, bool needs_cluster) {
         r = machine_locate(&arg_machine);
         if (r < 0 || !needs_cluster)
                 return r;
-        if (access(arg_machine.drop_in, F_OK) < 0)
-                return log_error_errno(
-                        -ENOENT,
-                        "Cannot find %s. Run this on a node that \"drmqctl cluster init\" or \"join\" has set up",
-                        arg_machine.drop_in);
-        return machine_connect(&arg_machine, v);
+        r = machine_connect(&arg_machine, v);
+        return r >= 0 && (v->brokers || access(arg_machine.drop_in, F_OK) < 0)
+                       ? setup_adopt(&arg_machine, v)
+                       : r;
 }
 
 static int end(int r) {
@@ -189,6 +162,21 @@ static int verb_client(char **args, _unused_ size_t n_args, void *v) {
                                            args[1],
                                            arg_format,
                                            arg_password_file));
+}
+
+static int verb_address(char **args, size_t n_args, void *v) {
+        return begin(v, false)
+                       ?: end(setup_change_address(
+                                  &arg_machine, v, n_args > 0 ? args[0] : NULL, arg_peers));
+}
+
+static int parse_name(const struct options *o, int is_removed, const char *value) {
+        const struct address a = { .host = (char *) value };
+
+        if (!is_host(value) || (strchr(value, ':') && !is_ip_address(value)) || address_is_any(&a))
+                return options_error(
+                        o, "\"%s\" is not a host name or an IP address without a port", value);
+        return names_add(is_removed ? &arg_machine.removed : &arg_machine.added, value);
 }
 
 static int parse_advertise(const struct options *o, _unused_ int key, const char *value) {
@@ -225,6 +213,9 @@ static int parse_format(const struct options *o, _unused_ int key, const char *v
         { "advertise", "ADDRESS", "this machine's name, and the port for nodes (default 9092)", .parse = parse_advertise }, \
         { "tls-port", "N", "the port for clients (default 9093)", .u32 = &arg_machine.tls_port, .min = 1, .max = UINT16_MAX }, \
         { "https-port", "N", "the gateway's port (default 8443)", .u32 = &arg_machine.https_port, .min = 1, .max = UINT16_MAX }, \
+        OPTIONS_NAMES
+#define OPTIONS_NAMES \
+        { "add-name", "NAME", "a further name for the certificate, such as a load balancer's", .parse = parse_name }, \
         { "bind", "IP", "listen only on this address", .text = &arg_machine.listen }, \
         { "certificates", "DIR", "use ca.pem, node.pem and node.key from DIR", .text = &arg_machine.certificates }, \
         { "dry-run", NULL, "show the files, and change nothing", .flag = &arg_machine.is_dry_run }, \
@@ -236,6 +227,12 @@ static const struct verb_option token_options[] = { OPTION_LIFETIME, OPTIONS_LOC
 static const struct verb_option join_options[] = {
         OPTIONS_MACHINE,
         { "replace", "ID", "take the place of a node whose disk is lost", .u64 = &arg_replaced_id, .min = 1 },
+        {},
+};
+static const struct verb_option address_options[] = {
+        OPTIONS_NAMES,
+        { "remove-name", "NAME", "take a further name out of the certificate", .parse = parse_name, .key = true },
+        { "peers", "LIST", "ID:HOST:PORT of all nodes, if all of them have moved", .text = &arg_peers },
         {},
 };
 static const struct verb_option client_options[] = {
@@ -255,6 +252,10 @@ const struct verb setup_verbs[] = {
           .example = "cluster join a.example.org ./token", .completes = "HOST FILE",
           .details = "TOKEN is a join token, a file that contains one, or - for stdin.",
           .options = join_options, .is_offline = true },
+        { "cluster address", "[ADDRESS]", "change this node's address or its further names", verb_address,
+          .example = "cluster address b.example.org --add-name mq.example.org --dir ./node", .completes = "HOST",
+          .details = "It restarts the node. The certificate keeps the old name until --remove-name.",
+          .options = address_options, .is_offline = true },
         { "cluster token", "", "print a join command with a new token", verb_token,
           .example = "cluster token --dir ./node --expires 10min",
           .options = token_options, .is_offline = true },

@@ -15,8 +15,8 @@ static int on_response(int r, const ProtobufCMessage *response, void *userdata) 
 
         if (r < 0)
                 return r;
-        if (!m->secret[0] || !m->metrics_token[0]) {
-                client_say(f->client, "the cluster was not set up with \"drmqctl cluster init\"");
+        if (!m->secret[0]) {
+                client_say(f->client, "the node has no cluster secret (cluster.secret_file)");
                 return -EOPNOTSUPP;
         }
         s->secret = client_keep_string(f->client, m->secret);
@@ -33,4 +33,18 @@ int client_cluster_secrets(drmq_client *c, struct cluster_secrets *ret) {
         m.for_join = true;
         return client_call(
                 c, FRAME_CONFIG, &m, &drmq__proto__config_response__descriptor, on_response, &f);
+}
+
+static int on_reach(int r, const ProtobufCMessage *response, _unused_ void *userdata) {
+        return r < 0 ? r
+                     : (int) MIN(((const Drmq__Proto__ConfigResponse *) response)->reach,
+                                 (uint32_t) REACH_NO_RESPONSE);
+}
+
+int client_reach(drmq_client *c, const char *address) {
+        Drmq__Proto__ConfigRequest m = DRMQ__PROTO__CONFIG_REQUEST__INIT;
+
+        m.reach = (char *) address;
+        return client_call(
+                c, FRAME_CONFIG, &m, &drmq__proto__config_response__descriptor, on_reach, NULL);
 }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "drmq.h"
+#include "proto/reach.h"
 
 /* Valid until the client's next call. A text is empty if the node has no such file. */
 struct cluster_secrets {
@@ -10,3 +11,5 @@ struct cluster_secrets {
 
 /* The client must have logged in with a join token, over TLS. */
 int client_cluster_secrets(drmq_client *c, struct cluster_secrets *ret);
+/* Makes the client's node try a connection to HOST:PORT. Returns an enum reach, or a negative errno. */
+int client_reach(drmq_client *c, const char *address);

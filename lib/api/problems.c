@@ -418,6 +418,20 @@ static void check_census(struct inquiry *x, struct problem_list *l) {
                     x->first->node_id);
 }
 
+/* A remote client may be in a network of its own. But if a node's machine cannot use another node's address, clients
+ * will fail as soon as that node leads. */
+static void add_unreachable(const struct inquiry *x, uint64_t node_id, struct problem_list *l) {
+        if (is_leader(x, node_id) || !roster_may_get_ticket(x->client->roster))
+                problem_add_unreachable(l, node_id, is_leader(x, node_id));
+        else
+                problem_add(l,
+                            PROBLEM_ADDRESS_UNREACHABLE,
+                            node_id,
+                            PROBLEM_NO_SHARD,
+                            "node %" PRIu64 " does not answer at its address for clients",
+                            node_id);
+}
+
 static int inquire(struct inquiry *x, struct problem_list *l) {
         _cleanup_(problem_list_done) struct problem_list derived = {};
         int r;
@@ -434,8 +448,7 @@ static int inquire(struct inquiry *x, struct problem_list *l) {
                 if (p->response)
                         (void) merge_response(x, p->response, l);
                 else if (p->is_awaited && !x->lacks_quorum) {
-                        problem_add_unreachable(
-                                l, x->census.nodes[i].id, is_leader(x, x->census.nodes[i].id));
+                        add_unreachable(x, x->census.nodes[i].id, l);
                         x->has_unreachable_node = true;
                 }
         }

@@ -100,7 +100,7 @@ static bool sign(X509 *x, EVP_PKEY *key, int days) {
                X509_sign(x, key, EVP_sha256()) > 0;
 }
 
-static bool is_ip_address(const char *host) {
+bool is_ip_address(const char *host) {
         struct in6_addr a;
 
         return inet_pton(AF_INET, host, &a) == 1 || inet_pton(AF_INET6, host, &a) == 1;
@@ -123,11 +123,25 @@ char *authority_new_issuer(void) {
         return to_pem(NULL, x, key);
 }
 
-char *authority_issue(const char *issuer, const char *key, const char *host) {
+static char *alternative_names(const char *const *hosts, size_t n) {
+        char *all = mem_strdup("");
+
+        for (size_t i = 0; all && i < n; i++) {
+                _cleanup_(mem_freep) char *before = all;
+
+                all = mem_asprintf("%s%s%s:%s",
+                                   before,
+                                   i > 0 ? "," : "",
+                                   is_ip_address(hosts[i]) ? "IP" : "DNS",
+                                   hosts[i]);
+        }
+        return all;
+}
+
+char *authority_issue(const char *issuer, const char *key, const char *const *hosts, size_t n) {
         _cleanup_(key_freep) EVP_PKEY *ca_key = read_key(issuer), *own = read_key(key);
         _cleanup_(x509_freep) X509 *ca = read_certificate(issuer), *x = X509_new();
-        _cleanup_(mem_freep) char *name =
-                mem_asprintf("%s:%s", is_ip_address(host) ? "IP" : "DNS", host);
+        _cleanup_(mem_freep) char *name = alternative_names(hosts, n);
 
         if (!ca_key || !own || !ca || !x || !name || !describe(x, ca, "DRMQ node", own) ||
             !extend(x, ca, NID_authority_key_identifier, "keyid") ||
@@ -174,22 +188,29 @@ static const char *verify(STACK_OF(X509) * chain, STACK_OF(X509) * trusted) {
         return error;
 }
 
-const char *
-certificate_check(const char *chain, const char *key, const char *ca, const char *host) {
+bool certificate_covers(const char *chain, const char *host) {
+        _cleanup_(x509_freep) X509 *x = read_certificate(chain);
+
+        return x &&
+               (is_ip_address(host) ? X509_check_ip_asc(x, host, 0)
+                                    : X509_check_host(x,
+                                                      host,
+                                                      0,
+                                                      X509_CHECK_FLAG_NEVER_CHECK_SUBJECT |
+                                                              X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS,
+                                                      NULL)) == 1;
+}
+
+const char *certificate_check(const char *chain, const char *key, const char *ca) {
         STACK_OF(X509) *all = read_certificates(chain), *trusted = read_certificates(ca);
-        _cleanup_(key_freep) EVP_PKEY *own = read_key(key);
+        _cleanup_(key_freep) EVP_PKEY *own = key ? read_key(key) : NULL;
         X509 *x = sk_X509_value(all, 0);
         const char *error;
 
-        if (!x || !own || !trusted)
+        if (!x || (key && !own) || !trusted)
                 error = "the certificate or the key is not in unencrypted PEM format";
-        else if (X509_check_private_key(x, own) != 1)
+        else if (key && X509_check_private_key(x, own) != 1)
                 error = "the key does not belong to the certificate";
-        else if ((is_ip_address(host)
-                          ? X509_check_ip_asc(x, host, 0)
-                          : X509_check_host(
-                                    x, host, 0, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT, NULL)) != 1)
-                error = "the certificate is for another host";
         else
                 error = verify(all, trusted);
         sk_X509_pop_free(all, X509_free);

@@ -13,13 +13,15 @@ struct x509_st;
 
 char *authority_new_issuer(void);
 char *authority_new_key(void);
-/* Returns a certificate for a host name or an IP address, followed by that of the CA. */
-char *authority_issue(const char *issuer, const char *key, const char *host);
+/* Returns a certificate for host names and IP addresses, followed by that of the CA. */
+char *authority_issue(const char *issuer, const char *key, const char *const *hosts, size_t n);
 /* Gives a certificate new dates. Return: 1; 0 it is not due; -EKEYREJECTED it is another CA's; -EBADMSG. */
 int authority_renew(const char *issuer, const char *certificate, char **ret);
 
-/* Returns NULL if clients that trust @ca accept @chain for @host, and @key belongs to it. Otherwise says why not. */
-const char *certificate_check(const char *chain, const char *key, const char *ca, const char *host);
+bool is_ip_address(const char *host);
+bool certificate_covers(const char *chain, const char *host);
+/* Returns NULL if clients that trust @ca accept @chain, and @key belongs to it or is NULL. Otherwise says why not. */
+const char *certificate_check(const char *chain, const char *key, const char *ca);
 char *certificate_to_pem(struct x509_st *certificate);
 char *certificate_first(const char *pem);
 /* The SHA-256 hash of the first certificate, in hexadecimal. */

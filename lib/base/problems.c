@@ -28,6 +28,8 @@ const struct problem_type problem_types[_PROBLEM_MAX] = {
                 "Check the disk. Replace the node, restore a backup or run \"drmqctl log salvage\"." },
         [PROBLEM_DISK_FULL] = { "disk-full", SEVERITY_CRITICAL, LOCAL | REPLICATION,
                 "Enlarge the file system, or free space with \"drmqctl topics purge\"." },
+        [PROBLEM_TLS_UNAVAILABLE] = { "tls-unavailable", SEVERITY_CRITICAL, LOCAL | REPLICATION,
+                "Check the node's clock, and replace its TLS certificate. If it should renew itself, the journal has the cause." },
         [PROBLEM_DATA_CORRUPT] = { "data-corrupt", SEVERITY_DEGRADED, LOCAL | REPLICATION,
                 "Check the disk, and run \"drmqctl scrub status\"." },
         [PROBLEM_REPLICAS_DIFFER] = { "replicas-differ", SEVERITY_DEGRADED, LOCAL | REPLICATION,
@@ -76,6 +78,8 @@ const struct problem_type problem_types[_PROBLEM_MAX] = {
                 "Check the files with \"drmqd --check-config\", then reload or restart the node." },
         [PROBLEM_LEADER_UNREACHABLE] = { "leader-unreachable", SEVERITY_DEGRADED, REPLICATION,
                 "Check that this client can connect and log in to the address in \"drmqctl nodes\"." },
+        [PROBLEM_ADDRESS_UNREACHABLE] = { "address-unreachable", SEVERITY_DEGRADED, REPLICATION,
+                "Check that the address in \"drmqctl nodes\" resolves, and that its port is open. \"drmqctl cluster address\" changes it." },
         [PROBLEM_NODE_UNREACHABLE] = { "node-unreachable", SEVERITY_NOTICE, REPLICATION,
                 "Check that this client can connect and log in to the address in \"drmqctl nodes\"." },
 };

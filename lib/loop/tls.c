@@ -331,6 +331,12 @@ const char *tls_context_problem(struct tls_context *c) {
         return c->is_rejected ? "the new TLS certificate files were rejected" : NULL;
 }
 
+bool tls_context_is_outdated(struct tls_context *c) {
+        const int64_t now = now_wall_ms() / 1000;
+
+        return tls_context_problem(c) && (now > c->validity.expiry || now < c->validity.start);
+}
+
 const struct tls_config *tls_context_config(const struct tls_context *c) {
         return &c->config;
 }

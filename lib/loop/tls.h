@@ -54,6 +54,8 @@ int64_t tls_context_expiry(const struct tls_context *c);
 /* Refreshes the files. Returns NULL unless the certificate in use is not valid now, or the files were rejected.
  * @c may be NULL. */
 const char *tls_context_problem(struct tls_context *c);
+/* Like tls_context_problem(), but returns only whether the certificate in use is not valid now. */
+bool tls_context_is_outdated(struct tls_context *c);
 
 const struct tls_config *tls_context_config(const struct tls_context *c);
 /* For a new connection: loads or refreshes the files. Returns NULL if they have never loaded. */

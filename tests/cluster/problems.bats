@@ -99,7 +99,7 @@ overwrite() {
 @test "every code has a case here, and a row in the runbooks" {
         top=$BATS_TEST_DIRNAME/../..
         [ "$(table | wc -l)" = "$(grep -cE '^ +PROBLEM_[A-Z_]+,' "$top/lib/base/problems.h")" ]
-        diff <(table | cut -d ' ' -f 1 | sort) <(sed -nE 's/^ +(everywhere|in_tools|in_node) ([a-z-]+) .*/\2/p' "$BATS_TEST_FILENAME" | sort -u)
+        diff <(table | cut -d ' ' -f 1 | sort) <(sed -nE 's/^ +(everywhere|in_tools|in_node|cluster_until 40 status_lists) ([a-z-]+) .*/\2/p' "$BATS_TEST_FILENAME" | sort -u)
         diff <(table) <(sed -nE 's/^\| .([a-z-]+). \| (notice|degraded|critical|unavailable) \|.*/\1 \2/p' "$top/docs/runbooks.md")
 }
 
@@ -311,6 +311,36 @@ overwrite() {
         cluster_until 20 drmqctl -b "$(cluster_address 1)" transfer-leader 1 --to 2
         in_tools leader-unreachable 'node 2 is unreachable'
         in_gateway leader-unreachable 'node 2 is unreachable'
+}
+
+@test "a node's own machine cannot reach another node's address for clients" {
+        tls_setup
+        (umask 077 && echo 'the secret of this cluster' >secret)
+        secured=("${tls_options[@]}" --set "cluster.secret_file=$PWD/secret" --set "tls.ca_file=$tls/ca.pem")
+        cluster_start 2 "${secured[@]}"
+        restart 1 "${secured[@]}" --listen "unix:$PWD/socket"
+        cluster_wait_healthy
+        drmqctl balance pause
+        restart 2 "${secured[@]}" --set "tls.advertise=127.0.0.1:$(cluster_ports 1)"
+        for shard in 0 1; do cluster_until 20 drmqctl transfer-leader "$shard" --to 1; done
+        export DRMQ_BROKERS=unix:$PWD/socket
+        cluster_until 40 status_lists address-unreachable 'node 2 does not answer'
+}
+
+@test "a node with an expired certificate is neither healthy nor ready" {
+        tls_setup
+        tls_certificate node DNS:localhost,IP:127.0.0.1 ca -1
+        cluster_start 1
+        restart 1 "${tls_options[@]}"
+        everywhere tls-unavailable 'no client can connect over TLS'
+        page_has 1 /ready 'has expired.* 503$'
+        page_has 1 /metrics 'drmq_healthy 0'
+        tls_certificate node DNS:localhost,IP:127.0.0.1
+        cluster_until 20 is_ready 1
+        page_has 1 /metrics 'drmq_healthy 1'
+
+        tls_certificate node DNS:other.example.org
+        everywhere certificate-invalid 'does not cover the name that clients are given'
 }
 
 @test "a rejected certificate" {

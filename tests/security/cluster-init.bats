@@ -174,6 +174,8 @@ alone() {
         printf '[tls]\nrequired=no\n' >1/node1.conf.d/local.conf
         init 2>warning
         grep 'tls.required=no overrides' warning
+        printf '[node]\nadvertise=%s\n' "$(plain 1)" >1/node1.conf.d/local.conf
+        fails 'Remove node.advertise' drmqctl cluster address "$(plain 2)" --dir 1
 }
 
 serves_for_days() { # PORT DAYS
@@ -185,9 +187,11 @@ expires_soon() { ! serves_for_days "$1" 10 && serves_for_days "$1" 1; }
         init
         openssl x509 -x509toreq -in 1/node1.cluster/live/node.pem -key 1/node1.cluster/node.key -copy_extensions copy -ext subjectAltName |
                 openssl x509 -req -CA 1/node1.cluster/issuer.pem -copy_extensions copy -days 5 -out short.pem
+        mv 1/node1.cluster/issuer.pem .
         mv short.pem 1/node1.cluster/live/node.pem
         for i in 6 11; do wait_until expires_soon "${ports[i]}"; done
-        drmqd --reload "$(<1/drmqd.pid)"
+        # As after a suspend, the certificate is suddenly due, and nothing tells the node.
+        mv issuer.pem 1/node1.cluster
         for i in 6 11; do wait_until serves_for_days "${ports[i]}" 80; done
 }
 
@@ -202,6 +206,7 @@ expires_soon() { ! serves_for_days "$1" 10 && serves_for_days "$1" 1; }
         init --certificates own
         fails --certificates join 2
         join 2 --certificates own
+        fails 'No usable certificate for mq.example.org' drmqctl cluster address --dir 2 --add-name mq.example.org
         [ ! -e 2/node1.cluster/issuer.pem ]
         curl -fsS --noproxy '*' --cacert own/ca.pem -u "admin:$(<1/node1.cluster/admin.password)" "https://127.0.0.1:${ports[12]}/topics"
         socket_clients_use_tls
@@ -246,4 +251,55 @@ expires_soon() { ! serves_for_days "$1" 10 && serves_for_days "$1" 1; }
         grep -x "endpoint_url = https://127.0.0.1:${ports[11]}" app/aws.config
         env -i HOME="$top" AWS_CONFIG_FILE=app/aws.config AWS_EC2_METADATA_DISABLED=true timeout 60 /usr/bin/python3 -c \
                 'import boto3, sys; boto3.client("sqs", endpoint_url=sys.argv[1]).create_queue(QueueName="jobs")' "https://127.0.0.1:${ports[11]}"
+}
+
+by_hand() { # N [OPTION]...
+        mkdir -p "$1"
+        drmqd --data-dir "$1/data" --node-id "$1" --peers "1:$(plain 1),2:$(plain 2)" --listen "$(plain "$1")" \
+                --listen "tls://$(secure "$1")" --listen "unix:$top/$1/node1.sock" --set cluster.secret_file=secret \
+                --set tls.certificate_file=own/node.pem --set tls.key_file=own/node.key "${@:2}" 2>>"$1/drmqd.log" 3>&- &
+        echo $! >"$1/drmqd.pid"
+}
+all_by_hand() { # [OPTION]...
+        for n in 1 2; do
+                crash "$n"
+                [ ! -e "$n" ] || wait_until flock -n "$n/data/lock" true
+                by_hand "$n" "$@"
+        done
+        wait_until on 1 status >/dev/null
+}
+
+@test "a cluster that was built by hand adopts tokens and client settings" {
+        tls_setup
+        mkdir own
+        cp "$tls"/{ca.pem,node.pem,node.key} own
+        (umask 077 && echo 'the secret of this cluster' >secret)
+        first=(-b "unix:$top/1/node1.sock")
+        all_by_hand
+        on 1 users add app --admin --no-password
+        fails 'needs.*tls.ca_file' drmqctl cluster client app app "${first[@]}"
+        fails 'configured by hand' drmqctl cluster address 127.0.0.2 --dir 1
+
+        all_by_hand --set tls.ca_file=own/ca.pem
+        drmqctl cluster client app app "${first[@]}"
+        sh -ac '. app/drmq.env && drmq-send orders kept'
+        fails 'cluster.join_tokens=yes, tls.required=yes, auth.anonymous=none' drmqctl cluster token "${first[@]}"
+
+        secured=(--set tls.ca_file=own/ca.pem --set cluster.join_tokens=yes --set tls.required=yes --set auth.anonymous=none)
+        all_by_hand "${secured[@]}"
+        drmqctl cluster token --dir 1 >token
+        grep -e --certificates token
+        join 3 --certificates own
+
+        # With the CA's key on the nodes, a new machine needs nothing but the token.
+        cat "$tls"/ca.{pem,key} >issuer.pem
+        all_by_hand "${secured[@]}" --set tls.issuer_file=issuer.pem
+        fails 'must send its CA' drmqctl cluster token "${first[@]}"
+        cat own/ca.pem >>own/node.pem
+        drmqd --reload "$(<1/drmqd.pid)"
+        drmqctl cluster token "${first[@]}" >token
+        join 4
+        wait_until on 4 status
+        [ "$(on 4 nodes | wc -l)" = 4 ]
+        [ "$(drmq-recv -b "unix:$top/4/node1.sock" orders -e)" = kept ]
 }

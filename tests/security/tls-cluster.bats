@@ -82,7 +82,7 @@ knows_all() { # ADDRESS
 }
 
 @test "status reports another node that has rejected its new certificate" {
-        reports_it() { drmqctl -b "$(cluster_address 1)" status | grep 'degraded: node 2 has an expired or rejected TLS'; }
+        reports_it() { drmqctl -b "$(cluster_address 1)" status | grep 'degraded: node 2 has an expired, rejected or unsuitable TLS'; }
 
         cp "$tls/node.pem" "$tls/node.key" .
         cluster_start 2 "${secret[@]}"

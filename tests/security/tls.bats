@@ -128,7 +128,7 @@ all_rejected() {
         all_rejected
         grep "The certificate in $tls/$own.pem has expired" "$log"
         run -1 drmqctl -b "unix:$(drmqd_dir "$own")/socket" status
-        [[ $output == *'degraded: the TLS certificate has expired'* ]]
+        [[ $output == *'no client can connect over TLS, the TLS certificate has expired'* ]]
         grep 'TLS handshake with 127.0.0.1:[0-9]* failed: it rejected our certificate, which has expired' "$log"
 }
 

@@ -296,7 +296,7 @@ void broker_security_problems(const struct broker *b, struct problem_list *l) {
         other.type.flags = PROBLEM_IS_SHARED;
         (void) snprintf(other.text,
                         sizeof(other.text),
-                        "node %" PRIu64 " has an expired or rejected TLS certificate",
+                        "node %" PRIu64 " has an expired, rejected or unsuitable TLS certificate",
                         other.node_id);
         problem_list_insert(l, &other);
 }
@@ -360,13 +360,21 @@ bool broker_health(const struct broker *b, char *dest, size_t n_dest) {
         return l.severity <= SEVERITY_DEGRADED;
 }
 
+static bool lacks_tls(const struct broker *b) {
+        _cleanup_(problem_list_done) struct problem_list l = {};
+
+        check_process(b, &l);
+        return problem_list_count(&l, PROBLEM_TLS_UNAVAILABLE) > 0;
+}
+
 /* A node with a full disk, or without the leader of a data shard, still serves reads and the other shards. */
 void handle_health(struct request *r) {
         const struct broker *b = r->broker;
         char text[500];
         const struct health_response answer = {
                 .is_well = broker_health(b, text, sizeof(text)),
-                .is_ready = b->stage == BROKER_SERVING && !has_no_leader(b, broker_metadata(b)),
+                .is_ready = b->stage == BROKER_SERVING && !has_no_leader(b, broker_metadata(b)) &&
+                            !lacks_tls(b),
                 .text = text,
         };
 

@@ -9,6 +9,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
+#include "drmqd/core/report/reach.h"
 #include "drmqd/core/report/report.h"
 #include "drmqd/core/report/usage.h"
 
@@ -251,6 +252,10 @@ void handle_config(struct request *r) {
                 return;
         if (q->for_join) {
                 send_join_secrets(r);
+                return;
+        }
+        if (q->reach[0]) {
+                reach_check(r, q->reach);
                 return;
         }
 

@@ -201,6 +201,7 @@ static const struct operation operations[] = {
         { &native, FRAME_METRICS, ROLE_USER, 0, 0, EMPTY },
         { &native, FRAME_BALANCE, ROLE_USER, 0, 0, EMPTY },
         { &native, FRAME_CONFIG, ROLE_MONITOR, 0, 0, EMPTY },
+        { &native, FRAME_CONFIG, ROLE_ADMIN, 0, 0, REQUEST(Config, config, .reach = "broker:9092") },
         { &native, FRAME_CONNECTIONS, ROLE_MONITOR, 0, 0, EMPTY },
         { &native, FRAME_CLEAN, ROLE_MONITOR, 0, 0, EMPTY },
         { &native, FRAME_CLEAN, ROLE_ADMIN, 0, 0, REQUEST(Clean, clean, .start = true) },
