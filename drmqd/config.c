@@ -256,6 +256,13 @@ const struct config_key config_keys[] = {
           USEC_PER_SEC, 365 * USEC_PER_DAY, "1d", true,
           "time until an unused object is deleted", {} },
 
+        { "backup.status_dir", CONFIG_FILENAME, MEMBER(backup.status_dir), 0, 0, "none", false,
+          "where backups and drills record their results", {} },
+        { "backup.interval", CONFIG_DURATION, MEMBER(backup.interval_usec), USEC_PER_SEC, 365 * USEC_PER_DAY, "auto", true,
+          "expected time between backups", { { "auto", 0 } } },
+        { "backup.drill_interval", CONFIG_DURATION, MEMBER(backup.drill_interval_usec), USEC_PER_SEC, 365 * USEC_PER_DAY, "auto", true,
+          "expected time between drills", { { "auto", 0 } } },
+
         { "metrics.partitions", CONFIG_COUNT, MEMBER(broker.metrics_partitions),
           0, METRICS_PARTITIONS_MAX, "1000", false,
           "maximum number of partitions with their own metric series", {} },
@@ -305,6 +312,7 @@ void config_done(struct config *c) {
         c->cold.url = mem_free(c->cold.url);
         c->cold.region = mem_free(c->cold.region);
         c->cold.credentials_file = mem_free(c->cold.credentials_file);
+        c->backup.status_dir = mem_free(c->backup.status_dir);
         c->cold.profile = mem_free(c->cold.profile);
         c->cold.ca_file = mem_free(c->cold.ca_file);
         for (size_t i = 0; i < config_n_keys; i++) {

@@ -105,6 +105,11 @@ struct config {
                 uint64_t addressing; /* 0: auto; 1: path; 2: virtual */
                 usec_t timeout_usec;
         } cold;
+        struct {
+                char *status_dir;
+                usec_t interval_usec,
+                        drill_interval_usec; /* 0: that of the timer, if it is enabled */
+        } backup;
         bool is_drill;         /* --drill */
         uint64_t sector_bytes; /* 0: ask the device */
 

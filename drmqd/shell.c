@@ -16,6 +16,7 @@
 #include "base/logging.h"
 #include "base/messages.h"
 #include "drmqd/auth-files.h"
+#include "drmqd/backups.h"
 #include "drmqd/bucket.h"
 #include "drmqd/certificates.h"
 #include "drmqd/config-cluster.h"
@@ -55,6 +56,7 @@ struct shell {
         struct certificates certificates;
         struct config_drift drift;
         struct members_file members;
+        struct backups backups;
         struct io_bucket *bucket;
         struct broker_peer *nodes; /* that the configuration names */
         size_t n_nodes;
@@ -263,6 +265,12 @@ static void broker_find_problems(void *userdata, uint64_t node_id, struct proble
         config_drift_report(&s->drift, node_id, !broker_has_others(s->broker), l);
 }
 
+static const struct backup_status *broker_read_backups(void *userdata) {
+        struct shell *s = userdata;
+
+        return backups_read(&s->backups, s->config);
+}
+
 static int broker_read_join_secrets(void *userdata, struct join_secrets *ret) {
         return secret_read_for_join(((struct shell *) userdata)->config, ret);
 }
@@ -392,6 +400,7 @@ static const struct broker_events broker_events = {
         .on_usage = on_broker_usage,
         .certificate_problem = broker_certificate_problem,
         .find_problems = broker_find_problems,
+        .read_backups = broker_read_backups,
         .read_join_secrets = broker_read_join_secrets,
         .on_judge_setting = on_broker_judge_setting,
         .on_settings = on_broker_settings,

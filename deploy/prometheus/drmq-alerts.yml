@@ -329,6 +329,21 @@ groups:
           description: >-
             Run "drmqctl schedules list" for the reasons.
 
+      # A node's backup and drill cover only its own shards. DrmqProblem covers those that fail or are overdue.
+      - alert: DrmqShardNotBackedUp
+        expr: |-
+          count by (cluster, shard) (drmq_raft_term{job="drmq"})
+          and on (cluster) drmq_backup_scheduled{job="drmq",task!="drill"} == 1
+          unless on (cluster, shard) (drmq_raft_term{job="drmq"} and on (instance) drmq_backup_scheduled{job="drmq",task!="drill"} == 1)
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-failing-backup
+          summary: >-
+            Cluster {{ $labels.cluster }} takes backups, but none has shard {{ $labels.shard }}.
+          description: >-
+            Run "drmqctl shards" for the shard's nodes, and enable a backup timer on them.
+
       - alert: DrmqMirrorStopped
         expr: min by (cluster, topic) (drmq_mirror_healthy{job="drmq"}) == 0
         for: 2m

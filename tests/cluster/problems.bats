@@ -122,6 +122,19 @@ overwrite() {
         cluster_wait_healthy
 }
 
+@test "a scheduled backup or drill that fails or does not run" {
+        mkdir status
+        cluster_start 1 --set "backup.status_dir=$PWD/status"
+        drmqctl config set backup.interval 1d
+        everywhere backup-failing 'the backup is overdue'
+        drmq-snapshot rotate backups --status status/backup
+        run ! drmq-snapshot drill status --status status/drill
+        drmqctl config set backup.drill_interval 7d
+        everywhere drill-failing 'the last drill has failed'
+        drmq-snapshot drill backups --status status/drill
+        cluster_wait_healthy
+}
+
 @test "dead letters wait for the rights and the quota of the user who set the redrive policy" {
         sqs() { http POST / -H "X-Amz-Target: AmazonSQS.$1" -H "X-Amz-Security-Token: $token" -d "$2" && replies 200; }
         group_has() { drmqctl groups describe sqs --json | jq -se "any($1)"; }

@@ -525,6 +525,30 @@ tests:
               description: >-
                 Run "drmqctl schedules list" for the reasons.
 
+  - name: DrmqShardNotBackedUp
+    interval: 1m
+    input_series:
+      - {series: 'drmq_backup_scheduled{job="drmq",cluster="bad",instance="a:9092",task="backup"}', values: 1x70}
+      - {series: 'drmq_backup_scheduled{job="drmq",cluster="bad",instance="b:9092",task="backup"}', values: 0x70}
+      - {series: 'drmq_backup_scheduled{job="drmq",cluster="bad",instance="b:9092",task="drill"}', values: 1x70}
+      - {series: 'drmq_raft_term{job="drmq",cluster="bad",instance="a:9092",shard="1"}', values: 1x70}
+      - {series: 'drmq_raft_term{job="drmq",cluster="bad",instance="b:9092",shard="1"}', values: 1x70}
+      - {series: 'drmq_raft_term{job="drmq",cluster="bad",instance="b:9092",shard="2"}', values: 1x70}
+      - {series: 'drmq_backup_scheduled{job="drmq",cluster="good",instance="good:9092",task="backup"}', values: 0x70}
+      - {series: 'drmq_raft_term{job="drmq",cluster="good",instance="good:9092",shard="1"}', values: 1x70}
+    alert_rule_test:
+      - {alertname: DrmqShardNotBackedUp, eval_time: 59m, exp_alerts: []}
+      - alertname: DrmqShardNotBackedUp
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad", shard: "2"}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-failing-backup
+              summary: >-
+                Cluster bad takes backups, but none has shard 2.
+              description: >-
+                Run "drmqctl shards" for the shard's nodes, and enable a backup timer on them.
+
   - name: DrmqMirrorStopped
     interval: 1m
     input_series:

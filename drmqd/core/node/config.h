@@ -205,6 +205,8 @@ struct broker_events {
         const char *(*certificate_problem)(void *userdata);
         /* Adds the problems that only the process layer can see. May be NULL. */
         void (*find_problems)(void *userdata, uint64_t node_id, struct problem_list *l);
+        /* Returns an array by enum backup_task. May be NULL. */
+        const struct backup_status *(*read_backups)(void *userdata);
         /* Returns -EPERM unless cluster.join_tokens is set. May be NULL. */
         int (*read_join_secrets)(void *userdata, struct join_secrets *ret);
         /* Whether the cluster can set a key of the configuration: asked where shard 0 is led, before it is

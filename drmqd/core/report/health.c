@@ -10,6 +10,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
+#include "drmqd/core/report/report-backups.h"
 #include "drmqd/core/report/report-cold.h"
 #include "drmqd/core/report/report-transactions.h"
 #include "drmqd/core/report/report.h"
@@ -311,7 +312,7 @@ static void (*const checks[])(const struct broker *b, struct problem_list *l) = 
         check_redrives,     check_mirrors,
         check_dedup,        transactions_find_problems,
         cold_find_problems, broker_security_problems,
-        check_process,
+        check_process,      backups_find_problems,
 };
 
 static void find_problems(const struct broker *b, bool is_merged, struct problem_list *l) {

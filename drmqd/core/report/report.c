@@ -20,6 +20,7 @@
 #include "drmqd/core/report/report-mirrors.h"
 #include "drmqd/core/report/history.h"
 #include "drmqd/core/report/users.h"
+#include "drmqd/core/report/report-backups.h"
 #include "drmqd/core/report/report-balancer.h"
 #include "drmqd/core/report/report-cluster.h"
 #include "drmqd/core/report/report-groups.h"
@@ -934,6 +935,7 @@ static int report_all(struct report *r) {
         report_states(r);
         report_schedules(&r->e, r->broker);
         report_mirrors(&r->e, r->broker);
+        report_backups(&r->e, r->broker);
         report_cold(&r->e, r->broker);
         report_transactions(&r->e, r->broker);
         k = report_groups(&r->e, r->broker);
