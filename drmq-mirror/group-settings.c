@@ -196,6 +196,15 @@ static int update_target(const struct lease_group *g, const struct stored *wante
         return r;
 }
 
+/* Return: 1 if the group has any setting or config on the target; 0; a negative errno. */
+static int target_has_settings(const struct lease_group *g) {
+        _cleanup_(message_freep) Drmq__Proto__GroupAlterResponse *response = NULL;
+        Drmq__Proto__GroupAlterRequest q = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
+        const int r = call_target(g, &q, &response);
+
+        return r < 0 ? r : response->n_setting + response->n_config > 0;
+}
+
 static int take_settings(struct lease_group *g, const Drmq__Proto__GroupAlterResponse *response) {
         struct source *target = g->topic->mirror->target;
         struct stored wanted[DRMQ_GROUP_KEYS];
@@ -215,6 +224,9 @@ static int take_settings(struct lease_group *g, const Drmq__Proto__GroupAlterRes
         }
         if (g->is_copied && crc == g->configs_crc && memcmp(wanted, g->copied, sizeof(wanted)) == 0)
                 return 0;
+        r = g->topic->mirror->restored ? target_has_settings(g) : 0; /* R1 */
+        if (r != 0)
+                return MIN(r, 0);
         /* The target rejects a config while a setting overrides it, and that setting may be about to come or go. */
         r = update_configs(g, response);
         if (r == -EINVAL) {

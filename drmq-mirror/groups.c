@@ -169,6 +169,12 @@ take_result(struct mirrored *t, const char *group, Drmq__Proto__MirrorSyncResult
                 group_settings_skip(t->mirror, group);
         if (result == RESULT(FENCED))
                 t->is_behind = true;
+        else if ((result == RESULT(AHEAD) || result == RESULT(ACTIVE)) &&
+                 t->mirror->restored) /* R2 */
+                set_problem(
+                        t,
+                        group,
+                        "it has begun to read the topic; stop its consumers during the restore");
         else if ((result == RESULT(AHEAD) || result == RESULT(ACTIVE)) && needs_warning(t, group))
                 log_warning(
                         "Group %s is %s on the target, so its offsets in topic %s are not copied. To follow the source again, stop it there and run: drmqctl groups delete %s %s",

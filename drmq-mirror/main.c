@@ -28,6 +28,7 @@ enum {
         OPTION_PROMOTE,
         OPTION_ADOPT,
         OPTION_ACCEPT_GAPS,
+        OPTION_RESTORE,
         OPTION_PROGRESS,
         OPTION_TIMEOUT,
         /* In the order of source_variables. */
@@ -72,6 +73,11 @@ static const struct option_spec options[] = {
           "accept-gaps",
           NULL,
           "go on if the source has deleted messages before they were copied",
+          NULL },
+        { OPTION_RESTORE,
+          "restore",
+          "NAME",
+          "create the one topic of --topics from topic NAME of a restored backup",
           NULL },
         { 'F', "properties", "FILE", "the TLS and SASL properties for a Kafka source", NULL },
         { OPTION_FROM_CA, "from-ca", "FILE", "like --ca, for a DRMQ source", NULL },
@@ -151,6 +157,9 @@ static int take_option(const struct options *o, int id, const char *value) {
         case OPTION_TOPICS:
         case OPTION_GROUPS:
                 return add_patterns(o, value, id == OPTION_TOPICS);
+        case OPTION_RESTORE:
+                mirror.restored = value;
+                return 0;
         case 'F':
                 arg_properties = value;
                 return 0;
@@ -249,6 +258,12 @@ static int parse_argv(int argc, char **argv) {
                         "-F and " KAFKA_SCHEME
                         " are for a Kafka source, but --from-user, --from-ca and " DRMQ_SCHEME
                         " are for a DRMQ source");
+        if (mirror.restored &&
+            (!mirror.is_native || !mirror.promotes || mirror.adopts ||
+             mirror.topics_wanted.n != 1 || !topic_name_is_valid(mirror.topics_wanted.all[0])))
+                return options_error(
+                        &o,
+                        "--restore needs a DRMQ source, --promote and one name in --topics, and excludes --adopt");
         return 0;
 }
 
@@ -310,6 +325,8 @@ static int open_source(void) {
 
         assert(mirror.source);
         mirror_attach(&mirror, mirror.source);
+        mirror.source->old_name = mirror.restored;
+        mirror.source->new_name = mirror.topics_wanted.all[0];
         r = mirror.source->ops->refresh_topics(mirror.source);
         if (r < 0)
                 return exit_code_of(log_error_errno(r, "%s", mirror_error(&mirror, r)));

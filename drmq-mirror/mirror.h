@@ -13,6 +13,7 @@
  *     keys.c            copies de-duplication ids and idempotency keys
  *     schedules.c       copies schedules
  *     check.c           --check
+ *     restore.c         --restore
  *
  *  M1  A partition is copied only after its last message on the target has been found in the source. That is
  *      checked again whenever the source may have been truncated.
@@ -106,6 +107,7 @@ struct mirrored {
 struct engine {
         /* From the command line. */
         const char *label, *brokers;
+        const char *restored; /* the source's topic with --restore; otherwise NULL */
         struct patterns topics_wanted, groups_wanted;
         usec_t timeout_usec;
         bool is_native, is_check, exits_at_end, promotes, adopts, accepts_gaps;

@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/queue-config.h"
+#include "drmq-mirror/restore.h"
 #include "state/topics/mirrors.h"
 
 #define FETCH_PARTITIONS_MAX 65536u
@@ -404,11 +405,14 @@ static struct native_shard *shard_get(struct native *n, uint64_t number) {
 }
 
 static int take_topic(struct source *s, const Drmq__Proto__Topic *m) {
+        char id[SOURCE_ID_MAX], buffer[DEAD_LETTER_NAME_SIZE];
+        const char *name = restore_rename(s, m->name, buffer);
         struct source_topic *t;
-        char id[SOURCE_ID_MAX];
 
+        if (!name || !s->selects_topic(name, s->userdata))
+                return 0;
         (void) snprintf(id, sizeof(id), "%" PRIu64, m->partition[0]->id);
-        if (source_topic_update(s, m->name, id, (uint32_t) m->n_partition, &t) < 0)
+        if (source_topic_update(s, name, id, (uint32_t) m->n_partition, &t) < 0)
                 return -ENOMEM;
         for (size_t i = 0; i < m->n_partition; i++) {
                 struct native_partition *p = native_of(t->partitions[i]), *earlier;
@@ -456,7 +460,9 @@ static int read_tags(struct source *s) {
                 struct source_topic *t = CONTAINER_OF(n, struct source_topic, by_name);
 
                 if (queue_is_active(t->configs))
-                        names[q.n_topic++] = t->name;
+                        names[q.n_topic++] = s->old_name && streq(t->name, s->new_name)
+                                                     ? (char *) s->old_name
+                                                     : t->name;
                 if (q.n_topic == 0 || (q.n_topic < QUEUES_PER_REQUEST && map_next(n)))
                         continue;
                 r = native_call(s,
@@ -466,7 +472,10 @@ static int read_tags(struct source *s) {
                                 &drmq__proto__metadata_response__descriptor,
                                 &m);
                 for (size_t i = 0; r >= 0 && i < m->n_topic; i++) {
-                        t = source_topic_find(s, m->topic[i]->name);
+                        char buffer[DEAD_LETTER_NAME_SIZE];
+
+                        t = source_topic_find(s,
+                                              restore_rename(s, m->topic[i]->name, buffer) ?: "");
                         if (!t || m->topic[i]->configs.len == 0)
                                 continue;
                         mem_free(t->configs);
@@ -498,9 +507,7 @@ static int refresh_topics(struct source *s) {
                         roster_cluster_id(native_roster(s)) ?: "");
         native_from(s)->has_mirror_read = m->feature_level >= FEATURE_LEVEL_MIRRORS;
         for (size_t i = 0; i < m->n_topic; i++)
-                if (m->topic[i]->n_partition > 0 &&
-                    s->selects_topic(m->topic[i]->name, s->userdata) &&
-                    take_topic(s, m->topic[i]) < 0)
+                if (m->topic[i]->n_partition > 0 && take_topic(s, m->topic[i]) < 0)
                         return no_memory(s);
         source_topics_sweep(s);
         wake(s); /* a topic may have become readable again */

@@ -6,7 +6,7 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
-#include "drmq-mirror/mirror.h"
+#include "drmq-mirror/restore.h"
 
 #define ACTION(name) DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_##name
 #define SCHEDULES_USEC (4 * USEC_PER_SEC)
@@ -108,6 +108,8 @@ add_statuses(struct source *s, struct native_partition **all, _unused_ size_t n,
                         continue;
                 /* Its owner has lost the right to write, and the copy may get another owner. */
                 x->is_paused |= statuses.all[i]->is_suspended;
+                if (s->old_name)
+                        statuses.all[i]->id = restore_schedule_id(p, x->id);
                 one.schedule = statuses.all + i;
                 r = message_pack(&one, &p->groups);
         }
@@ -158,6 +160,43 @@ static int change(struct pair *p,
         return 0;
 }
 
+static int order_compare(const void *a, const void *b) {
+        return name_compare((*(Drmq__Proto__Schedule *const *) a)->name, b);
+}
+
+/* R1: gives the source's schedules their ids and topics on the target. A name that another topic uses there gets the
+ * suffix ".TOPIC". */
+static int
+translate(const struct engine *m, struct listing *wanted, const struct listing *present) {
+        for (size_t i = 0; i < wanted->n; i++) {
+                Drmq__Proto__Schedule x = *wanted->all[i], *copy, **other;
+                const struct pair *p = pair_of(m->source, &x);
+                _cleanup_(mem_freep) char *name = NULL;
+
+                if (!p)
+                        continue;
+                other = present->n > 0 ? bsearch(x.name,
+                                                 present->all,
+                                                 present->n,
+                                                 sizeof(void *),
+                                                 name_compare)
+                                       : NULL;
+                x.id = restore_schedule_id(p, x.id);
+                x.topic = p->topic->name;
+                if (other && (*other)->id != x.id) {
+                        name = mem_asprintf("%s.%s", x.name, x.topic);
+                        x.name = name;
+                }
+                if (!x.name || native_copy(&x.base, &copy) < 0)
+                        return -ENOMEM;
+                message_free(wanted->all[i]);
+                wanted->all[i] = copy;
+        }
+        if (wanted->n > 0)
+                qsort((void *) wanted->all, wanted->n, sizeof(void *), order_compare);
+        return 0;
+}
+
 int schedules_sync(struct engine *m) {
         _cleanup_(listing_done) struct listing wanted = {}, present = {};
         unsigned n_changes = 0;
@@ -168,6 +207,8 @@ int schedules_sync(struct engine *m) {
         r = listing_read(m->target, ROSTER_SHARD_METADATA, &present)
                     ?: listing_read(m->source, ROSTER_SHARD_METADATA, &wanted);
         r = r ?: native_visit(m->source, /* selects= */ NULL, add_statuses, &wanted);
+        if (r >= 0 && m->restored)
+                r = translate(m, &wanted, &present);
         for (size_t i = 0; r >= 0 && i < present.n; i++) {
                 Drmq__Proto__Schedule *x = present.all[i];
                 Drmq__Proto__Schedule *original = listing_find(&wanted, x);

@@ -39,7 +39,8 @@ static Drmq__Proto__TopicSetting *add(struct settings_change *c) {
 
 int settings_change_init(struct settings_change *c,
                          const struct source_topic *source,
-                         const struct source_topic *target) {
+                         const struct source_topic *target,
+                         bool with_all) {
         const char *wanted = configs_of(source), *present = configs_of(target);
         size_t n_max = TOPIC_SETTINGS + 2;
         bool has_settings;
@@ -54,7 +55,7 @@ int settings_change_init(struct settings_change *c,
                 return -ENOMEM;
 
         for (uint32_t tag = 0; tag < TOPIC_SETTINGS; tag++)
-                if (is_copied(tag) &&
+                if ((with_all || is_copied(tag)) &&
                     source->settings[tag] != (target ? target->settings[tag] : 0)) {
                         Drmq__Proto__TopicSetting *s = add(c);
 

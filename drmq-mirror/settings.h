@@ -11,10 +11,12 @@ struct settings_change {
         char *text;
 };
 
-/* @target is NULL for a new topic. Call settings_change_done() also after a failure. Return: 0; -ENOMEM. */
+/* @target is NULL for a new topic. @with_all includes the settings that a mirror leaves out.
+ * Call settings_change_done() also after a failure. Return: 0; -ENOMEM. */
 int settings_change_init(struct settings_change *c,
                          const struct source_topic *source,
-                         const struct source_topic *target);
+                         const struct source_topic *target,
+                         bool with_all);
 void settings_change_done(struct settings_change *c);
 /* A checksum of all that is copied. It is never 0. */
 uint32_t settings_crc(const struct source_topic *t);

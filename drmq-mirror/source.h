@@ -132,6 +132,7 @@ struct source {
 
         /* The reader sets the rest before the first operation. */
         usec_t timeout_usec;
+        const char *old_name, *new_name; /* of the topic of --restore; otherwise NULL */
         /* The long poll. The reader shortens it while partitions are about to become wanted, because they
          * have to wait for the fetch in flight. */
         uint32_t wait_ms;

@@ -11,7 +11,7 @@
 #include "base/text/format.h"
 #include "base/logging.h"
 #include "base/text/plural.h"
-#include "drmq-mirror/mirror.h"
+#include "drmq-mirror/restore.h"
 #include "drmq-mirror/settings.h"
 #include "state/groups/dead-letter.h"
 #include "state/topics/mirrors.h"
@@ -348,7 +348,8 @@ static int create_missing(struct engine *m) {
                         const struct mirrored *with = placement_of(t);
                         struct creation *c = all + n++;
 
-                        r = settings_change_init(&c->change, t->source, /* target= */ NULL);
+                        r = settings_change_init(
+                                &c->change, t->source, /* target= */ NULL, m->restored);
                         c->mirrored = t;
                         describe_source(t, &c->source);
                         drmq__proto__new_topic__init(&c->topic);
@@ -358,6 +359,8 @@ static int create_missing(struct engine *m) {
                         c->topic.setting = c->change.pointers;
                         c->topic.n_setting = c->change.n;
                         c->topic.mirror = &c->source;
+                        if (r >= 0 && m->restored && !c->topic.with[0])
+                                r = restore_placement(t, &c->topic);
                 }
                 if (n == CREATE_TOPICS_MAX || (n > 0 && !map_next(&t->by_name))) {
                         r = r < 0 ? r : send_creations(m, all, n);
@@ -377,7 +380,8 @@ static int alter(struct mirrored *t) {
         const uint32_t crc = settings_crc(t->source);
         int r;
 
-        if (crc != t->settings_crc && settings_change_init(&change, t->source, t->target) < 0)
+        if (crc != t->settings_crc &&
+            settings_change_init(&change, t->source, t->target, /* with_all= */ false) < 0)
                 return -ENOMEM;
         q.name = t->name;
         q.mirror_epoch = t->epoch;
@@ -471,6 +475,13 @@ static int start(struct mirrored *t) {
                                 "the source has deleted it, or the user may no longer see it. To keep the copy: "
                                 "drmqctl mirrors promote --force %s",
                                 t->name);
+        } else if (t->mirror->restored && !t->is_same_cluster) { /* R1 */
+                if (streq(t->name, t->mirror->source->new_name))
+                        topic_stop(t, "the target already has a topic of that name");
+                else {
+                        log_notice("Topic %s exists, and stays as it is", t->name);
+                        set_phase(t, TOPIC_PROMOTED);
+                }
         } else if (is_promoted && t->is_same_topic &&
                    (!t->mirror->adopts || t->state == STATE(PROMOTING))) {
                 log_info("Topic %s was promoted, and is no longer copied", t->name);

@@ -154,8 +154,11 @@ static bool group_is_valid(const Drmq__Proto__MirrorGroup *m) {
 static bool group_is_active(const struct sync *x, uint64_t id, const char *name) {
         const struct map_node *n = state_position_from(x->shard->state, id, name);
         const struct position *p = n ? CONTAINER_OF(n, struct position, by_key) : NULL;
+        const struct state *metadata = broker_metadata_state(x->request->broker);
+        const struct topic_partition *tp = state_topic_partition(metadata, id);
+        const struct ordered_group *g = ordered_group(&metadata->ordered, name);
 
-        return ordered_group(&broker_metadata_state(x->request->broker)->ordered, name) ||
+        return (tp && ordered_is_subscribed(g, tp->topic->name)) || ordered_partition(g, id) ||
                (p && p->partition_id == id && streq(p->group, name) && p->committed_ms > 0 &&
                 shard_append_time_ms(x->shard) - p->committed_ms < ACTIVE_MS);
 }

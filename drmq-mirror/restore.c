@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* --restore: the source's topics get their new names as they are listed, so the engine knows only those. */
+
+#include "drmq-mirror/restore.h"
+
+#include "base/text/job-result.h"
+#include "state/groups/dead-letter.h"
+
+const char *
+restore_rename(const struct source *s, const char *name, char dest[static DEAD_LETTER_NAME_SIZE]) {
+        char group[TOPIC_NAME_MAX + 1], buffer[DEAD_LETTER_NAME_SIZE];
+        const char *letters_of, *origin;
+
+        if (!s->old_name)
+                return name;
+        if (streq(name, s->old_name))
+                return s->new_name;
+        letters_of = dead_letter_split(name, group);
+        origin = letters_of ?: result_topic_origin(name);
+        origin = origin ? restore_rename(s, origin, buffer) : NULL;
+        if (!origin || strlen(origin) > TOPIC_NAME_MAX)
+                return NULL;
+        return letters_of ? dead_letter_name(group, origin, dest) : result_topic_name(origin, dest);
+}
+
+int restore_placement(const struct mirrored *t, Drmq__Proto__NewTopic *topic) {
+        _cleanup_(message_freep) Drmq__Proto__ShardsResponse *response = NULL;
+        const Drmq__Proto__ShardsRequest q = DRMQ__PROTO__SHARDS_REQUEST__INIT;
+        const int r = native_call(t->mirror->source,
+                                  ROSTER_ANY,
+                                  FRAME_SHARDS,
+                                  &q,
+                                  &drmq__proto__shards_response__descriptor,
+                                  &response);
+
+        for (size_t i = 0; r >= 0 && i < response->n_shard; i++) {
+                const Drmq__Proto__ShardView *v = response->shard[i];
+
+                if (v->shard == native_of(t->source->partitions[0])->shard && v->is_on_demand) {
+                        topic->replicas = v->n_replicas;
+                        topic->is_rack_aware = v->is_rack_aware;
+                }
+        }
+        return r;
+}
+
+uint64_t restore_schedule_id(const struct pair *p, uint64_t id) {
+        /* Partition ids are never reused, and an odd factor keeps them distinct. An id is never 0. */
+        return (id ^ (native_of(p->target)->id * UINT64_C(0x9e3779b97f4a7c15))) ?: id;
+}
