@@ -186,3 +186,25 @@ int verify_run(char **args, _unused_ size_t n_args, void *userdata) {
         r = show_verified(args[0], &v, t->form);
         return r < 0 ? r : cold_objects_status(&v.objects);
 }
+
+/* Shard 0 comes first in an archive. */
+static int on_metadata_file(void *segments, size_t i) {
+        return ((struct segments *) segments)->contents->files[i].shard == 0
+                       ? segments_events.on_file(segments, i)
+                       : -EALREADY;
+}
+
+int archive_may_have_topic(const char *file, const char *topic) {
+        _cleanup_(metadata_done) struct metadata metadata = {};
+        _cleanup_(segments_done) struct segments segments = { .metadata = &metadata };
+        struct archive_events events = segments_events;
+        const struct state *state;
+        int r;
+
+        events.on_file = on_metadata_file;
+        r = archive_in_read(file, &events, &segments, /* progress= */ NULL, /* ret= */ NULL);
+        if (r < 0 && r != -EALREADY)
+                return r;
+        state = metadata_finish(&metadata);
+        return !state || state_topic(state, topic);
+}

@@ -41,7 +41,7 @@ int drill_node_init(struct drill_node *n, uint64_t n_bytes) {
                         parent,
                         format_bytes(available, (uint64_t) st.f_bavail * st.f_frsize));
 
-        dir = mem_asprintf("%s/drmq-drill-XXXXXX", absolute);
+        dir = mem_asprintf("%s/" DRILL_DIR_PREFIX "XXXXXX", absolute);
         if (!dir)
                 return log_oom();
         /* A comma or a space would make a list of addresses. */

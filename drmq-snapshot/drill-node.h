@@ -9,6 +9,8 @@
 #include "base/time.h"
 #include "drmq.h"
 
+#define DRILL_DIR_PREFIX "drmq-drill-"
+
 /* Zero-initialize it. */
 struct drill_node {
         char *dir;

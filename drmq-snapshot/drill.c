@@ -4,6 +4,7 @@
 
 #include <fcntl.h>
 #include <fnmatch.h>
+#include <inttypes.h>
 #include <jansson.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -18,8 +19,8 @@
 #include "cli/interrupt.h"
 #include "drmq-snapshot/archive-in.h"
 #include "drmq-snapshot/bucket.h"
-#include "drmq-snapshot/drill-node.h"
-#include "drmq-snapshot/tool.h"
+#include "drmq-snapshot/drill.h"
+#include "drmq-snapshot/metadata.h"
 #include "log/store/cold-marker.h"
 
 #define WARNINGS_BYTES_MAX (1u << 20)
@@ -36,6 +37,8 @@ struct drill {
         struct drill_node node;
 
         bool is_complete;
+        size_t n_readable; /* topics */
+        struct missing_shards missing;
         int64_t created_ms;
         usec_t begun_usec, restored_usec, started_usec;
         struct output *topics;
@@ -76,7 +79,7 @@ static int add_archive(struct drill *d, const char *source, bool may_hold_backup
         char *path = NULL;
         int r;
 
-        r = may_hold_backups ? rotate_find_newest(source, &path) : 0;
+        r = may_hold_backups ? rotate_find_newest(source, d->tool.topic, &path) : 0;
         if (r < 0)
                 return r;
         if (!path && may_hold_backups && !s3_is_url(source))
@@ -146,7 +149,7 @@ static int restore_quietly(struct drill *d, int fd) {
 static int restore(struct drill *d) {
         _cleanup_(fd_closep) int fd = memfd_create("report", MFD_CLOEXEC);
         const char *created;
-        json_t *report;
+        json_t *report, *missing;
         int r;
 
         d->tool.data_dir = d->node.data_dir;
@@ -160,6 +163,11 @@ static int restore(struct drill *d) {
         report = lseek(fd, 0, SEEK_SET) < 0 ? NULL : json_loadfd(fd, JSON_DECODE_INT_AS_REAL, NULL);
         created = json_string_value(json_object_get(report, "created"));
         r = created ? parse_time_ms(created, now_wall_ms(), &d->created_ms) : -EBADMSG;
+        missing = json_object_get(report, "missing_shards");
+        d->missing.is_known = json_is_array(missing);
+        d->missing.n = MIN(json_array_size(missing), ELEMENTSOF(d->missing.numbers));
+        for (size_t i = 0; i < d->missing.n; i++)
+                d->missing.numbers[i] = (uint64_t) json_number_value(json_array_get(missing, i));
         json_decref(report);
         return r < 0 ? log_error_errno(r, "Cannot read the report of the restore: %m") : 0;
 }
@@ -254,7 +262,34 @@ static int read_topic(struct drill *d, struct reading *x) {
         output_number(d->topics, x->n_bytes);
         output_time(d->topics, x->newest_ms);
         output_number(d->topics, !x->has_failed);
+        d->n_readable += !x->has_failed;
         return r;
+}
+
+/* For restore-topic: narrows the list to its topic, which must have all its shards. */
+static int select_topic(const struct drill *d, const struct drmq_topic_info **topics, size_t *n) {
+        const struct drmq_topic_info *t = *topics;
+
+        while (t < *topics + *n && !streq(t->name, d->tool.topic))
+                t++;
+        if (t == *topics + *n)
+                return log_error_errno(
+                        -ENOENT,
+                        "The backup has no topic %s. Name one from before its deletion",
+                        d->tool.topic);
+        for (size_t i = 0; i < t->n_partitions; i++)
+                for (size_t k = 0; k < d->missing.n; k++)
+                        if (t->partitions[i].shard == d->missing.numbers[k])
+                                return log_error_errno(
+                                        -ENODATA,
+                                        "Partition %zu of topic %s is on shard %" PRIu64
+                                        ", which the backup lacks. Also name the backups of a node that has that shard",
+                                        i,
+                                        t->name,
+                                        d->missing.numbers[k]);
+        *topics = t;
+        *n = 1;
+        return 0;
 }
 
 static int read_topics(struct drill *d) {
@@ -274,6 +309,9 @@ static int read_topics(struct drill *d) {
         r = drmq_topics_list(d->node.client, &topics, &n);
         if (r < 0)
                 return connect_error(d->node.client, r, "Cannot list the restored topics");
+        r = d->tool.topic ? select_topic(d, &topics, &n) : 0;
+        if (r < 0)
+                return r;
         all = new0(struct reading, n + 1);
         if (!all || output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &d->topics) < 0)
                 return log_oom();
@@ -306,6 +344,7 @@ static int show(struct drill *d, enum output_form form) {
                 { "Restore time", "restore_usec", OUTPUT_DURATION },
                 { "Start time", "start_usec", OUTPUT_DURATION },
                 { "Read time", "read_usec", OUTPUT_DURATION },
+                { "Missing shards", "missing_shards", OUTPUT_NUMBERS },
                 { "Topics", "topics", OUTPUT_LIST },
         };
         _cleanup_(output_freep) struct output *o = NULL;
@@ -322,21 +361,33 @@ static int show(struct drill *d, enum output_form form) {
         output_number(o, d->restored_usec - d->begun_usec);
         output_number(o, d->started_usec - d->restored_usec);
         output_number(o, now_monotonic_usec() - d->started_usec);
+        missing_shards_output(&d->missing, o);
         output_list(o, TAKE_PTR(d->topics));
         r = output_print(o, form, STDOUT_FILENO);
         if (r < 0)
                 return log_error_errno(r, "Cannot write to stdout: %m");
-        if (!d->is_complete)
+        if (d->missing.n > 0 && !d->tool.topic)
+                log_notice(
+                        d->tool.own_shards
+                                ? "The node lacks some shards, so a restore also needs the backups of other nodes"
+                                : "To drill only the shards that one node has, use --own-shards");
+        if (!d->is_complete && d->tool.topic)
+                log_error(
+                        "The topic was restored, but the backup is incomplete; see above. That advice is for the restore of a whole cluster");
+        else if (!d->is_complete)
                 log_error(
                         "The drill has failed: a restore would be incomplete. Any advice above is for a real restore, not for a running cluster");
         return d->is_complete ? EXIT_DONE : EXIT_PARTLY;
 }
 
-int drill_run(char **args, size_t n_args, void *userdata) {
-        const struct tool *t = userdata;
+int drill_with(char **sources,
+               size_t n_sources,
+               const struct tool *t,
+               int (*use)(const struct drill_node *n, void *userdata),
+               void *userdata) {
         _cleanup_(drill_done) struct drill d = {
                 .tool = *t,
-                .archives = new0(char *, n_args),
+                .archives = new0(char *, n_sources),
                 .begun_usec = now_monotonic_usec(),
         };
         usec_t start_usec;
@@ -346,8 +397,10 @@ int drill_run(char **args, size_t n_args, void *userdata) {
                 return log_oom();
         interrupt_on_hangup();
         d.tool.progress = t->progress || isatty(STDERR_FILENO);
-        for (size_t i = 0; r == 0 && i < n_args; i++)
-                r = add_source(&d, args[i]);
+        for (size_t i = 0; r == 0 && i < n_sources; i++)
+                r = add_source(&d, sources[i]);
+        /* Several sources are meant to be complete. */
+        d.tool.own_shards = t->own_shards && n_sources == 1;
         r = r ?: drill_node_init(&d.node, d.needed_bytes) ?: restore(&d);
         if (r != 0)
                 return r;
@@ -355,5 +408,14 @@ int drill_run(char **args, size_t n_args, void *userdata) {
         /* The node replays its logs, which the restore has just done too. */
         start_usec = usec_add(MAX(t->timeout_usec, CONNECT_TIMEOUT_USEC),
                               d.restored_usec - d.begun_usec);
-        return drill_node_start(&d.node, d.tool.from_bucket ?: t->bucket, start_usec) ?: read_topics(&d) ?: show(&d, t->form);
+        r = drill_node_start(&d.node, d.tool.from_bucket ?: t->bucket, start_usec)
+                    ?: read_topics(&d);
+        if (r == 0 && t->topic)
+                r = d.n_readable > 0 ? use(&d.node, userdata)
+                                     : log_error_errno(-EIO, "Nothing was restored");
+        return r ?: show(&d, t->form);
+}
+
+int drill_run(char **args, size_t n_args, void *userdata) {
+        return drill_with(args, n_args, userdata, /* use= */ NULL, NULL);
 }

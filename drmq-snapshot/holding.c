@@ -30,6 +30,10 @@ void create_interrupt(void) {
                 drmq_client_interrupt(interruptible);
 }
 
+void create_set_interruptible(drmq_client *c) {
+        interruptible = c;
+}
+
 static drmq_client *disconnect(drmq_client *c) {
         interruptible = NULL;
         return drmq_client_free(c);

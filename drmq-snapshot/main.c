@@ -2,6 +2,7 @@
 
 /* drmq-snapshot: back up a node and bring it back. The verbs and their options. */
 
+#include "snapshot/backup-status.h"
 #include "base/fs.h"
 #include "base/logging.h"
 #include "cli/connect.h"
@@ -47,6 +48,7 @@ static struct tool arg_tool = { .timeout_usec = CONNECT_TIMEOUT_USEC, .n_keep = 
 #define OPTION_LEVEL { "level", "N", "zstd compression level, 1 (default) to 19", .id = ARG_LEVEL }
 #define OPTION_BUCKET { "bucket", "URL", "check the cold data at URL", .text = &arg_tool.bucket }
 #define OPTION_PROGRESS { "progress", NULL, "show progress", .flag = &arg_tool.progress }
+#define OPTION_STATUS { "status", "FILE", "record the result for the node in FILE.*", .text = &arg_tool.status_stem }
 #define OPTION_ACCEPT_SPLIT \
         { "accept-split", NULL, "accept transactions that may be incomplete", .flag = &arg_tool.accepts_split }
 /* clang-format on */
@@ -71,6 +73,7 @@ static const struct verb_option rotate_options[] = {
           "the number of backups to keep (default 7)",
           .u64 = &arg_tool.n_keep,
           .min = 1 },
+        OPTION_STATUS,
         OPTION_LEVEL,
         OPTION_BUCKET,
         OPTION_PROGRESS,
@@ -96,7 +99,20 @@ static const struct verb_option restore_options[] = {
         {},
 };
 
+static const struct verb_option restore_topic_options[] = {
+        { "as", "NAME", "give the topic another name", .text = &arg_tool.new_name },
+        OPTION_BUCKET,
+        OPTION_ACCEPT_SPLIT,
+        OPTION_PROGRESS,
+        {},
+};
+
 static const struct verb_option drill_options[] = {
+        { "own-shards",
+          NULL,
+          "accept that one node's backup lacks some shards",
+          .flag = &arg_tool.own_shards },
+        OPTION_STATUS,
         OPTION_BUCKET,
         OPTION_ACCEPT_SPLIT,
         OPTION_PROGRESS,
@@ -148,6 +164,15 @@ static const struct verb verbs[] = {
           .details =
                   "--data-dir is required. The restored node forms a new single-node cluster. If no node has all shards, name the archives of several nodes.",
           .options = restore_options },
+        { "restore-topic",
+          "TOPIC SOURCE...",
+          "copy one topic from a backup into the running cluster",
+          restore_topic_run,
+          .example = "restore-topic orders ./backups --as orders-old",
+          .details =
+                  "SOURCE is as for drill; a directory stands for its newest backup that has TOPIC. An existing topic is never changed.",
+          .completes = "NAME FILE...",
+          .options = restore_topic_options },
         { "drill",
           "SOURCE...",
           "restore temporarily, and read every message",
@@ -249,6 +274,19 @@ static int parse_argv(int argc, char **argv) {
         return 0;
 }
 
+/* A backup is taken even if its result cannot be recorded. One of a node that lacks shards is a success. */
+static int run_and_record(const char *stem) {
+        _cleanup_(fd_closep) int lock = backup_status_begin(stem);
+        const int status = arg_verb->run(arg_args, arg_n_args, &arg_tool);
+        const bool is_good =
+                status == EXIT_DONE || (status == EXIT_PARTLY && arg_verb->run == rotate_run);
+        const int r = lock < 0 ? lock : is_good ? backup_status_succeed(stem) : 0;
+
+        if (r < 0)
+                (void) log_error_errno(r, "Cannot record the result in %s.ok: %m", stem);
+        return r < 0 && is_good ? EXIT_FAILED : status;
+}
+
 int main(int argc, char **argv) {
         int r;
 
@@ -263,5 +301,7 @@ int main(int argc, char **argv) {
         if (r < 0)
                 return options_exit_code(r);
         bucket_options.timeout_usec = arg_tool.timeout_usec;
-        return exit_code_of(arg_verb->run(arg_args, arg_n_args, &arg_tool));
+        r = arg_tool.status_stem ? run_and_record(arg_tool.status_stem)
+                                 : arg_verb->run(arg_args, arg_n_args, &arg_tool);
+        return exit_code_of(r);
 }

@@ -14,6 +14,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/resource.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
@@ -22,6 +23,7 @@
 #include "base/logging.h"
 #include "cli/exit-code.h"
 #include "drmq-snapshot/archive-in.h"
+#include "drmq-snapshot/bucket.h"
 #include "drmq-snapshot/restore.h"
 #include "drmq-snapshot/segments.h"
 #include "io/io-posix.h"
@@ -486,6 +488,19 @@ static int check_objects(struct restore *d, const struct tool *t) {
         return cold_objects_check_archive(&d->objects, t->bucket) == -ECANCELED ? -ECANCELED : 0;
 }
 
+/* restore-topic checks the shards of its topic, and reads its cold data. */
+static int exit_status(const struct restore *d, const struct tool *t) {
+        const bool lacks_shards = d->missing.n > 0 || d->n_anew > 0;
+        /* The rest of a transaction may be in the backups of other nodes. */
+        const bool is_split =
+                !(lacks_shards && t->own_shards) && restore_reports_split(t, &d->transactions);
+
+        if (is_split || (!t->topic && cold_objects_status(&d->objects) != EXIT_DONE))
+                return EXIT_PARTLY;
+        return lacks_shards && !(d->missing.is_known && (t->own_shards || t->topic)) ? EXIT_PARTLY
+                                                                                     : EXIT_DONE;
+}
+
 static int restore(struct restore *d, char **files, size_t n_files, const struct tool *t) {
         _cleanup_(archive_reader_freep) struct archive_reader *reader = NULL;
         const struct manifest *m;
@@ -532,19 +547,41 @@ static int restore(struct restore *d, char **files, size_t n_files, const struct
                         n_files > 1 ? " or the other archives' nodes"
                                     : ", where the snapshot was taken");
         r = show(d, m, &id, t->form);
-        if (r >= 0 && (restore_reports_split(t, &d->transactions) ||
-                       cold_objects_status(&d->objects) != EXIT_DONE))
-                return EXIT_PARTLY;
-        return r >= 0 && (d->missing.n > 0 || d->n_anew > 0) ? EXIT_PARTLY : r;
+        return r < 0 ? r : exit_status(d, t);
+}
+
+/* A directory, or a URL that ends with a slash, stands for its newest backup. */
+static int find_archive(const char *source, char **ret) {
+        struct stat st;
+        int r;
+
+        if (s3_is_url(source)
+                    ? source[url_length(source)] != '/'
+                    : streq(source, "-") || stat(source, &st) < 0 || !S_ISDIR(st.st_mode)) {
+                *ret = mem_strdup(source);
+                return *ret ? 0 : log_oom();
+        }
+        r = rotate_find_newest(source, /* topic= */ NULL, ret);
+        if (r >= 0 && !*ret)
+                return log_error_errno(
+                        -ENOENT, "%s contains no backup that rotate has written", source);
+        return r;
 }
 
 int restore_run(char **args, size_t n_args, void *userdata) {
         struct restore d = { .fd = -EBADF };
-        int r;
+        char **files;
+        int r = 0;
 
         if (n_args == 0)
                 return restore_with_bucket(userdata, NULL, NULL, NULL);
-        r = restore(&d, args, n_args, userdata);
+        files = new0(char *, n_args);
+        if (!files)
+                return log_oom();
+        for (size_t i = 0; r >= 0 && i < n_args; i++)
+                r = find_archive(args[i], files + i);
+        r = r ?: restore(&d, files, n_args, userdata);
         restore_done(&d);
+        io_names_free(files, n_args);
         return r;
 }

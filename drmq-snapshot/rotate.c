@@ -124,7 +124,7 @@ static int backups_list(struct backups *b) {
         return r;
 }
 
-int rotate_find_newest(const char *dir, char **ret) {
+int rotate_find_newest(const char *dir, const char *topic, char **ret) {
         _cleanup_(backups_done) struct backups b = { .dir = dir, .dir_fd = -EBADF };
         int r;
 
@@ -132,8 +132,17 @@ int rotate_find_newest(const char *dir, char **ret) {
                     ?: backups_list(&b);
         if (r < 0 || b.n == 0)
                 return r;
-        *ret = mem_asprintf("%.*s/%s", (int) url_length(dir), dir, b.names[b.n - 1]);
-        return *ret ? 0 : log_oom();
+        for (size_t i = b.n; i-- > 0;) {
+                _cleanup_(mem_freep) char *path =
+                        mem_asprintf("%.*s/%s", (int) url_length(dir), dir, b.names[i]);
+
+                r = !path ? log_oom() : topic ? archive_may_have_topic(path, topic) : 1;
+                if (r > 0)
+                        *ret = TAKE_PTR(path);
+                if (r != 0)
+                        return MIN(r, 0);
+        }
+        return log_error_errno(-ENOENT, "No backup in %s has topic %s", dir, topic);
 }
 
 static int backups_delete(const struct backups *b, const char *name) {

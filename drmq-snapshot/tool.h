@@ -5,6 +5,7 @@
 
 #include "base/time.h"
 #include "cli/output.h"
+#include "drmq.h"
 
 struct tool {
         const char *brokers;
@@ -20,6 +21,10 @@ struct tool {
         uint64_t n_keep;         /* --keep */
         bool progress;           /* --progress */
         bool accepts_split;      /* --accept-split */
+        bool own_shards;         /* --own-shards */
+        const char *status_stem; /* --status */
+        const char *topic;       /* of restore-topic */
+        const char *new_name;    /* --as */
 };
 
 /* The verbs (cli/verbs.h): @userdata is the struct tool. Return: a status of cli/exit-code.h, or a
@@ -30,12 +35,16 @@ int delete_run(char **args, size_t n_args, void *userdata);
 int inspect_run(char **args, size_t n_args, void *userdata);
 int verify_run(char **args, size_t n_args, void *userdata);
 int restore_run(char **args, size_t n_args, void *userdata);
+int restore_topic_run(char **args, size_t n_args, void *userdata);
 int rotate_run(char **args, size_t n_args, void *userdata);
 int drill_run(char **args, size_t n_args, void *userdata);
 
 /* Finds the path of the newest backup in a directory or at a URL. Leaves @ret alone if there is none.
+ * With @topic, it skips the backups that lack that topic, and fails if all do.
  * Return: 0; a negative errno, logged. */
-int rotate_find_newest(const char *dir, char **ret);
+int rotate_find_newest(const char *dir, const char *topic, char **ret);
+/* Returns 0 if the archive is known to lack the topic, otherwise 1, or a negative errno, logged. */
+int archive_may_have_topic(const char *file, const char *topic);
 
 /* The steps that rotate shares with create and verify. They return what the verbs return. The caller
  * releases @ret (drmq-snapshot/check.h), also after an error. */
@@ -58,3 +67,5 @@ void backup_name(char dest[static BACKUP_NAME_MAX]);
 
 /* For the signal handler: what is under way ends soon. */
 void create_interrupt(void);
+/* Names the client whose call that interrupts, or NULL. */
+void create_set_interruptible(drmq_client *c);

@@ -8,6 +8,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/alloc.h"
 #include "base/logging.h"
@@ -69,6 +72,21 @@ static int obtain_secret(void) {
         if (r < 0)
                 return log_error_errno(-EACCES, "Cannot read %s: %s", path, password_error(r));
         (void) unsetenv(variable);
+        return 0;
+}
+
+int connect_export_secret(void) {
+        char path[64];
+        int fd;
+
+        if (!secret[0])
+                return 0;
+        /* It stays open, because it has no other name. */
+        fd = memfd_create("secret", MFD_CLOEXEC);
+        (void) snprintf(path, sizeof(path), "/proc/%d/fd/%d", (int) getpid(), fd);
+        if (fd < 0 || fchmod(fd, 0600) < 0 || dprintf(fd, "%s\n", secret) < 0 ||
+            setenv(has_user() ? "DRMQ_PASSWORD_FILE" : "DRMQ_TOKEN_FILE", path, 1) < 0)
+                return log_error_errno(-errno, "Cannot pass the login on: %m");
         return 0;
 }
 

@@ -28,6 +28,9 @@ int connect_new(const char *brokers, usec_t timeout_usec, drmq_client **ret);
 /* Like connect_new(), for work on one particular node: several local nodes are always an error. */
 int connect_new_node(const char *brokers, usec_t timeout_usec, drmq_client **ret);
 
+/* Lets child processes log in with a password or token that was typed or piped. Return: 0; a negative errno, logged. */
+int connect_export_secret(void);
+
 /* Clients from connect_other() will act with the identity of @c, which must outlive those calls. */
 void connect_set_identity(drmq_client *c);
 /* Like drmq_client_new(), for another node of the same cluster. Logs nothing. */

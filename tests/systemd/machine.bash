@@ -41,7 +41,7 @@ reset_machine() {
         systemctl reset-failed
         systemctl daemon-reload
         find /etc/drmq -type f ! -path "$package_defaults" -delete
-        rm -rf /var/lib/drmq/* /var/lib/drmq-backups /var/lib/{,private/}drmq-worker
+        rm -rf /var/lib/drmq/* /var/lib/drmq-{backups,status} /var/lib/{,private/}drmq-worker
         journalctl --sync
         journalctl -q --rotate --vacuum-size=1
 }

@@ -154,6 +154,8 @@ n_backups() { # [DIRECTORY]
 
         systemctl start drmq-snapshot-drill@node1.timer
         has_property drmq-snapshot-drill@node1.timer Unit "$drill"
+        systemctl enable drmq-snapshot-drill@node1.timer
+        wait_until eval 'drmqctl status --json | jq -e ".problems[0].code == \"drill-failing\""'
         has_exposure_at_most "$drill" 15
 }
 

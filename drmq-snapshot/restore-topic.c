@@ -1,0 +1,167 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/*
+ * The verb "restore-topic" drills one topic, and lets drmq-mirror copy it from the drill's node into a running cluster.
+ *
+ *  I1  The cluster is not changed until the whole topic has been read from the backup.
+ *  I2  The copy is a read-only mirror until it is complete. After a failure, only the mirrors of this run's node are
+ *      deleted, so no other client's messages can be.
+ */
+
+#include <unistd.h>
+
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "base/text/parse.h"
+#include "cli/connect.h"
+#include "cli/exit-code.h"
+#include "cli/sibling.h"
+#include "drmq-snapshot/drill.h"
+
+struct job {
+        const struct tool *tool;
+        const char *name; /* in the cluster */
+        drmq_client *client;
+        char **environment; /* with the login, which the drill removes from this process */
+};
+
+static void job_done(struct job *j) {
+        create_set_interruptible(NULL);
+        drmq_client_free(j->client);
+        mem_free((void *) j->environment);
+}
+
+static bool is_unfinished(const struct drmq_mirror *m) {
+        return streq(m->state, "mirroring") || streq(m->state, "stopped");
+}
+
+static int refuse_existing(const struct job *j) {
+        const struct drmq_mirror *all;
+        size_t n;
+
+        if (drmq_mirrors_list(j->client, &all, &n) < 0)
+                n = 0;
+        for (size_t i = 0; i < n; i++)
+                if (streq(all[i].topic, j->name) && is_unfinished(all + i) &&
+                    strstr(all[i].source, "/" DRILL_DIR_PREFIX))
+                        return log_error_errno(
+                                -EEXIST,
+                                "Another restore of topic %s has not finished. If it no longer runs, delete its topics, which \"drmqctl mirrors list\" shows, and repeat this command",
+                                j->name);
+        return log_error_errno(
+                -EEXIST,
+                "Topic %s exists, so nothing was restored. Choose another name with --as. If a client has created it again, you can also stop that client and delete the topic",
+                j->name);
+}
+
+static int check_cluster(const struct job *j) {
+        const struct drmq_ordered_member *members;
+        uint64_t settings[DRMQ_SETTINGS_MAX];
+        size_t n;
+        int r;
+
+        r = drmq_topic_settings(j->client, j->name, settings);
+        if (r >= 0)
+                return refuse_existing(j);
+        if (r == -ENOENT)
+                r = drmq_ordered_members(j->client, /* group= */ NULL, &members, &n);
+        if (r < 0)
+                return connect_error(j->client, r, "Cannot check topic %s in the cluster", j->name);
+
+        for (const struct drmq_ordered_member *m = members; m < members + n; m++)
+                for (size_t i = 0; i < m->n_topics; i++)
+                        if (streq(m->topics[i], j->name))
+                                return log_error_errno(
+                                        -EBUSY,
+                                        "Group %s is waiting for topic %s, and would read it before its offsets are back. Stop its consumers, and repeat this command",
+                                        m->group,
+                                        j->name);
+        return 0;
+}
+
+/* I2. The list is fetched again each time, because a deletion invalidates it. */
+static int delete_unfinished(const struct job *j, const char *source) {
+        for (;;) {
+                _cleanup_(mem_freep) char *name = NULL;
+                const struct drmq_mirror *all;
+                size_t n, i = 0;
+                int r;
+
+                r = drmq_mirrors_list(j->client, &all, &n);
+                if (r < 0)
+                        return r;
+                while (i < n && !(streq(all[i].source, source) && is_unfinished(all + i)))
+                        i++;
+                if (i == n)
+                        return 0;
+                name = mem_strdup(all[i].topic);
+                r = name ? drmq_topic_delete(j->client, name) : -ENOMEM;
+                if (r < 0)
+                        return r;
+                log_info("Deleted the unfinished topic %s", name);
+        }
+}
+
+static int copy(const struct drill_node *node, void *userdata) {
+        const struct job *j = userdata;
+        const struct tool *t = j->tool;
+        _cleanup_(mem_freep) char *timeout =
+                t->timeout_usec == USEC_INFINITY
+                        ? mem_strdup("365d")
+                        : mem_asprintf("%llums",
+                                       (unsigned long long) (t->timeout_usec / USEC_PER_MSEC));
+        /* clang-format off */
+        const char *const argv[] = {
+                "drmq-mirror", "--from", node->address, "--restore", t->topic, "--topics", j->name, "--groups", "*",
+                "--promote", "--timeout", timeout, t->brokers ? "--brokers" : NULL, t->brokers, NULL
+        };
+        /* clang-format on */
+        int status, r;
+
+        /* The unpacking may have taken long. */
+        r = timeout ? check_cluster(j) : log_oom();
+        if (r < 0)
+                return r;
+        create_set_interruptible(NULL);
+        status = sibling_run(argv, j->environment);
+        if (status == EXIT_DONE) {
+                log_info("Restored topic %s. Later messages and commits are not in the backup",
+                         j->name);
+                return 0;
+        }
+        r = delete_unfinished(j, node->address);
+        if (r < 0)
+                (void) connect_error(j->client, r, "Cannot delete the unfinished topics");
+        log_error("The restore of topic %s has failed%s",
+                  j->name,
+                  r < 0 ? ". \"drmqctl mirrors list\" shows what it has left" : "");
+        return status == EXIT_PARTLY ? EXIT_FAILED : status;
+}
+
+int restore_topic_run(char **args, size_t n_args, void *userdata) {
+        struct tool t = *(const struct tool *) userdata;
+        _cleanup_(job_done) struct job j = { .tool = &t, .name = t.new_name ?: args[0] };
+        size_t n = 0;
+        int r;
+
+        t.topic = args[0];
+        if (!topic_name_is_valid(t.topic) || !topic_name_is_valid(j.name)) {
+                log_error("Invalid topic name: " TOPIC_NAME_RULE);
+                return EXIT_USAGE;
+        }
+        r = connect_new(t.brokers, t.timeout_usec, &j.client);
+        if (r < 0)
+                return r == -EINVAL ? EXIT_USAGE : r;
+        create_set_interruptible(j.client);
+        r = check_cluster(&j) ?: connect_export_secret();
+        if (r < 0)
+                return r;
+
+        while (environ[n])
+                n++;
+        j.environment = new (char *, n + 1);
+        if (!j.environment)
+                return log_oom();
+        memcpy((void *) j.environment, (void *) environ, (n + 1) * sizeof(char *));
+        return drill_with(args + 1, n_args - 1, &t, copy, &j); /* I1 */
+}
