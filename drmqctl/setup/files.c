@@ -126,12 +126,20 @@ static const char *gateway_socket(const struct machine *m) {
                           machine_listeners(m, "\nListenStream=", m->https_port));
 }
 
+/* Files that were copied back from another machine may have lost their owners and modes. */
+static bool has_access_rights(const struct machine *m, const struct file *f) {
+        struct stat st;
+
+        return f->kind != SECRET || (stat(f->path, &st) >= 0 && (st.st_mode & 007) == 0 &&
+                                     (m->owner == OWNER_UNCHANGED || st.st_uid == m->owner));
+}
+
 static int write_file(const struct machine *m, const struct file *f) {
         const char *old;
         int r;
 
         r = setup_read(f->path, true, &old);
-        if (r < 0 || streq(old ?: "", f->text))
+        if (r < 0 || (streq(old ?: "", f->text) && (!old || has_access_rights(m, f))))
                 return r;
         if (m->is_dry_run) {
                 (void) printf("==> %s <==\n%s\n",

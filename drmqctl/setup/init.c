@@ -68,6 +68,10 @@ static int configure(struct machine *m) {
         if ((m->certificates && machine_read_certificates(m->certificates, &k) < 0) ||
             machine_inspect(m, &data) < 0 || machine_get(m, "cluster.join", &join) < 0)
                 return -EINVAL;
+        if (m->is_restored) {
+                data = (struct machine_data){};
+                join = "none";
+        }
         if (data.has_others && access(m->drop_in, F_OK) < 0)
                 return log_error_errno(
                         -EEXIST,

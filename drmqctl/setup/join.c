@@ -13,6 +13,7 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "cli/connect.h"
+#include "drmqctl/setup/restore.h"
 #include "drmqctl/setup/setup.h"
 
 /* The cluster's record of the joining machine. */
@@ -244,6 +245,8 @@ int setup_join(struct machine *m,
         }
         if (r >= 0)
                 r = machine_write(m, &k, p.others);
+        if (r >= 0 && !p.is_member && !m->dir)
+                r = setup_follow_timers(m, v->client);
         if (r < 0 || m->is_dry_run)
                 return r;
 

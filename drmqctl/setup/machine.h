@@ -36,7 +36,8 @@ struct machine {
         const char *drop_in; /* the configuration that these commands write */
         const char *files;   /* the directory of the secrets and certificates */
         const char *socket, *data_dir;
-        uid_t owner; /* the daemon's user */
+        uid_t owner;      /* the daemon's user */
+        bool is_restored; /* so the peers in its data and in a saved configuration are gone */
 
         struct names names;      /* certified in addition to the advertised one */
         const char *also_listen; /* a second address to listen on, or NULL */
@@ -105,3 +106,5 @@ const char *machine_log(const struct machine *m);
 int machine_stop(const struct machine *m);
 int machine_start(const struct machine *m);
 int machine_reload(const struct machine *m);
+/* Enables and starts a unit. */
+int machine_enable(const char *unit);

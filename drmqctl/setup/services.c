@@ -219,3 +219,7 @@ int machine_reload(const struct machine *m) {
                           : setup_text("systemctl reload drmqd@%s.service", m->name),
                    STDERR_FILENO);
 }
+
+int machine_enable(const char *unit) {
+        return run(setup_text("systemctl --quiet enable --now %s", unit), STDERR_FILENO);
+}

@@ -16,6 +16,7 @@
 #include "base/logging.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
+#include "drmqctl/setup/restore.h"
 
 static struct machine arg_machine = {
         .name = "node1",
@@ -27,6 +28,7 @@ static usec_t arg_lifetime_usec = 3600 * USEC_PER_SEC;
 static uint64_t arg_replaced_id;
 static unsigned arg_format;
 static const char *arg_password_file, *arg_peers;
+static struct restore_options arg_restore;
 
 /* Two nodes in one directory would share the data and the PID files. */
 static bool has_other_node(const struct machine *m) {
@@ -150,6 +152,24 @@ static int verb_join(char **args, _unused_ size_t n_args, void *v) {
                        ?: end(setup_join(&arg_machine, v, args[0], args[1], arg_replaced_id));
 }
 
+static int verb_restore(char **args, size_t n_args, void *v) {
+        arg_restore.sources = args;
+        arg_restore.n_sources = n_args;
+        if (!arg_machine.advertise.host || (n_args == 0 && !arg_restore.from_bucket)) {
+                log_error(
+                        "cluster restore needs the backups, and --advertise with the name by which clients reach this machine");
+                return EXIT_USAGE;
+        }
+        /* Such a node starts closed, and setting it up opens it. */
+        if (arg_restore.from_bucket && !arg_restore.accepts_loss) {
+                log_error(
+                        "--from-bucket needs --accept-loss, because the bucket may lack recent messages and revocations");
+                return EXIT_USAGE;
+        }
+        return begin(v, false)
+                       ?: end(setup_restore(&arg_machine, v, &arg_restore, arg_lifetime_usec));
+}
+
 static int verb_token(_unused_ char **args, _unused_ size_t n_args, void *v) {
         return begin(v, true) ?: end(setup_token(&arg_machine, v, arg_lifetime_usec));
 }
@@ -235,6 +255,16 @@ static const struct verb_option address_options[] = {
         { "peers", "LIST", "ID:HOST:PORT of all nodes, if all of them have moved", .text = &arg_peers },
         {},
 };
+static const struct verb_option restore_options[] = {
+        { "keys", "DIR", "a saved copy of any node's /etc/drmq", .text = &arg_restore.keys },
+        { "new-keys", NULL, "create a new CA, because the keys are lost", .flag = &arg_restore.wants_new_keys, .excludes = "keys" },
+        { "bucket", "URL", "check the cold data at URL", .text = &arg_restore.bucket },
+        { "from-bucket", "URL", "also restore the newer state at URL", .text = &arg_restore.from_bucket, .excludes = "bucket" },
+        { "accept-loss", NULL, "start even if the backups are incomplete", .flag = &arg_restore.accepts_loss },
+        OPTIONS_MACHINE,
+        OPTION_LIFETIME,
+        {},
+};
 static const struct verb_option client_options[] = {
         { "format", "KIND", "drmq (default), librdkafka, java or aws", "drmq|librdkafka|java|aws", .parse = parse_format },
         { "password-file", "FILE", "the password of USER", .text = &arg_password_file },
@@ -256,6 +286,10 @@ const struct verb setup_verbs[] = {
           .example = "cluster address b.example.org --add-name mq.example.org --dir ./node", .completes = "HOST",
           .details = "It restarts the node. The certificate keeps the old name until --remove-name.",
           .options = address_options, .is_offline = true },
+        { "cluster restore", "[BACKUP]...", "bring a lost cluster back, starting with this machine", verb_restore,
+          .example = "cluster restore ./backups --keys ./etc-drmq --advertise a.example.org", .completes = "FILE...",
+          .details = "BACKUP is an archive or a directory of backups. Then run the printed join command on the other machines.",
+          .options = restore_options, .is_offline = true },
         { "cluster token", "", "print a join command with a new token", verb_token,
           .example = "cluster token --dir ./node --expires 10min",
           .options = token_options, .is_offline = true },

@@ -103,7 +103,7 @@ generate() { perl -e '$| = 1; until (-e "stop") { printf "%0200d\n", ++$n for 1 
 prometheus_has() { curl -fsS --noproxy '*' -m 10 127.0.0.1:9090/api/v1/query --data-urlencode "query=$1" | jq -en 'input.data.result != []' >/dev/null; }
 node_pids() { for name in a b c; do on "$name" "echo $name \$(systemctl show -P MainPID drmqd@node1)"; done; }
 
-echo 1..5 >&3
+echo 1..6 >&3
 package=$(echo "$tree"/build/deb/drmq_*.deb)
 "$tree/tests/systemd/minimal-root.sh" root "apt, dbus, sudo, systemd, $(dpkg-deb -f "$package" Depends)"
 [ ! -e root/usr/bin/curl ]
@@ -162,7 +162,12 @@ await_progress
 passed 'the clients and Prometheus connect with the written settings'
 
 follow 'Back up and drill'
-passed 'a backup passes its drill'
+for name in a b c; do
+        await on "$name" 'drmqctl metrics | grep -c "^drmq_backup_last_success_timestamp_seconds.* [1-9]" | grep -x 2'
+done
+follow 'Restore a deleted topic'
+[ "$(on b 'drmq-recv orders-restored -n 1')" = "$(head -n 1 orders.in)" ]
+passed 'the backups pass their drills, and restore a topic'
 
 kill "${container[a]}"
 wait "${container[a]}" || true
@@ -187,3 +192,28 @@ done
 [ "$(on a 'drmq-recv early -e')" = kept ]
 echo "# $(wc -l <orders.in) Kafka messages and $(wc -l <jobs.in) jobs" >&3
 passed 'an upgrade under load loses nothing'
+
+mkdir saved
+for name in a b c; do
+        on "$name" 'systemctl start drmq-snapshot@node1'
+        mkdir "saved/$name"
+        on "$name" 'tar -C /var/lib/drmq-backups/node1 -c .' | tar -C "saved/$name" -x
+done
+mkdir saved/etc
+on c 'tar -C /etc/drmq -c .' | tar -C saved/etc -x
+for name in a b c; do
+        kill "${container[$name]}"
+        wait "${container[$name]}" || true
+        unset "init[$name]"
+done
+rm orders.out
+for name in a b c; do boot "$name"; done
+cp -r saved "/proc/${init[a]}/root/root"
+follow 'Restore the cluster'
+drmq-recv orders -e | cmp - orders.in
+for name in a b c; do
+        curl -fsS --noproxy '*' -m 60 --cacert /srv/shop/ca.pem -u "shop:$(</srv/shop/password)" "https://$name.example.org:8443/topics/orders"
+        on "$name" 'systemctl is-active drmq-snapshot@node1.timer; systemctl is-active drmq-snapshot-drill@node1.timer'
+done
+await prometheus_has 'sum(up) == 3'
+passed 'after the loss of all machines, the cluster is restored with its gateways and timers'
