@@ -142,6 +142,20 @@ static int copy_keys(const struct machine *m, const char *dir) {
         return r < 0 ? log_error_errno(r, "Cannot copy the keys to %s: %m", m->files) : 0;
 }
 
+/* They may be another machine's own, so they are not copied. */
+static void warn_of_names(const char *dir) {
+        const char *names;
+
+        if (setup_read(setup_text("%s/names", dir), true, &names) < 0)
+                return;
+        for (char *rest = (char *) names, *name; (name = strsep(&rest, "\n"));)
+                if (is_host(name))
+                        log_warning(
+                                "The saved node also had the name %s. If clients use it, run this on each machine: drmqctl cluster address --add-name %s",
+                                name,
+                                name);
+}
+
 /* ---- Data ---- */
 
 /* What root restores gets the owner of the directory. */
@@ -231,11 +245,17 @@ int setup_restore(struct machine *m,
         r = restore_data(m, o, data.is_used, marker);
         if (r >= 0 && keys && !m->is_dry_run)
                 r = copy_keys(m, keys);
+        if (r >= 0 && !m->is_dry_run) {
+                (void) unlink(machine_file(m, "live/members"));
+                r = machine_write_peers(m, NULL);
+        }
         if (r >= 0)
                 r = schedule_backups(m, o);
         if (r < 0)
                 return r;
 
+        if (keys && m->names.n == 0)
+                warn_of_names(keys);
         if (!keys && !m->certificates && !exists(m->files, "ca.pem"))
                 log_warning(
                         "The cluster gets a new CA. Clients keep their logins, but need the new ca.pem, and Prometheus also needs the new metrics-token");

@@ -37,7 +37,7 @@ gateway() { echo "https://127.0.0.1:${ports[$1 + 10]}"; }
 on() { DRMQ_BROKERS=unix:$top/$1/node1.sock "${@:2}"; }
 set_up() { drmqctl cluster "${@:2}" --dir "$1" --advertise "127.0.0.1:${ports[$1]}" --tls-port "${ports[$1 + 5]}" --https-port "${ports[$1 + 10]}"; }
 first() { set_up "$@" --json >invitation && jq -r .token invitation >token; }
-join() { set_up "$1" join "$(jq -r .address invitation)" token; }
+join() { set_up "$1" join "$(jq -r .address invitation)" token "${@:2}"; }
 as_app() { sh -ac '. app/drmq.env && exec "$@"' - "$@"; }
 get() { curl -fsS --noproxy '*' -m 30 --cacert app/ca.pem "$@"; }
 fails() { # PATTERN COMMAND...
@@ -52,7 +52,7 @@ add_app() {
 @test "after the loss of all machines, the cluster comes back for clients with their old settings" {
         first 1 init
         join 2
-        join 3
+        join 3 --add-name 127.0.0.9
         wait_until on 1 drmqctl status
         add_app
         for format in librdkafka aws; do drmqctl cluster client app app --dir 1 --format "$format"; done
@@ -70,7 +70,8 @@ add_app() {
 
         # The backups and the keys are not those of the first machine, and the others get their old files back.
         fails --new-keys first 1 restore backups-{2,3,1}
-        first 1 restore backups-{2,3,1} --keys saved/3
+        first 1 restore backups-{2,3,1} --keys saved/3 2>warnings
+        grep -e '--add-name 127.0.0.9' warnings
         cp -r saved/2 2
         chmod -R a+r 2
         join 2
