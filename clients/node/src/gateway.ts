@@ -11,6 +11,7 @@ import { GatewayError, isRetriable } from "./errors.js";
 export const RESPONSE_MS = 15_000;
 export const POLL_MS = 20_000;
 const IDLE_MS = 30_000;
+const CONNECT_MS = 3000; // if there is another gateway to try
 
 export interface Call {
   method: string;
@@ -27,14 +28,15 @@ export async function backoff(failures: number, signal?: AbortSignal): Promise<v
   await sleep(Math.min(2000, 25 * 2 ** failures) * (0.5 + Math.random() / 2), undefined, { signal }).catch(() => {});
 }
 
-export class Gateway {
+/** One gateway. */
+class Endpoint {
   readonly #url: URL;
   readonly #transport: typeof http | typeof https;
   readonly #agent: http.Agent;
   readonly #headers: Record<string, string> = { "Content-Type": "application/json" };
 
   /** Requests beyond `maxSockets` wait for a connection. */
-  constructor(url: string, token: string | undefined, maxSockets: number, caFile?: string) {
+  constructor(url: string, token: string | undefined, maxSockets: number, caFile: string | undefined, readonly hasOthers: boolean) {
     if (!/^https?:\/\/[^/@]+(\/|$)/.test(url)) throw new TypeError("The URL must look like http://127.0.0.1:8080; pass a login as a token");
     if (token && !/^[!-~]+$/.test(token.trim())) throw new TypeError("The token contains blanks or characters that are not ASCII");
     if (token) this.#headers.Authorization = `Bearer ${token.trim()}`;
@@ -64,6 +66,11 @@ export class Gateway {
         if (request.socket && !request.socket.connecting) request.socket.end();
         else request.destroy(new Error("aborted"));
       };
+      request.on("socket", (socket) => {
+        if (!socket.connecting || !this.hasOthers) return;
+        const timer = setTimeout(() => request.destroy(new Error("timed out")), CONNECT_MS);
+        socket.once(this.#transport === https ? "secureConnect" : "connect", () => clearTimeout(timer)).once("close", () => clearTimeout(timer));
+      });
       signal?.addEventListener("abort", end);
       request.on("close", () => signal?.removeEventListener("abort", end));
       request.on("timeout", () => request.destroy(new Error("timed out"))).on("error", fail).end(body);
@@ -80,6 +87,28 @@ export class Gateway {
     }
     if (status >= 300) throw new GatewayError(String(reply.detail ?? `Status ${status} from ${this.#url}`), status, reply);
     return reply as T;
+  }
+}
+
+/** The gateways of a list of URLs. Requests go to one of them until it fails, and then to the next. */
+export class Gateway {
+  readonly #endpoints: Endpoint[];
+  #current = 0;
+
+  constructor(urls: string, token: string | undefined, maxSockets: number, caFile?: string) {
+    const list = urls.split(/\s*,\s*(?=https?:\/\/)/);
+    this.#endpoints = list.map((url) => new Endpoint(url, token, maxSockets, caFile, list.length > 1));
+  }
+
+  async once<T>(call: Call): Promise<T> {
+    const current = this.#current;
+    try {
+      return await this.#endpoints[current].once<T>(call);
+    } catch (error) {
+      const hasFailed = error instanceof GatewayError && (!error.status || error.status >= 500);
+      if (hasFailed && !call.signal?.aborted && this.#current === current) this.#current = (current + 1) % this.#endpoints.length;
+      throw error;
+    }
   }
 
   /** Repeats an idempotent request for `ms`. */

@@ -135,4 +135,16 @@ await test("schedules are declared", async () => {
   assert.doesNotMatch(tool("drmqctl", "schedules list"), /Berlin/);
 });
 
+await test("the next gateway of a list takes over", async () => {
+  const listen = async (server: http.Server) => {
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    return `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  };
+  const failing = http.createServer((_, response) => response.writeHead(503).end("{}"));
+  const silent = http.createServer().on("clientError", () => {});
+  await new Queue("several", { url: `http://${await listen(failing)}, https://${await listen(silent)},${node.url}` }).send(1);
+  assert.equal(tool("drmq-recv", "several -e"), "1\n");
+  for (const server of [failing, silent]) server.close().closeAllConnections();
+});
+
 await node.close();

@@ -4,6 +4,7 @@
 import contextlib
 import http.client
 import json
+import math
 import os
 import random
 import re
@@ -20,6 +21,7 @@ from ._errors import GatewayError
 RESPONSE_SECONDS = 15.0
 IDLE_SECONDS = 30.0
 POLL_SECONDS = 20.0
+CONNECT_SECONDS = 3.0  # if there is another gateway to try
 
 Idle = list[tuple[http.client.HTTPConnection, int, float]]  # with the process id and the time of last use
 
@@ -33,11 +35,11 @@ def close_all(idle: Idle) -> None:
         connection.close()
 
 
-class Gateway:
-    """It is safe to use in several threads, and after a fork."""
+class Endpoint:
+    """One gateway. It is safe to use in several threads, and after a fork."""
 
-    def __init__(self, url: str, token: str | None, ca: str | None = None) -> None:
-        self.url, self.token, self.ca = url, token, ca
+    def __init__(self, url: str, token: str | None, ca: str | None, connect_seconds: float) -> None:
+        self.url, self.connect_seconds = url, connect_seconds
         self._parts = urlsplit(url)
         if self._parts.scheme not in ("http", "https") or not self._parts.hostname or "@" in self._parts.netloc:
             raise ValueError("The URL must look like http://127.0.0.1:8080; pass a login as a token")
@@ -62,11 +64,13 @@ class Gateway:
                     connection.sock.settimeout(timeout)
                     return connection
                 connection.close()
+        limit = min(timeout, self.connect_seconds)
         if self._tls:
-            connection = http.client.HTTPSConnection(self._parts.netloc, timeout=timeout, context=self._tls)
+            connection = http.client.HTTPSConnection(self._parts.netloc, timeout=limit, context=self._tls)
         else:
-            connection = http.client.HTTPConnection(self._parts.netloc, timeout=timeout)
+            connection = http.client.HTTPConnection(self._parts.netloc, timeout=limit)
         connection.connect()
+        connection.sock.settimeout(timeout)
         return connection
 
     def _exchange(self, method: str, path: str, body: str, key: str | None, timeout: float) -> tuple[int, bytes]:
@@ -88,9 +92,7 @@ class Gateway:
         self._idle.append((connection, os.getpid(), time.monotonic()))
         return response.status, content
 
-    def once(
-        self, method: str, path: str, body: str = "", *, key: str | None = None, timeout: float = RESPONSE_SECONDS
-    ) -> dict[str, Any]:
+    def request(self, method: str, path: str, body: str, key: str | None, timeout: float) -> dict[str, Any]:
         try:
             status, content = self._exchange(method, path, body, key, timeout)
         except ssl.SSLCertVerificationError as error:
@@ -109,6 +111,34 @@ class Gateway:
             raise GatewayError(reply.get("detail", f"Status {status} from {self.url}"), status, reply)
         return reply
 
+    def end_polls(self) -> None:
+        """Closes only the sending side, also below TLS, so that a response that is on its way still arrives."""
+        for sock in self._active.copy():
+            with contextlib.suppress(OSError):
+                socket.socket.shutdown(sock, socket.SHUT_WR)
+
+
+class Gateway:
+    """The gateways of a list of URLs. Requests go to one of them until it fails, and then to the next."""
+
+    def __init__(self, url: str, token: str | None, ca: str | None = None) -> None:
+        self.url, self.token, self.ca = url, token, ca
+        urls = re.split(r"\s*,\s*(?=https?://)", url)
+        limit = CONNECT_SECONDS if len(urls) > 1 else math.inf
+        self._endpoints = [Endpoint(one, token, ca, limit) for one in urls]
+        self._current = 0
+
+    def once(
+        self, method: str, path: str, body: str = "", *, key: str | None = None, timeout: float = RESPONSE_SECONDS
+    ) -> dict[str, Any]:
+        current = self._current
+        try:
+            return self._endpoints[current].request(method, path, body, key, timeout)
+        except GatewayError as error:
+            if (not error.status or error.status >= 500) and self._current == current:
+                self._current = (current + 1) % len(self._endpoints)
+            raise
+
     def retry(
         self, method: str, path: str, body: str = "", *, seconds: float, key: str | None = None, wait: float = 0
     ) -> dict[str, Any]:
@@ -126,7 +156,5 @@ class Gateway:
             failures += 1
 
     def end_polls(self) -> None:
-        """Closes only the sending side, also below TLS, so that a response that is on its way still arrives."""
-        for sock in self._active.copy():
-            with contextlib.suppress(OSError):
-                socket.socket.shutdown(sock, socket.SHUT_WR)
+        for endpoint in self._endpoints:
+            endpoint.end_polls()

@@ -3,6 +3,7 @@ import asyncio
 import http.client
 import json
 import random
+import socket
 import subprocess
 import sys
 import threading
@@ -243,3 +244,11 @@ def test_schedules_are_declared(queue: drmq.Queue) -> None:
     queue.unschedule("s")
     queue.unschedule("s")
     assert "Berlin" not in ctl("schedules list")
+
+
+def test_the_next_gateway_of_a_list_takes_over(drmq_node: TemporaryNode) -> None:
+    with socket.socket() as refusing, socket.create_server(("127.0.0.1", 0)) as silent:
+        refusing.bind(("127.0.0.1", 0))
+        away = f"http://127.0.0.1:{refusing.getsockname()[1]}, https://127.0.0.1:{silent.getsockname()[1]}"
+        drmq.Queue("q", url=f"{away},{drmq_node.url}").send(1)
+    assert subprocess.check_output(["drmq-recv", "q", "-e"], timeout=WAIT) == b"1\n"
