@@ -23,6 +23,7 @@
 
 enum {
         ARG_LISTEN = OPTION_LONG(0),
+        ARG_ADDRESS_FILE,
         ARG_HTTPS_CERT,
         ARG_HTTPS_KEY,
         ARG_ALLOW_HOST,
@@ -39,6 +40,11 @@ enum {
 
 static const struct option_spec options[] = {
         { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", NULL },
+        { ARG_ADDRESS_FILE,
+          "address-file",
+          "FILE",
+          "also use the nodes that are listed in FILE",
+          NULL },
         OPTIONS_TLS,
         { ARG_LISTEN,
           "listen",
@@ -131,6 +137,9 @@ parse_option(const struct options *o, int id, const char *value, struct gateway_
         switch (id) {
         case 'b':
                 c->brokers = value;
+                return 0;
+        case ARG_ADDRESS_FILE:
+                c->address_file = value;
                 return 0;
         case ARG_LISTEN:
                 if (parse_address(value, 0, &address) < 0)

@@ -37,6 +37,10 @@ const struct config_key config_keys[] = {
           "address that clients and other nodes connect to", {} },
         { "node.advertise_on", CONFIG_LISTENERS, MEMBER(advertise_on), 0, BROKER_LISTENERS_MAX, "none", false,
           "addresses for clients that connect to particular ports", {} },
+        { "node.gateway", CONFIG_URL, MEMBER(gateway), 0, 0, "none", false,
+          "URL of the gateway on this machine, which the node checks", {} },
+        { "node.address_file", CONFIG_FILENAME, MEMBER(address_file), 0, 0, "none", false,
+          "file in which the node lists all nodes and gateways", {} },
         { "node.rack", CONFIG_NAME, MEMBER(rack), 1, NODE_RACK_MAX, "none", false,
           "rack or availability zone of the node", {} },
         { "node.roles", CONFIG_CHOICE, MEMBER(broker.only_role), 0, 0, "both", false,
@@ -167,8 +171,6 @@ const struct config_key config_keys[] = {
           "the nodes of the cluster", {} },
         { "cluster.join", CONFIG_ASKED, MEMBER(join), 0, PEERS_MAX, "none", false,
           "nodes that a new node contacts to join a cluster", {} },
-        { "cluster.members_file", CONFIG_FILENAME, MEMBER(members_file), 0, 0, "none", false,
-          "where the node keeps further addresses for cluster.join", {} },
         { "cluster.auto_join", CONFIG_BOOL, MEMBER(broker.auto_join), 0, 1, "no", true,
           "admit a new node without \"drmqctl node add\"", {} },
         { "cluster.join_tokens", CONFIG_BOOL, MEMBER(accepts_join_tokens), 0, 1, "no", false,
@@ -294,10 +296,11 @@ void config_done(struct config *c) {
         c->data_dir = mem_free(c->data_dir);
         c->advertise = mem_free(c->advertise);
         c->advertise_on = mem_free(c->advertise_on);
+        c->gateway = mem_free(c->gateway);
+        c->address_file = mem_free(c->address_file);
         c->rack = mem_free(c->rack);
         c->peers = mem_free(c->peers);
         c->join = mem_free(c->join);
-        c->members_file = mem_free(c->members_file);
         c->secret_file = mem_free(c->secret_file);
         c->admin_user = mem_free(c->admin_user);
         c->admin_password_file = mem_free(c->admin_password_file);

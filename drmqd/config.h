@@ -85,6 +85,7 @@ struct config {
         char *data_dir;
         char *advertise; /* NULL: the first TCP address */
         char *advertise_on;
+        char *gateway, *address_file;
         char *rack;
         struct address listen[LISTEN_MAX];
         size_t n_listen;    /* 0: 127.0.0.1, DEFAULT_PORT */
@@ -92,7 +93,7 @@ struct config {
         uint64_t n_io_threads;
         char *peers; /* "2:host:port,3:host:port" */
         char *join;  /* "host:port,host:port" */
-        char *secret_file, *members_file;
+        char *secret_file;
         bool accepts_join_tokens, requires_data;
         char *admin_user, *admin_password_file, *metrics_token_file;
         struct {

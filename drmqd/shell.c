@@ -15,6 +15,7 @@
 #include "base/fs.h"
 #include "base/logging.h"
 #include "base/messages.h"
+#include "drmqd/address-file.h"
 #include "drmqd/auth-files.h"
 #include "drmqd/backups.h"
 #include "drmqd/bucket.h"
@@ -22,7 +23,7 @@
 #include "drmqd/config-cluster.h"
 #include "drmqd/config-drift.h"
 #include "drmqd/config-listeners.h"
-#include "drmqd/members-file.h"
+#include "drmqd/gateway-watch.h"
 #include "drmqd/reload.h"
 #include "drmqd/secret.h"
 #include "drmqd/sockets.h"
@@ -55,7 +56,8 @@ struct shell {
         struct secret secret;
         struct certificates certificates;
         struct config_drift drift;
-        struct members_file members;
+        struct gateway_watch gateway;
+        struct address_file addresses;
         struct backups backups;
         struct io_bucket *bucket;
         struct broker_peer *nodes; /* that the configuration names */
@@ -83,6 +85,8 @@ struct shell {
 
 static void shell_done(struct shell *s) {
         status_line_stop(&s->status);
+        gateway_watch_done(&s->gateway);
+        address_file_done(&s->addresses);
         broker_free(s->broker);
         config_settings_free(s->settings);
         config_nodes_free(s->nodes, s->n_nodes);
@@ -156,8 +160,6 @@ static void on_broker_event_done(void *userdata) {
         struct shell *s = userdata;
 
         status_line_on_event(&s->status);
-        if (s->is_ready)
-                members_file_update(&s->members, s->config, broker_cluster(s->broker));
 }
 
 static void warn_peers_ignored(const struct config *c) {
@@ -261,6 +263,8 @@ static void broker_find_problems(void *userdata, uint64_t node_id, struct proble
         struct shell *s = userdata;
 
         certificates_find_problems(&s->certificates, node_id, l);
+        gateway_watch_report(&s->gateway, node_id, l);
+        address_file_report(&s->addresses, node_id, l);
         config_drift_update(&s->drift, s->config, s->sources);
         config_drift_report(&s->drift, node_id, !broker_has_others(s->broker), l);
 }
@@ -556,6 +560,8 @@ static int shell_open(struct shell *s, usec_t started_usec) {
                 r = auth_files_read(&files, c, &b);
         if (r == EX_OK)
                 r = certificates_add_listeners(&s->certificates, c, &s->sockets, &listeners);
+        if (r == EX_OK)
+                r = gateway_add_listener(c, &listeners);
         if (r != EX_OK)
                 return r;
 
@@ -746,7 +752,7 @@ static int shell_start(struct shell *s) {
                 return r;
         r = config_settings_new(s->config, &s->settings);
         if (r >= 0)
-                r = members_file_nodes(s->config, &s->nodes, &s->n_nodes);
+                r = address_file_nodes(s->config, &s->nodes, &s->n_nodes);
         if (r < 0) {
                 log_event(LOG_ERR,
                           DRMQ_MESSAGE_START_FAILED,
@@ -759,6 +765,12 @@ static int shell_start(struct shell *s) {
                 return r;
         /* Who is a member is said by the cluster, not by the options. */
         r = check_reach(s, is_to_be_member(s->config) || broker_has_others(s->broker));
+        if (r == EX_OK)
+                r = gateway_watch_start(&s->gateway, io_loop_io(s->loop), s->config);
+        if (r == EX_OK && !s->config->is_drill &&
+            address_file_start(
+                    &s->addresses, io_loop_io(s->loop), s->broker, s->config->address_file) < 0)
+                r = start_failed(-ENOMEM, "Cannot set a timer");
         if (r != EX_OK) {
                 s->broker = broker_free(s->broker);
                 return r;
@@ -800,6 +812,8 @@ int shell_check(const struct config *c) {
                         &certificates, c, getenv("CREDENTIALS_DIRECTORY"), secret.n > 0);
         if (r == EX_OK)
                 r = bucket_open(c, /* is_check= */ true, &bucket);
+        if (r == EX_OK)
+                r = gateway_add_listener(c, NULL);
         for (; r == EX_OK && n < c->n_listen; n++) {
                 names[n] = texts[n] = format_address(c->listen + n);
                 if (!names[n])

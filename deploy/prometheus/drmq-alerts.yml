@@ -41,10 +41,21 @@ groups:
             Run "curl http://{{ $labels.instance }}/health" for the cause, and "drmqctl status" for the state of the
             cluster.
 
+      - alert: DrmqGatewayDown
+        expr: drmq_problems{job="drmq",code="gateway-down"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#problem-codes
+          summary: >-
+            The gateway of DRMQ node {{ $labels.instance }} is not serving.
+          description: >-
+            HTTP and SQS clients that know only this gateway have stopped. The node's journal has the cause.
+
       # The excluded codes have rules of their own, or are expected during maintenance. DrmqNodeUnhealthy covers the higher severities.
       - alert: DrmqProblem
         expr: |-
-          max by (cluster, code) (drmq_problems{job="drmq",severity="degraded",code!~"data-corrupt|replicas-differ|purge-overdue|node-down|node-draining|replica-behind|placement-unmet|schedules-stuck|mirrors-failing|cold-failing|cold-unreadable"}) > 0
+          max by (cluster, code) (drmq_problems{job="drmq",severity="degraded",code!~"data-corrupt|replicas-differ|purge-overdue|node-down|node-draining|replica-behind|placement-unmet|schedules-stuck|mirrors-failing|cold-failing|cold-unreadable|gateway-down"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

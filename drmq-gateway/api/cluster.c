@@ -150,8 +150,11 @@ static int check_ready(struct http_request *q, drmq_client *c) {
 
         if (r < 0 && r != -EPERM)
                 return http_fail(q, 503, "No broker is available: %s", drmq_client_error(c));
-        if (r < 0 ? client_lacks_quorum(c) : n == 0 || shards[0].leader == 0)
+        if (r < 0 ? client_lacks_quorum(c) : n == 0 || shards[0].leader == 0) {
+                /* The node may be cut off from the others, so the next check chooses one again. */
+                q->job.discards_client = true;
                 return http_fail(q, 503, "Shard 0 has no leader.");
+        }
         return http_reply_json(q, 200, json_pack("{ss}", "status", "ok"));
 }
 

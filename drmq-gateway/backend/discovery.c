@@ -4,6 +4,9 @@
 
 #include "api/trust.h"
 #include "base/alloc.h"
+#include "base/fs.h"
+#include "base/logging.h"
+#include "base/text/address-list.h"
 #include "base/text/parse.h"
 #include "cli/writer.h"
 
@@ -22,6 +25,9 @@ struct discovery {
         char *brokers;
         char *found; /* by the job; NULL if it failed */
         bool is_denied;
+        bool is_listed; /* a node has listed the others, so the file is not needed */
+        bool lacks_file;
+        usec_t next_usec; /* of the job */
 };
 
 static void find_nodes(struct job *j, drmq_client *c) {
@@ -54,29 +60,55 @@ static void find_nodes(struct job *j, drmq_client *c) {
         writer_done(&w);
 }
 
+/* Takes @brokers, which may be NULL. */
+static void use(struct discovery *d, char *brokers) {
+        if (!brokers || d->gateway->is_stopping ||
+            streq(brokers, d->brokers ?: d->gateway->config.brokers)) {
+                mem_free(brokers);
+                return;
+        }
+        d->callback(brokers, d->userdata);
+        mem_free(d->brokers);
+        d->brokers = brokers;
+}
+
+static void read_file(struct discovery *d) {
+        const struct gateway_config *c = &d->gateway->config;
+        _cleanup_(mem_freep) char *text = NULL;
+        const int r = fs_read_file(c->address_file, ADDRESS_LIST_BYTES_MAX, &text, NULL);
+
+        if (r < 0 && !d->lacks_file)
+                log_warning("Cannot read %s: %s", c->address_file, strerrordesc_np(-r));
+        d->lacks_file = r < 0;
+        if (r >= 0)
+                use(d,
+                    address_list_select(c->brokers,
+                                        text,
+                                        strstr(c->brokers, TLS_SCHEME) ? ADDRESS_TLS
+                                                                       : ADDRESS_PLAIN));
+}
+
 static void on_done(struct job *j, _unused_ bool has_run) {
         struct discovery *d = CONTAINER_OF(j, struct discovery, job);
 
-        (void) sd_event_source_set_time_relative(d->timer,
-                                                 d->found       ? INTERVAL_USEC
-                                                 : d->is_denied ? DENIED_USEC
-                                                                : RETRY_USEC);
-        (void) sd_event_source_set_enabled(d->timer, SD_EVENT_ONESHOT);
-        if (d->found && !d->gateway->is_stopping &&
-            !streq(d->found, d->brokers ?: d->gateway->config.brokers)) {
-                d->callback(d->found, d->userdata);
-                mem_free(d->brokers);
-                d->brokers = TAKE_PTR(d->found);
-        }
-        d->found = mem_free(d->found);
+        d->next_usec = now_monotonic_usec() + (d->found       ? INTERVAL_USEC
+                                               : d->is_denied ? DENIED_USEC
+                                                              : 0);
+        d->is_listed = d->is_listed || d->found;
+        use(d, TAKE_PTR(d->found));
 }
 
-static int on_timer(_unused_ sd_event_source *source, _unused_ uint64_t usec, void *userdata) {
+static int on_timer(sd_event_source *source, _unused_ uint64_t usec, void *userdata) {
         struct discovery *d = userdata;
 
-        if (pool_submit(d->pool, &d->job, 2 * RETRY_USEC) < 0)
-                on_done(&d->job, false);
-        return 0;
+        if (d->gateway->config.address_file && !d->is_listed)
+                read_file(d);
+        if (now_monotonic_usec() >= d->next_usec) {
+                d->next_usec = USEC_INFINITY;
+                if (pool_submit(d->pool, &d->job, 2 * RETRY_USEC) < 0)
+                        on_done(&d->job, false);
+        }
+        return sd_event_source_set_time_relative(source, RETRY_USEC);
 }
 
 int discovery_new(struct gateway *g,
@@ -95,8 +127,10 @@ int discovery_new(struct gateway *g,
                                  .userdata = userdata,
                                  .job = { .run = find_nodes, .done = on_done } };
         r = sd_event_add_time(g->event, &d->timer, CLOCK_MONOTONIC, 0, USEC_PER_MSEC, on_timer, d);
+        if (r >= 0)
+                r = sd_event_source_set_enabled(d->timer, SD_EVENT_ON);
         if (r < 0) {
-                mem_free(d);
+                discovery_free(d);
                 return r;
         }
         *ret = d;

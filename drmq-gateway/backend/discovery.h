@@ -2,7 +2,8 @@
 #pragma once
 
 /* Asks for the cluster's nodes now and then. The gateway creates clients for as long as it runs, and a
- * new client must find the cluster even if the nodes that -b names have failed since. */
+ * new client must find the cluster even if the nodes that -b names have failed since. A gateway
+ * that may not ask takes the nodes from --address-file. */
 
 #include "drmq-gateway/server/pool.h"
 

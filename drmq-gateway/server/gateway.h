@@ -16,7 +16,7 @@ struct name_list {
 };
 
 struct gateway_config {
-        const char *brokers;
+        const char *brokers, *address_file;
         const char *https_certificate, *https_key;
         struct name_list listen, hosts, origins;
         usec_t timeout_usec;        /* for one operation on the brokers */

@@ -42,9 +42,9 @@ load(struct machine *m, const char *address, const char **ret_listen, const char
                         "Cannot find %s. If the node was configured by hand, change its node.advertise and its certificate, and restart it",
                         m->drop_in);
         if (setup_load_address(m) < 0 || machine_get(m, "tls.advertise", &text) < 0 ||
-            parse_stored(text, TLS_SCHEME, &tls) < 0 ||
-            setup_read(machine_file(m, "gateway-url"), false, &text) < 0 ||
-            parse_stored(text, "https://", &https) < 0 ||
+            parse_stored(text, TLS_SCHEME, &tls) < 0 || machine_get(m, "node.gateway", &text) < 0 ||
+            setup_gateway_url(m, text, &text) < 0 ||
+            parse_stored(text ?: "no gateway", "https://", &https) < 0 ||
             machine_get(m, "node.listen", ret_listen) < 0 ||
             parse_stored(*ret_listen, TLS_SCHEME, &bound) < 0)
                 return -EINVAL;

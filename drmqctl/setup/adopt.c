@@ -3,8 +3,6 @@
 /* Lets "cluster token" and "cluster client" work on a node that was configured by hand. Its settings may come from
  * a command line, so they are taken from the running node. Nothing is written. */
 
-#include <inttypes.h>
-
 #include "auth/authority.h"
 #include "base/alloc.h"
 #include "base/logging.h"
@@ -13,42 +11,10 @@
 
 #define GUIDE "See \"Use join tokens and client settings\" in security.md in the manual"
 
-static int get(struct view *v, const char *name, const char **ret) {
-        const struct drmq_config_key *keys;
-        size_t n;
-        const int r = drmq_config_list(v->client, &keys, &n);
-
-        *ret = "none";
-        if (r < 0)
-                return connect_error(v->client, r, "Cannot read the node's settings");
-        for (size_t i = 0; i < n; i++)
-                if (streq(keys[i].name, name))
-                        *ret = setup_text("%s", keys[i].value);
-        return 0;
-}
-
-/* Sets *@ret to NULL if the key is not set. */
-static int get_path(struct view *v, const char *name, const char **ret) {
-        const struct drmq_node_info *info;
-        int r = get(v, name, ret);
-
-        if (r < 0 || (*ret)[0] == '/')
-                return r;
-        if (streq(*ret, "none")) {
-                *ret = NULL;
-                return 0;
-        }
-        r = drmq_status(v->client, &info);
-        if (r < 0)
-                return connect_error(v->client, r, "Cannot query the node");
-        *ret = setup_text("/proc/%" PRIu64 "/cwd/%s", info->pid, *ret);
-        return 0;
-}
-
 int setup_adopt(struct machine *m, struct view *v) {
         const struct drmq_cluster_info *info;
-        int r = get_path(v, "tls.ca_file", &m->ca_file)
-                        ?: get_path(v, "tls.issuer_file", &m->issuer_file);
+        int r = setup_get_path(v, "tls.ca_file", &m->ca_file)
+                        ?: setup_get_path(v, "tls.issuer_file", &m->issuer_file);
 
         if (r < 0)
                 return r;
@@ -69,7 +35,7 @@ int setup_adopt(struct machine *m, struct view *v) {
 static int check_chain(const struct machine *m, struct view *v) {
         const char *path, *chain, *ca;
 
-        if (get_path(v, "tls.certificate_file", &path) < 0 || !path ||
+        if (setup_get_path(v, "tls.certificate_file", &path) < 0 || !path ||
             setup_read(path, false, &chain) < 0 || setup_read(m->ca_file, false, &ca) < 0)
                 return -EIO;
         if (strstr(chain, setup_keep(certificate_first(ca) ?: mem_strdup(""))))
@@ -89,7 +55,7 @@ int setup_check_adopted(const struct machine *m, struct view *v) {
         const char *missing = "", *value;
 
         for (size_t i = 0; i < ELEMENTSOF(needed); i++) {
-                if (get(v, needed[i][0], &value) < 0)
+                if (setup_get(v, needed[i][0], &value) < 0)
                         return -EIO;
                 if (!streq(value, needed[i][1]))
                         missing = setup_text("%s%s%s=%s",
@@ -103,7 +69,7 @@ int setup_check_adopted(const struct machine *m, struct view *v) {
                         -EINVAL, "Join tokens need these settings: %s. " GUIDE, missing);
 
         for (size_t i = 0; i < ELEMENTSOF(not_passed_on); i++) {
-                if (get(v, not_passed_on[i], &value) < 0)
+                if (setup_get(v, not_passed_on[i], &value) < 0)
                         return -EIO;
                 if (!streq(value, "none"))
                         log_warning("A joining machine does not get %s. Set it there first",

@@ -11,12 +11,13 @@
 #include "base/fs.h"
 #include "base/logging.h"
 #include "base/replace-file.h"
+#include "base/text/address-list.h"
 #include "base/text/text.h"
 #include "cli/connect.h"
 #include "drmqctl/setup/setup.h"
 
 struct client {
-        const char *user, *dir, *ca, *brokers;
+        const char *user, *dir, *ca, *brokers, *gateways;
         char password[PASSWORD_BYTES_MAX + 1];
 };
 
@@ -77,27 +78,68 @@ static const char *escape_java(const char *text) {
         return escape_unicode(escape(escape(text, "\\\""), "\\"));
 }
 
-static int save_aws(const struct machine *m, drmq_client *admin, const struct client *c) {
+/* Sets *@ret to @first, followed by the other addresses of that kind in node.address_file. */
+static int
+list_addresses(struct view *v, const char *first, enum address_kind kind, const char **ret) {
+        const char *path, *text = NULL;
+
+        if (setup_get_path(v, "node.address_file", &path) < 0 ||
+            (path && setup_read(path, false, &text) < 0))
+                return -EIO;
+        *ret = setup_keep(address_list_select(first, text ?: "", kind));
+        return 0;
+}
+
+/* This machine's gateway comes first. */
+static int list_gateways(const struct machine *m, struct view *v, struct client *c) {
+        const char *own;
+
+        if (setup_get(v, "node.gateway", &own) < 0 || setup_gateway_url(m, own, &own) < 0)
+                return -EIO;
+        if (!own)
+                return log_error_errno(
+                        -ENOENT, "This node has no gateway. Set node.gateway, or pass --gateway");
+        return list_addresses(v, own, ADDRESS_GATEWAY, &c->gateways);
+}
+
+static int save_jobs(drmq_client *admin, const struct client *c) {
+        const char *token;
+        uint64_t id;
+        const int r = drmq_token_create(admin, c->user, "cluster client", 0, &token, &id);
+
+        if (r < 0)
+                return connect_error(admin, r, "Cannot create a token");
+        return save(c,
+                    "jobs.env",
+                    setup_text("DRMQ_URL=\"%s\"\nDRMQ_TOKEN=%s\nDRMQ_CA=%s/ca.pem\n",
+                               escape(c->gateways, "\\\"$`"),
+                               token,
+                               c->dir));
+}
+
+static int save_aws(drmq_client *admin, const struct client *c) {
+        const char *url = setup_text("%.*s", (int) strcspn(c->gateways, ","), c->gateways), *secret;
         char text[KEY_ID_LENGTH + 1];
-        const char *secret, *url;
         uint64_t id;
         int r;
 
-        r = setup_read(machine_file(m, "gateway-url"), false, &url);
-        if (r < 0)
-                return r;
+        if (!streq(url, c->gateways))
+                log_warning(
+                        "AWS clients take one endpoint, so they stop while %s is down. Pass the URL of a load balancer with --gateway",
+                        url);
         r = drmq_key_create(admin, c->user, "cluster client", 0, &secret, &id);
         if (r < 0)
                 return connect_error(admin, r, "Cannot create an access key");
         return save(
                 c,
                 "aws.config",
-                setup_text("[default]\nregion = us-east-1\nca_bundle = %s/ca.pem\n"
-                           "aws_access_key_id = %s\naws_secret_access_key = %s\nendpoint_url = %s",
-                           c->dir,
-                           key_format_id(text, id),
-                           secret,
-                           url));
+                setup_text(
+                        "[default]\nregion = us-east-1\nca_bundle = %s/ca.pem\n"
+                        "aws_access_key_id = %s\naws_secret_access_key = %s\nendpoint_url = %s\n",
+                        c->dir,
+                        key_format_id(text, id),
+                        secret,
+                        url));
 }
 
 /* An existing password is never changed, because other clients may use it. */
@@ -204,8 +246,9 @@ int setup_client(const struct machine *m,
                  const char *user,
                  const char *dir,
                  enum client_format format,
-                 const char *password_file) {
-        struct client c = { .user = user };
+                 const char *password_file,
+                 const char *gateway) {
+        struct client c = { .user = user, .gateways = gateway };
         const struct drmq_user_info *info;
         int r;
 
@@ -219,8 +262,11 @@ int setup_client(const struct machine *m,
         if (setup_path(dir, &c.dir) < 0 || claim_directory(&c) < 0 ||
             setup_read(machine_file(m, "ca.pem"), false, &c.ca) < 0 || save(&c, "ca.pem", c.ca) < 0)
                 return -EIO;
-        if (format == CLIENT_AWS)
-                return save_aws(m, v->client, &c);
+        if (format == CLIENT_AWS || format == CLIENT_JOBS) {
+                if (!gateway && list_gateways(m, v, &c) < 0)
+                        return -EIO;
+                return format == CLIENT_AWS ? save_aws(v->client, &c) : save_jobs(v->client, &c);
+        }
 
         r = obtain_password(v->client, &c, info->has_password, password_file);
         if (r >= 0)

@@ -75,10 +75,11 @@ node_settings(const struct machine *m, const struct machine_keys *k, const char 
                                   "listen=\n"
                                   "listen=%s%s%s\n"
                                   "advertise=%s\n"
+                                  "gateway=https://%s\n"
+                                  "address_file=%s/live/addresses\n"
                                   "\n[cluster]\n"
                                   "peers=\n"
                                   "join=%s\n"
-                                  "members_file=%s/live/members\n"
                                   "join_tokens=yes\n"
                                   "secret_file=%s/secret\n"
                                   "\n[tls]\n"
@@ -95,8 +96,9 @@ node_settings(const struct machine *m, const struct machine_keys *k, const char 
                           machine_listeners(m, " " TLS_SCHEME, m->tls_port),
                           m->dir ? setup_text(" unix:%s", m->socket) : "",
                           setup_address(m->advertise.host, m->advertise.port),
-                          join ?: "",
+                          setup_address(m->advertise.host, m->https_port),
                           m->files,
+                          join ?: "",
                           m->files,
                           setup_address(m->advertise.host, m->tls_port),
                           m->files,
@@ -218,9 +220,6 @@ int machine_write(const struct machine *m, const struct machine_keys *k, const c
                 { machine_file(m, "live/node.pem"), k->certificate, CERTIFICATE },
                 { machine_file(m, "names"), names_join(&m->names, "", "\n"), SETTINGS },
                 { machine_file(m, "ca.pem"), k->ca, CERTIFICATE },
-                { machine_file(m, "gateway-url"),
-                  setup_text("https://%s\n", setup_address(m->advertise.host, m->https_port)),
-                  SETTINGS },
                 { gateway_drop_in(m, "service"), m->dir ? NULL : gateway_service(m), SETTINGS },
                 { gateway_drop_in(m, "socket"), m->dir ? NULL : gateway_socket(m), SETTINGS },
                 { m->config,

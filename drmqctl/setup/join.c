@@ -240,7 +240,7 @@ int setup_join(struct machine *m,
                 r = m->is_dry_run ? 0 : machine_discard_data(m);
         }
         if (r >= 0 && !p.is_member && !m->is_dry_run) {
-                (void) unlink(machine_file(m, "live/members"));
+                (void) unlink(machine_file(m, "live/addresses"));
                 r = machine_write_peers(m, NULL);
         }
         if (r >= 0)

@@ -246,7 +246,7 @@ int setup_restore(struct machine *m,
         if (r >= 0 && keys && !m->is_dry_run)
                 r = copy_keys(m, keys);
         if (r >= 0 && !m->is_dry_run) {
-                (void) unlink(machine_file(m, "live/members"));
+                (void) unlink(machine_file(m, "live/addresses"));
                 r = machine_write_peers(m, NULL);
         }
         if (r >= 0)

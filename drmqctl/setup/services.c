@@ -91,8 +91,10 @@ const char *machine_gateway_options(const struct machine *m) {
 
         for (size_t i = 0; i < m->names.n; i++)
                 hosts = setup_text("%s%s", hosts, allow_host(m->names.all[i]));
-        return setup_text("--brokers=tls://%s --ca=%s/ca.pem --https-cert=%s/live/node.pem%s",
+        return setup_text("--brokers=tls://%s --address-file=%s/live/addresses --ca=%s/ca.pem "
+                          "--https-cert=%s/live/node.pem%s",
                           setup_address(m->advertise.host, m->tls_port),
+                          m->files,
                           m->files,
                           m->files,
                           hosts);

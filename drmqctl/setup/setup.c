@@ -27,7 +27,7 @@ static struct machine arg_machine = {
 static usec_t arg_lifetime_usec = 3600 * USEC_PER_SEC;
 static uint64_t arg_replaced_id;
 static unsigned arg_format;
-static const char *arg_password_file, *arg_peers;
+static const char *arg_password_file, *arg_gateway, *arg_peers;
 static struct restore_options arg_restore;
 
 /* Two nodes in one directory would share the data and the PID files. */
@@ -175,13 +175,18 @@ static int verb_token(_unused_ char **args, _unused_ size_t n_args, void *v) {
 }
 
 static int verb_client(char **args, _unused_ size_t n_args, void *v) {
+        if (arg_gateway && arg_format != CLIENT_AWS && arg_format != CLIENT_JOBS) {
+                log_error("--gateway needs --format aws or --format jobs");
+                return EXIT_USAGE;
+        }
         return begin(v, true)
                        ?: end(setup_client(&arg_machine,
                                            v,
                                            args[0],
                                            args[1],
                                            arg_format,
-                                           arg_password_file));
+                                           arg_password_file,
+                                           arg_gateway));
 }
 
 static int verb_address(char **args, size_t n_args, void *v) {
@@ -220,9 +225,18 @@ static int parse_lifetime(const struct options *o, _unused_ int key, const char 
 }
 
 static int parse_format(const struct options *o, _unused_ int key, const char *value) {
-        static const char *const names[] = { "drmq", "librdkafka", "java", "aws", NULL };
+        static const char *const names[] = { "drmq", "librdkafka", "java", "aws", "jobs", NULL };
 
         return options_choice(o, value, names, &arg_format);
+}
+
+static int parse_gateway(const struct options *o, _unused_ int key, const char *value) {
+        if (strncmp(value, "https://", strlen("https://")) != 0 || !value[strlen("https://")] ||
+            strpbrk(value, " \t\r\n,@?#"))
+                return options_error(
+                        o, "--gateway takes a URL such as https://queue.example.org:8443");
+        arg_gateway = value;
+        return 0;
 }
 
 /* clang-format off */
@@ -266,7 +280,8 @@ static const struct verb_option restore_options[] = {
         {},
 };
 static const struct verb_option client_options[] = {
-        { "format", "KIND", "drmq (default), librdkafka, java or aws", "drmq|librdkafka|java|aws", .parse = parse_format },
+        { "format", "KIND", "drmq (default), librdkafka, java, aws or jobs", "drmq|librdkafka|java|aws|jobs", .parse = parse_format },
+        { "gateway", "URL", "for aws and jobs: the gateways' load balancer", .parse = parse_gateway },
         { "password-file", "FILE", "the password of USER", .text = &arg_password_file },
         OPTIONS_LOCATION,
         {},

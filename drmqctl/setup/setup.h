@@ -22,13 +22,14 @@ int setup_adopt(struct machine *m, struct view *v);
 /* Checks that such a node, and its cluster, can admit a machine with "cluster join". */
 int setup_check_adopted(const struct machine *m, struct view *v);
 
-enum client_format { CLIENT_DRMQ, CLIENT_LIBRDKAFKA, CLIENT_JAVA, CLIENT_AWS };
+enum client_format { CLIENT_DRMQ, CLIENT_LIBRDKAFKA, CLIENT_JAVA, CLIENT_AWS, CLIENT_JOBS };
 int setup_client(const struct machine *m,
                  struct view *v,
                  const char *user,
                  const char *dir,
                  enum client_format format,
-                 const char *password_file);
+                 const char *password_file,
+                 const char *gateway);
 
 /* Checks the address and the existing configuration, and chooses the address to listen on. */
 int setup_check(struct machine *m, bool is_member);
@@ -61,3 +62,9 @@ int setup_check_reach(const struct machine *m,
                       bool is_listening);
 /* Runs the checks of the name on this machine and on the other nodes. The view is connected to the local node. */
 int setup_check_name(const struct machine *m, struct view *v, bool is_listening);
+
+/* settings.c. An unset key is "none", and an unset path is NULL. */
+int setup_get(struct view *v, const char *name, const char **ret);
+int setup_get_path(struct view *v, const char *name, const char **ret);
+/* The URL of this machine's gateway, or NULL. @value is that of node.gateway. */
+int setup_gateway_url(const struct machine *m, const char *value, const char **ret);

@@ -23,7 +23,7 @@ setup() {
 }
 
 teardown() {
-        kill "$listener" ${viewer:+"$viewer"} 2>/dev/null || true
+        kill "$listener" ${viewer:+"$viewer"} ${own_gateway:+"$own_gateway"} 2>/dev/null || true
         end_transaction KILL || true
         stop_gateway gateway KILL
         cluster_teardown
@@ -378,6 +378,21 @@ overwrite() {
         in_tools config-changed 'a restart would fail'
         printf '[cluster]\njoin=127.0.0.1:1\n' >node.conf
         in_tools peers-ignored 'a cluster of its own'
+}
+
+@test "a gateway that is stopped, and an address file that cannot be written" {
+        local port
+
+        port=$(cluster_ports 1)
+        cluster_start 1
+        restart 1 --set "node.gateway=http://127.0.0.1:$port" --set "node.address_file=$PWD/live/addresses"
+        everywhere gateway-down 'the gateway does not respond'
+        NOTIFY_SOCKET='' drmq-gateway --listen "127.0.0.1:$port" 2>/dev/null 3>&- &
+        own_gateway=$!
+        in_tools gateway-down 'node.address_file cannot be written'
+        mkdir live
+        cluster_until 20 drmqctl status
+        grep -x "http://127.0.0.1:$port" live/addresses
 }
 
 @test "suspended logins, which admit no caller of the gateway" {

@@ -62,6 +62,24 @@ tests:
               description: >-
                 Run "curl http://bad:9092/health" for the cause, and "drmqctl status" for the state of the cluster.
 
+  - name: DrmqGatewayDown
+    interval: 1m
+    input_series:
+      - {series: 'drmq_problems{job="drmq",cluster="bad",instance="bad:9092",code="gateway-down",severity="degraded"}', values: 1x60}
+      - {series: 'drmq_problems{job="drmq",cluster="good",instance="good:9092",code="gateway-down",severity="degraded"}', values: 1 0x60}
+    alert_rule_test:
+      - {alertname: DrmqGatewayDown, eval_time: 0m, exp_alerts: []}
+      - alertname: DrmqGatewayDown
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "drmq", cluster: "bad", instance: "bad:9092", code: "gateway-down"}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#problem-codes
+              summary: >-
+                The gateway of DRMQ node bad:9092 is not serving.
+              description: >-
+                HTTP and SQS clients that know only this gateway have stopped. The node's journal has the cause.
+
   - name: DrmqProblem
     interval: 1m
     input_series:

@@ -149,14 +149,14 @@ alone() {
 }
 
 @test "an interrupted command can be repeated" {
-        mkdir -p {1,2}/node1.cluster/gateway-url 2/drmqd.pid
-        fails gateway-url init
+        mkdir -p {1,2}/node1.conf.d/50-cluster.conf 2/drmqd.pid
+        fails 50-cluster.conf init
         cp "$ca" first.pem
-        rmdir 1/node1.cluster/gateway-url
+        rmdir 1/node1.conf.d/50-cluster.conf
         init
         cmp "$ca" first.pem
-        fails gateway-url join 2
-        rmdir 2/node1.cluster/gateway-url
+        fails 50-cluster.conf join 2
+        rmdir 2/node1.conf.d/50-cluster.conf
         fails 'has not started' join 2
         rmdir 2/drmqd.pid
         join 2
@@ -302,4 +302,53 @@ all_by_hand() { # [OPTION]...
         wait_until on 4 status
         [ "$(on 4 nodes | wc -l)" = 4 ]
         [ "$(drmq-recv -b "unix:$top/4/node1.sock" orders -e)" = kept ]
+}
+
+gateway() { echo "https://127.0.0.1:${ports[$1 + 10]}"; }
+is_degraded() { ! on "$1" status; }
+lists_all() { # N
+        local n
+
+        for n in 1 2 3; do
+                grep -qx "tls://$(secure "$n")" "$1/node1.cluster/live/addresses" &&
+                        grep -qx "$(gateway "$n")" "$1/node1.cluster/live/addresses" || return
+        done
+}
+# Each call is a new login, which the gateway cannot have cached.
+serves_new_login() { # N
+        curl -fsS --noproxy '*' -m 30 --cacert "$ca" -H "Authorization: Bearer $(on 3 tokens create app)" "$(gateway "$1")/topics"
+}
+
+@test "gateways use any node, job libraries use any gateway, and a stopped gateway is a problem" {
+        local command
+
+        init
+        join 2
+        join 3
+        for n in 1 2 3; do wait_until lists_all "$n"; done
+        wait_until on 3 status
+        [ "$(cat ./*/drmqd.log | grep -c 'Denied.*shards')" = 0 ]
+        on 1 users add app --admin --no-password
+        drmqctl cluster client app app --dir 1 --format jobs
+        grep -x "DRMQ_URL=\"$(gateway 1),$(gateway 2),$(gateway 3)\"" app/jobs.env
+        drmqctl cluster client app app --dir 1 --format aws 2>&1 | grep 'one endpoint'
+        drmqctl cluster client app app --dir 1 --format aws --gateway https://queue.example.org 2>warnings
+        [ ! -s warnings ]
+        grep -x 'endpoint_url = https://queue.example.org' app/aws.config
+        fails 'needs --format' drmqctl cluster client app app --dir 1 --gateway https://queue.example.org
+
+        mapfile -d '' command <"/proc/$(<1/drmq-gateway.pid)/cmdline"
+        kill "$(<1/drmq-gateway.pid)"
+        wait_until is_degraded 3
+        on 3 status --json | jq -en 'input.problems | any(.code == "gateway-down" and .node == 1)'
+
+        crash 1
+        PYTHONPATH=$BATS_TEST_DIRNAME/../../clients/python PYTHONDONTWRITEBYTECODE=1 \
+                sh -ac '. app/jobs.env && timeout 60 python3 -c "import drmq; drmq.Queue(\"jobs\").send(42)"'
+        [ "$(drmq-recv -b "unix:$top/3/node1.sock" jobs -n 1)" = 42 ]
+
+        # This gateway has never reached its own node.
+        "${command[@]}" 2>>1/drmq-gateway.log 3>&- &
+        echo $! >1/drmq-gateway.pid
+        wait_until serves_new_login 1
 }

@@ -171,7 +171,7 @@ client_works() { client drmq-send orders after && [ "$(client drmq-recv orders -
         [ "$(cluster a address first.example.org:7000 | xargs)" = 'first.example.org 192.0.2.1' ]
         serves first.example.org
         serves 192.0.2.1
-        wait_until grep -x first.example.org:7000 c/node1.cluster/live/members
+        wait_until grep -x first.example.org:7000 c/node1.cluster/live/addresses
 
         fails certificate serves mq.example.org
         cluster b address --add-name mq.example.org
@@ -203,7 +203,7 @@ client_works() { client drmq-send orders after && [ "$(client drmq-recv orders -
         fails 'Choose another with --bind' cluster b address 192.0.2.12 --peers $peers
         cluster b address 192.0.2.12 --peers $peers --bind 192.0.2.12
         wait_until is_healthy a
-        wait_until grep -x 192.0.2.11:9092 b/node1.cluster/live/members
+        wait_until grep -x 192.0.2.11:9092 b/node1.cluster/live/addresses
         cluster b address
         [ ! -e b/node1.conf.d/52-moved.conf ]
         [ "$(at b drmq-recv -b "unix:$top/b/node1.sock" orders -e)" = kept ]

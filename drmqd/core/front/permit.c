@@ -53,7 +53,9 @@ static void report_denial(const struct check *k, const char *operation, char *te
         char what[280], note[CERTIFICATE_NOTE_MAX];
 
         describe_denial(k, /* names_topic= */ true, what, sizeof(what));
-        audit_denial(k->conn, operation, what);
+        /* This denial is the normal response to a gateway's health check: see deny_shards(). */
+        if (p->kind != PRINCIPAL_ANONYMOUS || !streq(operation, permit_row(FRAME_SHARDS)->name))
+                audit_denial(k->conn, operation, what);
         describe_denial(k, is_named, what, sizeof(what));
 
         if (k->grants.acls && !k->grants.limit && k->grants.client.user &&

@@ -2,6 +2,9 @@
 #include "drmqd/core/node/listeners.h"
 
 #include "base/alloc.h"
+#include "base/bytes.h"
+#include "base/text/address-list.h"
+#include "base/text/parse.h"
 #include "drmqd/core/node/route.h"
 
 /* What another node advertises for each of this node's listeners. */
@@ -63,7 +66,7 @@ void listeners_close(struct broker *b) {
 }
 
 unsigned listeners_find(const struct broker *b, uint16_t port) {
-        for (unsigned i = 0; b->listeners && i < b->listeners->n; i++)
+        for (unsigned i = 0; port != 0 && b->listeners && i < b->listeners->n; i++)
                 if (b->listeners->ports[i] == port)
                         return i + 1;
         return 0;
@@ -133,4 +136,55 @@ const char *listeners_translate(const struct broker *b, unsigned listener, const
                         return broker_client_address(b, listener, node->id) ?: address;
         }
         return address;
+}
+
+static unsigned find_by_name(const struct listeners *l, const char *name) {
+        for (unsigned i = 0; l && i < l->n; i++)
+                if (streq(l->own[i].name, name))
+                        return i + 1;
+        return 0;
+}
+
+/* Unlike broker_client_address(), this returns NULL if the node has not advertised the listener. */
+static const char *advertised(const struct broker *b, unsigned listener, uint64_t node_id) {
+        const struct heard *h;
+
+        if (listener == 0)
+                return NULL;
+        if (node_id == datadir_identity(b->datadir)->node_id)
+                return b->listeners->own[listener - 1].address;
+        h = find_heard(b->listeners, node_id);
+        return h ? h->addresses[listener - 1] : NULL;
+}
+
+static void add_line(struct byte_writer *w, const char *scheme, const char *address) {
+        if (!address)
+                return;
+        byte_writer_bytes(w, scheme, strlen(scheme));
+        byte_writer_bytes(w, address, strlen(address));
+        byte_writer_bytes(w, "\n", 1);
+}
+
+char *listeners_list_addresses(const struct broker *b, bool *ret_is_complete) {
+        const struct map *nodes = &broker_metadata_state(b)->cluster.nodes;
+        const unsigned tls = find_by_name(b->listeners, "tls");
+        const unsigned gateway = find_by_name(b->listeners, LISTENER_GATEWAY);
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+
+        byte_writer_init(&w, ADDRESS_LIST_BYTES_MAX);
+        *ret_is_complete = b->stage == BROKER_SERVING && nodes->n_nodes > 0;
+        MAP_FOREACH(nodes, i) {
+                const struct cluster_node *n = CONTAINER_OF(i, struct cluster_node, by_id);
+
+                if (n->state == NODE_REMOVED)
+                        continue;
+                if (b->listeners && n->id != datadir_identity(b->datadir)->node_id &&
+                    !find_heard(b->listeners, n->id))
+                        *ret_is_complete = false;
+                add_line(&w, "", broker_client_address(b, 0, n->id));
+                add_line(&w, TLS_SCHEME, advertised(b, tls, n->id));
+                add_line(&w, "", advertised(b, gateway, n->id));
+        }
+        byte_writer_bytes(&w, "", 1);
+        return w.failed ? NULL : mem_strdup((const char *) w.data);
 }
