@@ -548,6 +548,7 @@ static int shell_open(struct shell *s, usec_t started_usec) {
         _cleanup_(auth_files_done) struct auth_files files = {};
         _cleanup_(config_listeners_done) struct config_listeners listeners = {};
         const char *hint;
+        char listen_ip[IO_REMOTE_MAX];
         int r;
 
         if (config_listeners_parse(c->advertise_on, &listeners) <
@@ -570,6 +571,7 @@ static int shell_open(struct shell *s, usec_t started_usec) {
         b.data_dir = c->data_dir;
         b.node_name = c->node_name;
         b.advertise = c->advertise;
+        b.listen_ip = sockets_listen_ip(&s->sockets, c, listen_ip);
         b.rack = c->rack && !streq(c->rack, "none") ? c->rack : NULL;
         b.version = DRMQ_VERSION;
         b.pid = (uint64_t) getpid();

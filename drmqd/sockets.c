@@ -2,6 +2,7 @@
 /* Which socket serves which address, and who holds it besides us. */
 #include "drmqd/sockets.h"
 
+#include <stdio.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -371,6 +372,29 @@ static int set_advertise(struct config *c, const struct sockets *s) {
                 }
 
         return 0;
+}
+
+const char *sockets_listen_ip(const struct sockets *s,
+                              const struct config *c,
+                              char dest[static IO_REMOTE_MAX]) {
+        _cleanup_(address_done) struct address advertised = {};
+
+        dest[0] = '\0';
+        if (parse_address(c->advertise, DEFAULT_PORT, &advertised) < 0)
+                return NULL;
+        for (size_t i = 0; i < s->n; i++) {
+                _cleanup_(address_done) struct address a = {};
+
+                if (parse_address(listener_name(s->listeners[i]), 0, &a) < 0 || !a.host ||
+                    a.port != advertised.port)
+                        continue;
+                if (address_is_any(&a))
+                        return NULL;
+                /* A loopback address is the last choice. */
+                if (!dest[0] || strncmp(dest, "127.", 4) == 0 || streq(dest, "::1"))
+                        (void) snprintf(dest, IO_REMOTE_MAX, "%s", a.host);
+        }
+        return dest[0] ? dest : NULL;
 }
 
 static int open_all(struct opening *o) {

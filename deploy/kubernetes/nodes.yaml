@@ -45,7 +45,6 @@ spec:
   replicas: 3
   # No node is ready without a quorum, so the pods must start together.
   podManagementPolicy: Parallel
-  minReadySeconds: 10
   selector:
     matchLabels:
       app.kubernetes.io/name: drmq
@@ -99,10 +98,15 @@ spec:
           ports:
             - name: drmq
               containerPort: 9092
-          # A node does not respond while it replays its log.
+          # Delays a restart or an eviction while the other nodes could not do without this one.
+          lifecycle:
+            preStop:
+              exec:
+                command: [drmqctl, node, ok-to-stop, --wait, --timeout=60s, --ignore-few-replicas]
+          # A node does not respond while it replays its log, and clients cannot find it until DNS has its new address.
           startupProbe:
             exec:
-              command: [drmq-container, alive]
+              command: [drmq-container, reachable]
             periodSeconds: 5
             timeoutSeconds: 8
             failureThreshold: 720
@@ -113,6 +117,7 @@ spec:
             periodSeconds: 30
             timeoutSeconds: 8
             failureThreshold: 6
+          # A node that has started is ready once the next one can stop, which paces updates and evictions.
           # Unlike /health, this keeps a node with a full disk in service, so that consumers can drain it.
           readinessProbe:
             httpGet:

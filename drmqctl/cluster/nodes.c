@@ -4,8 +4,10 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <time.h>
 #include <unistd.h>
 
+#include "api/health/failover.h"
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/text/format.h"
@@ -259,6 +261,55 @@ static int node_replace(char **args, size_t n_args, void *userdata) {
                        "address of any existing node");
 }
 
+static const char *arg_stop_rack;
+static bool arg_stop_wait, arg_ignore_few_replicas;
+
+static const struct verb_option stop_options[] = {
+        { "rack", "RACK", "all nodes of this rack", .text = &arg_stop_rack },
+        { "wait",
+          NULL,
+          "check again until they can stop, or until --timeout",
+          .flag = &arg_stop_wait },
+        { "ignore-few-replicas",
+          NULL,
+          "accept an outage of topics with fewer than three replicas",
+          .flag = &arg_ignore_few_replicas },
+        {},
+};
+
+static int node_ok_to_stop(char **args, size_t n_args, void *userdata) {
+        static const struct timespec pause = { .tv_nsec = 250L * 1000 * 1000 };
+        _cleanup_(mem_freep) uint64_t *nodes = new (uint64_t, n_args + 1);
+        _cleanup_(problem_list_done) struct problem_list reasons = {};
+        const struct stop_request q = { nodes, n_args, arg_stop_rack, arg_ignore_few_replicas };
+        const struct view *v = userdata;
+        const usec_t until = usec_add(now_monotonic_usec(), arg_stop_wait ? v->timeout_usec : 0);
+        int r;
+
+        if (!nodes)
+                return log_oom();
+        for (size_t i = 0; i < n_args; i++)
+                if (parse_node(args[i], nodes + i) != 0)
+                        return EXIT_USAGE;
+
+        while ((r = client_check_stop(v->client, &q, &reasons)) >= 0 &&
+               !problem_list_is_healthy(&reasons) && now_monotonic_usec() < until) {
+                problem_list_done(&reasons);
+                (void) nanosleep(&pause, NULL); /* the next request notices an interruption */
+        }
+        if (r < 0 && reasons.n == 0)
+                return connect_error(v->client, r, "Cannot check whether the nodes can stop");
+        for (size_t i = 0; i < reasons.n; i++)
+                log_error("%s", reasons.all[i].text);
+        if (reasons.n_omitted > 0)
+                log_error("%zu more shards would have no quorum", reasons.n_omitted);
+        if (!problem_list_is_healthy(&reasons))
+                return r < 0 ? EXIT_USAGE : EXIT_FAILED;
+        if (isatty(STDERR_FILENO))
+                log_info("It is safe to stop now");
+        return EXIT_DONE;
+}
+
 const struct verb nodes_verbs[] = {
         { "nodes",
           "",
@@ -279,6 +330,14 @@ const struct verb nodes_verbs[] = {
           .example = "node remove 3",
           .details = "Asks for confirmation on a terminal, and otherwise needs --yes.",
           .options = yes_options },
+        { "node ok-to-stop",
+          "[NODE...]",
+          "check that the cluster keeps working if these nodes stop now",
+          node_ok_to_stop,
+          .example = "node ok-to-stop 3 --wait --timeout 10m",
+          .details = "Exits with 0 if they can stop, and otherwise with 1 and the reasons. Without "
+                     "NODE and --rack, it checks the node that responds.",
+          .options = stop_options },
         { "node drain",
           "NODE",
           "move leaderships and replicas to other nodes",

@@ -175,8 +175,9 @@ static int put_screen(struct writer *w, const struct status_screen *s) {
         int r;
 
         put_field(w, "State", "%s", s->state);
-        if (s->worst && s->worst->type.severity == SEVERITY_NOTICE)
-                put_field(w, "Notice", "%s", s->worst->text);
+        for (size_t i = 0; i < s->n_problems && s->worst->type.severity == SEVERITY_NOTICE; i++)
+                if (i == 0 || !streq(s->worst[i].type.code, s->worst[i - 1].type.code))
+                        put_field(w, "Notice", "%s", s->worst[i].text);
         if (s->worst)
                 put_field(w, "Next", "%s [%s]", s->worst->type.action, s->worst->type.code);
         put_node(w, s);

@@ -16,6 +16,7 @@
 struct status_screen {
         const char *state;
         const struct problem *worst; /* NULL if there is none */
+        size_t n_problems;           /* from the worst on */
         const char *durability;
         const struct drmq_node_info *node;
         const struct output *nodes;

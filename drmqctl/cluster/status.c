@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "api/health/failover.h"
 #include "base/alloc.h"
 #include "base/text/format.h"
 #include "base/logging.h"
@@ -253,6 +254,7 @@ static int summarise(const struct view *v, struct summary *ret) {
         r = client_cluster_problems(v->client, &ret->problems);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot get the status");
+        client_name_few_replicas(v->client, &ret->problems);
         r = gathering_new(v->client, /* only_shard= */ NULL, &g);
         if (r < 0)
                 return r;
@@ -287,12 +289,24 @@ static int show_screen(const struct drmq_node_info *n, const struct summary *s, 
         return status_screen_show(&(const struct status_screen){
                 .state = state,
                 .worst = s->problems.all,
+                .n_problems = s->problems.n,
                 .durability = describe_sync(n->sync, durable, sizeof(durable)),
                 .node = n,
                 .nodes = s->nodes,
                 .shards = s->shards,
                 .n_shards = s->n_shards,
         });
+}
+
+static void warn_of_unchecked(const struct problem_list *notices) {
+        _cleanup_(problem_list_done) struct problem_list l = {};
+        char text[STATUS_SCREEN_PROBLEMS_MAX];
+
+        for (size_t i = 0; i < notices->n; i++)
+                if (notices->all[i].type.flags & PROBLEM_AFFECTS_REPLICATION)
+                        problem_list_insert(&l, notices->all + i);
+        (void) problem_list_format(&l, text, sizeof(text));
+        log_warning("Not everything was checked: %s", text);
 }
 
 static int status_show(char **args, size_t n_args, void *userdata) {
@@ -326,10 +340,8 @@ static int status_show(char **args, size_t n_args, void *userdata) {
         if (r < 0)
                 return r;
         if (!is_screen && v->form != OUTPUT_JSON && s.problems.severity == SEVERITY_NOTICE &&
-            s.problems.flags & PROBLEM_AFFECTS_REPLICATION) {
-                (void) problem_list_format(&s.problems, state, STATUS_SCREEN_PROBLEMS_MAX);
-                log_warning("Not everything was checked: %s", state);
-        }
+            s.problems.flags & PROBLEM_AFFECTS_REPLICATION)
+                warn_of_unchecked(&s.problems);
         if (s.problems.severity == SEVERITY_UNAVAILABLE)
                 return EXIT_UNREACHABLE;
         return problem_list_is_healthy(&s.problems) ? EXIT_DONE : EXIT_FAILED;

@@ -17,6 +17,7 @@
 #include "drmqd/core/backup/snapshot.h"
 #include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/cluster/cluster.h"
+#include "drmqd/core/cluster/drive.h"
 #include "drmqd/core/cold/cache.h"
 #include "drmqd/core/cold/control.h"
 #include "drmqd/core/cold/sample.h"
@@ -46,6 +47,7 @@
 #include "drmqd/core/report/health.h"
 #include "drmqd/core/report/history.h"
 #include "drmqd/core/report/quorum.h"
+#include "drmqd/core/report/readiness.h"
 #include "drmqd/core/report/watch.h"
 #include "drmqd/core/service/enforcer.h"
 #include "drmqd/core/service/fetch-session.h"
@@ -201,6 +203,7 @@ static bool broker_hand_over(struct broker *b) {
         for (size_t i = 0; i < b->n_shards; i++) {
                 struct shard *s = b->shards[i];
 
+                drive_avoid_moved(b, s);
                 is_handing_over = !shard_hand_over(s) || is_handing_over;
                 is_unknown = is_unknown || (s->has_handed_over && raft_leader(s->raft) == 0);
         }
@@ -341,6 +344,7 @@ static void on_settle(struct broker *b) {
         mirror_reports_settle(b);
         if (surveys)
                 watch_settle(b);
+        readiness_settle(b->readiness);
         history_settle(b);
         /* Before the answers go out: they are among them. */
         if (b->stage == BROKER_DRAINING && !b->has_handed_over && broker_hand_over(b))
@@ -913,7 +917,8 @@ int broker_new(struct io *io,
         quorum_init(b);
         metrics_init(&b->metrics, (uint32_t) config->metrics_partitions);
         kafka_init_metrics(&b->metrics);
-        if (auth_new(b, config) < 0 || history_new(&b->history) < 0)
+        if (auth_new(b, config) < 0 || history_new(&b->history) < 0 ||
+            readiness_new(b, &b->readiness) < 0)
                 return -ENOMEM;
         broker_apply(b, config);
         r = node_labels_from(config->rack, config->only_role, &b->labels);
@@ -1004,6 +1009,7 @@ struct broker *broker_free(struct broker *b) {
         broker_close_conns(b);
         b->classic = classic_free(b->classic);
         b->rejections = kafka_rejections_free(b->rejections);
+        b->readiness = readiness_free(b->readiness);
         cluster_free(b);
         b->balancer = balancer_free(b->balancer);
         for (size_t i = 0; i < b->n_shards; i++)

@@ -12,6 +12,7 @@
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/peer/endpoints.h"
 #include "drmqd/core/peering.h"
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/watch.h"
@@ -123,6 +124,7 @@ write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_w
                 new (Drmq__Proto__PeerCompaction, b->n_shards + 1);
         _cleanup_(mem_freep) Drmq__Proto__PeerCompaction **compaction_pointers =
                 new (Drmq__Proto__PeerCompaction *, b->n_shards + 1);
+        struct endpoint_hints hints;
 
         rows = new (Drmq__Proto__PeerCheckpoint, b->n_shards + 1);
         pointers = new (Drmq__Proto__PeerCheckpoint *, b->n_shards + 1);
@@ -154,6 +156,7 @@ write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_w
         ping.compaction = compaction_pointers;
         fill_compactions(b, compactions, &ping);
         listeners_fill_ping(b, &ping);
+        endpoints_fill_ping(b->peers, node_id, &hints, &ping);
         mesh_write_ping(b->mesh, node_id, &gossip);
         if (!gossip.failed)
                 ping.gossip = (ProtobufCBinaryData){ gossip.size, gossip.data };
@@ -178,6 +181,8 @@ static int on_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struc
 
         clock_hear(&b->clock, node_id, ping->time_ms);
         listeners_on_ping(b, node_id, ping);
+        if (endpoints_on_ping(b->peers, node_id, ping))
+                drive_touch(b->drive);
         for (size_t i = 0; i < ping->n_checkpoint; i++) {
                 const Drmq__Proto__PeerCheckpoint *c = ping->checkpoint[i];
                 struct shard *s = broker_find_shard(b, c->shard);
@@ -194,6 +199,8 @@ static int on_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struc
         for (size_t i = 0; i < b->n_shards; i++) {
                 struct shard *s = b->shards[i];
 
+                if (s->raft)
+                        raft_set_reluctant(s->raft, peers_has_moved(b->peers, s->node_id));
                 shard_on_damage(s, node_id, incarnation, says_damaged(ping, s->number));
                 if (shard_on_space(s, node_id, incarnation, ping->is_below_reserve))
                         drive_touch(b->drive);
@@ -211,6 +218,10 @@ static void on_link(void *userdata, const struct peer_event *e) {
         struct broker *b = userdata;
 
         if (e->lane == PEER_CONTROL) {
+                /* After a reboot of that node, an idle BULK lane leads nowhere, and only a write shows it. This
+                 * comes before the gossip for the new link is queued, because the ping may be lost. */
+                if (e->error == 0)
+                        peers_ping_node(b->peers, e->node_id, PEER_BULK);
                 if (b->mesh)
                         mesh_on_link(b->mesh, e->node_id, e->error == 0);
                 if (!e->is_optional)
@@ -380,6 +391,7 @@ int peering_open(struct broker *b, const struct broker_config *config, char **re
                 .node_id = id->node_id,
                 .incarnation = identity_incarnation(id),
                 .address = b->advertise,
+                .listen_ip = config->listen_ip,
                 .version = b->version,
                 .labels = b->labels,
                 .secret = config->secret,

@@ -3,9 +3,9 @@
 
 #include <inttypes.h>
 
-#include "api/api.h"
+#include "api/health/inquiry.h"
 #include "base/alloc.h"
-#include "proto/problems.h"
+#include "proto/stop.h"
 
 /* A node may be busy, or its name may take a second to look up. */
 #define NODE_USEC (2 * USEC_PER_SEC)
@@ -15,23 +15,7 @@
 #define SETTLE_USEC USEC_PER_SEC
 #define PAUSE_USEC (50 * USEC_PER_MSEC)
 
-struct report {
-        struct session_request request;
-        bool is_awaited;
-        Drmq__Proto__ShardsResponse *response;
-};
-
-struct inquiry {
-        drmq_client *client;
-        Drmq__Proto__ShardsResponse *first;
-        Drmq__Proto__NodesResponse *nodes;
-        struct census census;
-        struct report *reports; /* of the other nodes, in the order of the census */
-        bool lacks_quorum;      /* according to the first node */
-        bool is_settling, has_old_node, has_unreachable_node;
-};
-
-static void inquiry_done(struct inquiry *x) {
+void inquiry_done(struct inquiry *x) {
         for (size_t i = 0; i < x->census.n; i++) {
                 session_cancel(&x->reports[i].request);
                 message_free(x->reports[i].response);
@@ -44,7 +28,7 @@ static void inquiry_done(struct inquiry *x) {
 
 /* ---- Requests ---- */
 
-static int keep_response(int r, const ProtobufCMessage *m, void *userdata) {
+int inquiry_keep(int r, const ProtobufCMessage *m, void *userdata) {
         _cleanup_(byte_writer_done) struct byte_writer w = {};
 
         if (r >= 0)
@@ -65,7 +49,7 @@ static bool has_replica(const Drmq__Proto__ShardView *view) {
         return view->role[0] && (view->shard == 0 || view->term > 0);
 }
 
-static int ask_first(struct inquiry *x) {
+int inquiry_ask_first(struct inquiry *x) {
         const Drmq__Proto__NodesRequest q = DRMQ__PROTO__NODES_REQUEST__INIT;
         int r;
 
@@ -73,14 +57,14 @@ static int ask_first(struct inquiry *x) {
                         FRAME_SHARDS,
                         &shards_request,
                         &drmq__proto__shards_response__descriptor,
-                        keep_response,
+                        inquiry_keep,
                         (void *) &x->first);
         if (r >= 0)
                 r = client_call(x->client,
                                 FRAME_NODES,
                                 &q,
                                 &drmq__proto__nodes_response__descriptor,
-                                keep_response,
+                                inquiry_keep,
                                 (void *) &x->nodes);
         if (r < 0)
                 return r;
@@ -100,13 +84,22 @@ static int ask_first(struct inquiry *x) {
                         .has_rack = n->rack[0],
                         .has_metadata_role = n->only_role != 2,
                         .has_data_role = n->only_role != 1,
+                        .has_hears = n->has_hears,
+                        .hears = n->hears,
+                        .n_hears = n->n_hears,
                 };
-                x->reports[x->census.n].is_awaited = n->is_up && n->id != x->first->node_id &&
-                                                     n->state[0] && !streq(n->state, "removed");
         }
         for (size_t i = 0; i < x->first->n_shard; i++)
                 x->lacks_quorum |=
                         has_replica(x->first->shard[i]) && x->first->shard[i]->leader_node_id == 0;
+        /* The first node may be the one that is cut off, so the others are asked before a quorum counts as lost. */
+        for (size_t i = 0; i < x->census.n; i++) {
+                const struct census_node *n = x->census.nodes + i;
+
+                x->reports[i].is_awaited = (x->lacks_quorum || census_is_alive(&x->census, n)) &&
+                                           n->id != x->first->node_id && n->state[0] &&
+                                           !streq(n->state, "removed");
+        }
         return 0;
 }
 
@@ -199,6 +192,28 @@ static int ask_others(struct inquiry *x) {
                         return r;
         }
         return 0;
+}
+
+int inquiry_ask_all(struct inquiry *x) {
+        const int r = inquiry_ask_first(x) ?: ask_others(x);
+
+        for (size_t i = 0; r >= 0 && i < x->census.n; i++) {
+                struct census_node *n = x->census.nodes + i;
+                struct report *p = x->reports + i;
+                const Drmq__Proto__ShardsResponse *m;
+
+                session_cancel(&p->request);
+                if (p->response && p->response->node_id != n->id)
+                        p->response = message_free(p->response);
+                m = n->id == x->first->node_id ? x->first : p->response;
+                n->is_unreachable = !m;
+                if (m && m->has_hears) {
+                        n->has_hears = true;
+                        n->hears = m->hears;
+                        n->n_hears = m->n_hears;
+                }
+        }
+        return r;
 }
 
 /* ---- Nodes before version 0.5.0 send no list ---- */
@@ -354,6 +369,19 @@ static const Drmq__Proto__ShardView *view_in(const Drmq__Proto__ShardsResponse *
         return NULL;
 }
 
+const Drmq__Proto__ShardView *inquiry_leader_view(const struct inquiry *x, uint64_t shard) {
+        const Drmq__Proto__ShardView *best = NULL;
+
+        for (size_t i = 0; i <= x->census.n; i++) {
+                const Drmq__Proto__ShardView *v =
+                        view_in(i < x->census.n ? x->reports[i].response : x->first, shard);
+
+                if (v && streq(v->role, "leader") && (!best || v->term > best->term))
+                        best = v;
+        }
+        return best;
+}
+
 /* Whether the node may lead a shard without our having heard it. Such a node is reported anyway. */
 static bool is_unheard(const struct inquiry *x, uint64_t node_id) {
         const struct census_node *n = census_find(&x->census, node_id);
@@ -374,12 +402,36 @@ static bool is_leader(const struct inquiry *x, uint64_t node_id) {
         return false;
 }
 
+static void add_no_leader(const Drmq__Proto__ShardView *view, struct problem_list *l) {
+        if (view->is_spare) /* no write fails */
+                problem_add(l,
+                            PROBLEM_VOTERS_MISSING,
+                            0,
+                            view->shard,
+                            "shard %" PRIu64 " has no leader and no topics",
+                            view->shard);
+        else
+                problem_add_no_leader(l, view->shard);
+}
+
 static void
 check_leader(struct inquiry *x, const Drmq__Proto__ShardView *first, struct problem_list *l) {
         bool is_led = false, is_named = false;
 
         if (has_replica(first) && first->leader_node_id == 0) {
-                problem_add_no_leader(l, first->shard);
+                const Drmq__Proto__ShardView *v = inquiry_leader_view(x, first->shard);
+
+                x->is_electing |= first->no_quorum_usec < SETTLE_USEC;
+                if (v && v->term >= first->term && v->no_quorum_usec == 0)
+                        problem_add(l,
+                                    PROBLEM_REPLICA_BEHIND,
+                                    x->first->node_id,
+                                    first->shard,
+                                    "node %" PRIu64 " is not replicating shard %" PRIu64,
+                                    x->first->node_id,
+                                    first->shard);
+                else
+                        add_no_leader(first, l);
                 return;
         }
         for (size_t i = 0; i <= x->census.n; i++) {
@@ -397,7 +449,7 @@ check_leader(struct inquiry *x, const Drmq__Proto__ShardView *first, struct prob
         /* The leadership has moved between two responses. */
         x->is_settling |= is_named && !is_led;
         if (!is_led)
-                problem_add_no_leader(l, first->shard);
+                add_no_leader(first, l);
 }
 
 /* A node that has just joined hears the leader before it has the metadata. It does not list the other
@@ -432,22 +484,36 @@ static void add_unreachable(const struct inquiry *x, uint64_t node_id, struct pr
                             node_id);
 }
 
+/* Nodes run these checks too, but old ones do not. */
+static void check_failover(struct inquiry *x, struct problem_list *l) {
+        const bool is_healthy = problem_list_is_healthy(l);
+
+        for (size_t i = 0; i < x->census.n; i++)
+                x->census.nodes[i].is_unreachable = false; /* add_unreachable() has judged that */
+        for (size_t i = 0; is_healthy && i < x->first->n_shard; i++) {
+                const Drmq__Proto__ShardView *v = inquiry_leader_view(x, x->first->shard[i]->shard);
+
+                if (v)
+                        problems_of_failover(l, &x->census, v);
+        }
+        problems_of_links(l, &x->census);
+        /* An old node reports a new link only with its next ping. */
+        x->is_settling |= problem_list_count(l, PROBLEM_LINK_DOWN) > 0;
+}
+
 static int inquire(struct inquiry *x, struct problem_list *l) {
         _cleanup_(problem_list_done) struct problem_list derived = {};
         int r;
 
-        r = ask_first(x) ?: ask_others(x) ?: merge_response(x, x->first, l);
+        r = inquiry_ask_all(x) ?: merge_response(x, x->first, l);
         if (r < 0)
                 return r;
         for (size_t i = 0; i < x->census.n; i++) {
                 struct report *p = x->reports + i;
 
-                session_cancel(&p->request);
-                if (p->response && p->response->node_id != x->census.nodes[i].id)
-                        p->response = message_free(p->response);
                 if (p->response)
                         (void) merge_response(x, p->response, l);
-                else if (p->is_awaited && !x->lacks_quorum) {
+                else if (p->is_awaited && x->census.nodes[i].is_up && !x->lacks_quorum) {
                         add_unreachable(x, x->census.nodes[i].id, l);
                         x->has_unreachable_node = true;
                 }
@@ -458,6 +524,7 @@ static int inquire(struct inquiry *x, struct problem_list *l) {
         if (x->has_old_node && problem_list_is_healthy(l) && derived.n == 0)
                 add_old_listings(x->client, &derived);
         problem_list_merge(l, &derived, /* is_first= */ true, x->first->node_id);
+        check_failover(x, l);
         return 0;
 }
 
@@ -469,7 +536,7 @@ int client_cluster_problems(drmq_client *c, struct problem_list *l) {
                 int r = inquire(&x, l);
                 const usec_t now = now_monotonic_usec();
 
-                if (r < 0 || !x.is_settling || x.lacks_quorum || now >= until)
+                if (r < 0 || !(x.lacks_quorum ? x.is_electing : x.is_settling) || now >= until)
                         return r;
                 problem_list_done(l);
                 while (r >= 0)
@@ -482,5 +549,5 @@ int client_cluster_problems(drmq_client *c, struct problem_list *l) {
 int client_node_problems(drmq_client *c, struct problem_list *l) {
         _cleanup_(inquiry_done) struct inquiry x = { .client = c };
 
-        return ask_first(&x) ?: list_of(&x, x.first, l);
+        return inquiry_ask_first(&x) ?: list_of(&x, x.first, l);
 }

@@ -418,6 +418,7 @@ static void on_connect_event(struct stream *s) {
         s->stream.n_addresses = (unsigned) (s->n_places - s->next_place + 1);
         s->state = STREAM_OPEN;
         note_peer(s);
+        note_remote(s);
         set_unsent(s, STREAM_UNSENT_BYTES);
         set_hurry(s);
         if (!s->tls)
@@ -628,7 +629,7 @@ static int begin_lookup(struct stream *s, const struct address *a) {
         lookup->job.run = run_lookup;
         lookup->job.done = on_looked_up;
         snprintf(lookup->port, sizeof(lookup->port), "%u", a->port);
-        lookup->host = mem_strdup(a->host);
+        lookup->host = mem_strdup(a->via ?: a->host);
         if (!lookup->host) {
                 free_lookup(lookup);
                 return -ENOMEM;

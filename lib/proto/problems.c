@@ -91,6 +91,40 @@ void problems_of_nodes(struct problem_list *l, const struct census *c) {
                         add_node(l, PROBLEM_NODE_DRAINING, n->id, "is", n->state);
 }
 
+bool census_is_member(const struct census_node *n) {
+        return n->incarnation != 0 && n->state[0] && !streq(n->state, "removed");
+}
+
+bool census_lacks_link(const struct census_node *n, uint64_t other_id) {
+        for (size_t i = 0; i < n->n_hears; i++)
+                if (n->hears[i] == other_id)
+                        return false;
+        return n->has_hears && n->id != other_id;
+}
+
+bool census_is_alive(const struct census *c, const struct census_node *n) {
+        for (size_t i = 0; !n->is_up && i < c->n; i++)
+                if (c->nodes[i].has_hears && !census_lacks_link(c->nodes + i, n->id))
+                        return true;
+        return n->is_up;
+}
+
+void problems_of_links(struct problem_list *l, const struct census *c) {
+        for (const struct census_node *to = c->nodes; to < c->nodes + c->n; to++) {
+                if (!census_is_member(to) || !census_is_alive(c, to))
+                        continue;
+                for (const struct census_node *n = c->nodes; n < c->nodes + c->n; n++)
+                        if (census_lacks_link(n, to->id) && census_is_member(n))
+                                problem_add(l,
+                                            PROBLEM_LINK_DOWN,
+                                            MAX(n->id, to->id),
+                                            PROBLEM_NO_SHARD,
+                                            "nodes %" PRIu64 " and %" PRIu64 " have no link",
+                                            MIN(n->id, to->id),
+                                            MAX(n->id, to->id));
+        }
+}
+
 /* The number of voters that are wanted, as far as there are nodes for them. */
 static unsigned voters_due(const struct census *c, const Drmq__Proto__ShardView *view) {
         unsigned n = 0, n_max = view->shard == 0 ? CENSUS_METADATA_VOTERS_MAX : view->n_replicas;

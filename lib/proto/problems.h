@@ -22,6 +22,10 @@ struct census_node {
         uint64_t incarnation; /* 0 if it has not joined */
         const char *state;
         bool is_up, has_rack, has_metadata_role, has_data_role;
+        bool is_unreachable; /* for the client that runs the checks */
+        bool has_hears;      /* its links are known */
+        const uint64_t *hears;
+        size_t n_hears;
 };
 
 struct census {
@@ -31,6 +35,14 @@ struct census {
 
 const struct census_node *census_find(const struct census *c, uint64_t id);
 void problems_of_nodes(struct problem_list *l, const struct census *c);
+/* Whether the node has joined, and has not been removed. */
+bool census_is_member(const struct census_node *n);
+/* Whether @n is known to have no link to the other node. */
+bool census_lacks_link(const struct census_node *n, uint64_t other_id);
+/* Whether the node is up, or some node has a link to it. */
+bool census_is_alive(const struct census *c, const struct census_node *n);
+/* Finds pairs of running nodes without a link. */
+void problems_of_links(struct problem_list *l, const struct census *c);
 /* Lag is checked only if @view is the leader's. */
 void problems_of_members(struct problem_list *l,
                          const struct census *c,

@@ -451,6 +451,16 @@ static bool may_campaign(const struct raft *r) {
                !r->is_truncating && !r->is_installing && r->saved_version == r->hardstate_version;
 }
 
+static usec_t election_due(const struct raft *r) {
+        const bool waits = r->is_reluctant && r->role == RAFT_FOLLOWER;
+
+        return usec_add(r->election_deadline_usec, waits ? r->config.election_timeout_usec : 0);
+}
+
+void raft_set_reluctant(struct raft *r, bool is_reluctant) {
+        r->is_reluctant = is_reluctant;
+}
+
 /* A member that does not stand: no campaign ends what it knows of a leader that went silent. */
 static bool may_forget_leader(const struct raft *r) {
         return r->role == RAFT_FOLLOWER && r->leader != 0 && raft_self_position(r) >= 0 &&
@@ -464,8 +474,7 @@ usec_t raft_deadline(const struct raft *r) {
 
         t = raft_reads_deadline(r);
         if (r->role != RAFT_LEADER)
-                return may_campaign(r) || may_forget_leader(r) ? MIN(t, r->election_deadline_usec)
-                                                               : t;
+                return may_campaign(r) || may_forget_leader(r) ? MIN(t, election_due(r)) : t;
 
         /* Alone there is nobody to send heartbeats to; but the only member may be who takes over. */
         if (raft_latest_membership(r)->n > 1 || raft_self_position(r) < 0)
@@ -533,9 +542,9 @@ void raft_tick(struct raft *r, usec_t now_usec) {
         raft_reads_expire(r);
         if (r->role == RAFT_LEADER)
                 tick_leader(r);
-        else if (may_campaign(r) && now_usec >= r->election_deadline_usec)
+        else if (may_campaign(r) && now_usec >= election_due(r))
                 raft_start_campaign(r);
-        else if (may_forget_leader(r) && now_usec >= r->election_deadline_usec)
+        else if (may_forget_leader(r) && now_usec >= election_due(r))
                 raft_become_follower(r, r->term, 0, 0);
 }
 

@@ -149,6 +149,8 @@ enum raft_quiet {
         RAFT_QUIET_ALL,
 };
 void raft_set_quiet(struct raft *r, enum raft_quiet quiet);
+/* A reluctant replica campaigns one election timeout late, so that another one wins if it can. */
+void raft_set_reluctant(struct raft *r, bool is_reluctant);
 
 /* All kinds but RAFT_APPEND. What is not for us, or of another group, or of a kind there is not, is
  * dropped. */

@@ -356,6 +356,40 @@ overwrite() {
         everywhere certificate-invalid 'does not cover the name that clients are given'
 }
 
+@test "two nodes without a link, which make the third indispensable" {
+        cluster_start 3
+        cluster_ask 1
+        drmqctl balance pause
+        cat "$(cluster_node_dir 2)/port" >refused
+        LD_PRELOAD=$(preload bad-network) REFUSED_PORTS=$PWD/refused restart 3
+        for shard in 0 1; do cluster_until 20 drmqctl transfer-leader "$shard" --to 1; done
+        everywhere link-down 'nodes 2 and 3 have no link'
+        everywhere node-critical 'shard 0 cannot lose node 1 .nodes 2 and 3 have no link'
+        run -1 drmqctl node ok-to-stop 1
+        [[ $output == *'Shard 1 would have no quorum: nodes 2 and 3 have no link'* ]]
+        drmqctl node ok-to-stop 3
+        page_has 3 /ready '^not ready: shard . cannot lose node 1 .* 503$'
+        is_ready 2
+
+        rm refused
+        cluster_wait_healthy
+        cluster_until 20 is_ready 3
+}
+
+@test "layouts that cannot lose a node or a rack" {
+        cluster_start 2
+        everywhere two-sites 'two nodes need each other'
+        cluster_add_node 3
+        drmqctl node add 3 "$(cluster_address 3)"
+        cluster_node_start 3 --join "$(cluster_address 1)"
+        cluster_wait_healthy
+        drmqctl topics create secret --replicas 2
+        drmqctl topics create safe
+        everywhere few-replicas 'topics have fewer than three replicas'
+        jq -e '.problems | map(.text) == ["these topics have fewer than three replicas: secret"]' status.json
+        run -1 grep secret <(page 1 /health)
+}
+
 @test "a rejected certificate" {
         tls_setup
         cluster_start 1 "${tls_options[@]}"

@@ -119,10 +119,11 @@ teardown_file() {
 }
 
 @test "a pod that returns with a new IP address rejoins" {
+        exec_json drmq-1 "$(jq '.spec.containers[0].lifecycle.preStop.exec.command' "$work/node.json")"
         stop_container drmq-1
         seq 1001 2000 | as_admin drmq-send numbers
         start_pod drmq-1 21 node
-        wait_until probe drmq-1 node readinessProbe
+        patience=90 wait_until probe drmq-1 node readinessProbe
         for n in 0 1; do wait_until runc exec "drmq-$n" drmqctl status; done
         runc exec drmq-1 drmq-recv numbers -e | cmp - <(seq 2000)
 }

@@ -30,7 +30,10 @@ teardown() {
         [ -z "${load_pid:-}" ] || kill -KILL "$load_pid" 2>/dev/null || true
         cluster_load_kill
         cluster_teardown
+        [ -z "${moved:-}" ] || move "$moved" "$moved"
 }
+
+move() { net "$1" ip addr flush dev eth0 && net "$1" ip addr add "10.77.0.$2/24" dev eth0; } # NODE NUMBER
 
 # ---- What is seen ----
 
@@ -53,6 +56,9 @@ link_is() {
                 jq -es --argjson to "$3" --argjson up "$([ "$1" = up ] && echo true || echo false)" \
                         'any(.[]; .node == $to and .up == $up)'
 }
+
+# The node knows no leader, but the cluster has a quorum without it.
+is_left_out() { [ "$(cluster_status "$1")" = 1 ] && grep -q "node $1 is not replicating shard" "$cluster/$1/status"; }
 
 # How many messages are acknowledged in so many seconds.
 acked_in() { # SECONDS
@@ -103,7 +109,7 @@ resident_kib() { awk '/^VmRSS/ { print $2 }' "/proc/$(cluster_pid "$1")/status";
         cluster_wait_acked 1000
 
         # it knows by itself that it leads no more
-        cluster_until 5 eval '[ "$(cluster_status "$leader")" = 5 ]'
+        cluster_until 5 is_left_out "$leader"
         heal
         cluster_wait_healthy
         cluster_load_stop
@@ -185,7 +191,7 @@ resident_kib() { awk '/^VmRSS/ { print $2 }' "/proc/$(cluster_pid "$1")/status";
                 # Who is in the larger half leads, and takes messages; the others know that they do not.
                 cluster_until 20 eval 'grep -qxF "$(cluster_leader 1 ${many[*]})" <(printf "%s\n" "${many[@]}")'
                 cluster_wait_acked 10000
-                for i in "${few[@]}"; do cluster_until 20 eval '[ "$(cluster_status "$i")" = 5 ]'; done
+                for i in "${few[@]}"; do cluster_until 20 is_left_out "$i"; done
                 heal
                 cluster_wait_healthy 60
         done
@@ -207,6 +213,37 @@ resident_kib() { awk '/^VmRSS/ { print $2 }' "/proc/$(cluster_pid "$1")/status";
         [ "$(drmq-recv late -e -b "$(cluster_address "$node")" --timeout 10s | wc -l)" -eq 10 ]
         heal
         cluster_wait_healthy 60
+}
+
+@test "a node that listens on all addresses is found at a new one while its name still has the old one" {
+        start_by_name() { # NODE
+                LD_PRELOAD=$hosts/preload.so FAKE_HOSTS=$hosts XDG_RUNTIME_DIR=$cluster/$1 nsenter --net="/run/netns/$CLUSTER_NET-$1" \
+                        drmqd --node "$(cluster_name "$1")" --node-id "$1" --data-dir "$(cluster_data "$1")" --listen 0.0.0.0:9092 \
+                        --peers 1:n1:9092,2:n2:9092,3:n3:9092 --set "node.advertise=n$1:9092" \
+                        --set "cluster.secret_file=$BATS_FILE_TMPDIR/secret" >>"$cluster/$1/log" 2>&1 </dev/null 3>&- &
+                echo $! >"$cluster/$1/pid"
+                disown
+        }
+        ready_says() { net "$1" curl -s --noproxy '*' -m 5 http://127.0.0.1:9092/ready | grep "$2"; }
+
+        hosts=$BATS_TEST_TMPDIR/hosts
+        mkdir "$hosts"
+        cc -shared -fPIC -D_GNU_SOURCE -o "$hosts/preload.so" "$BATS_TEST_DIRNAME/../preload/bad-network.c"
+        for i in 1 2 3; do echo "10.77.0.$i" >"$hosts/n$i"; done
+        for i in 1 2 3; do
+                mkdir "$cluster/$i"
+                net_add "$i"
+                start_by_name "$i"
+        done
+        for i in 1 2 3; do cluster_until 30 ready_says "$i" '^ok$'; done
+
+        cluster_kill 2 TERM
+        moved=2
+        move 2 102
+        start_by_name 2
+        cluster_until 20 ready_says 2 'old IP address'
+        cluster_until 20 link_is up 3 2
+        ready_says 1 '^ok'
 }
 
 @test "who hears whom is told by those who hear" {

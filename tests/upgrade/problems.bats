@@ -28,3 +28,13 @@ reports() { # NODE STATUS CODES
         cluster_kill 2
         cluster_until 20 reports 1 5 'no-leader node-down'
 }
+
+@test "a missing link between released nodes is reported" {
+        cd "$BATS_TEST_TMPDIR"
+        cc -shared -fPIC -D_GNU_SOURCE -o preload.so "$BATS_TEST_DIRNAME/../preload/bad-network.c"
+        old cluster_start 3
+        cluster_kill 3 TERM
+        LD_PRELOAD=$PWD/preload.so REFUSED_PORTS=$(cluster_node_dir 2)/port old cluster_node_start 3
+        for shard in 0 1; do cluster_until 20 drmqctl transfer-leader "$shard" --to 1; done
+        cluster_until 20 reports 1 1 'link-down node-critical'
+}

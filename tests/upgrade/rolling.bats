@@ -50,9 +50,12 @@ has_consumed() { # N
                 lead_from "$node"
                 runs_from "$node" "$DRMQ_RELEASE/build"
                 run ! grep "All nodes support feature level $current_level" "$cluster"/[123]/log
+                drmqctl node ok-to-stop "$node" --wait
                 cluster_kill "$node" TERM
+                run -1 drmqctl node ok-to-stop $((node % 3 + 1))
                 cluster_node_start "$node"
                 cluster_wait_healthy 60
+                cluster_until 20 curl -sSf --noproxy '*' "http://$(cluster_address "$node")/ready"
                 runs_from "$node" "$DRMQ_BUILD"
 
                 # Both versions lead the mixed cluster in turn: this node now, and a released one in the next round.

@@ -13,6 +13,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/peer/endpoints.h"
 #include "log/recovery.h"
 
 /* While something is under way it is looked at again after this. */
@@ -473,7 +474,8 @@ static bool is_heir(const struct drive *d,
 
         return member->node_id != s->node_id && member->flags & RAFT_VOTER && n &&
                n->state == NODE_ACTIVE && n->incarnation == member->incarnation &&
-               (wanted == 0 || member->node_id == wanted);
+               (wanted == 0 || member->node_id == wanted) &&
+               !peers_has_moved(d->broker->peers, member->node_id);
 }
 
 /* Who has most of the voters that are heard and lack nearly nothing: a disk that hangs lacks a little, and
@@ -506,6 +508,16 @@ uint64_t drive_heir(const struct broker *b, const struct shard *s) {
         const uint64_t heir = find_heir(b->drive, s, /* wanted= */ 0, /* needs_room= */ true);
 
         return heir > 0 ? heir : find_heir(b->drive, s, /* wanted= */ 0, /* needs_room= */ false);
+}
+
+void drive_avoid_moved(const struct broker *b, struct shard *s) {
+        if (s->has_handed_over || !shard_is_leader(s))
+                return;
+        for (unsigned i = 0; i < raft_n_members(s->raft); i++)
+                if (peers_has_moved(b->peers, raft_membership(s->raft)->members[i].node_id)) {
+                        (void) shard_transfer(s, drive_heir(b, s));
+                        return;
+                }
 }
 
 /* Whether there may be one soon. @wanted: as above. */
@@ -562,7 +574,7 @@ drive_leader(struct drive *d, struct shard *s, struct view *v, const struct plan
                 return true;
         for (unsigned i = 0; i < wanted->n_voters; i++)
                 is_wanted = is_wanted || wanted->voters[i].node_id == s->node_id;
-        if (must_go || !is_wanted) {
+        if (must_go || !is_wanted || peers_has_moved(d->broker->peers, s->node_id)) {
                 heir = drive_heir(d->broker, s);
                 d->is_under_way = true;
                 /* Nothing can be proposed meanwhile: who has not taken it is not asked at once again. */

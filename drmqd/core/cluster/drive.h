@@ -57,5 +57,7 @@ int drive_shard_needs(struct broker *b,
                       uint64_t incarnation);
 /* Who could take a shard from us that we lead, and keep it; 0: nobody now. */
 uint64_t drive_heir(const struct broker *b, const struct shard *s);
+/* Before shard_hand_over(): keeps Raft from choosing a node that has moved (peer/endpoints.h). */
+void drive_avoid_moved(const struct broker *b, struct shard *s);
 /* Whether no shard has it as a member, nor is to; of shard 0 it learns until it is removed. */
 bool drive_node_is_free(struct broker *b, uint64_t node_id);

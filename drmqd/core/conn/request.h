@@ -25,9 +25,10 @@ struct request;
 #define REQUEST_HEALTH ((uint16_t) _FRAME_TYPE_MAX)
 
 struct health_response {
-        bool is_well;     /* for /health */
-        bool is_ready;    /* for /ready */
-        const char *text; /* one line */
+        bool is_well;            /* for /health */
+        bool is_ready;           /* for /ready */
+        const char *text;        /* one line */
+        const char *why_unready; /* replaces the text for /ready; may be NULL */
 };
 
 /* Encodes and queues a response. @message is the protobuf response of the request's type, or an

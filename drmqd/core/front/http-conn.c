@@ -100,7 +100,8 @@ static int conn_http_on_response(struct request *r,
                 return conn_http_send_line(
                         r->conn,
                         (h->asks_readiness ? health->is_ready : health->is_well) ? 200 : 503,
-                        health->text);
+                        h->asks_readiness && health->why_unready ? health->why_unready
+                                                                 : health->text);
         case FRAME_METRICS:
                 k = conn_http_send(r->conn, 200, metrics->text, strlen(metrics->text));
                 return k == -ENOBUFS

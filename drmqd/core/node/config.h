@@ -84,6 +84,7 @@ struct broker_config {
         const char *node_name;
         uint64_t node_id;      /* 0: whoever the directory says */
         const char *advertise; /* address that metadata gives out */
+        const char *listen_ip; /* behind that address; NULL: all of the machine's, or unknown */
         const char *rack;      /* NULL: none */
         uint64_t only_role;    /* as in struct node_labels */
         const struct broker_listener *listeners;

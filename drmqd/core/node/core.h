@@ -155,6 +155,7 @@ struct broker {
         struct io_timer lag_timer; /* for who watches */
         bool lag_timer_is_set;
         struct io_timer quorum_timer; /* quorum.c */
+        struct readiness *readiness;  /* report/readiness.h */
         bool has_key_map;             /* cleaner_config.has_key_map */
         struct tiering *stager;       /* the one that has an object staged; cold/tiering.h */
         struct snapshots *snapshots;  /* snapshot.c */

@@ -25,6 +25,7 @@ int peer_hello_pack(const struct peer_hello *h, struct byte_writer *w) {
         m.node_id = h->node_id;
         m.incarnation = h->incarnation;
         m.address = (char *) h->address;
+        m.listen_ip = (char *) h->listen_ip;
         m.lane = h->lane;
         m.feature_level_min = h->feature_level_min;
         m.feature_level_max = h->feature_level_max;
@@ -72,6 +73,7 @@ int peer_hello_unpack(struct slice header, struct peer_hello *ret) {
                   m->node_id > 0 && m->lane < _PEER_LANE_MAX && m->feature_level_min > 0 &&
                   m->feature_level_min <= m->feature_level_max &&
                   take_text(h.address, PEER_ADDRESS_MAX, m->address) &&
+                  take_text(h.listen_ip, sizeof(h.listen_ip) - 1, m->listen_ip) &&
                   take_text(h.version, PEER_VERSION_MAX, m->version) &&
                   node_labels_from(m->rack, m->only_role, &h.labels) >= 0;
         if (is_good) {

@@ -57,6 +57,7 @@ struct peer_hello {
         uint32_t feature_level_min, feature_level_max;
         uint8_t nonce[PEER_NONCE_BYTES];
         char address[PEER_ADDRESS_MAX + 1];
+        char listen_ip[IO_REMOTE_MAX]; /* endpoints.h; may be empty */
         struct node_labels labels;
         char version[PEER_VERSION_MAX + 1];
         bool encrypts;

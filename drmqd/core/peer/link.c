@@ -1007,6 +1007,7 @@ static struct link *link_new(struct peers *p, enum peer_lane lane, bool is_diale
         l->mine.feature_level_max = p->feature_level_max;
         memcpy(l->mine.cluster_id, p->cluster_id, sizeof(l->mine.cluster_id));
         memcpy(l->mine.address, p->address, sizeof(p->address));
+        memcpy(l->mine.listen_ip, p->listen_ip, sizeof(p->listen_ip));
         memcpy(l->mine.version, p->version, sizeof(p->version));
         l->mine.labels = p->labels;
         l->mine.encrypts = p->secret && p->feature_level_max >= FEATURE_LEVEL_ENCRYPTION;
@@ -1099,6 +1100,7 @@ static struct link *link_discard(struct link *l) {
 }
 
 int link_dial(struct peers *p, struct peer *peer, enum peer_lane lane, struct link **ret) {
+        struct address address = peer->address;
         uint8_t greeting[GREETING_BYTES];
         struct io_stream *stream;
         struct link *l;
@@ -1110,6 +1112,8 @@ int link_dial(struct peers *p, struct peer *peer, enum peer_lane lane, struct li
 
         l->peer = peer;
         l->stage = LINK_CONNECTING;
+        address.via = endpoints_choose(peer->dials + lane);
+        l->is_hinted = address.via != NULL;
         frame_reader_expect(&l->in, GREETING_BYTES);
         greeting_encode_client(greeting);
         r = frame_queue_bytes(&l->out, greeting, sizeof(greeting));
@@ -1118,7 +1122,7 @@ int link_dial(struct peers *p, struct peer *peer, enum peer_lane lane, struct li
         if (r >= 0)
                 r = io_timer_set(p->io, &l->timer, usec_add(io_now(p->io), LINK_CONNECT_USEC));
         if (r >= 0)
-                r = io_connect(p->io, &peer->address, link_on_stream, l, &stream);
+                r = io_connect(p->io, &address, link_on_stream, l, &stream);
         if (r < 0) {
                 link_discard(l);
                 return r;

@@ -39,6 +39,7 @@ struct link {
         bool has_started_tls;
         bool is_proved;        /* by a bound proof */
         bool is_probe;         /* it only finds out whether they are an old node */
+        bool is_hinted;        /* it was dialed at the peer's hint instead of its name */
         struct io_timer timer; /* until it stands */
         struct frame_reader in;
         struct frame_queue out;   /* for the stream, in this order */
@@ -65,6 +66,17 @@ struct dial {
         enum peer_lane lane;
         struct io_timer timer;
         usec_t backoff_usec;
+        bool was_hinted; /* the last attempt */
+};
+
+/* Where a node is, apart from its name (endpoints.h). */
+struct endpoint {
+        char ip[IO_REMOTE_MAX]; /* of its last CONTROL link */
+        bool is_announced;      /* that was in its hello, and not taken from the connection */
+        usec_t changed_until_usec;
+        char hint[IO_REMOTE_MAX];
+        usec_t hint_until_usec;
+        bool has_moved; /* according to its last ping */
 };
 
 struct peer {
@@ -74,6 +86,7 @@ struct peer {
         uint64_t incarnation;
         char *address_text; /* as it was set; NULL: not known */
         struct address address;
+        struct endpoint endpoint;
         bool is_listed;
         bool is_removed;
         bool is_unlikely;
@@ -106,6 +119,9 @@ struct peers {
         uint64_t node_id, incarnation;
         uint8_t cluster_id[PEER_CLUSTER_ID_BYTES];
         char address[PEER_ADDRESS_MAX + 1];
+        char listen_ip[IO_REMOTE_MAX];
+        usec_t started_usec;
+        bool has_moved; /* according to some peer */
         struct node_labels labels;
         char version[PEER_VERSION_MAX + 1];
         uint8_t *secret;
@@ -178,9 +194,18 @@ const char *link_check_old(struct link *l);
 int link_encrypt(struct link *l);
 int link_take_bound_proof(struct link *l, const struct frame *f);
 
+/* endpoints.c */
+
+/* Call it when @l stands, and before its first ping. */
+void endpoints_on_up(struct link *l);
+/* Returns the IP address for the next attempt, or NULL to resolve the name. */
+const char *endpoints_choose(struct dial *d);
+
 /* peer.c, for link.c */
 
 struct peer *peers_find(const struct peers *p, uint64_t node_id);
+/* The node is known to run, so it is dialed now. @is_elsewhere: pending attempts are given up. */
+void peer_hurry(struct peer *peer, bool is_elsewhere);
 
 /* The handshake is behind it: it takes its place. */
 int peers_on_up(struct link *l);

@@ -194,6 +194,16 @@ static void peer_dial(struct peer *peer) {
         }
 }
 
+void peer_hurry(struct peer *peer, bool is_elsewhere) {
+        for (unsigned i = 0; i < _PEER_LANE_MAX; i++) {
+                if (is_elsewhere && peer->links[i] && peer->links[i]->stage == LINK_CONNECTING) {
+                        peer->dials[i].backoff_usec = PEER_BACKOFF_MIN_USEC;
+                        link_end(peer->links[i], -ECANCELED, "its address has changed");
+                }
+                dial_now(peer->dials + i);
+        }
+}
+
 /* ---- Who there is ---- */
 
 static void peer_end_links(struct peer *peer, int error, const char *why) {
@@ -530,6 +540,7 @@ int peers_on_up(struct link *l) {
                 link_end(l, -EMFILE, "too many unknown nodes are connected");
                 return 0;
         }
+        endpoints_on_up(l);
         if (!peer && l->lane == PEER_ASK)
                 return 0; /* they ask, and that is all */
 
@@ -561,7 +572,11 @@ int peers_on_up(struct link *l) {
                         p->next_ping_usec = usec_add(l->up_usec, PEER_PING_USEC);
                 if (io_timer_set(p->io, &p->tick, p->next_ping_usec) < 0)
                         return -ENOMEM;
-                link_ping(l);
+                /* The others learn of the link at once, because their health depends on it. */
+                if (p->is_sparse)
+                        link_ping(l);
+                else
+                        peers_ping(p);
                 peers_arm(p);
         }
         /* One that answers on one lane does so on the other. */
@@ -577,6 +592,8 @@ void peers_on_down(struct link *l) {
         const bool has_place = peer && peer->links[l->lane] == l;
         const enum peer_lane lane = l->lane;
 
+        if (l->is_announced && lane == PEER_CONTROL && !l->peers->is_sparse)
+                peers_ping(l->peers); /* as in peers_on_up() */
         link_detach(l);
         if (!peer) {
                 l->peers->n_refused += l->is_stranger;
@@ -941,6 +958,8 @@ int peers_new(const struct peers_config *config,
         p->incarnation = config->incarnation;
         memcpy(p->cluster_id, config->cluster_id, sizeof(p->cluster_id));
         (void) snprintf(p->address, sizeof(p->address), "%s", config->address);
+        (void) snprintf(p->listen_ip, sizeof(p->listen_ip), "%s", config->listen_ip ?: "");
+        p->started_usec = io_now(p->io);
         (void) snprintf(p->version, sizeof(p->version), "%s", config->version);
         p->labels = config->labels;
         p->must_have_secret = config->must_have_secret;

@@ -134,6 +134,7 @@ struct peers_config {
         uint64_t incarnation;
         uint8_t cluster_id[PEER_CLUSTER_ID_BYTES]; /* zero: unborn */
         const char *address;                       /* advertised */
+        const char *listen_ip;                     /* as in struct broker_config */
         struct node_labels labels;
         const char *version;
         const void *secret; /* NULL: there is none */

@@ -10,6 +10,8 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
+#include "drmqd/core/report/failover.h"
+#include "drmqd/core/report/readiness.h"
 #include "drmqd/core/report/report-backups.h"
 #include "drmqd/core/report/report-cold.h"
 #include "drmqd/core/report/report-transactions.h"
@@ -145,30 +147,17 @@ static void check_missing_replicas(const struct broker *b, struct problem_list *
 }
 
 static void check_replication(const struct broker *b, bool is_merged, struct problem_list *l) {
-        const struct map *all = &broker_metadata_state(b)->cluster.nodes;
-        _cleanup_(mem_freep) struct census_node *nodes = new (struct census_node, all->n_nodes + 1);
-        struct census census = { .nodes = nodes };
+        _cleanup_(mem_freep) struct census_node *nodes = NULL;
+        struct census census;
 
         for (size_t i = 0; !is_merged && i < b->n_shards; i++)
                 if (has_no_leader(b, b->shards[i]))
                         problem_add_no_leader(l, b->shards[i]->number);
-        if (!nodes) {
+        if (broker_census(b, &census) < 0) {
                 problem_list_omit(l, 1);
                 return;
         }
-        MAP_FOREACH(all, i) {
-                const struct cluster_node *n = CONTAINER_OF(i, struct cluster_node, by_id);
-
-                nodes[census.n++] = (struct census_node){
-                        .id = n->id,
-                        .incarnation = n->incarnation,
-                        .state = node_state_name(n->state),
-                        .is_up = peers_is_up(b->peers, n->id),
-                        .has_rack = n->labels.rack[0],
-                        .has_metadata_role = node_labels_have_role(&n->labels, NODE_ROLE_METADATA),
-                        .has_data_role = node_labels_have_role(&n->labels, NODE_ROLE_DATA),
-                };
-        }
+        nodes = census.nodes;
         problems_of_nodes(l, &census);
         /* A node that this leader cannot reach may be up for the others, so problem_list_merge() decides. */
         for (size_t i = 0; is_merged && i < census.n; i++)
@@ -334,6 +323,7 @@ static void find_problems(const struct broker *b, bool is_merged, struct problem
                 check_missing_replicas(b, l);
         for (size_t i = 0; i < ELEMENTSOF(checks); i++)
                 checks[i](b, l);
+        failover_find_problems(b, l);
 }
 
 void broker_problems(const struct broker *b, struct problem_list *l) {
@@ -371,12 +361,15 @@ static bool lacks_tls(const struct broker *b) {
 /* A node with a full disk, or without the leader of a data shard, still serves reads and the other shards. */
 void handle_health(struct request *r) {
         const struct broker *b = r->broker;
+        const bool serves = b->stage == BROKER_SERVING && !has_no_leader(b, broker_metadata(b)) &&
+                            !lacks_tls(b);
+        const char *why = serves ? readiness_why_not(b->readiness) : NULL;
         char text[500];
         const struct health_response answer = {
                 .is_well = broker_health(b, text, sizeof(text)),
-                .is_ready = b->stage == BROKER_SERVING && !has_no_leader(b, broker_metadata(b)) &&
-                            !lacks_tls(b),
+                .is_ready = serves && !why,
                 .text = text,
+                .why_unready = why,
         };
 
         request_answer(r, &answer, NULL, 0, NULL, 0);

@@ -19,6 +19,13 @@ void shard_find_member_problems(const struct broker *b,
                                 const struct shard *s,
                                 const struct census *census,
                                 struct problem_list *l);
+/* Calls @visit with the view of each shard that this node leads. Return: 0; -ENOMEM. */
+int shards_visit_led(const struct broker *b,
+                     const struct census *census,
+                     void (*visit)(const Drmq__Proto__ShardView *view,
+                                   const struct census *census,
+                                   void *userdata),
+                     void *userdata);
 
 /* status.c */
 /* How messages are synced before they are acknowledged: "group", "never", or after which time. */

@@ -7,8 +7,11 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/peer/peer.h"
+#include "drmqd/core/report/failover.h"
 #include "drmqd/core/report/report.h"
 #include "drmqd/core/report/shortfalls.h"
+#include "proto/stop.h"
+#include "state/cluster/shortfall.h"
 
 /* A shard as it is answered, and what that points to. */
 struct shard_view {
@@ -68,6 +71,7 @@ static void fill_member(const struct broker *b,
         m->commit_index = status.commit_index;
         m->heard_usec = status.heard_usec > 0 ? usec_sub(now, status.heard_usec) : 0;
         m->is_active = status.is_active;
+        m->is_voteless = !status.votes;
         m->inflight_bytes = status.inflight_bytes;
         m->is_short_of_space = shard_member_is_short(s, &status.member);
         m->is_damaged = member_set_has(&s->damaged, &status.member);
@@ -174,6 +178,24 @@ void shard_find_member_problems(const struct broker *b,
         view_done(&v);
 }
 
+int shards_visit_led(const struct broker *b,
+                     const struct census *census,
+                     void (*visit)(const Drmq__Proto__ShardView *view,
+                                   const struct census *census,
+                                   void *userdata),
+                     void *userdata) {
+        for (size_t i = 0; i < b->n_shards; i++) {
+                _cleanup_(view_done) struct shard_view v = {};
+
+                if (!shard_is_leader(b->shards[i]))
+                        continue;
+                if (fill_view(b, b->shards[i]->number, &v) < 0)
+                        return -ENOMEM;
+                visit(&v.m, census, userdata);
+        }
+        return 0;
+}
+
 void handle_shards(struct request *r) {
         struct broker *b = r->broker;
         const struct cluster *c = &broker_metadata_state(b)->cluster;
@@ -184,21 +206,29 @@ void handle_shards(struct request *r) {
                 new (Drmq__Proto__ShardView *, n_max);
         _cleanup_(message_freep) Drmq__Proto__ShardsRequest *q = NULL;
         _cleanup_(problem_list_done) struct problem_list problems = {};
+        _cleanup_(mem_freep) uint64_t *hears = new (uint64_t, peers_n(b->peers) + 1);
+        struct shortfall_search search = { .metadata = broker_metadata_state(b) };
         int k;
 
         if (!request_unpack(r, &drmq__proto__shards_request__descriptor, (void **) &q))
                 return;
-        k = views && pointers ? shortfalls_fill(b, q->without_node_id, &answer) : -ENOMEM;
+        k = views && pointers && hears ? shortfalls_fill(b, q->without_node_id, &answer) : -ENOMEM;
         for (uint64_t n = 0; k >= 0 && answer.n_shard < n_max && next_shard(b, n, &n); n++) {
+                Drmq__Proto__ShardView *m = &views[answer.n_shard].m;
+
                 k = fill_view(b, n, views + answer.n_shard);
-                pointers[answer.n_shard] = &views[answer.n_shard].m;
-                answer.n_shard++;
+                m->is_spare = m->is_on_demand && m->n_replicas < STOP_REPLICAS_MIN &&
+                              !shortfall_is_used(&search, n);
+                pointers[answer.n_shard++] = m;
         }
         if (q->problems) {
                 broker_problems_to_merge(b, &problems);
                 answer.problems = problems_encode(&problems);
                 k = answer.problems ? k : -ENOMEM;
         }
+        answer.has_hears = true;
+        answer.hears = hears;
+        answer.n_hears = hears ? broker_hears(b, hears) : 0;
         answer.node_id = datadir_identity(b->datadir)->node_id;
         answer.shard = pointers;
         if (k < 0)

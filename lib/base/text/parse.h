@@ -51,6 +51,8 @@ struct address {
         uint16_t port;
         bool is_tls;      /* it was written with "tls://" */
         uint32_t avoided; /* of the addresses of host the one with this checksum is tried last */
+        const char *
+                via; /* borrowed: the IP address to connect to instead of resolving host; or NULL */
 };
 
 /* Frees the strings; @a is empty then. */

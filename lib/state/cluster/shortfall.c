@@ -59,8 +59,7 @@ measure(const struct cluster *c, const struct cluster_shard *s, uint64_t without
         };
 }
 
-/* This visits every partition, so it is left until a shard falls short. */
-static bool is_used(struct shortfall_search *search, uint64_t shard) {
+bool shortfall_is_used(struct shortfall_search *search, uint64_t shard) {
         if (!search->knows_used)
                 MAP_FOREACH(&search->metadata->topic_partitions, i) {
                         const uint64_t number =
@@ -86,7 +85,7 @@ bool shortfall_next(struct shortfall_search *search, struct shortfall *ret) {
                         continue;
                 *ret = measure(c, s, search->without_node_id);
                 if (ret->n_missing_replicas + ret->n_missing_racks > 0 &&
-                    is_used(search, s->number))
+                    shortfall_is_used(search, s->number))
                         return true;
         }
         return false;

@@ -28,6 +28,8 @@ struct shortfall_search {
         bool is_used[SHARD_NUMBER_MAX + 1]; /* the shard holds a partition */
 };
 
+/* Whether the shard holds a partition. The first call visits every partition, so test this last. */
+bool shortfall_is_used(struct shortfall_search *search, uint64_t shard);
 /* Returns false if there is no further shortfall. Shards without partitions have none. */
 bool shortfall_next(struct shortfall_search *search, struct shortfall *ret);
 /* "shard 2 has 2 of the 3 replicas that its topics require". Returns @dest. */

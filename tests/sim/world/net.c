@@ -310,7 +310,7 @@ int sim_port_connect(struct sim_port *p,
         if (a->path)
                 (void) snprintf(address, sizeof(address), "unix:%s", a->path);
         else
-                (void) snprintf(address, sizeof(address), "%s:%u", a->host, a->port);
+                (void) snprintf(address, sizeof(address), "%s:%u", a->via ?: a->host, a->port);
 
         s = stream_new(p, a->path);
         s->stream.handler = handler;

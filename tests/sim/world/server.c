@@ -396,8 +396,15 @@ void sim_server_start(struct sim_server *s) {
 
         if (!has_replaced_log(s->broker))
                 sim_disk_check_after_start(s->check);
-        sim_port_listen(sim_process_port(s->process), s->address, on_accept, s);
+        sim_server_listen(s, s->config.listen_ip);
         broker_start(s->broker);
+}
+
+void sim_server_listen(struct sim_server *s, const char *ip) {
+        char address[64];
+
+        (void) snprintf(address, sizeof(address), "%s:%u", ip ?: "", SIM_SERVER_PORT);
+        sim_port_listen(sim_process_port(s->process), ip ? address : s->address, on_accept, s);
 }
 
 void sim_server_pause(struct sim_server *s, usec_t usec) {

@@ -76,6 +76,9 @@ void sim_server_done(struct sim_server *s);
 void sim_server_set_peers(struct sim_server *s, unsigned n_servers);
 
 void sim_server_start(struct sim_server *s);
+/* Accepts connections to @ip, or to its name if that is NULL. A start does this for config.listen_ip, so the name
+ * of a server that has one leads nowhere until this is called. */
+void sim_server_listen(struct sim_server *s, const char *ip);
 /* Ends it at once; @power_cut: and what its disk had not synced. It comes back after @down_usec. */
 void sim_server_end(struct sim_server *s, bool power_cut, usec_t down_usec);
 /* Ends it, and takes its disk: it comes back with an empty one. */

@@ -50,6 +50,8 @@ END
         port=$(sed 's/.*://' "$(drmqd_dir)/address")
         wait_until "$entry" ready "$port"
         [ "$("$entry" ready "$port")" = ok ]
+        DRMQ_POD_NAME=127.0 DRMQ_POD_DOMAIN=0.1 "$entry" reachable "$port"
+        DRMQ_POD_NAME=127.0 DRMQ_POD_DOMAIN=0.2 run -1 "$entry" reachable "$port"
         stop_drmqd
         run -1 "$entry" alive "$port"
 

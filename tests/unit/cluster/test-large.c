@@ -5,6 +5,8 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/report/health.h"
+#include "drmqd/core/report/readiness.h"
 #include "tests/lib/large-fixture.h"
 #include "tests/lib/test.h"
 
@@ -85,6 +87,7 @@ TEST(all_learn_of_a_silent_failure_and_of_the_return) {
 }
 
 TEST(one_broken_link_does_not_make_a_node_down) {
+        _cleanup_(problem_list_done) struct problem_list problems = {};
         struct large_fixture f;
         struct sim_server *s;
 
@@ -99,6 +102,21 @@ TEST(one_broken_link_does_not_make_a_node_down) {
                 large_fixture_run(&f, 100 * USEC_PER_MSEC);
                 ASSERT_EQ(large_fixture_count_believers(&f, s, large_node_id(s)), N_NODES - 1);
         }
+        broker_problems_to_merge(s->broker, &problems);
+        ASSERT_EQ(problem_list_count(&problems, PROBLEM_LINK_DOWN), 1u);
+        large_fixture_done(&f);
+}
+
+TEST(all_nodes_become_ready_without_links_to_all) {
+        struct large_fixture f;
+
+        begin(&f, 1);
+        large_fixture_run(&f, 2 * USEC_PER_SEC);
+        large_fixture_move(last_learner(&f), LARGE_MACHINE + 1);
+        large_fixture_wait_healthy(&f);
+        large_fixture_run(&f, USEC_PER_SEC);
+        for (unsigned i = 0; i < N_NODES; i++)
+                ASSERT_STREQ(readiness_why_not(f.servers[i].broker->readiness) ?: "ready", "ready");
         large_fixture_done(&f);
 }
 
