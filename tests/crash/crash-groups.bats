@@ -22,8 +22,9 @@ teardown() {
 }
 
 # worker_start NUMBER — a death costs a try: there are enough of them.
+# The lease is short, because a new leader waits that long for a worker that was killed during the election.
 worker_start() {
-        drmq-recv "$topic" -g work --exec cat -P 2 --to out --tries 10000 --backoff 10ms:100ms >"$cluster/worker-$1" 2>&1 3>&- &
+        drmq-recv "$topic" -g work --exec cat -P 2 --to out --lease 3s --tries 10000 --backoff 10ms:100ms >"$cluster/worker-$1" 2>&1 3>&- &
         pids[$1]=$!
         disown
 }

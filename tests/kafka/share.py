@@ -318,7 +318,7 @@ def dotted_name():
 
 def failover(directory):
     addresses = os.environ["KAFKA"].split(",")
-    make_queue("failover", partitions=2)
+    make_queue("failover", partitions=2, settings="--lease 5min")
     run("drmq-send failover --partition 0 a b c; drmq-send failover --partition 1 a b c")
 
     def partitions(address):
@@ -341,6 +341,9 @@ def failover(directory):
         os.kill(int(f.read()), signal.SIGKILL)
     addresses_left = [a for a in addresses if a != leader]
     successor = until(lambda: {partitions(addresses_left[0])[index].leader} - {-1, replicated.leader}).pop()
+    other = Member("failover", addresses[successor - 1])
+    for _ in range(4):  # longer than a new leader waits for a member without leases
+        assert [r for r in other.fetch(wait=1000) if r[0] == index] == []
     m, received = Member("failover", addresses[successor - 1], m.id), set()
 
     def has_the_rest():

@@ -651,6 +651,8 @@ static bool coordinator_check_group(struct coordinator *c, struct group *g, usec
         return !list_is_empty(&g->deadlines);
 }
 
+/* A member that has not joined this leader has no window. It may still be running its jobs, so it stays until
+ * its leases run out (coordinator_miss()) or are settled. */
 static void coordinator_check_returned(struct coordinator *c) {
         c->return_usec = 0;
         MAP_FOREACH(&c->shard->state->groups.by_id, n) {
@@ -659,7 +661,11 @@ static void coordinator_check_returned(struct coordinator *c) {
                 MAP_FOREACH(&g->members, k) {
                         struct member *m = CONTAINER_OF(k, struct member, by_id);
 
-                        if (!m->owner && !m->joining && !m->has_departed)
+                        if (m->owner || m->joining || m->has_departed)
+                                continue;
+                        if (m->window == 0 && m->n_leased > 0)
+                                coordinator_await_return(c);
+                        else
                                 coordinator_dismiss(c, m);
                 }
         }

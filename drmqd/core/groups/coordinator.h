@@ -30,7 +30,8 @@ struct coordinator;
 struct dead_letters;
 struct shard;
 
-/* So long members have to come back: to who leads anew, or by another connection than they asked over. */
+/* A member without a connection is removed after this time, unless it has leases from an earlier leader. Those hold for
+ * their whole length. */
 #define GROUP_RETURN_USEC (2 * USEC_PER_SEC)
 
 /* Who waits for what becomes of his operations. Embedded in its owner. */
@@ -101,7 +102,7 @@ int coordinator_seat(struct coordinator *c, struct member *m, struct conn *conn)
 bool member_is_at(const struct member *m, const struct conn *conn);
 /* It is gone. What it was never sent costs no try. */
 void coordinator_dismiss(struct coordinator *c, struct member *m);
-/* Some are at no connection, and may be about to come by another: who has not by GROUP_RETURN_USEC is gone. */
+/* Checks the members that have no connection after GROUP_RETURN_USEC. */
 void coordinator_await_return(struct coordinator *c);
 /* What is leased to it and was not sent goes to others, as if nothing had been. @is_all: also what it may have
  * all the same, from the leader before or over another connection. */

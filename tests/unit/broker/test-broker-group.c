@@ -847,26 +847,53 @@ TEST(leases_outlive_the_broker) {
         done(&f, &c);
 }
 
-TEST(who_does_not_come_back_to_a_new_life_loses_what_he_had) {
-        struct broker_fixture f;
-        struct broker_client c;
-        uint64_t id, group;
-        struct got got;
+static size_t count_members(struct broker_fixture *f, uint64_t group) {
+        return groups_find_id(&broker_find_shard(f->broker, 1)->state->groups, group)
+                ->members.n_nodes;
+}
 
-        begin(&f, &c, 5);
-        id = broker_client_topic(&c, "t", 1);
-        (void) broker_client_produce(&c, id, 2, 10);
-        ASSERT_EQ(join(&c, "g", id, 9, 4, &group), DRMQ_ERROR_NONE);
-        ASSERT_EQ(fetch(&c, id, group, 9, 0).n, 2);
-        broker_fixture_end(&f, /* power_cut= */ false);
-        broker_client_end(&c);
-        broker_fixture_start(&f);
-        broker_client_connect(&c, &f);
-        ASSERT_EQ(join(&c, "g", id, 10, 4, &group), DRMQ_ERROR_NONE);
-        ASSERT_EQ(fetch(&c, id, group, 10, 0).n, 0);
-        got = fetch(&c, id, group, 10, 5000);
-        ASSERT_EQ(got.n, 2);
-        done(&f, &c);
+TEST(a_lease_holds_for_its_length_after_a_restart) {
+        enum { STAYS_AWAY, RETURNS_LATE, SETTLES_BY_TOKEN, RETURNS_AND_CLOSES, N_CASES };
+
+        for (unsigned i = 0; i < 2 * N_CASES; i++) {
+                struct broker_fixture f;
+                struct broker_client c, a;
+                uint64_t id, group;
+                struct got mine;
+
+                begin(&f, &c, 5);
+                id = broker_client_topic(&c, "t", 1);
+                (void) broker_client_produce(&c, id, 2, 10);
+                ASSERT_EQ(join(&c, "g", id, 9, 4, &group), DRMQ_ERROR_NONE);
+                mine = fetch(&c, id, group, 9, 0);
+                ASSERT_EQ(mine.n, 2);
+                ASSERT_EQ(join(&c, "g", id, 8, 4, &group), DRMQ_ERROR_NONE); /* it has no lease */
+                broker_fixture_end(&f, /* power_cut= */ i >= N_CASES);
+                broker_client_end(&c);
+                broker_fixture_start(&f);
+                broker_client_connect(&c, &f);
+                ASSERT_EQ(join(&c, "g", id, 10, 4, &group), DRMQ_ERROR_NONE);
+                broker_fixture_run(&f, 25 * USEC_PER_SEC);
+                ASSERT_EQ(fetch(&c, id, group, 10, 0).n, 0);
+                ASSERT_EQ(count_members(&f, group), 2);
+
+                broker_client_connect(&a, &f);
+                if (i % N_CASES == RETURNS_LATE) {
+                        ASSERT_EQ(settle(&a, SETTLE_EXTEND, mine.lease, 0, 1), DRMQ_ERROR_NONE);
+                        broker_fixture_run(&f, 25 * USEC_PER_SEC);
+                }
+                if (i % N_CASES == RETURNS_LATE || i % N_CASES == SETTLES_BY_TOKEN)
+                        ASSERT_EQ(settle(&a, SETTLE_ACK, mine.lease, 0, 1), DRMQ_ERROR_NONE);
+                if (i % N_CASES == RETURNS_AND_CLOSES)
+                        ASSERT_EQ(join(&a, "g", id, 9, 4, &group), DRMQ_ERROR_NONE);
+                broker_client_end(&a);
+                ASSERT_EQ(fetch(&c, id, group, 10, 3000).n,
+                          i % N_CASES == RETURNS_AND_CLOSES ? 2 : 0);
+                if (i % N_CASES == STAYS_AWAY)
+                        ASSERT_EQ(fetch(&c, id, group, 10, 5000).n, 2);
+                ASSERT_EQ(count_members(&f, group), 1);
+                done(&f, &c);
+        }
 }
 
 static void depart(struct broker_client *c, uint64_t partition_id, uint64_t member) {
@@ -920,9 +947,7 @@ TEST(who_departs_leaves_his_leases_for_their_time) {
                 ASSERT_EQ(got.n, 2);
                 ASSERT_EQ(le32_get(got.lease.delivery), 2);
                 ASSERT_EQ(settle(&c, SETTLE_ACK, mine.lease, 0, 3), DRMQ_ERROR_STALE_LEASE);
-                ASSERT_EQ(groups_find_id(&broker_find_shard(f.broker, 1)->state->groups, group)
-                                  ->members.n_nodes,
-                          1);
+                ASSERT_EQ(count_members(&f, group), 1);
                 done(&f, &c);
         }
 }
@@ -1768,7 +1793,7 @@ TEST(a_node_that_stops_proposes_no_more_that_somebody_has_gone) {
                 last_index = shard_log_last_index(s->log);
                 if (is_stopping)
                         shard_prepare_stop(s);
-                broker_fixture_run(&f, 5 * USEC_PER_SEC);
+                broker_fixture_run(&f, 35 * USEC_PER_SEC);
                 ASSERT_EQ(shard_log_last_index(s->log) > last_index, !is_stopping);
                 broker_client_connect(&c, &f);
                 done(&f, &c);
