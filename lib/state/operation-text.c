@@ -389,11 +389,12 @@ int text_of_queue(struct operation_text *t, struct operation *op) {
         if (!queue_rules_read(op->rest, &r))
                 return -EBADMSG;
         return put(t,
-                   "lease %u ms, tries %u%s%s",
+                   "lease %u ms, tries %u%s%s%s",
                    r.lease_ms,
                    r.tries,
                    r.is_fifo ? ", FIFO" : "",
-                   r.is_exact ? ", exact" : "");
+                   r.is_exact ? ", exact" : "",
+                   r.is_prompt ? ", prompt" : "");
 }
 
 /* ---- Transactions ---- */

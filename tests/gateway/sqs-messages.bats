@@ -234,6 +234,24 @@ END
         replies 200 '[.Messages[].Attributes.ApproximateReceiveCount] == ["2", "1"]'
 }
 
+@test "a FIFO message that is given back waits only for the earlier ones of its group" {
+        local handles
+        give_back() { on ChangeMessageVisibility "ReceiptHandle: $1, VisibilityTimeout: 0" && replies 200; }
+        q=$q.fifo
+        create 'FifoQueue: "true", VisibilityTimeout: "600"'
+        drmq-send "$q" --key a 1 2 3 4
+        receives '1 2 3' 'MaxNumberOfMessages: 3, WaitTimeSeconds: 20'
+        handles=("$(handle 0)" "$(handle 1)" "$(handle 2)")
+        give_back "${handles[2]}"
+        receives ''
+        give_back "${handles[0]}"
+        receives 1 'WaitTimeSeconds: 20'
+        on DeleteMessage "ReceiptHandle: $(handle 0)"
+        receives ''
+        on DeleteMessage "ReceiptHandle: ${handles[1]}"
+        receives '3 4' 'WaitTimeSeconds: 20'
+}
+
 @test "the long backlog of one FIFO group does not block another" {
         q=$q.fifo
         create 'FifoQueue: "true", ContentBasedDeduplication: "true", VisibilityTimeout: "600"'

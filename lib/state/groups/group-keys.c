@@ -13,20 +13,21 @@
 #define LEASABLE_MIN UINT64_C(2048)
 /* Added to the limit in a checkpoint, because the rules of queues are decoded later. */
 #define LIMIT_ADMITS_DELAYED (UINT64_C(1) << 32)
+#define LIMIT_IS_PROMPT (UINT64_C(1) << 33)
 
 struct key_queue {
         struct id_item by_hash;
         struct map queue; /* its unleased messages, in the order in which they get a place */
         struct admitted *last_placed; /* in the queue; NULL if none has a place */
         uint32_t n_placed;            /* in the queue */
-        uint32_t n_leased;
+        struct map leased;            /* in the same order as the queue */
         uint32_t n_queued[PRIORITY_LEVELS];
 };
 
 struct admitted {
         struct id_item by_offset;
-        struct key_queue *key; /* NULL if the message has none */
-        struct map_node in_queue;
+        struct key_queue *key;    /* NULL if the message has none */
+        struct map_node in_queue; /* or in key_queue.leased */
         uint8_t level;
         bool is_leased;
         bool is_placed; /* only while it is not leased */
@@ -36,6 +37,7 @@ struct admitted {
 struct group_keys {
         uint32_t limit;
         bool admits_delayed;  /* I1 */
+        bool is_prompt;       /* I7 of queues.h */
         uint64_t delayed_end; /* the delayed offsets below it are unread or admitted */
         struct id_table messages, keys;
         struct offsets admitted; /* without the parked ones */
@@ -121,12 +123,24 @@ static void take_place(struct group *g, struct admitted *a) {
         set_placed(g, a, false);
 }
 
+/* Returns the number of places for the queued messages of a key. */
+static size_t key_room(const struct group_keys *k, const struct key_queue *key) {
+        const struct admitted *first = admitted_of(map_first(&key->queue));
+        const struct admitted *leased = admitted_of(map_first(&key->leased));
+
+        if (key->leased.n_nodes < k->limit)
+                return k->limit - key->leased.n_nodes;
+        return k->is_prompt && first && leased && first->level >= leased->level &&
+               first->by_offset.id < leased->by_offset.id;
+}
+
 /* Gives the places that are not leased to the front of the queue, and to no other message. */
 static void key_place(struct group *g, struct key_queue *key) {
-        while (key->last_placed && key->n_leased + key->n_placed > g->keys->limit)
+        const size_t room = key_room(g->keys, key);
+
+        while (key->last_placed && key->n_placed > room)
                 take_place(g, key->last_placed);
-        while (key->n_placed < key->queue.n_nodes &&
-               key->n_leased + key->n_placed < g->keys->limit) {
+        while (key->n_placed < MIN(key->queue.n_nodes, room)) {
                 key->last_placed =
                         admitted_of(key->last_placed ? map_next(&key->last_placed->in_queue)
                                                      : map_first(&key->queue));
@@ -142,7 +156,7 @@ static void admitted_link(struct group *g, struct admitted *a, bool is_leased) {
         if (is_leased) {
                 g->keys->n_leased++;
                 if (key)
-                        key->n_leased++;
+                        (void) map_insert(&key->leased, a, &a->in_queue, NULL);
                 return;
         }
         if (key) {
@@ -159,7 +173,7 @@ static void admitted_unlink(struct group *g, struct admitted *a) {
         if (a->is_leased) {
                 g->keys->n_leased--;
                 if (a->key)
-                        a->key->n_leased--;
+                        map_remove(&a->key->leased, &a->in_queue);
                 return;
         }
         if (a->is_placed)
@@ -258,7 +272,7 @@ static void key_balance(struct group *g, struct key_queue *key) {
         for (unsigned level = 0; g->keys->parked.n_messages > 0 && level < PRIORITY_LEVELS; level++)
                 if (key->n_queued[level] > 0)
                         key_refill(g, key, level);
-        if (key->n_leased == 0 && key->queue.n_nodes == 0)
+        if (key->leased.n_nodes == 0 && key->queue.n_nodes == 0)
                 id_table_remove(&g->keys->keys, &key->by_hash);
         else
                 key_place(g, key);
@@ -321,6 +335,7 @@ admit_run(struct group *g, struct parked_key id, uint64_t first, uint64_t end, b
                 if (!key)
                         return -ENOMEM;
                 map_init(&key->queue, rank_compare);
+                map_init(&key->leased, rank_compare);
         }
         for (; first < end; first++) {
                 if (key && may_park && key->n_queued[id.level] == queued_max(k) &&
@@ -603,6 +618,7 @@ static int group_keys_new(struct group *g, uint32_t limit, bool admits_delayed) 
         notify_leader(g);
         k->limit = limit;
         k->admits_delayed = admits_delayed;
+        k->is_prompt = g->queue.is_prompt;
         offsets_init(&k->admitted);
         parked_init(&k->parked, &g->groups->n_admitted);
         for (unsigned level = 0; level < PRIORITY_LEVELS; level++) {
@@ -641,7 +657,8 @@ int group_keys_update(struct group *g) {
 
         add_delayed(g);
         notify_leader(g);
-        if (k->limit != limit) {
+        if (k->limit != limit || k->is_prompt != g->queue.is_prompt) {
+                k->is_prompt = g->queue.is_prompt;
                 k->limit = limit;
                 for (struct key_queue *key = id_table_next(&k->keys, NULL); key;
                      key = id_table_next(&k->keys, &key->by_hash))
@@ -674,9 +691,11 @@ static const struct admitted *first_of_key(const struct admitted *a) {
 }
 
 bool group_keys_next_of_key(const struct group *g, uint64_t offset, uint64_t *ret) {
-        const struct admitted *next = first_of_key(id_table_find(&g->keys->messages, offset));
+        const struct admitted *a = id_table_find(&g->keys->messages, offset);
+        const struct admitted *next = first_of_key(a);
+        const struct map_node *leased = next ? map_next(&a->in_queue) : NULL;
 
-        if (!next || !is_ready(g, next->by_offset.id))
+        if (!next || !is_ready(g, next->by_offset.id) || (leased && rank_compare(next, leased) > 0))
                 return false;
         *ret = next->by_offset.id;
         return true;
@@ -688,7 +707,15 @@ bool group_keys_is_out_of_turn(const struct group *g, uint64_t offset) {
                                            : NULL;
         const struct admitted *first = first_of_key(a);
 
-        return first && first->level >= a->level && first->by_offset.id < offset;
+        if (first && first->level >= a->level && first->by_offset.id < offset)
+                return true;
+        if (!a || !a->key || !a->is_leased || !g->keys->is_prompt)
+                return false;
+        /* A member and the holder of its held leases differ only in the highest bit of the id. */
+        first = admitted_of(map_first(&a->key->leased));
+        return ((group_lease(g, first->by_offset.id)->member->id ^
+                 group_lease(g, offset)->member->id) &
+                INT64_MAX) != 0;
 }
 
 struct offsets *group_keys_unread(const struct group *g, unsigned level) {
@@ -810,7 +837,9 @@ void group_keys_encode(const struct state *s, struct byte_writer *w) {
                 if (!k)
                         continue;
                 byte_writer_uleb(w, g->id);
-                byte_writer_uleb(w, k->limit | (k->admits_delayed ? LIMIT_ADMITS_DELAYED : 0));
+                byte_writer_uleb(w,
+                                 k->limit | (k->admits_delayed ? LIMIT_ADMITS_DELAYED : 0) |
+                                         (k->is_prompt ? LIMIT_IS_PROMPT : 0));
                 offsets_encode(&k->admitted, g->first_offset, w);
                 for (uint64_t at = 0; (at = offsets_next(&k->admitted, at)) != UINT64_MAX; at++) {
                         const struct admitted *a = id_table_find(&k->messages, at);
@@ -822,7 +851,8 @@ void group_keys_encode(const struct state *s, struct byte_writer *w) {
 
 static int decode_group(struct state *s, struct byte_reader *b) {
         struct group *g = groups_find_id(&s->groups, byte_reader_uleb(b));
-        const uint64_t stored = byte_reader_uleb(b), limit = stored & ~LIMIT_ADMITS_DELAYED;
+        const uint64_t stored = byte_reader_uleb(b),
+                       limit = stored & ~(LIMIT_ADMITS_DELAYED | LIMIT_IS_PROMPT);
         _cleanup_(offsets_done) struct offsets admitted;
         int r;
 
@@ -835,6 +865,7 @@ static int decode_group(struct state *s, struct byte_reader *b) {
         if (r < 0)
                 return r;
 
+        g->keys->is_prompt = stored & LIMIT_IS_PROMPT;
         for (uint64_t at = 0, n; (at = offsets_next(&admitted, at)) != UINT64_MAX; at += n) {
                 const struct hashes hashes = { .reader = *b, .end = at };
                 int64_t n_admitted;

@@ -11,6 +11,7 @@
  * messages, by highest priority and then by lowest offset, and the rest is "blocked". A message therefore
  * keeps its place during a back-off. If it expires meanwhile, or its dead letter cannot be written, the leader
  * "retires" it. A message without a key is never blocked. Two keys with the same hash share their places.
+ * In a prompt FIFO queue, a message also has a place if it precedes all leased ones of its key (I7 of queues.h).
  *
  * Only the front of a long queue is kept message by message. The rest is "parked" (state/groups/parked.h), which changes
  * nothing but the memory that it takes, so the leader can read past it to the messages of other keys.
@@ -28,7 +29,7 @@
  *
  * Checkpoint section: the number of groups that have a limit, and for each: its id, the limit, the admitted
  * offsets as runs from its first offset (state/groups/offsets.h), and the hash (8 bytes) of each. In an exact FIFO
- * queue, 2^32 is added to the limit.
+ * queue, 2^32 is added to the limit, and in a prompt one also 2^33.
  */
 
 #include "state/groups/group.h"
@@ -90,9 +91,11 @@ void group_keys_free(struct group *g);
 bool group_keys_next_run(const struct group *g, uint64_t *ret_first, uint64_t *ret_last);
 /* Reports that leasable offsets have been leased. Returns 0 or -ENOMEM. */
 int group_keys_on_leased(struct group *g, uint64_t first, uint64_t last);
-/* Finds the first unleased message with the key of @offset. Returns false if there is none, or it is not ready. */
+/* Finds the first unleased message with the key of @offset. Returns false if there is none, if it is not ready,
+ * or if a leased message lies between them. */
 bool group_keys_next_of_key(const struct group *g, uint64_t offset, uint64_t *ret);
-/* Whether a message of an exact FIFO queue is leased although an earlier one of its key has been returned. */
+/* Whether a message of an exact FIFO queue is leased although an earlier one of its key has been returned, and
+ * perhaps leased to another member. */
 bool group_keys_is_out_of_turn(const struct group *g, uint64_t offset);
 /* Each of these reports a change to the unfinished offsets in a range, after it has been made. */
 void group_keys_on_taken(struct group *g, uint64_t offset); /* leased, with or without a place */

@@ -7,6 +7,7 @@
 
 #define FLAG_FIFO 1u
 #define FLAG_EXACT 2u
+#define FLAG_PROMPT 4u
 
 const struct topic *queue_dead_target(const struct state *metadata, const struct topic *t) {
         char name[TOPIC_NAME_MAX + 1];
@@ -33,19 +34,23 @@ struct queue_rules queue_rules_of(const struct state *metadata, const struct top
                                  : QUEUE_TRIES_UNLIMITED,
                 .is_fifo = queue_name_is_fifo(t->name),
                 .is_exact = metadata->cluster.feature_level >= FEATURE_LEVEL_EXACT_QUEUES,
+                .is_prompt = queue_name_is_fifo(t->name) &&
+                             metadata->cluster.feature_level >= FEATURE_LEVEL_PROMPT_QUEUES,
         };
 }
 
 bool queue_rules_equal(const struct queue_rules *a, const struct queue_rules *b) {
         return a->lease_ms == b->lease_ms && a->tries == b->tries && a->is_fifo == b->is_fifo &&
-               a->is_exact == b->is_exact;
+               a->is_exact == b->is_exact && a->is_prompt == b->is_prompt;
 }
 
 static void write_rules(struct byte_writer *w, uint64_t id, const struct queue_rules *r) {
         byte_writer_uleb(w, id);
         byte_writer_uleb(w, r->lease_ms);
         byte_writer_uleb(w, r->tries);
-        byte_writer_u8(w, (r->is_fifo ? FLAG_FIFO : 0) | (r->is_exact ? FLAG_EXACT : 0));
+        byte_writer_u8(w,
+                       (r->is_fifo ? FLAG_FIFO : 0) | (r->is_exact ? FLAG_EXACT : 0) |
+                               (r->is_prompt ? FLAG_PROMPT : 0));
 }
 
 void queue_write_rules(struct byte_writer *w, uint64_t partition_id, const struct queue_rules *r) {
@@ -58,11 +63,13 @@ bool queue_rules_read(struct byte_reader *b, struct queue_rules *ret) {
         const uint64_t lease_ms = byte_reader_uleb(b), tries = byte_reader_uleb(b);
         const uint8_t flags = byte_reader_u8(b);
 
-        *ret = (struct queue_rules){
-                (uint32_t) lease_ms, (uint32_t) tries, flags & FLAG_FIFO, flags & FLAG_EXACT
-        };
+        *ret = (struct queue_rules){ (uint32_t) lease_ms,
+                                     (uint32_t) tries,
+                                     flags & FLAG_FIFO,
+                                     flags & FLAG_EXACT,
+                                     flags & FLAG_PROMPT };
         return !b->failed && lease_ms > 0 && lease_ms <= (uint64_t) GROUP_LEASE_MS_MAX &&
-               tries > 0 && tries <= UINT32_MAX && flags <= (FLAG_FIFO | FLAG_EXACT);
+               tries > 0 && tries <= UINT32_MAX && flags <= (FLAG_FIFO | FLAG_EXACT | FLAG_PROMPT);
 }
 
 int queue_apply_rules(struct state *s, struct operation *op) {

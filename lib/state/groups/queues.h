@@ -18,8 +18,13 @@
  *  I6  In a FIFO queue, a member whose name begins with QUEUE_MEMBER_PREFIX gets the next messages of a key
  *      together with the first. Other members may work in parallel, so they get one at a time.
  *
- * GROUP_OP_QUEUE holds a partition id and the rules: lease ms, tries, flags (u8: 1 FIFO, 2 exact). It creates a missing
- * group at the first offset, unless the name has a committed offset there. The checkpoint section holds the
+ * From FEATURE_LEVEL_PROMPT_QUEUES on, the rules of a FIFO queue are also "prompt":
+ *
+ *  I7  A message waits only for the earlier ones of its key. If it is returned, it can be leased again while later
+ *      ones are still leased.
+ *
+ * GROUP_OP_QUEUE holds a partition id and the rules: lease ms, tries, flags (u8: 1 FIFO, 2 exact, 4 prompt). It creates a
+ * missing group at the first offset, unless the name has a committed offset there. The checkpoint section holds the
  * number of groups with rules, and for each its id and the rules.
  */
 
@@ -28,6 +33,7 @@
 
 #define FEATURE_LEVEL_QUEUES 8u
 #define FEATURE_LEVEL_EXACT_QUEUES 9u
+#define FEATURE_LEVEL_PROMPT_QUEUES 10u
 #define QUEUE_TRIES_UNLIMITED UINT32_MAX
 
 struct state;
@@ -38,6 +44,7 @@ struct queue_rules {
         uint32_t tries;
         bool is_fifo;
         bool is_exact;
+        bool is_prompt;
 };
 
 /* These take the state of shard 0. */

@@ -320,6 +320,16 @@ serves_store() { # NODE
         [ "$(xargs <taken)" = '1 2 3' ]
 }
 
+@test "a FIFO queue with prompt rules keeps them" {
+        mkdir "$(drmqd_dir prompt)"
+        tar -C "$(drmqd_dir prompt)" -xzf "$golden/prompt-queues/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir prompt)/data" --shard 1 | grep 'tries 1, FIFO, exact, prompt'
+        start_drmqd_as prompt
+        DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/prompt/socket timeout 30 drmq-recv jobs.fifo -g sqs -n 3 >taken || true
+        stop_drmqd prompt
+        [ "$(xargs <taken)" = '1 2 3' ]
+}
+
 @test "a redrive policy keeps its owner" {
         is_denied() { drmqctl groups describe sqs --json | jq -se 'any(.why_dying // "" | test("RedrivePolicy"))'; }
 

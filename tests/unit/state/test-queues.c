@@ -122,13 +122,14 @@ struct seen {
         bool is_deleted[N_MESSAGES];
 };
 
-/* Receives as the gateway does. A key must have been free, and must continue at its first message. */
+/* Receives as the gateway does. A key continues at its first message, and stops at one that is in flight.
+ * Unless the queue is prompt, none of its messages may be in flight. */
 static void
 receive_in_order(struct state **s, struct seen *seen, uint64_t member, uint32_t window) {
         bool is_blocked[N_KEYS] = {};
         struct byte_writer w = {};
 
-        for (unsigned i = 0; i < N_MESSAGES; i++)
+        for (unsigned i = 0; i < N_MESSAGES && !group(*s)->queue.is_prompt; i++)
                 is_blocked[i % N_KEYS] |= !!group_lease(group(*s), i);
         group_write_join(&w,
                          &(struct group_join){ .group = QUEUE_GROUP,
@@ -151,7 +152,7 @@ receive_in_order(struct state **s, struct seen *seen, uint64_t member, uint32_t 
                                                                  .delay_ms = 1000 },
                                          member);
                 } else if (!seen->is_deleted[i]) {
-                        ASSERT_TRUE(is_blocked[i % N_KEYS] ||
+                        ASSERT_TRUE(l || is_blocked[i % N_KEYS] ||
                                     group_find_member(group(*s), member)->n_leased == window);
                         is_blocked[i % N_KEYS] = true;
                 }
@@ -160,29 +161,39 @@ receive_in_order(struct state **s, struct seen *seen, uint64_t member, uint32_t 
         apply(s, &w);
 }
 
-static void run_fifo(unsigned seed) {
+static struct state *fifo_new(bool is_prompt) {
         _cleanup_(slice_done) struct slice batch = broker_batch(-1, -1, -1, N_MESSAGES, 5);
         struct entry_slice slice = { .partition_id = PARTITION,
                                      .batch = batch.data,
                                      .batch_bytes = (uint32_t) batch.size };
-        _cleanup_(state_freep) struct state *s = NULL;
+        struct state *s;
         uint64_t hashes[N_MESSAGES];
         struct byte_writer w = {};
-        struct seen seen = {};
 
         ASSERT_OK(state_new(&s));
         apply_entry(&s, (struct entry){ .kind = ENTRY_PRODUCE, .n_slices = 1, .slices = &slice });
         for (unsigned i = 0; i < N_MESSAGES; i++)
                 hashes[i] = 1 + i % N_KEYS;
         for (unsigned is_exact = 0; is_exact <= 1; is_exact++) { /* as in an upgrade */
-                queue_write_rules(
-                        &w,
-                        PARTITION,
-                        &(struct queue_rules){ 60000, QUEUE_TRIES_UNLIMITED, true, is_exact });
+                queue_write_rules(&w,
+                                  PARTITION,
+                                  &(struct queue_rules){ 60000,
+                                                         QUEUE_TRIES_UNLIMITED,
+                                                         true,
+                                                         is_exact,
+                                                         is_exact && is_prompt });
                 apply(&s, &w);
                 group_write_admit(&w, group(s), 0, hashes, N_MESSAGES);
                 apply(&s, &w);
         }
+        return s;
+}
+
+static void run_fifo(unsigned seed) {
+        _cleanup_(state_freep) struct state *s = fifo_new(/* is_prompt= */ seed % 3 == 0);
+        struct byte_writer w = {};
+        struct seen seen = {};
+
         for (unsigned step = 1; step < 5000 && group(s)->n_acked < N_MESSAGES; step++) {
                 const unsigned i = (unsigned) rand_r(&seed) % N_MESSAGES,
                                action = (unsigned) rand_r(&seed) % 8;
@@ -194,6 +205,13 @@ static void run_fifo(unsigned seed) {
                                                 .delivery = seen.delivery[i],
                                                 .delay_ms = 1000 };
 
+                if (step == 30 && seed % 3 == 1) { /* an upgrade with messages in flight */
+                        queue_write_rules(&w,
+                                          PARTITION,
+                                          &(struct queue_rules){
+                                                  60000, QUEUE_TRIES_UNLIMITED, true, true, true });
+                        apply(&s, &w);
+                }
                 if (q.delivery == 0 || seen.is_deleted[i]) {
                         receive_in_order(&s, &seen, step, 1 + action);
                         continue;
@@ -212,6 +230,38 @@ static void run_fifo(unsigned seed) {
 TEST(a_fifo_queue_keeps_its_order_whatever_slow_consumers_do) {
         for (unsigned seed = 1; seed <= 20; seed++)
                 run_fifo(seed);
+}
+
+TEST(a_receive_cannot_hold_the_rest_of_a_key_whose_first_message_it_has_lost) {
+        _cleanup_(state_freep) struct state *s = fifo_new(/* is_prompt= */ true);
+        struct byte_writer w = {};
+
+        for (uint32_t member = 1; member <= 2; member++) {
+                group_write_join(&w,
+                                 &(struct group_join){ .group = QUEUE_GROUP,
+                                                       .partition_id = PARTITION,
+                                                       .member = member,
+                                                       .name = QUEUE_MEMBER_PREFIX,
+                                                       .window = member == 1 ? 3 : N_MESSAGES });
+                apply(&s, &w);
+        }
+        group_write_join(
+                &w,
+                &(struct group_join){
+                        .group = QUEUE_GROUP, .partition_id = PARTITION, .member = 1, .name = "" });
+        apply(&s, &w);
+        settle(&s, OUTCOME_ABANDON);
+        ASSERT_EQ(group_lease(group(s), 0)->member->id, 2u);
+        for (uint64_t offset = N_KEYS; offset < UINT64_C(3) * N_KEYS; offset += N_KEYS) {
+                group_write_hold(&w,
+                                 &(struct group_settle){ .group_id = group(s)->id,
+                                                         .first = offset,
+                                                         .delivery = 1,
+                                                         .delay_ms = 1000 },
+                                 /* member= */ 1);
+                apply(&s, &w);
+                ASSERT_EQ(group_lease(group(s), offset)->until_ms, 0);
+        }
 }
 
 TEST(tags_come_last_and_leave_room_for_kafka_configs) {
