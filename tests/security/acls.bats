@@ -40,6 +40,33 @@ call() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_code}' -u 
         [ "$(as app drmq-recv secret -e)" = one ]
 }
 
+@test "a deny on a topic covers its results for every operation" {
+        local results=drmq-results.pay
+        local kafka=(-b "$TCP" -t "$results" -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=SCRAM-SHA-256
+                -X sasl.username=app -X 'sasl.password=the secret of app')
+
+        drmq-send pay --partition 0 job
+        for name in "$results" "dlq.g.$results" drmq-results.dlq.g.pay; do as app drmq-send "$name" kept; done
+        drmqctl acl add app deny write,delete,alter,alter_configs --topic pay
+        denied app 'may not write' drmq-send "$results" forged
+        [ "$(call app "/topics/$results/produce" -d '[{"value":"forged"}]')" = 403 ]
+        run ! timeout 30 kcat -P "${kafka[@]}" <<<forged
+        [[ $output == *'authorization failed'* ]]
+        denied app 'may not' drmqctl topics alter "$results" --retention 1s
+        denied app 'may not' drmqctl topics alter "$results" --partitions 64
+        denied app 'may not' drmqctl topics purge "$results" --yes
+        [ "$(call app "/topics/$results" -X DELETE)" = 403 ]
+        [ "$(as app drmq-recv "$results" -e)" = kept ]
+
+        drmqctl acl add app deny all --topic pay
+        for name in "$results" "dlq.g.$results" drmq-results.dlq.g.pay; do denied app 'may not' drmq-recv "$name" -e; done
+        [ "$(call app /topics/pay/partitions/0/results/0)" = 403 ]
+        run -0 as app drmqctl topics list
+        run ! grep "^$results" <<<"$output"
+        drmqctl topics delete pay --yes
+        denied app 'may not' drmqctl topics create "$results"
+}
+
 @test "a deny ends a waiting consumer" {
         local pid result=0
 

@@ -3,6 +3,7 @@
 #include "drmqd/core/conn/principal.h"
 
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 
 #include "auth/access-key.h"
@@ -347,7 +348,24 @@ bool grants_cluster_right(const struct grants *g, enum access_role role, unsigne
                !(acl_rights(g, ACL_DENY, ACL_CLUSTER, ACL_CLUSTER_NAME) & right);
 }
 
-/* Combines @rights with the rules and ACLs for exactly this name. */
+/* A deny on a topic also covers its results. Dead letters are copies of the messages of their origin, so a deny of
+ * reading covers them. */
+static unsigned denied_rights(const struct grants *g, enum acl_resource type, const char *name) {
+        unsigned denied = 0, inherited = UINT_MAX;
+        char group[TOPIC_NAME_MAX + 1];
+
+        while (name && g->acls) {
+                denied |= acl_rights(g, ACL_DENY, type, name) & inherited;
+                if (type != ACL_TOPIC)
+                        break;
+                if (!result_topic_origin(name))
+                        inherited = RIGHT_READ;
+                name = result_topic_origin(name) ?: dead_letter_split(name, group);
+        }
+        return denied;
+}
+
+/* Combines @rights with the rules and ACLs for this name. */
 static unsigned
 combine(const struct grants *g, unsigned rights, enum access_resource resource, const char *name) {
         static const struct {
@@ -362,7 +380,7 @@ combine(const struct grants *g, unsigned rights, enum access_resource resource, 
         if (g->user)
                 rights |= expand(access_rule_rights(g->user, resource, name));
         rights |= acl_rights(g, ACL_ALLOW, kinds[resource].type, name);
-        rights &= ~(acl_rights(g, ACL_DENY, kinds[resource].type, name) | RIGHT_MANAGE);
+        rights &= ~(denied_rights(g, kinds[resource].type, name) | RIGHT_MANAGE);
         return (rights & kinds[resource].manage) == kinds[resource].manage ? rights | RIGHT_MANAGE
                                                                            : rights;
 }
@@ -377,21 +395,12 @@ rights_without_limit(const struct grants *g, enum access_resource resource, cons
                 return rights;
         origin = resource == RESOURCE_TOPIC ? result_topic_origin(name) : NULL;
         if (origin)
-                return combine(g,
-                               rights | expand(combine(g, 0, resource, origin) & RIGHT_READ),
-                               resource,
-                               name) &
-                       ~(acl_rights(g, ACL_DENY, ACL_TOPIC, origin) & RIGHT_READ);
+                rights |= expand(combine(g, 0, resource, origin) & RIGHT_READ);
         origin = resource == RESOURCE_TOPIC ? dead_letter_split(name, group) : NULL;
-        if (!origin)
-                return combine(g, rights, resource, name);
-
-        if (combine(g, 0, RESOURCE_TOPIC, origin) & RIGHT_READ)
+        if (origin && combine(g, 0, RESOURCE_TOPIC, origin) & RIGHT_READ)
                 rights |=
                         expand(combine(g, 0, RESOURCE_GROUP, group) & (RIGHT_READ | RIGHT_MANAGE));
-        /* Dead letters are copies of the messages of their origin. */
-        return combine(g, rights, resource, name) &
-               ~(acl_rights(g, ACL_DENY, ACL_TOPIC, origin) & RIGHT_READ);
+        return combine(g, rights, resource, name);
 }
 
 unsigned grants_rights(const struct grants *g, enum access_resource resource, const char *name) {
