@@ -43,6 +43,7 @@ enum {
         ARG_OFFSETS,
         ARG_KEEP_RESULT,
         ARG_WAIT_RESULT,
+        ARG_RESULT_GROUP,
         ARG_PROGRESS,
         ARG_TIMEOUT,
 };
@@ -131,6 +132,11 @@ static const struct option_spec options[] = {
           "have workers store the result of each job for TIME",
           NULL },
         { ARG_WAIT_RESULT, "wait-result", NULL, "wait for each job, and print its result", NULL },
+        { ARG_RESULT_GROUP,
+          "result-group",
+          "GROUP",
+          "the group that decides the result (default: workers, or else the oldest)",
+          NULL },
         { ARG_PROGRESS, "progress", NULL, "show rates and totals on stderr", NULL },
         { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", NULL },
         OPTIONS_TLS,
@@ -170,6 +176,7 @@ static struct sender_config arg_config = { .linger_usec = USEC_INFINITY };
 static char **arg_messages;
 static size_t arg_n_messages;
 static int64_t arg_keep_result_ms;
+static char arg_result_group[sizeof(RESULT_HEADER_GROUP) + TOPIC_NAME_MAX + 1]; /* as a header */
 static usec_t arg_wait_result_usec = USEC_INFINITY;
 static struct results results;
 static volatile sig_atomic_t awaits_results;
@@ -346,6 +353,16 @@ static int parse_option(struct options *o, int id, const char *value) {
                 return 0;
         case ARG_KEEP_RESULT:
                 return parse_milliseconds(o, value, &arg_keep_result_ms);
+        case ARG_RESULT_GROUP:
+                if (!group_name_is_valid(value))
+                        return options_error(
+                                o,
+                                "Option --result-group needs the name of a group: " GROUP_NAME_RULE);
+                (void) snprintf(arg_result_group,
+                                sizeof(arg_result_group),
+                                RESULT_HEADER_GROUP "=%s",
+                                value);
+                return 0;
         case ARG_WAIT_RESULT:
                 arg_config.results = &results;
                 return 0;
@@ -423,7 +440,10 @@ static int ask_for_results(const struct options *o) {
         static char header[sizeof(RESULT_HEADER_KEEP) + 32];
 
         if (!arg_config.results && arg_keep_result_ms == 0)
-                return 0;
+                return arg_result_group[0]
+                               ? options_error(
+                                         o, "--result-group needs --keep-result or --wait-result")
+                               : 0;
         if (arg_config.results && arg_config.acks == DRMQ_ACKS_NONE)
                 return options_error(o, "--wait-result cannot be used with --acks=none");
         if ((uint64_t) arg_keep_result_ms > RESULT_KEEP_MS_MAX)
@@ -434,7 +454,9 @@ static int ask_for_results(const struct options *o) {
                         sizeof(header),
                         RESULT_HEADER_KEEP "=%" PRIi64,
                         arg_keep_result_ms ?: KEEP_RESULT_MS_DEFAULT);
-        return parse_header(o, header);
+        return parse_header(o, header)
+                       ?: arg_result_group[0] ? parse_header(o, arg_result_group)
+                                              : 0;
 }
 
 static int parse_argv(int argc, char **argv) {
@@ -489,7 +511,7 @@ static int send_all(struct sender *s) {
                 .delimiter = "\n",
                 .n_delimiter = 1,
                 .is_json = arg_json,
-                .asks_for_result = arg_config.results || arg_keep_result_ms > 0,
+                .n_result_headers = arg_result_group[0] ? 2 : arg_config.results || arg_keep_result_ms > 0,
                 .is_tombstone = arg_tombstone,
                 .ignore_topic = arg_ignore_topic,
                 .key_separator = arg_key_separator,

@@ -306,12 +306,16 @@ static int send_object(struct sender *s, struct json_source *j) {
 
 /* An object's headers replace those of the options, but it must still ask for its result. */
 static int keep_result_header(const struct source *src, struct json_message *m) {
-        if (!src->asks_for_result ||
+        if (src->n_result_headers == 0 ||
             (m->outgoing.n_headers > 0 && m->outgoing.headers == src->message.headers))
                 return 0;
-        if (!grow(m->headers, m->n_headers_allocated, m->outgoing.n_headers + 1))
+        if (!grow(m->headers,
+                  m->n_headers_allocated,
+                  m->outgoing.n_headers + src->n_result_headers))
                 return log_oom();
-        m->headers[m->outgoing.n_headers++] = src->message.headers[src->message.n_headers - 1];
+        for (size_t i = src->n_result_headers; i > 0; i--)
+                m->headers[m->outgoing.n_headers++] =
+                        src->message.headers[src->message.n_headers - i];
         m->outgoing.headers = m->headers;
         return 0;
 }

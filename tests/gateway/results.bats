@@ -31,6 +31,9 @@ finish() { # VALUE KEEP_MS [CURL OPTION]...
 }
 result() { http GET "/topics/$topic/partitions/${partition:-0}/results/$1" "${@:2}"; }
 result_is() { result "$1" && replies 200 "(.value // .state) == \"$2\""; }
+work_as() { timeout 60 drmq-recv "$topic" -g "$1" --exec "${@:2}" >/dev/null; } # GROUP COMMAND [OPTION]...
+has_letter() { [ -n "$(all_of "dlq.$1.$topic")" ]; }
+is_cleaned_up() { prints_nothing all_of "$topic"; }
 
 @test "only the holder of the lease stores a result, and only once" {
         drmq-send "$topic" job
@@ -106,15 +109,69 @@ result_is() { result "$1" && replies 200 "(.value // .state) == \"$2\""; }
         expect 2
 }
 
-@test "a standby has the results" {
-        drmq-send "$topic" job
+@test "another group neither replaces a result nor ends a job" {
+        drmq-send "$topic" --keep-result 1h finished acked rejected
+        receive
+        finish real 600000
+        work_as another 'echo forged' -n 1
+        result_is 0 real
+        queue=/consumer-groups/another/topics/$topic
+        receive
+        http POST "$queue/ack" -d "{\"lease\":$lease}"
+        work_as another 'exit 100' -n 1
+        wait_until has_letter another
+        result_is 1 pending
+        result_is 2 pending
+        work_as g true -n 1
+        queue=/consumer-groups/g/topics/$topic
+        receive
+        http POST "$queue/ack" -d "{\"lease\":$lease}"
+        result_is 2 gone
+        wait_until is_cleaned_up
+        result_is 0 real
+        result_is 2 gone
+        [ "$(all_of "drmq-results.$topic")" = real ]
+}
+
+@test "the group that the sender names decides, and by default the group workers" {
+        drmqctl topics alter "$topic" --cleanup delete # the jobs must outlast the other groups
+        drmq-send "$topic" --keep-result 1h --result-group named a
+        drmq-send "$topic" --keep-result 1h --result-group named --json <<<'{"value":"b","headers":{"drmq-result-group":"early"}}'
+        http POST "/topics/$topic/produce" -d '[{"value":"c","headers":{"drmq-keep-result-ms":"600000","drmq-result-group":"named"}}]'
+        drmq-send "$topic" --keep-result 1h d
+        queue=/consumer-groups/early/topics/$topic receive
+        queue=/consumer-groups/early/topics/$topic finish early 600000
+        replies 200
+        result_is 0 pending
+        queue=/consumer-groups/workers/topics/$topic receive
+        queue=/consumer-groups/workers/topics/$topic finish workers 600000
+        work_as named 'read -r job; [ "$job" != c ] || exit 100; printf named' -n 4
+        work_as workers 'printf workers' -n 3
+        work_as early 'printf early' -n 3
+        result_is 2 dead
+        drmqctl topics purge "$topic" --yes
+        wait_until is_cleaned_up
+        result_is 0 named
+        result_is 1 named
+        result_is 2 dead
+        result_is 3 workers
+        run_timeout drmq-send "$topic" --result-group named x
+        expect 2
+        run_timeout drmq-send "$topic" --wait-result --result-group 'a b' x
+        expect 2
+}
+
+@test "a standby has the results, and the same group decides there" {
+        drmq-send "$topic" job later
         receive
         finish copied 600000
+        work_as another true -n 2
         start_drmqd_as standby
         standby=unix:$(drmqd_dir standby)/socket
         timeout 60 drmq-mirror --from "drmq://$DRMQ_BROKERS" -b "$standby" --topics "$topic" --groups '*' -e
         DRMQ_BROKERS=$standby start_gateway_as other
         result_is 0 copied
+        result_is 1 pending
 }
 
 @test "a new leader finds the results" {
@@ -130,7 +187,7 @@ result_is() { result "$1" && replies 200 "(.value // .state) == \"$2\""; }
         done <"$BATS_TEST_TMPDIR/jobs"
 }
 
-@test "a worker needs no further right, and a sender needs one to read results" {
+@test "a worker needs no further right for a requested result, and a sender needs one to read it" {
         add_user worker
         add_user sender
         allow() { http POST "/users/$1/rules/allow" -u 'boss:the secret of boss' -d "{\"rights\":[\"$2\"],\"resource\":\"$3\",\"pattern\":\"$4\"}"; }
@@ -138,7 +195,7 @@ result_is() { result "$1" && replies 200 "(.value // .state) == \"$2\""; }
         allow worker read topic "$topic"
         allow worker read group g
         allow sender write topic "$topic"
-        drmq-send "$topic" job
+        drmq-send "$topic" --keep-result 1h job
         receive -u 'worker:the secret of worker'
         finish forged 600000 -u 'sender:the secret of sender'
         problem 403
@@ -150,6 +207,19 @@ result_is() { result "$1" && replies 200 "(.value // .state) == \"$2\""; }
         allow sender read topic "drmq-results.$topic"
         result 0 -u 'sender:the secret of sender'
         replies 200 '.value == "private"'
+        drmq-send "$topic" unasked
+        drmq-send "$topic" --keep-result 1ms brief
+        receive -u 'worker:the secret of worker'
+        finish smuggled 600000 -u 'worker:the secret of worker'
+        problem 403 'does not ask for a result'
+        result_is 1 pending
+        http POST "$queue/ack" -d "{\"lease\":$lease}" -u 'worker:the secret of worker'
+        replies 200
+        result_is 1 gone
+        receive -u 'worker:the secret of worker'
+        finish lasting 600000 -u 'worker:the secret of worker'
+        replies 200
+        wait_until result_is 2 gone
         http DELETE "/topics/drmq-results.$topic" -u 'worker:the secret of worker'
         problem 403
         allow worker manage topic "$topic"

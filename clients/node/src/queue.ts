@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { GatewayError, JobFailed, NoResult, ResultTimeout, isRetriable } from "./errors.js";
 import { type Call, Gateway, POLL_MS, RESPONSE_MS, backoff } from "./gateway.js";
-import { type Bytes, type Duration, KEEP_HEADER, KEEP_MS_MAX } from "./values.js";
+import { type Bytes, type Duration, GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX } from "./values.js";
 import { decodeResult, decodeText, encode, milliseconds, rejectOptions, takeBatch } from "./values.js";
 import { type Handler, type WorkOptions, Worker } from "./worker.js";
 
@@ -20,7 +20,7 @@ export interface QueueOptions {
   token?: string;
   /** A file of the CAs to trust for HTTPS. The default is DRMQ_CA, or else Node's own CAs. */
   ca?: string;
-  /** The consumer group of the workers. The default is "workers". */
+  /** The consumer group of the workers. The default is "workers". If it is set, only that group decides results. */
   group?: string;
   /** How long a failed send is repeated. The default is 30 s. */
   timeout?: Duration;
@@ -68,17 +68,18 @@ interface ResultReply {
   exit_status?: number;
 }
 
-function messageOf(job: NewJob<unknown>, needsId = false): object {
+function messageOf(job: NewJob<unknown>, needsId = false, group?: string): object {
   if (typeof job !== "object" || !("data" in job)) throw new TypeError('Each job must be an object with "data"');
   const { data, id, key, delay, priority, keepResult, ...unknown } = job;
   rejectOptions(unknown);
+  const keep = keepResult === undefined ? undefined : String(milliseconds("keepResult", keepResult, 1, KEEP_MS_MAX));
   return {
     value: encode(data),
     dedup_id: id ?? (needsId ? randomUUID() : undefined),
     key,
     priority,
     delay_ms: (delay && milliseconds("delay", delay)) || undefined,
-    headers: keepResult === undefined ? undefined : { [KEEP_HEADER]: String(milliseconds("keepResult", keepResult, 1, KEEP_MS_MAX)) },
+    headers: keep && { [KEEP_HEADER]: keep, [GROUP_HEADER]: group },
   };
 }
 
@@ -95,14 +96,16 @@ export class Queue<Data = unknown, Result = unknown> {
   readonly #gateway: Gateway;
   readonly #path: string;
   readonly #timeout: number;
+  readonly #resultGroup?: string;
   #created?: Promise<void>;
   #longPolls = 0;
 
   constructor(readonly name: string, options: QueueOptions = {}) {
     const { env } = process;
-    const { url = env.DRMQ_URL, token = env.DRMQ_TOKEN, ca = env.DRMQ_CA, group = "workers", timeout = "30s", ...unknown } = options;
+    const { url = env.DRMQ_URL, token = env.DRMQ_TOKEN, ca = env.DRMQ_CA, group, timeout = "30s", ...unknown } = options;
     rejectOptions(unknown);
-    this.group = group;
+    this.group = group ?? "workers";
+    this.#resultGroup = group;
     this.#connect = () => new Gateway(url || "http://127.0.0.1:8080", token, SOCKETS_MAX, ca);
     this.#gateway = this.#connect();
     this.#path = `/topics/${encodeURIComponent(name)}`;
@@ -117,7 +120,7 @@ export class Queue<Data = unknown, Result = unknown> {
   async sendMany(jobs: readonly NewJob<Data>[]): Promise<SentJob<Result>[]> {
     // Either ids or an idempotency key make a request safe to repeat, and it cannot have both.
     const hasIds = jobs.some((job) => job.id !== undefined);
-    const messages = jobs.map((job) => encode(messageOf(job, hasIds)));
+    const messages = jobs.map((job) => encode(messageOf(job, hasIds, this.#resultGroup)));
     const sent = [];
     while (messages.length > 0) {
       await this.#create();

@@ -6,6 +6,7 @@ export type Duration = number | string;
 export type Bytes = string | { base64: string };
 
 const UNIT_MS = new Map(Object.entries({ ms: 1, s: 1000, m: 60_000, min: 60_000, h: 3_600_000, d: 86_400_000 }));
+export const GROUP_HEADER = "drmq-result-group";
 export const KEEP_HEADER = "drmq-keep-result-ms";
 export const KEEP_MS_MAX = 30 * 86_400_000;
 

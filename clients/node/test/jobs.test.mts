@@ -29,6 +29,15 @@ await test("many callers get their own results", async () => {
   assert.ok((await results).every((result, i) => result === expected(900 + i)));
 });
 
+await test("the group of the sender decides", async () => {
+  const [plain, named, other] = [undefined, "named", "other"].map((group) => new Queue("groups", { url: node.url, group }));
+  tool("drmqctl", "topics create groups --partitions 1");
+  const [first, second] = [await named.send(1, keep), await plain.send(2, keep)];
+  await working(other, () => "other", {}, async () => assert.equal(await second.result(wait), "other"));
+  await assert.rejects(first.result({ timeout: 10 }), ResultTimeout);
+  await working(named, () => "named", {}, async () => assert.equal(await first.result(wait), "named"));
+});
+
 await test("the options of a job", async () => {
   const queue = node.queue<string>("options");
   const later = await queue.send("later", { delay: "1h" });

@@ -15,7 +15,7 @@ from urllib.parse import quote
 
 from ._errors import GatewayError, JobFailed, NoResult, ResultTimeout
 from ._gateway import POLL_SECONDS, Gateway
-from ._values import KEEP_HEADER, KEEP_MS_MAX, Duration, decode_result, decode_text, encode, milliseconds
+from ._values import GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, Duration, decode_result, decode_text, encode, milliseconds
 from ._worker import Handler, Worker
 
 BATCH_JOBS = 1000
@@ -35,7 +35,7 @@ class NewJob:
     keep_result: Duration | None = None
 
 
-def message_of(job: NewJob, needs_id: bool = False) -> dict[str, Any]:
+def message_of(job: NewJob, needs_id: bool = False, group: str | None = None) -> dict[str, Any]:
     message: dict[str, Any] = {"value": encode(job.data)}
     if needs_id:
         message["dedup_id"] = uuid.uuid4().hex if job.id is None else job.id
@@ -47,6 +47,8 @@ def message_of(job: NewJob, needs_id: bool = False) -> dict[str, Any]:
         message["delay_ms"] = delay_ms
     if job.keep_result is not None:
         message["headers"] = {KEEP_HEADER: str(milliseconds("keep_result", job.keep_result, 1, KEEP_MS_MAX))}
+        if group is not None:
+            message["headers"][GROUP_HEADER] = group
     return message
 
 
@@ -114,10 +116,11 @@ class Queue:
     """A topic, and the consumer group of its workers. A failed send is repeated until `timeout`."""
 
     def __init__(
-        self, name: str, *, url: str | None = None, token: str | None = None, group: str = "workers",
+        self, name: str, *, url: str | None = None, token: str | None = None, group: str | None = None,
         timeout: Duration = 30, ca: str | None = None,
     ) -> None:
-        self.name, self.group = name, group
+        self.name, self.group = name, "workers" if group is None else group
+        self._result_group = group  # None leaves the choice to the broker
         self._gateway = Gateway(
             url or os.environ.get("DRMQ_URL") or "http://127.0.0.1:8080",
             os.environ.get("DRMQ_TOKEN") if token is None else token,
@@ -149,7 +152,7 @@ class Queue:
         # Either ids or an idempotency key make a request safe to repeat, and it cannot have both.
         has_ids = any(job.id is not None for job in new)
         sent = []
-        for batch in batches([encode(message_of(job, has_ids)) for job in new]):
+        for batch in batches([encode(message_of(job, has_ids, self._result_group)) for job in new]):
             self._create()
             key = None if has_ids else uuid.uuid4().hex
             reply = self._request("POST", f"{self._path}/produce", f"[{','.join(batch)}]", key)

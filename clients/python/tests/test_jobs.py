@@ -77,6 +77,21 @@ def test_a_restarted_node_finds_results_without_a_scan(queue: drmq.Queue, drmq_n
     assert bytes_read() - searched > 200_000, "the earlier searches have left nothing to read"
 
 
+def test_the_group_of_the_sender_decides(queue: drmq.Queue) -> None:
+    named = drmq.Queue("q", group="named")
+    first, second = named.send(1, keep_result=60), queue.send(2, keep_result=60)
+    with named.worker(lambda job: "named"):
+        assert [first.result(WAIT), second.result(WAIT)] == ["named", "named"]  # it is the only group
+        ctl("groups pause named")
+        first, second = named.send(3, keep_result=60), queue.send(4, keep_result=60)
+        with queue.worker(lambda job: "workers"):
+            assert second.result(WAIT) == "workers"
+        with pytest.raises(drmq.ResultTimeout):
+            first.result(0.01)
+        ctl("groups resume named")
+        assert first.result(WAIT) == "named"
+
+
 def test_options_of_a_job(queue: drmq.Queue) -> None:
     later = queue.send("later", delay="1h")
     low = queue.send("low", id="a", key="k")

@@ -4,6 +4,9 @@
 /*
  * The result of a job is a message with a time to live in the topic drmq-results.TOPIC, on the job's shard. The leader
  * logs it in one entry with the acknowledgement. Its key is the job's PARTITION:OFFSET.
+ *
+ * One group decides the result: the one that the job names, or else RESULT_GROUP_DEFAULT. If the job names none and its
+ * partition has no group of that name, the partition's oldest group decides.
  */
 
 #include "base/text/parse.h"
@@ -13,6 +16,9 @@
 #define RESULT_NAME_SIZE (sizeof(RESULT_PREFIX) + TOPIC_NAME_MAX)
 /* The header by which a job asks its worker to store the result, and for how long. */
 #define RESULT_HEADER_KEEP "drmq-keep-result-ms"
+/* The header by which a job names the group that decides its result. */
+#define RESULT_HEADER_GROUP "drmq-result-group"
+#define RESULT_GROUP_DEFAULT "workers"
 /* The header that tells the job's topic from an earlier one of the same name. */
 #define RESULT_HEADER_PARTITION_ID "drmq-result-partition-id"
 #define RESULT_BYTES_MAX (UINT32_C(1) << 20)

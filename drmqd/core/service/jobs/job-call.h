@@ -12,6 +12,7 @@
 #include "base/text/parse.h"
 #include "batch/batch.h"
 #include "drmqd/core/cold/read.h"
+#include "drmqd/core/service/jobs/job-terms.h"
 #include "drmqd/core/service/service.h"
 #include "log/reader.h"
 
@@ -32,6 +33,7 @@ struct job_item {
         char *owner;             /* of a retried dead letter: the only group that receives it */
         struct slice bytes;      /* what the visitor keeps */
 
+        struct job_terms terms;     /* job-terms.c, result-get.c */
         Drmq__Proto__Job row;       /* job-list.c */
         struct job_cursor position; /* job-list.c */
         const char *outcome;        /* job-change.c */
@@ -68,7 +70,8 @@ struct job_call {
         struct group_barrier barrier;
         struct waiter waiter;
         bool is_proposed;
-        struct job_cursor next; /* of a listing */
+        struct job_cursor next;             /* of a listing */
+        void (*handler)(struct request *r); /* job-terms.c: resumes the request */
 
         size_t n_items;
         struct job_item items[];

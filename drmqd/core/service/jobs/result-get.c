@@ -8,6 +8,7 @@
  *
  *  I1  The groups are examined before the messages, so a job that finishes in between is reported as pending.
  *  I2  The index is only a hint: a message is checked again when it is read. An unreadable one is never indexed.
+ *  I3  Only the state and the dead letters of the deciding group count. No other group can store a result.
  */
 #include <inttypes.h>
 
@@ -28,6 +29,7 @@
 /* In job_call.extra. */
 struct search {
         uint64_t topic_id, offset;
+        uint64_t default_group; /* job_group_hash() of the group that decides by default, or 0 */
         Drmq__Proto__ResultState fallback; /* if no message is found */
         bool is_fetching;                  /* the read is for the response, not for the index */
         bool has_unreadable;
@@ -37,11 +39,10 @@ struct search {
                 uint64_t first, end; /* the offsets that are searched next, downwards */
                 uint64_t limit;      /* the end of the partition */
                 uint64_t low, high;  /* the blocks that a binary search has left, if any */
-                bool has_letters;
+                uint64_t group; /* job_group_hash() of the group whose letters it has; 0: results */
         } places[];
 };
 
-static void search_begin(struct job_call *call);
 static void search_go_on(struct job_call *call);
 
 static uint64_t job_number(uint32_t partition, uint64_t offset) {
@@ -89,9 +90,10 @@ static int visit(struct job_call *call, struct job_item *item, const struct reco
         struct letter_contents c;
         struct buf *b;
 
-        if (x->places[x->at].has_letters)
+        if (x->places[x->at].group != 0) {
                 letter_parse(record, 0, &c);
-        else
+                job_terms_parse(record, &item->terms); /* the job itself may be deleted */
+        } else
                 result_parse(record, &c);
         if (c.n_text > RESULT_BYTES_MAX)
                 return 0;
@@ -160,11 +162,13 @@ static void on_read(struct job_call *call) {
                 else if (b && b->jobs && item->offset == b->key.first + b->n)
                         result_block_add(b, job);
                 if (job == job_number(call->partition, x->offset) &&
+                    (place->group == 0 ||
+                     place->group == (item->terms.group ?: x->default_group)) && /* I3 */
                     (item->expires_at_ms == 0 || item->expires_at_ms > shard_now_ms(call->shard)))
                         found = item;
         }
         if (found) {
-                respond(call, place->has_letters ? STATE(DEAD) : STATE(DONE), found);
+                respond(call, place->group != 0 ? STATE(DEAD) : STATE(DONE), found);
                 return;
         }
         if (x->is_fetching || has_unreadable)
@@ -266,10 +270,11 @@ static void search_go_on(struct job_call *call) {
 }
 
 /* Adds the partitions of @t that are on the shard, the likeliest first. @t may be NULL. Returns false without memory.
+ * @group is the one whose dead letters they have, or NULL.
  * With @only, they get a binary search, if all their messages can be from that group. */
 static bool add_places(struct job_call *call,
                        const struct topic *t,
-                       bool has_letters,
+                       const char *group,
                        const struct group *only) {
         struct search *x = call->extra;
 
@@ -285,14 +290,14 @@ static bool add_places(struct job_call *call,
                                         t->partitions[(call->partition + i) % t->n_partitions]->id);
                 const uint64_t end = p ? partition_stable_offset(p) : 0;
 
-                if (end > 0 && (!only || end <= (has_letters ? only->n_dead : only->n_acked)))
+                if (end > 0 && (!only || end <= (group ? only->n_dead : only->n_acked)))
                         x->places[x->n_places++] = (struct place){
                                 .partition_id = p->id,
                                 .end = end,
                                 .limit = end,
                                 .low = p->first_offset / RESULT_BLOCK,
                                 .high = only ? (end - 1) / RESULT_BLOCK + 1 : 0,
-                                .has_letters = has_letters,
+                                .group = group ? job_group_hash(group) : 0,
                         };
         }
         return true;
@@ -312,77 +317,47 @@ static bool add_topics(struct job_call *call,
 
         if (!add_places(call,
                         state_topic(metadata, result_topic_name(t->name, name)),
-                        /* has_letters= */ false,
+                        /* group= */ NULL,
                         only))
                 return false;
         for (struct group *g = first; g; g = group_next_of(g))
                 if (is_finished(g, offset) &&
                     !add_places(call,
                                 state_topic(metadata, dead_letter_name(g->name, t->name, name)),
-                                /* has_letters= */ true,
+                                g->name,
                                 only))
                         return false;
-        return add_places(call, queue_dead_target(metadata, t), /* has_letters= */ true, only);
+        return add_places(call, queue_dead_target(metadata, t), QUEUE_GROUP, only);
 }
 
-/* Only its batch says when a job expires. So that polls do not read it again, the index also has blocks of the jobs'
- * own partition, whose lists hold those times. */
-static struct result_block *expiry_block(struct job_call *call) {
-        const struct search *x = call->extra;
-        const struct result_block_key key = { .partition_id = call->partition_id,
-                                              .first = x->offset / RESULT_BLOCK * RESULT_BLOCK };
-
-        return result_index_get(&call->request->broker->result_index, &key, RESULT_BLOCK + 1, 0);
-}
-
-static void on_expiry_read(struct job_call *call) {
-        struct result_block *b = expiry_block(call);
-
-        for (const struct job_item *item = call->items; item < call->items + call->n_read; item++)
-                if (b && item->offset == b->key.first + b->n)
-                        result_block_add(b,
-                                         item->presence == JOB_ABSENT
-                                                 ? 0
-                                                 : (uint64_t) (item->expires_at_ms ?: INT64_MAX));
-        search_begin(call);
-}
-
-/* I1. Return: 0; 1 a read has taken the call; -ENOMEM. */
-static int search_plan(struct job_call *call, const struct topic *t, const struct partition *p) {
+/* I1, I3. Return: 0; -ENOMEM. */
+static int search_plan(struct job_call *call,
+                       const struct topic *t,
+                       const struct partition *p,
+                       const struct job_terms *terms) {
         struct group *first = groups_first_of(&call->shard->state->groups, p);
+        struct group *g = job_deciding_group(call->shard, p->id, terms->group);
+        const struct group *by_default = job_deciding_group(call->shard, p->id, /* group= */ 0);
         struct offsets *cancelled = jobs_cancelled(&call->shard->state->groups.jobs, p->id);
-        bool has_finished = false, is_wanted = !first, is_running = false;
         struct search *x = call->extra;
         const uint64_t offset = x->offset;
+        const bool is_wanted = !g || !is_finished(g, offset);
+        const struct waiting *w = g ? group_waiting(g, offset) : NULL;
+        const bool is_running =
+                g && is_wanted && (group_lease(g, offset) || (w && w->state == WAITING_DYING));
 
-        for (struct group *g = first; g; g = group_next_of(g))
-                if (is_finished(g, offset))
-                        has_finished = true;
-                else {
-                        const struct waiting *w = group_waiting(g, offset);
-
-                        is_wanted = true;
-                        is_running |= group_lease(g, offset) || (w && w->state == WAITING_DYING);
-                }
         x->topic_id = t->partitions[0]->id;
-        is_wanted &= partition_next_live(p, offset) == offset;
-        x->fallback = is_wanted ? STATE(PENDING) : STATE(GONE);
-        if (!is_running && cancelled && offsets_has(cancelled, offset))
+        x->default_group = by_default ? job_group_hash(by_default->name) : 0;
+        if (is_running)
+                x->fallback = STATE(PENDING);
+        else if (cancelled && offsets_has(cancelled, offset))
                 x->fallback = STATE(CANCELLED);
-        else if (is_wanted && !is_running && offset < partition_stable_offset(p)) {
-                const struct result_block *b = expiry_block(call);
-
-                if (!b)
-                        return -ENOMEM;
-                if (b->key.first + b->n <= offset) {
-                        call->on_read = on_expiry_read;
-                        start_read(call, p->id, b->key.first + b->n, offset + 1);
-                        return 1;
-                }
-                if ((int64_t) b->jobs[offset % RESULT_BLOCK] <= shard_expiry_ms(call->shard))
-                        x->fallback = STATE(GONE);
-        }
-        if (first && !has_finished && is_wanted)
+        else
+                x->fallback = is_wanted && terms->expires_at_ms > shard_expiry_ms(call->shard)
+                                      ? STATE(PENDING)
+                                      : STATE(GONE);
+        /* If the message is gone, it may have named another group, which has finished it. */
+        if (g && is_wanted && terms->expires_at_ms != 0)
                 return 0;
 
         call->visit = visit;
@@ -395,12 +370,12 @@ static int search_plan(struct job_call *call, const struct topic *t, const struc
 }
 
 /* Takes the call. */
-static void search_begin(struct job_call *call) {
+static void search_begin(struct job_call *call, const struct job_terms *terms) {
         const struct topic *t =
                 state_topic(broker_metadata_state(call->request->broker), call->topic);
         const struct partition *p = state_partition(call->shard->state, call->partition_id);
         const uint64_t offset = ((const struct search *) call->extra)->offset;
-        const int r = t && p && offset < p->next_offset ? search_plan(call, t, p) : -ERANGE;
+        const int r = t && p && offset < p->next_offset ? search_plan(call, t, p, terms) : -ERANGE;
 
         if (r == -ERANGE)
                 request_fail(call->request,
@@ -413,7 +388,7 @@ static void search_begin(struct job_call *call) {
                 job_call_fail(call, r);
         if (r < 0)
                 job_call_free(call);
-        else if (r == 0)
+        else
                 search_go_on(call);
 }
 
@@ -421,12 +396,17 @@ void handle_result_get(struct request *r) {
         _cleanup_(message_freep) void *message = NULL;
         _cleanup_(job_call_freep) struct job_call *call = NULL;
         const Drmq__Proto__ResultGetRequest *q;
+        struct job_terms terms;
         struct search *x;
+        struct shard *s;
 
         if (!request_unpack(r, &drmq__proto__result_get_request__descriptor, &message) ||
             !results_are_known(r, handle_result_get))
                 return;
         q = message;
+        if (!group_route(r, &q->partition_id, 1, handle_result_get, &s) ||
+            job_terms_get(r, s, q->partition_id, q->offset, handle_result_get, &terms) > 0)
+                return;
         call = job_call_new(
                 r, &message, q->partition_id, /* group= */ "", RESULT_BLOCK, handle_result_get);
         if (!call)
@@ -437,5 +417,5 @@ void handle_result_get(struct request *r) {
                 return;
         }
         x->offset = q->offset;
-        search_begin(TAKE_PTR(call));
+        search_begin(TAKE_PTR(call), &terms);
 }

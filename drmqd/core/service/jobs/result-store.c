@@ -5,16 +5,21 @@
  *
  *  I1  A result and its acknowledgement are one entry. That cannot be withdrawn, so the lease is claimed at a barrier.
  *  I2  A request for a finished job stores nothing, so it can be repeated.
+ *  I3  Only the deciding group (job-terms.h) stores a result. The workers of other groups see the same request for a
+ *      result, so theirs is only an acknowledgement.
+ *  I4  Without the right to write, a worker stores only a result that the sender asked for, and no longer than that.
  */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "base/alloc.h"
 #include "batch/builder.h"
+#include "drmqd/core/conn/principal.h"
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/job-terms.h"
 #include "drmqd/core/service/jobs/results.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
@@ -32,6 +37,8 @@ struct result_store {
         struct settle_result *outcomes;
         struct stored {
                 struct job_result result;
+                uint64_t group; /* as in struct job_terms */
+                bool is_acked;
                 uint64_t target;    /* the partition that takes it; 0: it is not stored */
                 uint32_t partition; /* the number of the job's partition */
                 struct slice batch;
@@ -125,6 +132,10 @@ static bool place(struct result_store *x) {
                 if (offset < g->first_offset || offsets_has(&g->done, offset))
                         x->outcomes[i].error = le32_of(DRMQ_ERROR_DUPLICATE); /* I2 */
                 else if (group_lease(g, offset)) {
+                        x->items[i].is_acked = true;
+                        if (x->items[i].result.keep_ms == 0 ||
+                            g != job_deciding_group(x->shard, id, x->items[i].group))
+                                continue; /* I3 */
                         x->items[i].partition = source->number;
                         x->items[i].target = find_target(x, source);
                         if (x->items[i].target == 0)
@@ -134,7 +145,7 @@ static bool place(struct result_store *x) {
         return true;
 }
 
-/* I1. Return: the number of results to store; -ENOMEM. */
+/* I1. Return: the number of jobs to acknowledge; -ENOMEM. */
 static int claim(struct result_store *x) {
         int n = 0;
 
@@ -148,10 +159,11 @@ static int claim(struct result_store *x) {
                         .delivery = le32_get(row->delivery),
                 };
                 const int r =
-                        x->items[i].target > 0 ? coordinator_claim(x->shard->coordinator, &q) : 0;
+                        x->items[i].is_acked ? coordinator_claim(x->shard->coordinator, &q) : 0;
 
                 if (r < 0)
                         return r;
+                x->items[i].is_acked = r > 0;
                 if (r == 0)
                         x->items[i].target = 0;
                 else
@@ -204,6 +216,8 @@ static int fill_proposal(struct result_store *x, struct proposal *p, int64_t tim
                 struct stored *item = x->items + i;
                 struct batch_view v;
 
+                if (item->is_acked)
+                        settle_row_write(&operations, x->rows + i);
                 if (item->target == 0)
                         continue;
                 if (pack(item, x->rows + i, time_ms) < 0 ||
@@ -223,13 +237,13 @@ static int fill_proposal(struct result_store *x, struct proposal *p, int64_t tim
                              p->slices[n++].base_offset,
                              time_ms) < 0)
                         return -ENOMEM;
-                settle_row_write(&operations, x->rows + i);
         }
         return outcomes_add(p, n, s, &operations, ticket, time_ms);
 }
 
 static void on_barrier(struct group_barrier *barrier, int error) {
         struct result_store *x = CONTAINER_OF(barrier, struct result_store, barrier);
+        unsigned n_results = 0;
         struct proposal *p;
         int64_t time_ms;
         int n;
@@ -243,9 +257,11 @@ static void on_barrier(struct group_barrier *barrier, int error) {
                 finish(&x->waiter, n);
                 return;
         }
+        for (size_t i = 0; i < x->n; i++)
+                n_results += x->items[i].target > 0;
         policy_prepare_expiry(x->request->broker, x->shard);
         time_ms = shard_append_time_ms(x->shard);
-        p = proposal_new(ENTRY_PRODUCE, (unsigned) n + 1);
+        p = proposal_new(ENTRY_PRODUCE, n_results + 1);
         if (!p || fill_proposal(x, p, time_ms) < 0) {
                 proposal_free(p);
                 shard_forget_head(x->shard);
@@ -280,6 +296,49 @@ static bool parse(struct result_store *x) {
         return byte_reader_left(&b) == 0;
 }
 
+/* A user who may write to a topic could have asked for any result. */
+static bool may_write(const struct request *r, const char *topic) {
+        char name[RESULT_NAME_SIZE];
+
+        return r->conn &&
+               (conn_may(r->conn, RIGHT_WRITE, RESOURCE_TOPIC, topic) ||
+                conn_may(r->conn, RIGHT_WRITE, RESOURCE_TOPIC, result_topic_name(topic, name)));
+}
+
+/* I4. Returns false if the request has failed or is deferred. */
+static bool apply_terms(struct result_store *x, size_t i) {
+        struct request *r = x->request;
+        const uint64_t id = le64_get(x->rows[i].partition_id),
+                       offset = le64_get(x->rows[i].first_offset);
+        struct stored *item = x->items + i;
+        const struct topic_partition *tp;
+        struct job_terms terms;
+        const int k = job_terms_get(r, x->shard, id, offset, handle_result_store, &terms);
+
+        if (k < 0)
+                request_fail(
+                        r, DRMQ_ERROR_DAMAGED, "Cannot store the result: its job cannot be read");
+        if (k != 0)
+                return false;
+        item->group = terms.group;
+        tp = state_topic_partition(broker_metadata_state(r->broker), id);
+        if (!tp || item->result.keep_ms <= terms.keep_ms || may_write(r, tp->topic->name))
+                return true;
+        item->result.keep_ms = terms.keep_ms;
+        /* A repeated request may find its job deleted (I2). */
+        if (terms.keep_ms > 0 || terms.expires_at_ms == 0)
+                return true;
+        request_fail(r,
+                     DRMQ_ERROR_NOT_PERMITTED,
+                     "Job %" PRIu32 ":%" PRIu64
+                     " does not ask for a result, so storing one needs the right to "
+                     "write to topic \"%s\". Acknowledge the job without a result",
+                     tp->number,
+                     offset,
+                     tp->topic->name);
+        return false;
+}
+
 void handle_result_store(struct request *r) {
         const size_t n = MIN(r->frame.table.size / sizeof(struct settle_row), (size_t) ROWS_MAX);
         _cleanup_(result_store_freep) struct result_store *x =
@@ -304,6 +363,9 @@ void handle_result_store(struct request *r) {
         if (!results_are_known(r, handle_result_store) ||
             !group_route(r, ids, n, handle_result_store, &x->shard))
                 return;
+        for (size_t i = 0; i < n; i++)
+                if (!apply_terms(x, i))
+                        return;
         coordinator_wait(x->shard->coordinator, &x->barrier, on_barrier);
         x = NULL; /* on_barrier() takes it */
 }

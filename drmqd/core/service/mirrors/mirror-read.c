@@ -123,11 +123,35 @@ static void read_progress(struct reading *x, struct group *g, Drmq__Proto__Mirro
                         (ProtobufCBinaryData){ .data = keep(x, w.data, w.size), .len = w.size };
 }
 
+static int age_compare(const void *a, const void *b) {
+        return CMP((*(struct group *const *) a)->id, (*(struct group *const *) b)->id);
+}
+
+/* Returns the partition's lease groups, oldest first. The target creates them in that order, so the same group
+ * decides results there by default (base/text/job-result.h). */
+static struct group **groups_by_age(struct reading *x, const struct partition *p, size_t *ret_n) {
+        struct group **all = NULL;
+        size_t n = 0, n_allocated = 0;
+
+        for (struct group *g = p ? groups_first_of(&x->state->groups, p) : NULL; g;
+             g = group_next_of(g))
+                if (grow(all, n_allocated, n + 1))
+                        all[n++] = g;
+                else
+                        x->has_failed = true;
+        if (n > 0)
+                qsort(all, n, sizeof(*all), age_compare);
+        *ret_n = n;
+        return all;
+}
+
 static void read_groups(struct reading *x) {
         Drmq__Proto__MirrorPartition *p = x->partition;
         const struct partition *partition = state_partition(x->state, p->partition_id);
         const struct groups *gs = &x->state->groups;
         const struct key *newest = list_last(&x->state->keys.by_age, struct key, by_age);
+        size_t n_leasing;
+        _cleanup_(mem_freep) struct group **leasing = groups_by_age(x, partition, &n_leasing);
         Drmq__Proto__MirrorGroup *m;
 
         p->has_all_groups = true;
@@ -149,8 +173,9 @@ static void read_groups(struct reading *x) {
                         x->n_bytes += strlen(m->metadata);
                 }
         }
-        for (struct group *g = partition ? groups_first_of(gs, partition) : NULL; g;
-             g = group_next_of(g)) {
+        for (size_t i = 0; i < n_leasing; i++) {
+                struct group *g = leasing[i];
+
                 m = add_group(x, g->name, g->first_offset);
                 if (!m)
                         continue;

@@ -1,0 +1,151 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/service/jobs/job-terms.h"
+
+#include "auth/access-key.h"
+#include "base/text/job-result.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/service/jobs/job-call.h"
+#include "drmqd/core/service/jobs/result-index.h"
+
+/* The list of a block holds the three fields of the terms for each job. */
+#define TERMS_FIELDS 3u
+#define TERMS_PER_BLOCK (RESULT_BLOCK / TERMS_FIELDS)
+/* As expires_at_ms. */
+#define TERMS_UNREADABLE UINT64_MAX
+
+static uint64_t hash_name(const void *p, size_t n) {
+        uint8_t hash[AUTH_PROOF_BYTES];
+
+        key_sha256(p, n, hash);
+        return le64_load(hash) ?: 1;
+}
+
+uint64_t job_group_hash(const char *name) {
+        return hash_name(name, strlen(name));
+}
+
+static bool has_name(const struct record_header *h, const char *name) {
+        return h->key_size == strlen(name) && memcmp(h->key, name, h->key_size) == 0;
+}
+
+/* The last header of a name counts, as it does for workers. */
+void job_terms_parse(const struct record *record, struct job_terms *ret) {
+        struct record_header h, group = {};
+        struct header_iterator it;
+
+        ret->keep_ms = 0;
+        header_iterator_init(&it, record);
+        while (header_iterator_next(&it, &h))
+                if (has_name(&h, RESULT_HEADER_GROUP))
+                        group = h;
+                else if (has_name(&h, RESULT_HEADER_KEEP) &&
+                         !result_parse_number(h.value, h.value_size, &ret->keep_ms))
+                        ret->keep_ms = 0;
+        ret->group = group.value_size > 0 ? hash_name(group.value, group.value_size) : 0;
+}
+
+/* Returns NULL without memory. */
+static struct result_block *block_of(struct broker *b, uint64_t partition_id, uint64_t offset) {
+        const struct result_block_key key = { .partition_id = partition_id,
+                                              .first = offset - offset % TERMS_PER_BLOCK };
+
+        return result_index_get(&b->result_index, &key, RESULT_BLOCK + 1, /* job= */ 0);
+}
+
+static uint64_t block_end(const struct result_block *b) {
+        return b->key.first + b->n / TERMS_FIELDS;
+}
+
+static int
+visit(_unused_ struct job_call *call, struct job_item *item, const struct record *record) {
+        job_terms_parse(record, &item->terms);
+        return 0;
+}
+
+static void on_read(struct job_call *call) {
+        struct request *r = call->request;
+        void (*handler)(struct request * r) = call->handler;
+        struct result_block *b = block_of(r->broker, call->partition_id, call->items[0].offset);
+
+        for (const struct job_item *item = call->items; item < call->items + call->n_read; item++) {
+                if (!b || item->offset != block_end(b))
+                        continue;
+                result_block_add(b,
+                                 item->presence == JOB_UNREADABLE ? TERMS_UNREADABLE
+                                 : item->presence == JOB_ABSENT
+                                         ? 0
+                                         : (uint64_t) (item->expires_at_ms ?: INT64_MAX));
+                result_block_add(b, item->terms.keep_ms);
+                result_block_add(b, item->terms.group);
+        }
+        job_call_free(call);
+        if (r->conn)
+                handler(r);
+        else
+                request_fail(r, DRMQ_ERROR_BUSY, "The connection has closed");
+}
+
+int job_terms_get(struct request *r,
+                  struct shard *s,
+                  uint64_t partition_id,
+                  uint64_t offset,
+                  void (*handler)(struct request *r),
+                  struct job_terms *ret) {
+        const struct partition *p = state_partition(s->state, partition_id);
+        struct result_block *b;
+        struct job_call *call;
+        void *message = NULL;
+        uint64_t first, end;
+
+        *ret = (struct job_terms){ .expires_at_ms = INT64_MAX };
+        if (!p || offset >= partition_stable_offset(p))
+                return 0;
+        if (partition_next_live(p, offset) != offset) {
+                ret->expires_at_ms = 0;
+                return 0;
+        }
+        b = block_of(r->broker, partition_id, offset);
+        if (!b) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return 1;
+        }
+        first = block_end(b);
+        if (offset < first) {
+                const uint64_t *fields = b->jobs + (offset - b->key.first) * TERMS_FIELDS;
+
+                if (fields[0] != TERMS_UNREADABLE) {
+                        *ret = (struct job_terms){ (int64_t) fields[0], fields[1], fields[2] };
+                        return 0;
+                }
+                b->n = (unsigned) (fields - b->jobs); /* it may be repaired by the next request */
+                return -EBADMSG;
+        }
+
+        /* The job is stored, so the read does not end at once, and the handler does not recurse. */
+        end = MIN(b->key.first + TERMS_PER_BLOCK, partition_stable_offset(p));
+        call = job_call_new(r, &message, partition_id, /* group= */ "", end - first, handler);
+        if (!call)
+                return 1;
+        call->handler = handler;
+        call->visit = visit;
+        call->on_read = on_read;
+        for (; first < end; first++)
+                call->items[call->n_items++].offset = first;
+        job_call_read(call);
+        return 1;
+}
+
+struct group *job_deciding_group(const struct shard *s, uint64_t partition_id, uint64_t group) {
+        const struct partition *p = state_partition(s->state, partition_id);
+        struct group *oldest = NULL;
+
+        for (struct group *g = p ? groups_first_of(&s->state->groups, p) : NULL; g;
+             g = group_next_of(g)) {
+                if (group != 0 ? job_group_hash(g->name) == group
+                               : streq(g->name, RESULT_GROUP_DEFAULT))
+                        return g;
+                if (!oldest || g->id < oldest->id)
+                        oldest = g;
+        }
+        return group != 0 ? NULL : oldest;
+}
