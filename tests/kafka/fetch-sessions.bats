@@ -65,6 +65,10 @@ check_mirror() { # SCHEME
         py_case fetch_sessions changes
 }
 
+@test "a session passes expired messages" {
+        py_case fetch_sessions gaps
+}
+
 @test "no message is missed while partitions enter and leave a session" {
         py_case fetch_sessions random_steps
 }

@@ -12,6 +12,7 @@ from kafka.protocol.fetch import FetchResponse
 from kafka.record import MemoryRecords
 from kafka.scram import ScramClient
 
+from group_wire import until
 from wire import Connection
 
 NOT_AUTHORIZED, NOT_FOUND, WRONG_EPOCH = 29, 70, 71
@@ -58,6 +59,20 @@ class Reader(Connection):
     def fetch(self, offsets: dict[int, int], forget: Sequence[int] = (), **limits: int) -> dict[int, list[int]]:
         self.begin(offsets, forget, **limits)
         return self.end()
+
+
+def gaps() -> None:
+    """The record that stands for a gap is before the offset that the client asked for, so that the client skips it."""
+    send(3)
+    for _ in range(2):
+        subprocess.run(["drmq-send", "t", "--partition", "3", "--ttl", "1ms", "x"], check=True)
+    send(3)
+    until(lambda: Reader().fetch(ALL)[3] == [0, 3])
+    r = Reader()
+    assert r.fetch(ALL | {3: 1}, max_bytes=1)[3] in ([0], [3]) and r.id != 0
+    subprocess.run(["drmq-send", "t", "--partition", "3", "--ttl", "1ms", "x"], check=True)
+    until(lambda: r.fetch({3: 4}) == {3: [3]})
+    assert r.fetch({3: 5}).get(3, []) == []
 
 
 def changes() -> None:

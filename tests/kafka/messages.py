@@ -256,7 +256,7 @@ def epochs_never_go_back(topic: str) -> None:
 def gap_at_the_end(topic, offset):
     """The partition's last three messages, from the offset on, have expired."""
     end, address = int(offset) + 3, os.environ["KAFKA"]
-    assert fetch(Connection(), topic, {0: int(offset)}, version=10)[0].records == []
+    assert all(r.offset < int(offset) for r in fetch(Connection(), topic, {0: int(offset)}, version=10)[0].records)
 
     python = kafka.KafkaConsumer(bootstrap_servers=address, auto_offset_reset="earliest")
     partition = kafka.TopicPartition(topic, 0)

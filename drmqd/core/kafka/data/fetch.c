@@ -13,10 +13,9 @@
 
 /* The limit of the native fetch. */
 #define PARTITIONS_MAX 65536u
-/* kafka-python 2.0.2, which uses version 4, fails on a batch without records. */
-#define VERSION_EMPTY_BATCHES 5
-/* KafkaJS does not move past an empty batch, and librdkafka does not commit past one. Both pass a control
- * batch, but kafka-go, which uses up to version 10, would hand its record to the application. */
+/* No client gets a batch without records: kafka-python 2.0.2 fails on it, kafka-go starts the partition
+ * again, and KafkaJS and librdkafka do not move past it. They pass a control batch, but kafka-go, which uses
+ * up to version 10, would hand its record to the application. */
 #define VERSION_MARKERS 11
 #define VERSION_SESSIONS 7
 
@@ -164,26 +163,37 @@ static int32_t last_epoch(const struct kafka_call *call,
         return (int32_t) (s->state->term & INT32_MAX);
 }
 
-/* Takes the client past @gap, the last of the batches that were left out. librdkafka orders positions
- * by leader epoch first, and stops committing if that goes back. If the gap's epoch is unknown (0), the
- * fetch therefore reads on to the next batch. Return: 0; -ENOMEM. */
+/* Whether the fetch should continue after @gap instead of reporting it. */
+static bool should_read_on(const struct kafka_call *call,
+                           const struct fetch_partition *p,
+                           const struct batch_view *gap) {
+        const struct fetch_request *q = call->body;
+        uint64_t first, next;
+
+        partition_bounds(call->broker, p->id, &first, &next);
+        if (q->isolation != 0)
+                next = broker_stable_offset(call->broker, p->id);
+        if (p->records.n > 0 || (uint64_t) batch_next_offset(gap) >= next)
+                return false;
+        /* librdkafka orders positions by leader epoch first, and stops committing if that goes back. */
+        if (call->header.version >= VERSION_MARKERS)
+                return gap->leader_epoch == 0;
+        /* A session would forget the offset that the client asked for, which a later filler needs. */
+        return call->header.version < VERSION_SESSIONS || q->session_epoch < 0;
+}
+
+/* Takes the client past @gap, the last of the batches that were left out. Return: 0; -ENOMEM. */
 static int pass_gap(const struct kafka_call *call,
                     struct cursor *c,
                     struct fetch_partition *p,
                     const struct batch_view *gap) {
         const Drmq__Proto__FetchResponse *native = c->reply->message;
         const int16_t version = call->header.version;
-        size_t size = FILLER_RECORD_BYTES;
-        uint64_t first, next;
         uint8_t *data;
 
-        partition_bounds(call->broker, p->id, &first, &next);
-        if (((const struct fetch_request *) call->body)->isolation != 0)
-                next = broker_stable_offset(call->broker, p->id);
-        if (version < VERSION_EMPTY_BATCHES && p->records.n > 0)
+        if (version < VERSION_MARKERS && p->records.n > 0)
                 return 0;
-        if ((version < VERSION_EMPTY_BATCHES || (gap->leader_epoch == 0 && p->records.n == 0)) &&
-            (uint64_t) batch_next_offset(gap) < next) {
+        if (should_read_on(call, p, gap)) {
                 p->offset = batch_next_offset(gap);
                 c->must_read_on = true;
                 return 0;
@@ -196,17 +206,12 @@ static int pass_gap(const struct kafka_call *call,
         data = c->fillers->data + c->n_fillers++ * FILLER_RECORD_BYTES;
         if (version >= VERSION_MARKERS)
                 filler_make_marker(data, batch_last_offset(gap));
-        else if (version < VERSION_EMPTY_BATCHES)
+        else
                 filler_make_skipped(data, p->asked_offset, batch_last_offset(gap));
-        else {
-                filler_make(data, MIN((uint64_t) gap->last_offset_delta + 1, FILLER_MESSAGES_MAX));
-                batch_assign(data, gap->base_offset, gap->leader_epoch);
-                size = BATCH_HEADER_BYTES;
-        }
         ((struct batch_header *) data)->leader_epoch =
                 be32_of((uint32_t) (gap->leader_epoch ?: last_epoch(call, p, gap)));
         ((struct slice *) p->records.slices)[p->records.n++] =
-                (struct slice){ .buf = c->fillers, .data = data, .size = size };
+                (struct slice){ .buf = c->fillers, .data = data, .size = FILLER_RECORD_BYTES };
         return 0;
 }
 
@@ -310,6 +315,7 @@ static int list_reported(struct kafka_call *call, const struct fetch_session *se
                         .index = (int32_t) tp->number,
                         .id = id,
                         .offset = (int64_t) e->position,
+                        .asked_offset = (int64_t) e->position,
                         .max_bytes = e->kafka_max_bytes,
                         .is_follower = s->raft && !s->has_failed && !shard_is_leader(s),
                 };
