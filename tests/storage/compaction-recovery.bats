@@ -41,15 +41,15 @@ has_repaired() { # NUMBER OF NODES
                 jq -es "all(.corrupt == 0) and (map(select(.repaired > 0)) | length == $1)" >/dev/null
 }
 
-# Offsets 0 to 6. Compaction leaves a gap inside the first batch, and removes the second and the last one.
-compacted=$'1 first:ONLY\n4 dying:DOOMED\n5 hot:LATEST'
+# Offsets 0 to 6. Compaction leaves a gap inside the first batch, and removes the second and the tombstone.
+compacted=$'1 first:ONLY\n4 dying:DOOMED\n6 hot:LATEST'
 fill() {
         drmqctl topics create prices --cleanup compact --tombstone-retention 1s
         drmq-send prices -K : gone:SECRET first:ONLY hot:1
         drmq-send prices -K : hot:2
         drmq-send prices -K : dying:DOOMED
-        drmq-send prices -K : hot:LATEST
         drmq-send prices -k gone --tombstone
+        drmq-send prices -K : hot:LATEST
 }
 
 # Leaves node 1 running with one tombstone dropped, and another one in the log whose value is in the store.
@@ -102,13 +102,13 @@ resumes() { # DIR
         data=$(cluster_data 1)
         drmqctl log verify "$data"
         holds "$dirty" --dir "$data"
-        holds $'4 dying:DOOMED\n5 hot:LATEST\n7 dying:' --dir "$data" --from 2
+        holds $'4 dying:DOOMED\n6 hot:LATEST\n7 dying:' --dir "$data" --from 2
         drmqctl log salvage "$data" --to intact
 
         for name in manifest checkpoint; do
                 rm "$(shard 1)/$name"*
                 run_timeout drmqctl log salvage "$data" --to "without-$name"
-                expect 7
+                expect 0 # the offsets of the store and the log adjoin, so nothing is missing
                 holds "$dirty" --dir "without-$name"
         done
         resumes intact
@@ -120,7 +120,7 @@ resumes() { # DIR
         corrupt 1 LATEST
         run_timeout drmqctl log salvage "$(cluster_data 1)" --to rescued
         expect 7
-        says 'offsets 5 to 5 are lost'
+        says 'offsets 6 to 6 are lost'
         says 'deleted key'
         holds $'1 first:ONLY\n4 dying:DOOMED\n7 dying:' --dir rescued
 }
@@ -164,7 +164,7 @@ resumes() { # DIR
         # A directory with this name keeps the replica from writing a manifest, and so from compacting.
         mkdir "$(shard "$slow")/manifest.new"
         fill
-        for node in "${others[@]}"; do wait_until holds "$compacted"$'\n6 gone:' --read-from "$node"; done
+        for node in "${others[@]}"; do wait_until holds "${compacted/6/$'5 gone:\n6'}" --read-from "$node"; done
         contents --read-from "$slow" | grep -qx '0 gone:SECRET'
 
         # Only the slow replica has the first batch now, and its copy has the deleted value.

@@ -92,17 +92,33 @@ holds() { # TEXT TOPIC [OPTION OF drmq-recv]...
         drmqctl topics create short --cleanup compact --tombstone-retention 1s
         drmqctl topics create long --cleanup compact
         for topic in long short; do
-                drmq-send "$topic" -K : gone:SECRET kept:1 kept:2
+                drmq-send "$topic" -K : gone:SECRET kept:1
                 drmq-send "$topic" -k gone --tombstone
+                drmq-send "$topic" -K : kept:2
         done
 
-        wait_until holds '2 kept:2' short
-        holds $'2 kept:2\n3 gone:' long
+        wait_until holds '3 kept:2' short
+        holds $'2 gone:\n3 kept:2' long
         [ "$(metric tombstones_total)" -eq 1 ]
         run ! grep -rq SECRET "$(cluster_data 1)"
-        holds '2 kept:2' short -g workers
-        holds '2 kept:2' short -g ordered --ordered
+        holds '3 kept:2' short -g workers
+        holds '3 kept:2' short -g ordered --ordered
         drmqctl groups list --json | jq -es 'length == 2 and all(.lag == 0)'
+}
+
+@test "the last tombstone stays, but a purge and retention erase it" {
+        cluster_start 1 --set log.clean_within=1s
+        drmqctl topics create purged aged --cleanup compact --tombstone-retention 1s
+        for topic in purged aged; do
+                printf '%s\n' first "SECRET-$topic" | drmq-send "$topic" --tombstone
+        done
+        wait_until holds '1 SECRET-purged:' purged
+        wait_until holds '1 SECRET-aged:' aged
+
+        drmqctl topics purge purged --yes
+        drmqctl topics alter aged --retention 1s
+        is_erased() { ! grep -rq SECRET "$(cluster_data 1)"; }
+        wait_until is_erased
 }
 
 @test "more keys than fit into memory take several passes" {

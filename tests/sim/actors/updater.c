@@ -100,7 +100,7 @@ static void on_missing(struct sim_updater *u, uint64_t first, uint64_t end) {
         }
 }
 
-/* Returns whether the record is the latest value of its key. */
+/* Returns whether the record is the latest value of its key, or the last tombstone, which stays. */
 static bool check_record(struct sim_updater *u, const struct record *record) {
         const uint64_t offset = (uint64_t) record->offset;
         const struct update *x = offset < u->end ? u->updates + offset : NULL;
@@ -123,7 +123,7 @@ static bool check_record(struct sim_updater *u, const struct record *record) {
                               x->key,
                               offset,
                               u->dropped_below[x->key]);
-        return !x->is_tombstone && u->latest[x->key] == offset;
+        return (!x->is_tombstone || offset + 1 == u->end) && u->latest[x->key] == offset;
 }
 
 /* Advances u->offset. Returns whether the batch has only latest values. */

@@ -137,7 +137,7 @@ static bool crash_once(uint64_t op, bool power_cut) {
                                    "eaD",
                           kept[] = "..c"
                                    "..."
-                                   "ea.";
+                                   "eaD";
         const char *text;
         struct node n;
         bool has_crashed;
@@ -223,15 +223,39 @@ TEST(a_tombstone_is_dropped_on_time_after_a_clock_was_ahead) {
         set(&n, POLICY_CLEANUP, CLEANUP_COMPACT);
         set(&n, POLICY_TOMBSTONE_MS, 60000);
         sim_process_shift_wall(n.f.process, year_ms);
-        ASSERT_EQ(broker_client_try(&n.c, n.id, batch_of("abA", &SEAL_INIT), NULL),
+        ASSERT_EQ(broker_client_try(&n.c, n.id, batch_of("aAb", &SEAL_INIT), NULL),
                   DRMQ_ERROR_NONE);
         sim_process_shift_wall(n.f.process, -year_ms);
 
         broker_fixture_run(&n.f, 60 * USEC_PER_SEC);
-        ASSERT_STREQ(contents(&n), ".bA");
+        ASSERT_STREQ(contents(&n), ".Ab");
         /* The log's time passes at half speed until the clock has caught up with it. */
         broker_fixture_run(&n.f, 60 * USEC_PER_SEC + SETTLE_USEC);
-        ASSERT_STREQ(contents(&n), ".b.");
+        ASSERT_STREQ(contents(&n), "..b");
+        end(&n);
+}
+
+TEST(the_last_tombstone_stays_until_a_newer_message_exists) {
+        uint64_t n_ops;
+        struct node n;
+
+        begin(&n, 1, 0);
+        enable(&n);
+        add_pack(&n, batch_of("abcAB", &SEAL_INIT));
+        broker_fixture_run(&n.f, SETTLE_USEC);
+        ASSERT_STREQ(contents(&n), "..c.B");
+        n_ops = sim_disk_n_ops(n.f.disk);
+        broker_fixture_run(&n.f, USEC_PER_HOUR);
+        ASSERT_EQ(sim_disk_n_ops(n.f.disk), n_ops);
+
+        broker_client_end(&n.c);
+        broker_fixture_end(&n.f, /* power_cut= */ true);
+        start(&n);
+        broker_fixture_run(&n.f, SETTLE_USEC);
+        ASSERT_STREQ(contents(&n), "..c.B");
+        ASSERT_EQ(broker_client_try(&n.c, n.id, batch_of("C", &SEAL_INIT), NULL), DRMQ_ERROR_NONE);
+        broker_fixture_run(&n.f, SETTLE_USEC);
+        ASSERT_STREQ(contents(&n), ".....C");
         end(&n);
 }
 

@@ -43,12 +43,19 @@ static uint64_t stored_horizon(const struct compactor *k, const struct partition
                        : MIN(p->policy.horizons.offset, progress_of(k, p).next_offset);
 }
 
+/* I4 */
+static uint64_t tombstone_horizon(const struct partition *p) {
+        const uint64_t end = partition_stable_offset(p);
+        const bool ends_in_message = end > 0 && partition_data_end(p) >= end;
+
+        return MIN(p->policy.horizons.tombstone_offset, end - ends_in_message);
+}
+
 static bool is_behind(const struct compactor *k, const struct partition *p, uint64_t horizon) {
         const struct store_partition done = progress_of(k, p);
 
         return done.compacted_offset < horizon ||
-               done.tombstone_offset <
-                       MIN(p->policy.horizons.tombstone_offset, done.compacted_offset);
+               done.tombstone_offset < MIN(tombstone_horizon(p), done.compacted_offset);
 }
 
 static void survey_partition(struct compactor *k, const struct partition *p) {
@@ -169,7 +176,7 @@ static int begin_pass(struct compactor *k) {
                                    shard_log_store(s->log),
                                    p->id,
                                    stored_horizon(k, p),
-                                   p->policy.horizons.tombstone_offset);
+                                   tombstone_horizon(p));
                 LIST_FOREACH(&p->transactions.aborted, x, struct aborted_range, of_partition)
                         if (r >= 0)
                                 r = compaction_add_aborted(pass, x->producer_id, x->first, x->end);

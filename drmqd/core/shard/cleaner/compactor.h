@@ -15,6 +15,8 @@
  *      compacted past it.
  *  I2  A report rests on the synced manifest.
  *  I3  Only one compactor of a node has a key map at a time.
+ *  I4  A tombstone just before the last stable offset stays, because Kafka clients that load a table wait
+ *      for that record. A marker there may go: a Kafka fetch makes a new one.
  */
 
 #include "log/store/compaction.h"
