@@ -487,7 +487,7 @@ static void put_id(struct writer *w, const struct sqs_incoming *m) {
 
 /* Returns the encoding that the body needed, or NULL. */
 static const char *put_body(struct writer *w, struct sqs_bytes body) {
-        const bool is_binary = body.size > 0 && !utf8_is_valid(body.data, body.size);
+        const bool is_binary = body.size > 0 && !is_text(body);
         _cleanup_(mem_freep) char *encoded = is_binary ? base64_encode(body.data, body.size) : NULL;
         char md5[SQS_MD5_SIZE];
 

@@ -188,11 +188,28 @@ END
         http POST "/topics/$q/produce" -d '[{"value_base64": "/wA=", "headers": {"a b": "x", "none": null, "raw": {"base64": "/w=="}, "s": ["1", "2"]}},
                 {"key": "k", "value": null}, {"value": "\u0001"}]'
         replies 200
-        receives '/wA=  \u0001'
+        receives '/wA=  AQ=='
         replies 200 ".Messages[0].MD5OfBody == \"$(printf /wA= | md5)\" and ([.Messages[].MessageId] | unique | length) == 3"
         replies 200 '.Messages[0].MessageAttributes | map_values(.StringValue // .BinaryValue) ==
                 {raw: "/w==", s: "2", "drmq-body-encoding": "base64", "drmq-omitted-headers": "3"}'
         replies 200 '.Messages[1] | .MessageAttributes["drmq-body-encoding"].StringValue == "null" and .Attributes.MessageGroupId == "k"'
+}
+
+@test "a value that XML cannot hold is binary in both protocols, as a body and as an attribute" {
+        local value name
+
+        for bytes in '\0\0\0\0\1\2a' 'a\0b' '\e[0m' '\xef\xbf\xbe'; do
+                q=$q-x
+                value=$(printf %b "$bytes" | base64)
+                http POST "/topics/$q/produce" -d "{\"value_base64\": \"$value\", \"headers\": {\"h\": {\"base64\": \"$value\"}}}"
+                receives "$value" 'VisibilityTimeout: 0, WaitTimeSeconds: 20'
+                replies 200 ".Messages[0].MessageAttributes | .h.BinaryValue == \"$value\" and .[\"drmq-body-encoding\"].StringValue == \"base64\""
+                http POST "/000000000000/$q" -H 'Authorization: AWS4-HMAC-SHA256 Signature=0' \
+                        -d 'Action=ReceiveMessage&WaitTimeSeconds=20&MessageAttributeName=All'
+                for name in "Body>$value" "MD5OfBody>$(printf %s "$value" | md5)" "BinaryValue>$value" 'StringValue>base64'; do
+                        grep -F "<$name<" "$reply"
+                done
+        done
 }
 
 @test "a FIFO queue de-duplicates, and repeats the result of a receive attempt" {
