@@ -106,7 +106,7 @@ static int parse_field(struct http_request *q, const json_t *json, struct drmq_g
 }
 
 static int patch_settings(struct http_request *q, drmq_client *c) {
-        struct drmq_group_setting changes[DRMQ_GROUP_KEYS];
+        struct drmq_group_setting changes[DRMQ_GROUP_KEYS], old[DRMQ_GROUP_KEYS];
         size_t n = 0;
         int r;
 
@@ -129,7 +129,10 @@ static int patch_settings(struct http_request *q, drmq_client *c) {
         }
         if (n == 0)
                 return http_fail(q, 400, "The body names no setting.");
-        r = drmq_group_alter(c, q->group, DRMQ_GROUP_BY_ADMIN, changes, n);
+        /* The response needs the right to read the settings, so a denial must come before the change. */
+        r = drmq_group_settings(c, q->group, old, ELEMENTSOF(old));
+        if (r >= 0)
+                r = drmq_group_alter(c, q->group, DRMQ_GROUP_BY_ADMIN, changes, n);
         return r < 0 ? r : get_settings(q, c);
 }
 

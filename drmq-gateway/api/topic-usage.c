@@ -6,6 +6,7 @@
 
 #include <stdio.h>
 
+#include "api/queues.h"
 #include "drmq-gateway/server/areas.h"
 
 static json_t *setting_json(const struct setting_def *d, uint64_t value) {
@@ -188,8 +189,9 @@ static int purge(struct http_request *q, drmq_client *c) {
         if (r >= 0)
                 r = http_json(q, "");
         if (r >= 0)
-                r = drmq_topic_purge(
-                        c, q->topic, /* partition= */ -1, DRMQ_FROM_END, 0, &n_messages);
+                r = client_check_no_transaction(c, q->topic);
+        if (r >= 0)
+                r = client_purge_stable(c, q->topic, &n_messages);
         return r < 0 ? r
                      : http_reply_json(
                                q, 200, json_pack("{sI}", "purged", (json_int_t) n_messages));

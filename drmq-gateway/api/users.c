@@ -2,6 +2,8 @@
 
 /* The routes for users, their quotas and their permission rules. The brokers decide who may use them. */
 
+#include "auth/scram.h"
+#include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/server/areas.h"
 
 #define QUOTA_MAX (UINT64_C(1) << 40)
@@ -86,11 +88,26 @@ static int add_user(struct http_request *q, drmq_client *c) {
         return http_reply_done(q, drmq_user_add(c, http_param(q, "user"), password, role));
 }
 
-/* The password changes last, because that ends the user's connections. */
+static int set_quotas(struct http_request *q, drmq_client *c, const uint64_t *limits) {
+        int r = 0;
+
+        for (size_t i = 0; r >= 0 && i < ELEMENTSOF(quotas); i++)
+                if (json_object_get(q->json, quotas[i]))
+                        r = drmq_user_set_quota(
+                                c, http_param(q, "user"), (enum drmq_quota) i, limits[i]);
+        return r;
+}
+
+/* Each field is a request to the brokers, in an order in which only the first can be denied. Quotas need the
+ * fewest rights, so they come last unless the caller changes itself: a new role can end its rights, and a new
+ * password ends its connections. */
 static int change_user(struct http_request *q, drmq_client *c) {
         const char *user = http_param(q, "user"), *password = NULL;
         uint64_t limits[ELEMENTSOF(quotas)] = {};
         enum drmq_role role = DRMQ_ROLE_USER;
+        const bool is_own = streq(user, backend_of(q)->name);
+        const struct drmq_caller_info *caller;
+        bool password_needs_admin, quotas_are_first = is_own;
         int has_role, r = 0;
 
         if (http_query_allow(q, "") < 0 ||
@@ -108,13 +125,29 @@ static int change_user(struct http_request *q, drmq_client *c) {
                 if (http_json_uint(q, quotas[i], 1, QUOTA_MAX, limits + i) < 0)
                         return -EINVAL;
 
-        for (size_t i = 0; r >= 0 && i < ELEMENTSOF(quotas); i++)
-                if (json_object_get(q->json, quotas[i]))
-                        r = drmq_user_set_quota(c, user, (enum drmq_quota) i, limits[i]);
+        if (password && strlen(password) > PASSWORD_BYTES_MAX)
+                return http_fail(q, 400, "A password has 1 to %u bytes.", PASSWORD_BYTES_MAX);
+        password_needs_admin = json_object_get(q->json, "password") &&
+                               backend_of(q)->credential.kind != CREDENTIAL_PASSWORD;
+        if (is_own && password_needs_admin && has_role && role != DRMQ_ROLE_ADMIN)
+                return http_fail(
+                        q,
+                        403,
+                        "With a token, only an administrator may change a password. Change "
+                        "your password first, and then your role.");
+        if (is_own && (has_role || password_needs_admin)) {
+                r = drmq_caller(c, &caller);
+                quotas_are_first = r >= 0 && caller->role == DRMQ_ROLE_ADMIN;
+        }
+
+        if (quotas_are_first)
+                r = set_quotas(q, c, limits);
         if (r >= 0 && has_role)
                 r = drmq_user_set_role(c, user, role);
         if (r >= 0 && json_object_get(q->json, "password"))
                 r = drmq_user_set_password(c, user, password);
+        if (r >= 0 && !quotas_are_first)
+                r = set_quotas(q, c, limits);
         return http_reply_done(q, r);
 }
 

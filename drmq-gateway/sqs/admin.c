@@ -243,9 +243,21 @@ static int delete_queue(struct http_request *q, drmq_client *c) {
 }
 BLOCKING_ACTION(delete_queue)
 
+/* Finds every reason to reject a purge, without a change. It invalidates @info. */
+static int check_purge(struct http_request *q, drmq_client *c, const struct queue_info *info) {
+        struct queue_counts counts;
+        int r;
+
+        r = count(q, c, info, &counts); /* it rejects a group of another kind */
+        if (r >= 0) /* no message is below offset 0, so this only checks the permission */
+                r = queue_state_of(info->text) == QUEUE_CREATED
+                            ? drmq_topic_purge(c, q->topic, 0, DRMQ_FROM_OFFSET, 0, NULL)
+                            : client_queue_check_reset(c, info);
+        return r < 0 ? r : client_check_no_transaction(c, q->topic);
+}
+
 static int purge_queue(struct http_request *q, drmq_client *c) {
         _cleanup_(sqs_change_done) struct sqs_change change = {};
-        struct queue_counts counts;
         struct queue_info info;
         enum queue_state state;
         int r;
@@ -254,15 +266,17 @@ static int purge_queue(struct http_request *q, drmq_client *c) {
         if (r < 0)
                 return r;
         state = queue_state_of(info.text);
-        /* Either call rejects a group of another kind. The first also creates the group. */
-        r = state == QUEUE_UNMARKED ? alter(q, c, &info, &change) : count(q, c, &info, &counts);
+        r = check_purge(q, c, &info);
+        if (r >= 0 && state == QUEUE_UNMARKED) {
+                sqs_change_add(&change, QUEUE_STATE "=%d", QUEUE_ADOPTED);
+                r = sqs_store(c, q->topic, &change); /* it creates the group */
+        }
         if (r < 0)
                 return r;
-        if (state != QUEUE_CREATED)
-                return reply_nothing(q, client_queue_skip_all(c, q->topic));
-        /* The reset only keeps the group from reporting the messages as lost, so it may be denied. */
-        (void) drmq_group_reset(c, SQS_GROUP, q->topic, DRMQ_PARTITION_ANY, DRMQ_FROM_END, 0);
-        return reply_nothing(q, drmq_topic_purge(c, q->topic, -1, DRMQ_FROM_END, 0, NULL));
+        r = drmq_group_reset(c, SQS_GROUP, q->topic, DRMQ_PARTITION_ANY, DRMQ_FROM_END, 0);
+        /* Before a purge, the reset only keeps the group from reporting the messages as lost, so it may be denied. */
+        return reply_nothing(q,
+                             state == QUEUE_CREATED ? client_purge_stable(c, q->topic, NULL) : r);
 }
 BLOCKING_ACTION(purge_queue)
 

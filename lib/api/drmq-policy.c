@@ -495,37 +495,58 @@ static int stop_at_transactions(drmq_client *c,
         return r;
 }
 
-#define HELD_FORMAT                                                                                \
-        "partition %" PRIu32 " was kept from offset %" PRIu64                                      \
-        " on, because a transaction is open there (see drmqctl transactions list). "               \
-        "Earlier messages were purged"
-
-int client_queue_skip_all(drmq_client *c, const char *name) {
+int client_check_no_transaction(drmq_client *c, const char *name) {
         const struct drmq_offset_info *held = NULL;
         struct drmq_offset_info *ends;
-        struct drmq_topic_info *t;
+        struct topics ts;
         int r;
 
-        /* A group's end is the last stable offset. */
-        r = drmq_group_reset(c, QUEUE_GROUP, name, DRMQ_PARTITION_ANY, DRMQ_FROM_END, 0);
+        client_forget(c);
+        r = client_ask_topics(c, name, &ts);
         if (r >= 0)
-                r = client_find_topic(c, name, &t);
+                r = client_topic_offsets(
+                        c, ts.topics, DRMQ_FROM_END, 0, /* is_uncommitted= */ true, &ends);
         if (r >= 0)
-                r = client_topic_offsets(c, t, DRMQ_FROM_END, 0, /* is_uncommitted= */ true, &ends);
-        if (r >= 0)
-                r = stop_at_transactions(c, t, /* partition= */ -1, ends, &held);
+                r = stop_at_transactions(c, ts.topics, /* partition= */ -1, ends, &held);
         if (r < 0 || !held)
                 return r;
-        client_say(c, HELD_FORMAT, held->partition, held->offset);
+        client_say(c,
+                   "nothing was purged, because a transaction is open in partition %" PRIu32
+                   " from offset %" PRIu64 " on (see drmqctl transactions list)",
+                   held->partition,
+                   held->offset);
         return -EBUSY;
 }
 
-_public_ int drmq_topic_purge(drmq_client *c,
-                              const char *name,
-                              int32_t partition,
-                              enum drmq_from before,
-                              int64_t value,
-                              uint64_t *ret_n_messages) {
+int client_queue_check_reset(drmq_client *c, const struct queue_info *q) {
+        Drmq__Proto__GroupChangePartition row = DRMQ__PROTO__GROUP_CHANGE_PARTITION__INIT;
+        Drmq__Proto__GroupChangeRequest m = DRMQ__PROTO__GROUP_CHANGE_REQUEST__INIT;
+        int r;
+
+        /* The node checks the permissions, and then finds that a reset does not apply to a committed offset. */
+        row.partition_id = q->topic->partitions[0].id;
+        row.is_position = true;
+        m.change = DRMQ__PROTO__GROUP_CHANGE__GROUP_RESET;
+        m.group = (char *) QUEUE_GROUP;
+        m.partition = &(Drmq__Proto__GroupChangePartition *){ &row };
+        m.n_partition = 1;
+        r = client_call_to(c,
+                           q->topic->partitions[0].shard,
+                           FRAME_GROUP_CHANGE,
+                           &m,
+                           &drmq__proto__group_change_response__descriptor,
+                           /* on_answer= */ NULL,
+                           NULL);
+        return r == -ENOENT ? 0 : r;
+}
+
+static int purge(drmq_client *c,
+                 const char *name,
+                 int32_t partition,
+                 enum drmq_from before,
+                 int64_t value,
+                 bool fails_if_held,
+                 uint64_t *ret_n_messages) {
         _cleanup_(mem_freep) bool *is_done = NULL;
         struct drmq_offset_info *offsets, *ends = NULL;
         const struct drmq_offset_info *held = NULL;
@@ -569,8 +590,15 @@ _public_ int drmq_topic_purge(drmq_client *c,
         for (size_t i = 0; i < ts.topics->n_partitions && r >= 0; i++)
                 if (!is_done[i])
                         r = purge_shard(c, ts.topics, offsets, i, is_done, &n_messages);
-        if (r >= 0 && held) {
-                client_say(c, HELD_FORMAT ": %" PRIu64, held->partition, held->offset, n_messages);
+        if (r >= 0 && held && fails_if_held) {
+                client_say(
+                        c,
+                        "partition %" PRIu32 " was kept from offset %" PRIu64
+                        " on, because a transaction is open there (see drmqctl transactions list). "
+                        "Earlier messages were purged: %" PRIu64,
+                        held->partition,
+                        held->offset,
+                        n_messages);
                 r = -EBUSY;
         }
         for (size_t i = 0; ends && i < ts.topics->n_partitions && r >= 0; i++)
@@ -580,4 +608,17 @@ _public_ int drmq_topic_purge(drmq_client *c,
         if (ret_n_messages)
                 *ret_n_messages = n_messages;
         return r;
+}
+
+_public_ int drmq_topic_purge(drmq_client *c,
+                              const char *name,
+                              int32_t partition,
+                              enum drmq_from before,
+                              int64_t value,
+                              uint64_t *ret_n_messages) {
+        return purge(c, name, partition, before, value, /* fails_if_held= */ true, ret_n_messages);
+}
+
+int client_purge_stable(drmq_client *c, const char *name, uint64_t *ret_n_messages) {
+        return purge(c, name, -1, DRMQ_FROM_END, 0, /* fails_if_held= */ false, ret_n_messages);
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* Blocking calls for the SQS queues of drmq-gateway. They are not exported. Results are valid until the next
+/* Blocking calls for the queues and purges of drmq-gateway. They are not exported. Results are valid until the next
  * call on the client, and drmq_client_error() describes a failure. */
 
 #include "base/queue-config.h"
@@ -26,8 +26,13 @@ struct queue_change {
 
 /* Describes any topic. Return: 0; -ENOENT; -EOPNOTSUPP the cluster's feature level is too low. */
 int client_queue_describe(drmq_client *c, const char *name, struct queue_info *ret);
-/* Moves QUEUE_GROUP past all messages. Return: 0; -EBUSY it has stopped at an open transaction. */
-int client_queue_skip_all(drmq_client *c, const char *name);
+/* Fails if the caller may not reset QUEUE_GROUP, which need not exist. It changes nothing, and leaves earlier
+ * results valid. */
+int client_queue_check_reset(drmq_client *c, const struct queue_info *q);
+/* Call this before a purge changes anything. Return: 0; -EBUSY a transaction is open in the topic. */
+int client_check_no_transaction(drmq_client *c, const char *name);
+/* Purges a whole topic. A transaction that has begun since that check is kept, which is no error. */
+int client_purge_stable(drmq_client *c, const char *name, uint64_t *ret_n_messages);
 /* Lists all topics by name, without their tags. */
 int client_queues_list(drmq_client *c, const struct queue_info **ret, size_t *ret_n);
 /* It leaves earlier results valid. */

@@ -47,7 +47,7 @@ teardown_file() { stop_gateway && stop_drmqd; }
 @test "an invalid change of a user changes nothing" {
         http POST /users/bert
         for body in '{}' '{"connections":5,"role":"king"}' '{"connections":5,"password":""}' '{"role":"admin","connections":0}' \
-                '{"password":"a\u0000b"}'; do
+                '{"password":"a\u0000b"}' "{\"role\":\"admin\",\"password\":\"$(printf %01025d 0)\"}"; do
                 http PATCH /users/bert -d "$body"
                 problem 400
         done
@@ -56,6 +56,35 @@ teardown_file() { stop_gateway && stop_drmqd; }
         http GET /users
         replies 200 '.users == [{user: "bert", role: "user", has_password: false, rules: 0, tokens: 0, connections: null,
                 produce_bytes_per_second: null, consume_bytes_per_second: null, requests_per_second: null}]'
+}
+
+@test "a change with several steps is denied before its first step" {
+        local -A tokens
+        local before
+
+        drmqctl users add quotas --no-password
+        drmqctl users add boss --no-password --admin
+        drmqctl acl add quotas allow alter-configs --cluster
+        drmqctl acl add quotas allow alter-configs --group workers
+        for user in quotas boss; do tokens[$user]=$(drmqctl tokens create "$user"); done
+        state() { drmqctl users list --json && drmqctl quota list && curl -sf "$url/consumer-groups/workers/settings"; }
+        before=$(state)
+
+        while read -r user path change; do
+                http PATCH "$path" -H "Authorization: Bearer ${tokens[$user]}" -d "$change"
+                problem 403
+                [ "$(state)" = "$before" ]
+        done <<END
+quotas /users/boss {"connections":5,"role":"user"}
+quotas /users/boss {"connections":5,"password":"a new secret"}
+quotas /users/quotas {"connections":5,"role":"admin"}
+quotas /users/quotas {"connections":5,"password":"a new secret"}
+boss /users/boss {"connections":5,"role":"user","password":"a new secret"}
+quotas /consumer-groups/workers/settings {"concurrency":5}
+END
+        http PATCH /users/boss -H "Authorization: Bearer ${tokens[boss]}" -d '{"connections":50,"role":"user"}'
+        replies 204
+        for user in quotas boss; do drmqctl users remove "$user" --yes; done
 }
 
 @test "a reset does what its preview says, for each kind of group" {

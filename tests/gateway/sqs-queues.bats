@@ -310,17 +310,42 @@ EOF
         replies 200 '. == {}'
 }
 
-@test "a purge leaves an open transaction complete, and says so" {
+@test "a purge during an open transaction is rejected, and changes nothing" {
         create "$q-created"
-        drmqctl topics create "$q-adopted" >/dev/null
-        for queue in "$q-created" "$q-adopted"; do
+        drmqctl topics create "$q-topic" >/dev/null
+        for queue in "$q-created" "$q-topic"; do
                 drmq-send "$queue" before
                 open_transaction "$queue"
                 on "$queue" PurgeQueue
-                fails UnsupportedOperation 'kept from offset 1 on, because a transaction is open'
+                fails UnsupportedOperation 'nothing was purged, because a transaction is open'
+                http POST "/topics/$queue/purge"
+                problem 409 'othing was purged'
                 end_transaction
                 [ "$transaction_status" -eq 0 ]
-                [ "$(timeout 60 drmq-recv "$queue" -g sqs -n 2 | sort | xargs)" = 'one two' ]
+                [ "$(timeout 60 drmq-recv "$queue" -g sqs -n 3 | sort | xargs)" = 'before one two' ]
+        done
+        sqs ListQueues "{QueueNamePrefix: \"$q-\"}"
+        replies 200 '.QueueUrls | length == 1'
+}
+
+@test "a purge that lacks one of its permissions changes nothing" {
+        create "$q-created"
+        drmq-send "$q-created" a b
+        drmq-send "$q-topic" a b
+        for user in topics group; do
+                add_user "$user"
+                drmqctl acl allow "$user" read --topic "$q-*"
+        done
+        drmqctl acl allow topics manage --topic "$q-*"
+        drmqctl acl allow group read,manage --group sqs
+
+        for attempt in 'group created' 'group topic' 'topics topic'; do
+                token=$(drmqctl tokens create "${attempt% *}")
+                on "$q-${attempt#* }" PurgeQueue
+                fails AccessDenied . 403
+                counts_are "$q-${attempt#* }" '2 0 0'
+                sqs ListQueues
+                replies 200 '.QueueUrls | length == 1'
         done
 }
 

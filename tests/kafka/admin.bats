@@ -31,6 +31,10 @@ teardown_file() { cluster_teardown; }
         py_case admin create_errors
 }
 
+@test "a change that is rejected for one of its parts changes nothing" {
+        py_case admin rejections_change_nothing
+}
+
 @test "topic configs are the settings that drmqctl shows and changes" {
         py_case admin configs
 }

@@ -67,6 +67,33 @@ def alter(c, name, *changes, kind=TOPIC, validate=False):
     return c.ask("alter", resources=[dict(type=kind, name=name, configs=configs)], validate=validate).results[0].error
 
 
+def rejections_change_nothing():
+    """In each request, only the last part is wrong."""
+    c, name, group = Connection(), "whole", 32
+    drmqctl("topics", "create", name, "--partitions", "2")
+    drmqctl("users", "add", name, "--no-password")
+    group_wire.APIS["quotas"] = (49, 1, [("entries", [("entity", ["type:S", "name:S"]),
+                                                      ("values", ["key:S", "value:d", "remove:b"])]), "validate:b"],
+                                 ["throttle:i", ("entries", ["error:h", "message:S", ("e", ["type:S", "name:S"])])])
+    rates = [dict(key="producer_byte_rate", value=1e6), dict(key="consumer_byte_rate", value=-1)]
+
+    def state():
+        return (describe(c, name), describe(c, name, group), len(metadata(c, name).partitions),
+                metadata(c, name + "-new").error, drmqctl("quota", "list"))
+
+    before = state()
+    for i, request in enumerate([
+        lambda: alter(c, name, ("retention.ms", SET, "60000"), ("retention.bytes", SET, "many")),
+        lambda: alter(c, name, ("share.auto.offset.reset", SET, "earliest"), ("unknown", SET, "1"), kind=group),
+        lambda: c.ask("create_topics", topics=[
+            new_topic(name + "-new", configs={"retention.ms": "soon"})]).topics[0].error,
+        lambda: c.ask("extend", topics=[
+            dict(name=name, count=4, assigned=[dict(nodes=[1, 2, 3]), dict(nodes=[1, 2, 9])])]).topics[0].error,
+        lambda: c.ask("quotas", entries=[dict(entity=[dict(type="user", name=name)], values=rates)]).entries[0].error,
+    ]):
+        assert request() != 0 and state() == before, i
+
+
 def confluent_client():
     api = confluent_kafka.admin
     client = api.AdminClient({"bootstrap.servers": ADDRESSES[2]})
