@@ -9,29 +9,12 @@ load ../kafka/scenario
 load interop
 
 @test "the Java client and Spring Kafka continue while each node is killed in turn" {
-        client_table() {
-                cat <<END
-java-classic once ${kafka_java[*]@Q} Client classic
-java-848     once ${kafka_java[*]@Q} Client consumer
-spring       once ${jvm[*]@Q} -cp "$installed/spring/*:$installed/classes" SpringClient
-END
-        }
+        client_table() { java_clients; }
         run_clients
 }
 
 @test "the Python and Go clients continue while each node is killed in turn" {
-        client_table() {
-                cat <<END
-confluent-classic   at-least-once "$python" "$here/python/confluent.py" classic
-confluent-848       once          "$python" "$here/python/confluent.py" consumer
-kafka-python        once          "$python" "$root/tests/kafka/clients/kafka_python.py"
-aiokafka            at-least-once "$python" "$here/python/aio.py"
-aiokafka-idempotent once          "$python" "$here/python/aio.py"
-franz-go            once          "$installed/bin/franz"
-sarama              at-least-once "$installed/bin/sarama"
-sarama-idempotent   once          "$installed/bin/sarama"
-END
-        }
+        client_table() { python_and_go_clients; }
         run_clients
 }
 

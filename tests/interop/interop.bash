@@ -76,6 +76,28 @@ leader_of() { kcat -L -J -b "$KAFKA" -t "$1" | jq -e '.topics[0].partitions[0].l
 without_leader() { without "leader_of $1" "${@:2}"; } # TOPIC COMMAND...
 without_coordinator() { without 'cluster_leader 0' "$@"; }
 
+# The tables of scenario.py and ends.py.
+java_clients() {
+        cat <<END
+java-classic once ${kafka_java[*]@Q} Client classic
+java-848     once ${kafka_java[*]@Q} Client consumer
+spring       once ${jvm[*]@Q} -cp "$installed/spring/*:$installed/classes" SpringClient
+END
+}
+
+python_and_go_clients() {
+        cat <<END
+confluent-classic   at-least-once "$python" "$here/python/confluent.py" classic
+confluent-848       once          "$python" "$here/python/confluent.py" consumer
+kafka-python        once          "$python" "$root/tests/kafka/clients/kafka_python.py"
+aiokafka            at-least-once "$python" "$here/python/aio.py"
+aiokafka-idempotent once          "$python" "$here/python/aio.py"
+franz-go            once          "$installed/bin/franz"
+sarama              at-least-once "$installed/bin/sarama"
+sarama-idempotent   once          "$installed/bin/sarama"
+END
+}
+
 # Runs scenario.py with the rows that client_table prints. Each node is killed in turn, and so every leader and the coordinator.
 run_clients() {
         start_clients

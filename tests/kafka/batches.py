@@ -46,13 +46,13 @@ def produce(connection, topic, data, **options):
     return connection.call(produce_request(topic, data, **options)).topics[0][1][0][1:3]
 
 
-def fetch_request(topic, offsets, version=11, wait=0, min_bytes=1, limit=1 << 20, total=1 << 26):
+def fetch_request(topic, offsets, version=11, wait=0, min_bytes=1, limit=1 << 20, total=1 << 26, isolation=0):
     partitions = [
         (index, *([-1] if version >= 9 else []), offset, *([-1] if version >= 5 else []), limit)
         for index, offset in offsets.items()
     ]
     return FetchRequest[version](
-        -1, wait, min_bytes, total, 0, *([0, -1] if version >= 7 else []), [(topic, partitions)],
+        -1, wait, min_bytes, total, isolation, *([0, -1] if version >= 7 else []), [(topic, partitions)],
         *([[]] if version >= 7 else []), *([""] if version >= 11 else []))
 
 

@@ -39,6 +39,11 @@ END
         run_with_failures "${shards[@]}"
 }
 
+@test "every client passes a marker, an aborted batch, an expired message and a tombstone at a partition's end" {
+        start_nodes 1
+        client_table | ends clients
+}
+
 @test "the Kafka example in the README" {
         start_nodes 1
         example README.md shell 1 >example.sh

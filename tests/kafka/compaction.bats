@@ -34,6 +34,10 @@ c = kafka.KafkaConsumer("prices", bootstrap_servers=os.environ["KAFKA"], auto_of
 print(*(next(c).offset for _ in range(6)))')" = '70 170 270 370 470 500' ]
 }
 
+@test "no Fetch version gets an empty batch or a message that does not exist, and the last tombstone stays" {
+        py "$BATS_TEST_DIRNAME/ends.py" wire ends
+}
+
 @test "the leader epoch does not go back at messages that the cleaner has removed" {
         drmqctl topics create gaps
         for _ in 1 2; do

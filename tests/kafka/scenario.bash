@@ -69,6 +69,13 @@ run_with_failures() {
         check_clients
 }
 
+# ends COMMAND... runs ends.py, and shows the clients' last errors if it fails.
+ends() {
+        PYTHONDONTWRITEBYTECODE=1 /usr/bin/python3 "$root/tests/kafka/ends.py" "$@" 3>&- && return
+        tail -n 5 ./*.err | cut -c 1-300 >&2
+        return 1
+}
+
 # example PAGE LANGUAGE NUMBER prints that code block of the page, with the address of the test's node.
 example() {
         awk -v fence="\`\`\`$2" -v number="$3" '/^```/ { inside = $0 == fence && ++n == number; next } inside' "$root/$1" |

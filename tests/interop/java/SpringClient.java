@@ -12,6 +12,7 @@ import org.springframework.kafka.config.ConcurrentKafkaListenerContainerFactory;
 import org.springframework.kafka.core.DefaultKafkaConsumerFactory;
 import org.springframework.kafka.core.DefaultKafkaProducerFactory;
 import org.springframework.kafka.core.KafkaTemplate;
+import org.springframework.messaging.handler.annotation.Payload;
 
 /** Spring for Apache Kafka for scenario.py: a KafkaTemplate, and a listener with two consumers. */
 @EnableKafka
@@ -28,7 +29,7 @@ public class SpringClient {
     }
 
     @KafkaListener(topics = "${name}", groupId = "${name}", concurrency = "2")
-    void listen(String value) {
+    void listen(@Payload(required = false) String value) {
         System.out.println(value);
     }
 

@@ -22,7 +22,7 @@ async def produce():
 async def consume():
     async with AIOKafkaConsumer(name, bootstrap_servers=os.environ["KAFKA"], group_id=name) as consumer:
         async for message in consumer:
-            print(message.value.decode(), flush=True)
+            print((message.value or b"").decode(), flush=True)
 
 
 asyncio.run(produce() if role == "produce" else consume())

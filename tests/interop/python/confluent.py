@@ -30,5 +30,5 @@ else:
         if message is not None and message.error():
             print(message.error(), file=sys.stderr)
         elif message is not None:
-            print(message.value().decode(), flush=True)
+            print((message.value() or b"").decode(), flush=True)
     consumer.close()

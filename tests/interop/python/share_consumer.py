@@ -21,7 +21,7 @@ consumer.subscribe([topic])
 while not signals:
     for message in consumer.poll(0.2):
         assert not message.error(), message.error()
-        value = message.value().decode()
+        value = (message.value() or b"").decode()
         print(value, message.delivery_count())
         if mode == "explicit":
             consumer.acknowledge(message, OUTCOMES.get(value, AcknowledgeType.ACCEPT))

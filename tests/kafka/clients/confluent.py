@@ -27,4 +27,4 @@ else:
         if message.error():
             print(message.error(), file=sys.stderr)
         else:
-            print(message.value().decode(), flush=True)
+            print((message.value() or b"").decode(), flush=True)

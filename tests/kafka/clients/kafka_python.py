@@ -14,4 +14,4 @@ if role == "produce":
     producer.flush()
 else:
     for message in KafkaConsumer(name, bootstrap_servers=os.environ["KAFKA"], group_id=name):
-        print(message.value.decode(), flush=True)
+        print((message.value or b"").decode(), flush=True)
