@@ -48,6 +48,10 @@ metrics() {
         keeps metrics
 }
 
+@test "libdrmq keeps its structures, constants and prototypes" {
+        compare_headers "$DRMQ_RELEASE/lib/drmq.h" "$BATS_TEST_DIRNAME/../../lib/drmq.h"
+}
+
 @test "JSON fields keep their names and types" {
         for query in "${queries[@]}" 'dlq show billing jobs'; do
                 # shellcheck disable=SC2086 # several words

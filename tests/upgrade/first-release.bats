@@ -67,3 +67,20 @@ teardown() {
         cluster_wait_healthy
         grep -q 'Node 1 joined an existing cluster' "$cluster/1/log"
 }
+
+@test "the comparison of headers finds each kind of incompatible change" {
+        local header=$BATS_TEST_DIRNAME/../../lib/drmq.h change expected
+
+        while IFS='|' read -r change expected; do
+                sed "$change" "$header" >"$BATS_TEST_TMPDIR/drmq.h"
+                run -1 compare_headers "$header" "$BATS_TEST_TMPDIR/drmq.h"
+                [[ $output == *"$expected"* ]]
+        done <<'EOF'
+/^struct drmq_topic_info {/,/^};/s/^};/uint64_t added; };/|sizeof(struct drmq_topic_info) was
+s/^struct drmq_node_info {/& uint64_t added;/|offsetof(struct drmq_node_info, node_id) was
+s/uint64_t resident_bytes/int64_t resident_bytes/|the type of drmq_node_info.resident_bytes was
+s/DRMQ_GROUP_NOT_SET,/& DRMQ_GROUP_ADDED,/|DRMQ_GROUP_BY_ADMIN was 1
+s/DRMQ_SETTINGS_MAX 16/DRMQ_SETTINGS_MAX 17/|DRMQ_SETTINGS_MAX was 16
+s/drmq_version(void)/drmq_version(int added)/|the type of drmq_version was
+EOF
+}

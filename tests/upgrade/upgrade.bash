@@ -15,6 +15,16 @@ old() {
         PATH=$DRMQ_RELEASE/build/bin:$PATH "$@"
 }
 
+# compare_headers OLD NEW: a program that was compiled with the first drmq.h works with a library that has the second.
+# libdrmq(3) lists the structures that may grow.
+compare_headers() {
+        local extensible
+
+        mapfile -t extensible < <(sed -n '/^\.Ss Versions/,/^\.Pp/s/^\.Vt struct \([a-z_]*\).*/\1/p' \
+                "$BATS_TEST_DIRNAME/../../man/libdrmq.3")
+        "$BATS_TEST_DIRNAME/layout.py" "$1" "$2" "${extensible[@]}"
+}
+
 # Writes messages of each codec and kind, on two data shards, and the state of consumers and groups.
 fill() {
         local codec
