@@ -51,11 +51,17 @@ said() {
         [ "$(jq -c -R 'fromjson? | select('"$1"')' "$managed/said" | wc -l)" -ge "${2:-1}" ]
 }
 
+n_extensions() { grep -c EXTEND_TIMEOUT_USEC "$managed/said" || true; }
+
+# Like systemd, this waits for as long as the daemon asks for more time, which it does only while it makes progress.
 wait_said() {
-        wait_until said "$@" || {
+        local n
+
+        until n=$(n_extensions) && wait_until said "$@"; do
+                [ "$(n_extensions)" = "$n" ] || continue
                 cat "$managed/said" "$managed/stderr" "$managed/errors" >&2
                 return 1
-        }
+        done
 }
 
 # The pid of the last daemon that was started.

@@ -155,11 +155,12 @@ instance_units() {
         export ASAN_OPTIONS=detect_leaks=0 # a tracer and the leak checker do not go together
         manager_command=(strace -f -qq -o "$dir/strace" -e trace=pread64 -e inject=pread64:delay_exit=150000 drmqd)
         manage -- --listen "unix:$socket"
+        began=$SECONDS
         tell start
         wait_said '(.notify[0] // "" | test("^EXTEND_TIMEOUT_USEC=[0-9]+$")) and (.notify[1] | test("^STATUS=Recovering shard [01]: [a-z ]+, [0-9]+%$"))' 3
         wait_said '.notify == ["READY=1"]'
         # Never more than once a second or so, and not once it serves.
-        [ "$(jq -R 'fromjson? | select(.notify[0] // "" | startswith("EXTEND"))' -c "$managed/said" | wc -l)" -le 60 ]
+        [ "$(n_extensions)" -le $((2 * (SECONDS - began) + 2)) ]
         jq -r -R 'fromjson? | select(.notify).notify[0]' "$managed/said" | sed -n '/READY/,$p' >"$dir/after"
         run grep EXTEND "$dir/after"
         [ "$status" -eq 1 ]
