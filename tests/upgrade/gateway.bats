@@ -87,11 +87,20 @@ routes=(/topics /topics/sized /topics/prices /topics/cut/partitions/0 /topics/cu
         done
 }
 
+# Since version 0.5.0, --help lists only the nouns.
+released_verbs() {
+        if [ "$release_level" -ge 9 ]; then
+                old drmqctl help all | sed -nE 's/^Usage: drmqctl ([a-z][a-z-]*( [a-z][a-z-]*)?) .*/\1/p'
+        else
+                old drmqctl --help | sed -nE 's/^  ([a-z][a-z-]*( [a-z][a-z-]*)?)( [[A-Z].*|  .*)?$/\1/p'
+        fi
+}
+
 # Prints the options of each verb that the released drmqctl lists.
 verb_options() {
         local verb
 
-        old drmqctl --help | sed -nE 's/^  ([a-z][a-z-]*( [a-z][a-z-]*)?)( [[A-Z].*|  .*)?$/\1/p' | while read -r verb; do
+        released_verbs | while read -r verb; do
                 # shellcheck disable=SC2086 # several words
                 options drmqctl $verb | sed "s/^/$verb /"
         done
@@ -132,7 +141,7 @@ verb_options() {
         problem 403
 }
 
-# bats test_tags=not:f55be4d1
+# bats test_tags=not:f55be4d1,not:d81e1626
 @test "the current gateway rejects SQS requests for the released daemon, and says why" {
         local queue='"QueueUrl":"http://localhost/000000000000/jobs"' request
 

@@ -136,6 +136,7 @@ has_everything() { # NODE
         old drmq-recv numbers -e --dir "$(cluster_data "$1")" 2>/dev/null | cmp -s - <(seq 300000)
 }
 
+# bats test_tags=not:d81e1626
 @test "the released tools reject a directory that has a commit journal" {
         tar -xzf "$BATS_TEST_DIRNAME/../golden/journal/cut.tar.gz"
         for command in 'drmq-recv last -e --dir data' 'drmq-snapshot create --dir data --to old.tar.zst'; do
