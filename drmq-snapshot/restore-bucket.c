@@ -18,6 +18,7 @@
 #include "cli/interrupt.h"
 #include "drmq-snapshot/bucket.h"
 #include "drmq-snapshot/cold-objects.h"
+#include "drmq-snapshot/leftovers.h"
 #include "drmq-snapshot/metadata.h"
 #include "drmq-snapshot/restore.h"
 #include "io/io-posix.h"
@@ -41,6 +42,7 @@ struct restore {
         uint64_t n_lost;   /* messages */
         int64_t oldest_ms; /* of the times at which the data shards' checkpoints were written */
         bool has_fallen_back;
+        bool has_leftovers;
         struct transaction_sums transactions;
 };
 
@@ -133,6 +135,13 @@ static int restore_shard(struct restore *d, uint64_t shard) {
         if (r < 0 && r != -ENOENT)
                 return log_error_errno(r, "Cannot read %s: %m", dir);
         r = choose(d, &c, s);
+        if (r > 0 || (r == 0 && s)) {
+                const int k = leftovers_report(&c, r > 0 ? c.state : s);
+
+                if (k < 0)
+                        return k;
+                d->has_leftovers |= k > 0;
+        }
         if (r > 0) {
                 r = rebuild(d, dir, &c, s);
                 state_free(s);
@@ -272,7 +281,8 @@ static int warn_of_losses(const struct restore *d, const struct tool *t) {
                 log_warning("%s. " REVIEW_ADVICE, review_describe(review_of(d->metadata)));
         cold_log_takeover_advice(d->marker.ids[0]);
         return restore_reports_split(t, &d->transactions) || d->missing.n > 0 ||
-                               d->objects.n_missing > 0 || d->has_fallen_back || d->n_lost > 0
+                               d->objects.n_missing > 0 || d->has_fallen_back || d->has_leftovers ||
+                               d->n_lost > 0
                        ? EXIT_PARTLY
                        : EXIT_DONE;
 }

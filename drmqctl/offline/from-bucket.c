@@ -41,6 +41,7 @@ void from_bucket_done(struct from_bucket *b) {
 }
 
 int from_bucket_load(struct from_bucket *b, uint64_t shard, struct catalog *ret) {
+        _cleanup_(leftovers_done) struct leftovers l = { 0 };
         int r;
 
         *ret = (struct catalog){
@@ -49,11 +50,23 @@ int from_bucket_load(struct from_bucket *b, uint64_t shard, struct catalog *ret)
         if (!b->bucket)
                 return 0;
         r = catalog_load(ret);
+        if (r > 0)
+                r = leftovers_find(ret, ret->state, &l) ?: 1;
         if (r < 0)
                 return r == IO_BUCKET_FAILED ? fail(b) : log_oom();
         if (r == 0 || ret->may_be_stale)
                 log_warning("The last saved state of shard %" PRIu64
                             " in the bucket is missing or corrupt",
                             shard);
+        if (l.has_conflict)
+                log_warning(
+                        "Two copies of the cluster have written to the bucket, so the saved state of shard %" PRIu64
+                        " may be old, or the wrong copy's",
+                        shard);
+        if (l.n > 0)
+                log_warning("The saved state of shard %" PRIu64
+                            " lacks the messages of %zu object(s) in the bucket",
+                            shard,
+                            l.n);
         return r;
 }

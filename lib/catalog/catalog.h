@@ -18,6 +18,8 @@
 #include "state/state.h"
 
 #define CATALOG_VERSIONS_MAX 4u
+/* The key under a shard's prefix that records a second writer. No catalog is published while it exists. */
+#define CLAIM_CONFLICT_NAME "writer-conflict"
 
 struct catalog_version {
         char key[COLD_KEY_MAX];
@@ -70,3 +72,24 @@ int catalog_resolve(struct catalog *c, const struct state *s, struct byte_writer
 /* Whether the catalog is a later state of the same history as @s, as far as their contents show.
  * Return: 1; 0; IO_BUCKET_FAILED; -ENOMEM. */
 int catalog_continues(struct catalog *c, const struct state *s);
+/* Whether @s has assigned the offsets of a batch to that very batch, as far as its contents show. Returns as above. */
+int catalog_has_batch(struct catalog *c, const struct state *s, const struct pack_row *row);
+
+/* ---- What a restore would leave behind in the bucket (leftovers.c) ---- */
+
+/* Zero-initialize it. */
+struct leftovers {
+        bool has_conflict; /* two copies of the cluster have written to the bucket */
+        uint64_t *ids;     /* the objects with messages that the restored state lacks */
+        size_t n, n_allocated;
+        uint64_t n_bytes;  /* of those objects */
+        int64_t newest_ms; /* when the last of them was uploaded */
+};
+
+void leftovers_done(struct leftovers *l);
+/* Searches the shard's keys for messages that @s lacks. @s is the loaded catalog's state, or a newer one.
+ * Return: 0; IO_BUCKET_FAILED; -ENOMEM. */
+int leftovers_find(struct catalog *c, const struct state *s, struct leftovers *l);
+/* Whether the catalog that is current now lists all of them. A cluster is then running, and has uploaded them
+ * after the state that is being restored. Return: 1; 0; IO_BUCKET_FAILED; -ENOMEM. */
+int leftovers_are_published(const struct catalog *c, const struct leftovers *l);

@@ -189,6 +189,16 @@ int catalog_resolve(struct catalog *c, const struct state *s, struct byte_writer
 
 /* ---- Histories ---- */
 
+int catalog_has_batch(struct catalog *c, const struct state *s, const struct pack_row *row) {
+        const struct partition *p = state_partition(s, row->partition_id);
+        int r;
+
+        if (!p || row->next_offset > p->next_offset || row->append_time_ms > p->last_append_ms)
+                return 0;
+        r = compare_batch(c, p, row->next_offset, row->append_time_ms);
+        return r < 0 ? r : r != DIFFERENT;
+}
+
 static int compare_partition(struct catalog *c, const struct partition *own) {
         const struct partition *p = state_partition(c->state, own->id);
         const struct cold_extent *e;

@@ -252,6 +252,60 @@ copy_original() { # NAME
         holds events 1 8000
 }
 
+# is_partial TEXT: a drill and a restore both fail, and say why.
+is_partial() {
+        run_timeout drmq-snapshot drill "$url"
+        expect 7
+        says "$1"
+        restore "partial$((++n_restores))" --from-bucket "$url"
+        expect 7
+        says "$1"
+}
+
+@test "a restore fails while the bucket has the messages of two copies, and is complete after a takeover" {
+        flush
+        copy_original clone
+        start_node clone
+        lines clone 1 100 | drmq-send events
+        flush
+        stop_drmqd "$(name_of clone)" KILL
+        start_node original
+        send_lines events 8001 8600
+        wait_until eval '! flush && bucket_has_text events-0*8600 && bucket_keys | grep /1/writer-conflict'
+        is_partial 'Two copies of the cluster'
+        says 'shard 1 lacks the messages of 1 object'
+
+        drmqctl cold takeover "$(cluster_id)" --yes --force
+        wait_until flush
+        restore second --from-bucket "$url"
+        expect 0
+        start_node second
+        holds events 1 8600
+}
+
+@test "a restore fails if its writer has stopped between an upload and the next catalog" {
+        flush
+        catalog=$(bucket_keys | grep /1/catalog- | tail -n 1)
+        bucket_get "$catalog" >first
+        send_lines events 8001 8600
+        flush
+        stop_drmqd "$(name_of original)" KILL
+        newer=$(bucket_keys | grep /1/catalog- | tail -n 1)
+        bucket_get "$newer" >second
+        bucket_keys | grep /1/catalog- | while read -r key; do bucket_delete "$key"; done
+        bucket_put "$catalog" first
+
+        # The catalog of a running cluster may still come, so the restore waits for it.
+        drmq-snapshot restore --from-bucket "$url" --data-dir patient 2>patient.log 3>&- &
+        wait_until grep Waiting patient.log
+        bucket_put "$newer" second
+        wait $!
+
+        bucket_delete "$newer"
+        [ "$kind" != file ] || find "$STORE_DIR/data/$prefix" -name '*.pack' -exec touch -d '1 minute ago' {} +
+        is_partial 'shard 1 lacks the messages of 1 object'
+}
+
 @test "after a rollback and a takeover, the bucket restores the real history" {
         flush
         copy_original real

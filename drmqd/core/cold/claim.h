@@ -14,10 +14,9 @@
  *  I4  A checkpoint is uploaded only with a new claim. A copy may have the last one too.
  */
 
+#include "catalog/catalog.h"
 #include "io/bucket.h"
 #include "state/topics/cold.h"
-
-#define CLAIM_CONFLICT_NAME "writer-conflict"
 
 /* In ascending order of precedence. */
 enum claim_state {

@@ -178,7 +178,7 @@ static int table_encode(const struct pack *p, uint64_t shard, struct byte_writer
         return 0;
 }
 
-static int trailer_decode(const uint8_t *p, uint64_t shard, uint64_t id, struct pack_info *ret) {
+int pack_decode_trailer(const uint8_t *p, uint64_t shard, uint64_t id, struct pack_info *ret) {
         struct byte_reader b;
 
         if (le32_load(p + 4) != PACK_MAGIC ||
@@ -267,7 +267,7 @@ int pack_decode_rows(const uint8_t *p,
         if (n < PACK_TRAILER_BYTES)
                 return -EBADMSG;
         trailer = p + n - PACK_TRAILER_BYTES;
-        r = trailer_decode(trailer, shard, id, &info);
+        r = pack_decode_trailer(trailer, shard, id, &info);
         if (r < 0)
                 return r;
         if (n != (uint64_t) info.n_rows * PACK_ROW_BYTES + table_bytes(&info))
@@ -426,7 +426,7 @@ static int table_read(struct pack *p, struct pack_cursor *c, uint64_t shard) {
                 return -ENOMEM;
         r = read_at(c, /* is_data= */ false, bytes, n, st.size_bytes - n);
         if (r >= 0)
-                r = trailer_decode(bytes + at, shard, p->info.id, &info);
+                r = pack_decode_trailer(bytes + at, shard, p->info.id, &info);
         if (r < 0)
                 return r;
         if (le32_load(bytes + at + 12) != crc32c(0, bytes, at))
@@ -516,7 +516,7 @@ int pack_read_info(
                     trailer,
                     sizeof(trailer),
                     st.size_bytes - sizeof(trailer));
-        return r < 0 ? r : trailer_decode(trailer, shard, id, ret);
+        return r < 0 ? r : pack_decode_trailer(trailer, shard, id, ret);
 }
 
 /* ---- Reading ---- */

@@ -128,6 +128,8 @@ void pack_info_encode(const struct pack_info *info, struct byte_writer *w);
 /* Return: 0; -EBADMSG. */
 int pack_info_decode(struct byte_reader *b, struct pack_info *ret);
 
+/* Decodes the last PACK_TRAILER_BYTES of a pack file. Return: 0; -EBADMSG; -EPROTONOSUPPORT. */
+int pack_decode_trailer(const uint8_t *p, uint64_t shard, uint64_t id, struct pack_info *ret);
 /* Decodes the end of a pack file: the @n bytes from its first row on. @ret_rows: info.n_rows of them;
  * mem_free(). Return: 0; -EBADMSG; -EPROTONOSUPPORT; -ENOMEM. */
 int pack_decode_rows(const uint8_t *p,
