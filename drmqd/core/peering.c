@@ -13,6 +13,7 @@
 #include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/peering.h"
+#include "drmqd/core/repair/marks.h"
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/watch.h"
 #include "drmqd/core/shard/cleaner/compactor.h"
@@ -123,6 +124,7 @@ write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_w
                 new (Drmq__Proto__PeerCompaction, b->n_shards + 1);
         _cleanup_(mem_freep) Drmq__Proto__PeerCompaction **compaction_pointers =
                 new (Drmq__Proto__PeerCompaction *, b->n_shards + 1);
+        _cleanup_(ping_marks_done) struct ping_marks marks = {};
 
         rows = new (Drmq__Proto__PeerCheckpoint, b->n_shards + 1);
         pointers = new (Drmq__Proto__PeerCheckpoint *, b->n_shards + 1);
@@ -154,6 +156,7 @@ write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_w
         ping.compaction = compaction_pointers;
         fill_compactions(b, compactions, &ping);
         listeners_fill_ping(b, &ping);
+        marks_fill_ping(b, node_id, incarnation, &marks, &ping);
         mesh_write_ping(b->mesh, node_id, &gossip);
         if (!gossip.failed)
                 ping.gossip = (ProtobufCBinaryData){ gossip.size, gossip.data };
@@ -178,6 +181,7 @@ static int on_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struc
 
         clock_hear(&b->clock, node_id, ping->time_ms);
         listeners_on_ping(b, node_id, ping);
+        marks_on_ping(b, node_id, ping);
         for (size_t i = 0; i < ping->n_checkpoint; i++) {
                 const Drmq__Proto__PeerCheckpoint *c = ping->checkpoint[i];
                 struct shard *s = broker_find_shard(b, c->shard);
@@ -215,6 +219,7 @@ static void on_link(void *userdata, const struct peer_event *e) {
                         mesh_on_link(b->mesh, e->node_id, e->error == 0);
                 if (!e->is_optional)
                         watch_on_link(userdata, e->node_id, e->error == 0, e->why);
+                marks_on_link(b, e);
                 for (size_t i = 0; i < b->n_shards; i++)
                         shard_on_link(b->shards[i], e->node_id, e->error == 0);
                 if (b->drive)

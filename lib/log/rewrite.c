@@ -39,7 +39,11 @@ void hardstate_save_start(struct shard_log *l) {
         l->save.hardstate.sequence = l->hardstate.sequence + 1;
         /* As it is now: an installation may have set it since. */
         l->save.hardstate.floor = l->forgets_floor ? (struct log_floor){} : l->hardstate.floor;
-        l->forgets_floor = false;
+        if (l->sets_blind) {
+                l->save.hardstate.floor.is_blind = true;
+                l->save.hardstate.floor.is_new = false;
+        }
+        l->forgets_floor = l->sets_blind = false;
         l->save.job.off_loop = l->off_loop;
         io_submit(l->io, IO_LANE_LOG, &l->save.job);
 }

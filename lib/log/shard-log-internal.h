@@ -251,6 +251,7 @@ struct shard_log {
         struct hardstate_job save;
         bool save_is_pending; /* waits for a truncation */
         bool forgets_floor;   /* the next save does, unless an installation comes first */
+        bool sets_blind;      /* the next save does */
 
         struct truncate_job truncate;
         bool truncate_is_pending; /* waits for jobs under way, then runs; cleared by its end */

@@ -323,6 +323,11 @@ void shard_log_forget_floor(struct shard_log *l) {
         l->forgets_floor = true;
 }
 
+void shard_log_set_blind(struct shard_log *l) {
+        assert(l);
+        l->sets_blind = true;
+}
+
 int shard_log_truncate(struct shard_log *l, uint64_t last_index) {
         assert(l);
 

@@ -245,6 +245,8 @@ int shard_log_save_hardstate(struct shard_log *l,
 /* The floor goes with the next shard_log_save_hardstate(), unless a log is installed before that is
  * written. */
 void shard_log_forget_floor(struct shard_log *l);
+/* The next shard_log_save_hardstate() records that the replica must not vote (log_floor.is_blind). */
+void shard_log_set_blind(struct shard_log *l);
 
 /**
  * shard_log_truncate() - drop all behind an index, by intent (log/recovery.h)

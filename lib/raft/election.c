@@ -43,7 +43,7 @@ bool raft_hears_leader(const struct raft *r) {
 }
 
 /* What we vote by, and stand with: the last entry, or the one that we may have lost (I9). */
-static void last_entry(const struct raft *r, uint64_t *ret_index, uint64_t *ret_term) {
+void raft_last_entry(const struct raft *r, uint64_t *ret_index, uint64_t *ret_term) {
         *ret_index = r->log.last_index;
         *ret_term = log_runs_last_term(&r->log);
         if (r->floor_term > *ret_term ||
@@ -57,7 +57,7 @@ static void last_entry(const struct raft *r, uint64_t *ret_index, uint64_t *ret_
 static bool is_up_to_date(const struct raft *r, const struct raft_message *m) {
         uint64_t index, term;
 
-        last_entry(r, &index, &term);
+        raft_last_entry(r, &index, &term);
         return m->log_term > term || (m->log_term == term && m->index >= index);
 }
 
@@ -99,7 +99,7 @@ static void ask(struct raft *r, unsigned i) {
 
         m.term = is_pre_vote ? r->term + 1 : r->term;
         m.flags = r->is_transfer ? RAFT_TRANSFER : 0;
-        last_entry(r, &m.index, &m.log_term);
+        raft_last_entry(r, &m.index, &m.log_term);
         raft_send(r, &m);
 }
 

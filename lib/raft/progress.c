@@ -22,6 +22,7 @@ void progress_reset(struct progress *p, uint64_t last_index, usec_t now_usec) {
         *p = (struct progress){
                 .node_id = p->node_id,
                 .incarnation = p->incarnation,
+                .mark = p->mark,
                 .state = RAFT_PROBE,
                 .next_index = last_index + 1,
                 .sent_index = last_index,

@@ -11,6 +11,7 @@
  */
 
 #include "raft/raft.h"
+#include "raft/rollback.h"
 
 struct inflight {
         uint64_t last_index;
@@ -22,9 +23,11 @@ struct progress {
         uint64_t incarnation;
         bool is_granted; /* its vote for us; our own once it is on disk */
         bool is_refused;
+        struct raft_mark mark; /* kept across terms and roles */
 
         enum raft_progress_state state;
         uint64_t match_index;
+        bool is_unconfirmed; /* match_index is from an earlier link, so perhaps from another copy */
         uint64_t next_index;
         uint64_t sent_index;     /* the highest in this term; before that: where the log ended */
         uint64_t received_index; /* as it last said; what it has on disk may be less */

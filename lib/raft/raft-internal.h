@@ -66,7 +66,8 @@ struct raft {
         bool is_overruled; /* raft_on_loss(): what is committed here is so nowhere else */
         usec_t contradicted_until_usec; /* its owner knows, and is not told again before */
         bool cannot_vote;
-        bool is_new; /* it votes, and says that it does not, until it has caught up */
+        bool is_rolled_back; /* the reason for cannot_vote (rollback.h) */
+        bool is_new;         /* it votes, and says that it does not, until it has caught up */
         uint64_t floor_term;
         uint64_t floor_index;
         bool floor_is_saved;    /* it, cannot_vote or is_new may be on disk */
@@ -164,6 +165,7 @@ void raft_refuse_leader(struct raft *r, const struct raft_message *m);
 
 /* election.c */
 
+void raft_last_entry(const struct raft *r, uint64_t *ret_index, uint64_t *ret_term);
 usec_t raft_between(struct raft *r, usec_t low, usec_t high);
 void raft_reset_election(struct raft *r);
 /* A campaign that did not succeed is tried again, sooner than silence would have it. */
@@ -183,10 +185,16 @@ void raft_send_heartbeats(struct raft *r);
 void raft_send_notices(struct raft *r);
 void raft_advance_commit(struct raft *r);
 void raft_follower_commit(struct raft *r);
+void raft_cut_log(struct raft *r, uint64_t index);
 void raft_answer_append(struct raft *r);
 void raft_handle_heartbeat(struct raft *r, const struct raft_message *m);
 void raft_handle_append_answer(struct raft *r, unsigned i, const struct raft_message *m);
 void raft_handle_heartbeat_answer(struct raft *r, unsigned i, const struct raft_message *m);
+
+/* rollback.c */
+
+/* On the leader: raises the marks to what the members have acknowledged of the committed entries. */
+void raft_raise_marks(struct raft *r);
 
 /* quiet.c */
 

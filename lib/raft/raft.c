@@ -295,7 +295,7 @@ void raft_regain_trust(struct raft *r) {
         if (r->floor_index > 0 && log_runs_term(&r->log, has, &term) == 0 && term > r->floor_term)
                 r->floor_index = r->floor_term = 0;
         if (r->trusted_from_index > 0 && has >= r->trusted_from_index)
-                r->cannot_vote = r->is_new = false;
+                r->cannot_vote = r->is_new = r->is_rolled_back = false;
         if (r->floor_is_saved && raft_is_trusted(r) && !r->is_new) {
                 r->floor_is_saved = false;
                 r->hardstate_version++;
@@ -1023,6 +1023,7 @@ void raft_take_actions(struct raft *r, struct raft_actions *ret) {
                 r->actions.vote = r->vote;
                 r->actions.vote_incarnation = r->vote_incarnation;
                 r->actions.forget_floor = !r->floor_is_saved && raft_is_trusted(r);
+                r->actions.set_blind = r->is_rolled_back;
         }
         take_messages(r);
         if (r->n_done_reads > 0) {

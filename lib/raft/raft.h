@@ -359,6 +359,7 @@ struct raft_actions {
         uint64_t vote;
         uint64_t vote_incarnation;
         bool forget_floor; /* with save_hardstate: the floor goes */
+        bool set_blind;    /* with save_hardstate: the floor becomes is_blind (rollback.h) */
         bool truncate;
         uint64_t truncate_to; /* the last index that stays */
         uint64_t commit_index;

@@ -188,6 +188,8 @@ void raft_snapshot_done(struct raft *r,
 /* Of this term, nobody knows more to be committed than its leader. Who says so has entries that a majority lost,
  * and none of ours in their place: credible() cannot tell, as what it refuses was sent, too. */
 static uint64_t counted_index(const struct raft *r, const struct progress *p) {
+        if (p->is_unconfirmed)
+                return 0;
         return p->commit_index > r->commit_index && p->commit_index >= r->term_start_index
                        ? 0
                        : p->match_index;
@@ -206,14 +208,17 @@ void raft_advance_commit(struct raft *r) {
         for (unsigned i = 0; i < m->n; i++)
                 match[i] = counted_index(r, r->progress + i);
         index = BUG(COMMIT_EARLY) ? r->persisted_index : membership_index(m, match);
-        if (index <= r->commit_index)
+        if (index <= r->commit_index) {
+                raft_raise_marks(r);
                 return;
+        }
 
         /* Thesis 3.6.2, figure 8: replicas of entries of older terms are not counted (I4). */
         if ((log_runs_term(&r->log, index, &term) < 0 || term != r->term) && !BUG(COUNT_OLD_TERM))
                 return;
 
         raft_set_commit(r, index);
+        raft_raise_marks(r);
         if (r->slow_since_usec == USEC_INFINITY && r->persisted_index < index) {
                 r->slow_since_usec = r->now_usec;
                 r->slow_index = index;
@@ -347,7 +352,7 @@ static int keep_entries(struct raft *r, const struct raft_entry *entries, size_t
 
 /* Thesis 3.5: a conflicting entry goes, and all that follow it; and never what is committed (I6).
  * On disk, before anything is put in their place. */
-static void cut_log(struct raft *r, uint64_t index) {
+void raft_cut_log(struct raft *r, uint64_t index) {
         assert(index >= r->commit_index); /* I6 */
         assert(index < r->log.last_index);
 
@@ -426,11 +431,11 @@ int raft_on_append(struct raft *r,
                         continue;
 
                 r->verified_index = MAX(r->verified_index, entries[first].index - 1);
-                cut_log(r, entries[first].index - 1);
+                raft_cut_log(r, entries[first].index - 1);
                 return 0;
         }
         if (BUG(TRUNCATE_COMMITTED) && m->index < r->log.last_index) {
-                cut_log(r, m->index);
+                raft_cut_log(r, m->index);
                 return 0;
         }
 
@@ -502,8 +507,10 @@ static uint64_t credible(const struct raft *r, struct progress *p, uint64_t inde
         return MIN(index, p->sent_index);
 }
 
-/* It may have more on disk than before. */
-static void matched(struct raft *r, const struct progress *p) {
+/* It may have more on disk than before. @index: what it has just acknowledged. */
+static void matched(struct raft *r, struct progress *p, uint64_t index) {
+        if (index >= p->match_index)
+                p->is_unconfirmed = false;
         if (MIN(r->commit_index, p->match_index) > p->told_commit_index)
                 r->notice_deadline_usec =
                         MIN(r->notice_deadline_usec, usec_add(r->now_usec, NOTICE_USEC));
@@ -526,7 +533,7 @@ void raft_handle_append_answer(struct raft *r, unsigned i, const struct raft_mes
         index = credible(r, p, m->index);
         if (!(m->flags & RAFT_REFUSED)) {
                 (void) progress_matched(p, index, r->config.window_appends);
-                matched(r, p);
+                matched(r, p, index);
                 return;
         }
 
@@ -575,7 +582,7 @@ void raft_handle_heartbeat_answer(struct raft *r, unsigned i, const struct raft_
                                           r->config.window_appends,
                                           r->config.election_timeout_usec,
                                           r->now_usec);
-                matched(r, p);
+                matched(r, p, index);
         }
 
         if (r->role == RAFT_LEADER)

@@ -222,6 +222,25 @@ overwrite() {
         everywhere replicas-differ 'shard 1 differs from another replica'
 }
 
+@test "a node that is cloned, and then rolled back" {
+        cluster_start 3
+        cluster_copy 3
+        run ! cluster_run_copy 3
+        in_tools node-cloned 'a second copy of node 3'
+        in_gateway node-cloned 'a second copy of node 3'
+        # Only the nodes that the copy has reached know of it.
+        witness=$(grep -l 'uses a copy' "$cluster"/[12]/log | head -n 1 | xargs dirname | xargs basename)
+        in_node node-cloned 'a second copy of node 3' "$witness"
+
+        cluster_kill 2
+        drmq-send orders forgotten
+        cluster_kill 3
+        cluster_roll_back 3
+        cluster_until 20 eval '! cluster_leader 1 1'
+        cluster_node_start 3
+        in_node replica-rolled-back 'was rolled back' 3 .
+}
+
 @test "a cleaner that cannot delete files" {
         LD_PRELOAD=$(preload bad-disk) cluster_start 1 --set log.clean_within=1s
         drmq-send gone x

@@ -189,6 +189,29 @@ cluster_wipe() { # NODE
         rm -rf "${data:?}"
 }
 
+# Copies the data directory of a node, which is restarted for that.
+cluster_copy() { # NODE
+        cluster_kill "$1" TERM
+        cp -a "$(cluster_data "$1")" "$cluster/$1/copy"
+        cluster_node_start "$1"
+        cluster_wait_healthy 60
+}
+
+# Runs a second process from that copy in the foreground. It advertises the address of the original.
+cluster_run_copy() { # NODE
+        local options
+
+        mapfile -t options <"$cluster/$1/options"
+        XDG_RUNTIME_DIR=$cluster/$1 timeout 60 drmqd --node-id "$1" --data-dir "$cluster/$1/copy" --listen 127.0.0.1:0 \
+                --advertise "$(cluster_address "$1")" "${options[@]}" 3>&-
+}
+
+# Replaces the data directory of a stopped node by that copy.
+cluster_roll_back() { # NODE
+        cluster_wipe "$1"
+        mv "$cluster/$1/copy" "$(cluster_data "$1")"
+}
+
 cluster_teardown() {
         local i
 

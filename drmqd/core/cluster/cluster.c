@@ -588,6 +588,8 @@ void cluster_on_refused(struct broker *b,
         (void) node_id;
         if (code == DRMQ_ERROR_REMOVED)
                 on_refused(b, -EKEYREVOKED, text);
+        else if (code == DRMQ_ERROR_FENCED)
+                on_refused(b, -EXDEV, text); /* this process is a clone */
         else if (code == DRMQ_ERROR_WRONG_INCARNATION && !hears_leader(b))
                 set_doubted(b, true);
 }

@@ -33,6 +33,8 @@ int peer_hello_pack(const struct peer_hello *h, struct byte_writer *w) {
         m.rack = (char *) h->labels.rack;
         m.only_role = h->labels.only_role;
         m.encrypts = h->encrypts;
+        m.run_id = h->run_id;
+        m.uptime_usec = h->uptime_usec;
         if (h->has_proof)
                 m.proof = (ProtobufCBinaryData){ sizeof(h->proof), (uint8_t *) h->proof };
         if (h->has_trimmed_proof)
@@ -83,6 +85,8 @@ int peer_hello_unpack(struct slice header, struct peer_hello *ret) {
                 h.feature_level_min = m->feature_level_min;
                 h.feature_level_max = m->feature_level_max;
                 h.encrypts = m->encrypts;
+                h.run_id = m->run_id;
+                h.uptime_usec = m->uptime_usec;
                 h.has_proof = m->proof.len > 0;
                 if (h.has_proof)
                         memcpy(h.proof, m->proof.data, sizeof(h.proof));
@@ -290,17 +294,6 @@ enum drmq_error peer_judge(const struct peer_hello *mine,
                     mine->address,
                     format_incarnation(known_text, known->incarnation));
                 return DRMQ_ERROR_WRONG_INCARNATION;
-        }
-        /* Two that vote as one would undo what was acknowledged. */
-        if (known->address && !streq(known->address, theirs->address)) {
-                say(dest,
-                    "Node %" PRIu64
-                    " at %s uses a copy of the data directory of the node running at %s: only one "
-                    "of them may run",
-                    theirs->node_id,
-                    theirs->address,
-                    known->address);
-                return DRMQ_ERROR_BUSY;
         }
         return DRMQ_ERROR_NONE;
 }

@@ -54,6 +54,8 @@ struct peer_hello {
         uint64_t node_id;
         uint64_t incarnation;
         enum peer_lane lane;
+        uint64_t run_id; /* of the process; 0: it is an older version */
+        usec_t uptime_usec;
         uint32_t feature_level_min, feature_level_max;
         uint8_t nonce[PEER_NONCE_BYTES];
         char address[PEER_ADDRESS_MAX + 1];
@@ -93,8 +95,7 @@ int peer_bound_proof_make(const void *secret,
 struct peer_knowledge {
         uint64_t incarnation; /* 0: any */
         bool is_removed;
-        bool is_member;      /* it is of an incarnation that a log of ours names */
-        const char *address; /* where that very incarnation is heard from already; NULL: nowhere */
+        bool is_member; /* it is of an incarnation that a log of ours names */
 };
 
 /**
@@ -106,8 +107,7 @@ struct peer_knowledge {
  * belongs to none, for the BULK lane.
  *
  * Return: DRMQ_ERROR_NONE; NOT_PERMITTED the same node id, or no feature level that both have;
- * WRONG_CLUSTER; REMOVED; WRONG_INCARNATION; UNBORN not for this lane; BUSY its directory, or the one
- * that it is a copy of, is in use at another address.
+ * WRONG_CLUSTER; REMOVED; WRONG_INCARNATION; UNBORN not for this lane.
  */
 enum drmq_error peer_judge(const struct peer_hello *mine,
                            const struct peer_hello *theirs,

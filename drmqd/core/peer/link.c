@@ -283,7 +283,7 @@ int link_send_append(struct link *l,
         return r;
 }
 
-void link_ping(struct link *l) {
+static void link_push_ping(struct link *l, bool is_probe) {
         const usec_t now = io_now(l->peers->io);
         const struct peers_events *events = l->peers->events;
         const struct peer *peer = l->peer;
@@ -310,7 +310,7 @@ void link_ping(struct link *l) {
                 (void) frame_queue_push(&l->out,
                                         FRAME_PEER_PING,
                                         0,
-                                        0,
+                                        /* correlation= */ is_probe,
                                         header.data,
                                         header.size,
                                         w.data,
@@ -320,6 +320,14 @@ void link_ping(struct link *l) {
         byte_writer_done(&header);
         byte_writer_done(&w);
         link_touch(l);
+}
+
+void link_ping(struct link *l) {
+        link_push_ping(l, /* is_probe= */ false);
+}
+
+void link_probe(struct link *l) {
+        link_push_ping(l, /* is_probe= */ true);
 }
 
 /* I3. Return: whether anything was put there. */
@@ -476,12 +484,22 @@ static int link_stand(struct link *l) {
         return peers_on_up(l);
 }
 
-/* Do we go together? Where not, they are told. Return: 0; 1 we do not, @l has ended. */
+/* Return: 1; -ENOMEM. */
+static int link_refuse(struct link *l, enum drmq_error code, const char *text) {
+        const int r = link_send_proof(l, code, text);
+
+        if (r < 0)
+                return r;
+        peers_on_refusal(l, code, text, /* by_them= */ false);
+        link_end(l, -EACCES, text);
+        return 1;
+}
+
+/* Do we go together? Where not, they are told. Return: 0; 1 we do not, @l has ended, or it is held. */
 static int link_judge(struct link *l) {
         struct peer_knowledge known;
         char text[PEER_REFUSAL_MAX];
         enum drmq_error code;
-        int r;
 
         peers_know(l->peers, &l->theirs, &known);
         code = peer_judge(&l->mine, &l->theirs, &known, text);
@@ -496,15 +514,9 @@ static int link_judge(struct link *l) {
                                 l->peer->address_text,
                                 l->theirs.node_id);
         }
-        if (code == DRMQ_ERROR_NONE)
-                return 0;
-
-        r = link_send_proof(l, code, text);
-        if (r < 0)
-                return r;
-        peers_on_refusal(l, code, text, /* by_them= */ false);
-        link_end(l, -EACCES, text);
-        return 1;
+        if (code != DRMQ_ERROR_NONE)
+                return link_refuse(l, code, text);
+        return l->stage != LINK_HELD && clone_hold(l);
 }
 
 int link_send_verdict(struct link *l) {
@@ -513,12 +525,23 @@ int link_send_verdict(struct link *l) {
         if (r != 0)
                 return MIN(r, 0);
         l->stage = LINK_PROVING;
-        return link_send_proof(l, DRMQ_ERROR_NONE, NULL);
+        return link_send_proof(l, DRMQ_ERROR_NONE, NULL) ?: l->is_dialed ? 0 : link_stand(l);
+}
+
+void link_release(struct link *l, enum drmq_error code, const char *text) {
+        int r = io_timer_set(
+                l->peers->io, &l->timer, usec_add(io_now(l->peers->io), LINK_HANDSHAKE_USEC));
+
+        if (r >= 0)
+                r = code == DRMQ_ERROR_NONE ? link_send_verdict(l) : link_refuse(l, code, text);
+        if (r < 0)
+                link_end(l, r, "out of memory for its connection");
 }
 
 static int link_take_hello(struct link *l, struct slice header) {
         const int r = peer_hello_unpack(header, &l->theirs);
 
+        l->hello_usec = io_now(l->peers->io);
         return r < 0 || !l->theirs.encrypts
                        ? r
                        : peer_hello_digest(header.data, header.size, l->their_digest);
@@ -605,15 +628,8 @@ static int link_take_proof(struct link *l, const struct frame *f) {
         }
         if (r == 0 && m->error && m->error->code != DRMQ_ERROR_NONE)
                 link_take_refusal(l, m->error);
-        else if (r == 0) {
-                if (!l->is_dialed) {
-                        r = link_judge(l);
-                        if (r == 0)
-                                r = link_send_proof(l, DRMQ_ERROR_NONE, NULL);
-                }
-                if (r == 0)
-                        r = link_stand(l);
-        }
+        else if (r == 0)
+                r = l->is_dialed ? link_stand(l) : link_send_verdict(l);
         message_free(m);
         return MIN(r, 0);
 }
@@ -748,6 +764,8 @@ static int link_take_control(struct link *l, struct frame *f) {
                     (f->table.size - sizeof(struct peer_ping)) % sizeof(le64_t) != 0)
                         return -EPROTO;
                 peers_on_ping(l, f);
+                if (f->correlation != 0)
+                        link_ping(l); /* link_probe() */
                 return events->on_ping ? events->on_ping(l->peers->userdata,
                                                          l->theirs.node_id,
                                                          l->theirs.incarnation,
@@ -846,7 +864,7 @@ static int link_next(struct link *l) {
 
         if (l->stage == LINK_STANDS)
                 r = l->lane == PEER_CONTROL ? link_take_control(l, &f) : link_take_bulk(l, &f);
-        else if (l->is_dialed != ((f.flags & FRAME_ANSWER) != 0))
+        else if (l->stage == LINK_HELD || l->is_dialed != ((f.flags & FRAME_ANSWER) != 0))
                 r = -EPROTO;
         else if (l->stage == LINK_CONFIRMING)
                 r = link_take_bound_proof(l, &f);
@@ -940,11 +958,14 @@ static void link_on_timer(struct io_timer *t, void *userdata) {
         struct peers *p = l->peers;
 
         (void) t;
-        link_fail(l,
-                  -ETIMEDOUT,
-                  l->stage == LINK_CONNECTING ? "it cannot be reached"
-                  : l->stage == LINK_STANDS   ? "its connection was rejected"
-                                              : "it does not respond");
+        if (l->stage == LINK_HELD)
+                clone_on_timeout(l);
+        else
+                link_fail(l,
+                          -ETIMEDOUT,
+                          l->stage == LINK_CONNECTING ? "it cannot be reached"
+                          : l->stage == LINK_STANDS   ? "its connection was rejected"
+                                                      : "it does not respond");
         p->events->on_event_done(p->userdata);
 }
 
@@ -991,6 +1012,7 @@ static struct link *link_new(struct peers *p, enum peer_lane lane, bool is_diale
         l->peers = p;
         l->lane = lane;
         l->is_dialed = is_dialed;
+        l->created_usec = io_now(p->io);
         l->timer = (struct io_timer){ .on_timer = link_on_timer, .userdata = l };
         list_init(&l->dirty);
         list_init(&l->calls);
@@ -1003,6 +1025,7 @@ static struct link *link_new(struct peers *p, enum peer_lane lane, bool is_diale
         l->mine.node_id = p->node_id;
         l->mine.incarnation = p->incarnation;
         l->mine.lane = lane;
+        l->mine.uptime_usec = usec_sub(l->created_usec, p->started_usec);
         l->mine.feature_level_min = p->feature_level_min;
         l->mine.feature_level_max = p->feature_level_max;
         memcpy(l->mine.cluster_id, p->cluster_id, sizeof(l->mine.cluster_id));
@@ -1011,6 +1034,9 @@ static struct link *link_new(struct peers *p, enum peer_lane lane, bool is_diale
         l->mine.labels = p->labels;
         l->mine.encrypts = p->secret && p->feature_level_max >= FEATURE_LEVEL_ENCRYPTION;
         io_random(p->io, l->mine.nonce, sizeof(l->mine.nonce));
+        if (p->run_id == 0)
+                p->run_id = le64_load(l->mine.nonce) ?: 1;
+        l->mine.run_id = p->run_id;
         return l;
 }
 

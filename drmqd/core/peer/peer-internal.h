@@ -12,6 +12,7 @@ enum link_stage {
         LINK_ENCRYPTING, /* the hellos are exchanged; TLS is being set up */
         LINK_CONFIRMING, /* their bound proof is awaited */
         LINK_PROVING,    /* our proof is on its way (we dialed), or theirs is awaited */
+        LINK_HELD,       /* their node is connected already, and that link is being probed */
         LINK_STANDS,
         LINK_ENDED, /* freed by peers_settle() */
 };
@@ -49,6 +50,9 @@ struct link {
         size_t n_rows, n_rows_allocated;
         unsigned wanted; /* stream events */
         usec_t heard_usec, up_usec;
+        usec_t created_usec;
+        usec_t hello_usec;    /* when theirs arrived */
+        usec_t held_usec;     /* when the probe was sent (clone.c) */
         struct list calls;    /* ours, by when they were made */
         struct list requests; /* theirs */
         size_t n_requests;
@@ -91,6 +95,7 @@ struct peer {
         struct peer_traffic traffic[_PEER_LANE_MAX];
         uint64_t n_links, n_dropped;
         usec_t heard_usec, rtt_usec;
+        usec_t cloned_usec;     /* when two copies of it were last found; 0: never */
         uint64_t ping_usec;     /* what its last ping said, by its clock */
         usec_t ping_heard_usec; /* when that came */
         uint64_t *hears;
@@ -104,6 +109,8 @@ struct peers {
         const struct peers_events *events;
         void *userdata;
         uint64_t node_id, incarnation;
+        uint64_t run_id; /* taken from the first nonce */
+        usec_t started_usec;
         uint8_t cluster_id[PEER_CLUSTER_ID_BYTES];
         char address[PEER_ADDRESS_MAX + 1];
         struct node_labels labels;
@@ -151,6 +158,8 @@ int link_send_append(struct link *l,
                      const struct slice *entries,
                      size_t n);
 void link_ping(struct link *l);
+/* A ping to which the other node responds with one of its own at once. */
+void link_probe(struct link *l);
 /* Says why it is to end; the other side ends it when it has read that, or time does. */
 void link_send_away(struct link *l, enum drmq_error code, const char *text);
 static inline bool link_stands(const struct link *l) {
@@ -166,8 +175,23 @@ int link_push(
         struct link *l, uint16_t type, uint16_t flags, uint64_t correlation, const void *message);
 /* Ends a link whose other node has not proved itself, and logs @why. */
 void link_reject(struct link *l, const char *why);
-/* We dialed, and they have proved themselves: accepts or rejects them. Return: 0; -ENOMEM. */
+/* They have proved themselves: accepts, rejects or holds them. Return: 0; -ENOMEM. */
 int link_send_verdict(struct link *l);
+
+/* Continues the handshake of a link that was held: accepts them, or rejects them with @code. */
+void link_release(struct link *l, enum drmq_error code, const char *text);
+
+/* clone.c */
+
+/* For a link that is otherwise acceptable. Returns true if it has been held or ended instead. */
+bool clone_hold(struct link *l);
+void clone_on_timeout(struct link *l);
+/* The node has responded to the pings on its CONTROL lane that were sent until @echo_usec. */
+void clone_on_echo(struct peer *peer, usec_t echo_usec);
+/* The node's CONTROL lane has ended. */
+void clone_on_down(struct peer *peer);
+/* @l has taken its place. Ends the node's other lane if that leads to another process. */
+void clone_on_up(struct link *l);
 
 /* link-encrypt.c. A negative result ends the link. */
 

@@ -383,7 +383,6 @@ void peers_know(const struct peers *p,
                 return;
         ret->incarnation = peer->incarnation;
         ret->is_removed = peer->is_removed;
-        ret->address = peers_heard_at(p, theirs->node_id, theirs->incarnation);
         ret->is_member = p->events->is_member &&
                          p->events->is_member(p->userdata, theirs->node_id, theirs->incarnation);
 }
@@ -405,7 +404,7 @@ void peers_ping(struct peers *p) {
         assert(p);
 
         LIST_FOREACH(&p->links, l, struct link, link)
-                if (link_stands(l) && l->lane == PEER_CONTROL)
+                if (link_stands(l) && l->lane == PEER_CONTROL && l->peer)
                         link_ping(l);
 }
 
@@ -546,6 +545,7 @@ int peers_on_up(struct link *l) {
 
         l->peer = peer;
         peer->links[l->lane] = l;
+        clone_on_up(l);
         peer->dials[l->lane].backoff_usec = PEER_BACKOFF_MIN_USEC;
         io_timer_cancel(p->io, &peer->dials[l->lane].timer);
         memcpy(peer->version, l->theirs.version, sizeof(peer->version));
@@ -589,6 +589,8 @@ void peers_on_down(struct link *l) {
         peer_note(peer, l->why);
         if (peer->n_told > 0 && ++peer->n_told > PEER_TOLD_MAX)
                 peer->is_told = true;
+        if (lane == PEER_CONTROL)
+                clone_on_down(peer);
         if (peer_is_ours_to_dial(peer, lane))
                 dial_later(peer->dials + lane);
         peer_release(peer);
@@ -659,6 +661,7 @@ void peers_on_ping(struct link *l, const struct frame *f) {
         /* what is not possible is a lie, or of another life */
         if (echo > 0 && echo <= now && echoed <= now - echo)
                 peer->rtt_usec = MAX(now - echo - echoed, (usec_t) 1);
+        clone_on_echo(peer, echo);
 
         if (n > 0) {
                 hears = mem_realloc(peer->hears, n * sizeof(*hears));
@@ -939,6 +942,7 @@ int peers_new(const struct peers_config *config,
         p->userdata = userdata;
         p->node_id = config->node_id;
         p->incarnation = config->incarnation;
+        p->started_usec = io_now(p->io);
         memcpy(p->cluster_id, config->cluster_id, sizeof(p->cluster_id));
         (void) snprintf(p->address, sizeof(p->address), "%s", config->address);
         (void) snprintf(p->version, sizeof(p->version), "%s", config->version);

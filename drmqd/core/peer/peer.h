@@ -327,5 +327,7 @@ uint32_t peers_feature_level(const struct peers *p, uint64_t node_id);
 uint32_t peers_feature_level_at(const struct peers *p, const char *address);
 /* A connected node that belongs to a cluster; 0 if there is none. */
 uint64_t peers_find_member(const struct peers *p);
+/* Whether two processes have recently been found running as this node (clone.c). */
+bool peers_is_cloned(const struct peers *p, uint64_t node_id);
 /* Connections that have not proved who they are, and those refused so far. */
 size_t peers_n_strangers(const struct peers *p, uint64_t *ret_refused);

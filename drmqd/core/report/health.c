@@ -15,6 +15,7 @@
 #include "drmqd/core/report/report.h"
 #include "drmqd/core/service/mirrors/mirrors.h"
 #include "raft/membership.h"
+#include "raft/rollback.h"
 #include "state/cluster/shortfall.h"
 
 /* NOLINTNEXTLINE(misc-redundant-expression) */
@@ -111,6 +112,8 @@ static void check_storage(const struct broker *b, const struct shard *s, struct 
                 add_own(l, PROBLEM_DATA_CORRUPT, s, "has corrupt regions");
         if (shard_differs(s))
                 add_own(l, PROBLEM_REPLICAS_DIFFER, s, "differs from another replica");
+        if (raft_is_rolled_back(s->raft))
+                add_own(l, PROBLEM_REPLICA_ROLLED_BACK, s, "was rolled back, so it does not vote");
         cleaner_status(s->cleaner, &cleaner);
         if (cleaner.is_overdue)
                 add_own(l,
@@ -196,6 +199,20 @@ static void check_placement(const struct broker *b, struct problem_list *l) {
         for (struct shortfall s; shortfall_next(&search, &s);)
                 problem_add(
                         l, PROBLEM_PLACEMENT_UNMET, 0, s.shard, "%s", shortfall_format(&s, text));
+}
+
+static void check_clones(const struct broker *b, struct problem_list *l) {
+        MAP_FOREACH(&broker_metadata_state(b)->cluster.nodes, i) {
+                const uint64_t id = CONTAINER_OF(i, struct cluster_node, by_id)->id;
+
+                if (peers_is_cloned(b->peers, id))
+                        problem_add(l,
+                                    PROBLEM_NODE_CLONED,
+                                    id,
+                                    PROBLEM_NO_SHARD,
+                                    "a second copy of node %" PRIu64 " was rejected",
+                                    id);
+        }
 }
 
 static void check_schedules(const struct broker *b, struct problem_list *l) {
@@ -311,7 +328,7 @@ static void (*const checks[])(const struct broker *b, struct problem_list *l) = 
         check_redrives,     check_mirrors,
         check_dedup,        transactions_find_problems,
         cold_find_problems, broker_security_problems,
-        check_process,
+        check_process,      check_clones,
 };
 
 static void find_problems(const struct broker *b, bool is_merged, struct problem_list *l) {

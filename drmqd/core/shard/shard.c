@@ -149,6 +149,8 @@ static int shard_take_actions(struct shard *s, struct raft_actions *a) {
                 vitals_on_election(&s->vitals, a->election_cause);
         if (a->save_hardstate && a->forget_floor)
                 shard_log_forget_floor(s->log);
+        if (a->save_hardstate && a->set_blind)
+                shard_log_set_blind(s->log);
         return a->save_hardstate
                        ? shard_log_save_hardstate(s->log, a->term, a->vote, a->vote_incarnation)
                        : 0;

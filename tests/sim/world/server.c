@@ -20,6 +20,7 @@
 #include "drmqd/core/shard/cleaner/cleaner.h"
 #include "drmqd/core/shard/cleaner/compactor.h"
 #include "log/journal/replay.h"
+#include "raft/rollback.h"
 
 /* How long a broker that ended by itself is down: as a service manager would wait. */
 #define RESTART_USEC (100 * USEC_PER_MSEC)
@@ -81,7 +82,7 @@ static void on_fatal(void *userdata, int error, const char *what) {
 
         sim_trace(sim_world_trace(s->world), "%s fails: %d, %s", s->name, error, what ?: "");
         s->fatal = error;
-        if (error == -EKEYREVOKED && s->may_be_removed) {
+        if ((error == -EKEYREVOKED && s->may_be_removed) || (error == -EXDEV && s->is_cloned)) {
                 s->is_removed = true;
                 return;
         }
@@ -150,8 +151,9 @@ static void on_accept(void *userdata, struct io_stream *stream) {
         (void) broker_accept(s->broker, stream); /* what it cannot take it has closed */
 }
 
-static void new_disk(struct sim_server *s, uint64_t seed) {
-        (void) sim_disk_new(seed, &s->disk);
+/* @from: the disk to copy; NULL for an empty one. */
+static void new_disk(struct sim_server *s, const struct sim_disk *from, uint64_t seed) {
+        (void) (from ? sim_disk_clone(from, seed, &s->disk) : sim_disk_new(seed, &s->disk));
         s->n_syncs_failed = 0;
         sim_disk_set_trace(s->disk, sim_world_trace(s->world), s->name);
         (void) sim_disk_check_new(s->verdict, s->disk, SIM_SERVER_DATA_DIR, &s->check);
@@ -179,7 +181,7 @@ void sim_server_init(struct sim_server *s,
         };
         (void) snprintf(s->name, sizeof(s->name), "node%u", number);
         (void) snprintf(s->address, sizeof(s->address), "%s:%u", s->name, SIM_SERVER_PORT);
-        new_disk(s, seed);
+        new_disk(s, /* from= */ NULL, seed);
 
         broker_config_init(&s->config);
         s->ended_usec = USEC_INFINITY;
@@ -287,7 +289,7 @@ void sim_server_wipe(struct sim_server *s, usec_t down_usec) {
         sim_trace(sim_world_trace(s->world), "%s: its disk is wiped", s->name);
         end_process(s, /* is_silent= */ false);
         free_disk(s);
-        new_disk(s, random_u64(sim_world_random(s->world)));
+        new_disk(s, /* from= */ NULL, random_u64(sim_world_random(s->world)));
         s->is_removed = false;
         s->may_find_damage = false;
         s->is_lost = false;
@@ -317,6 +319,26 @@ void sim_server_swap_disks(struct sim_server *s, struct sim_server *other, usec_
         other->check = before.check;
         other->retention = before.retention;
         other->n_syncs_failed = before.n_syncs_failed;
+}
+
+void sim_server_roll_back(struct sim_server *s, const struct sim_disk *snapshot, usec_t down_usec) {
+        sim_trace(sim_world_trace(s->world), "%s: its disk is rolled back", s->name);
+        end_process(s, /* is_silent= */ true);
+        free_disk(s);
+        new_disk(s, snapshot, random_u64(sim_world_random(s->world)));
+        sim_disk_power_cut(s->disk);
+        s->is_rolled_back = true;
+        s->restart_usec = usec_add(sim_world_now(s->world), down_usec);
+}
+
+void sim_server_clone(struct sim_server *clone, struct sim_server *s, unsigned machine) {
+        sim_server_init(clone, machine, s->world, s->verdict, /* seed= */ machine);
+        clone->machine = machine;
+        clone->number = s->number;
+        clone->config = s->config;
+        clone->config.tracer = &clone->tracer;
+        sim_server_roll_back(clone, s->disk, USEC_INFINITY);
+        clone->is_cloned = s->is_cloned = s->is_rolled_back = true;
 }
 
 void sim_server_replace(struct sim_server *s) {
@@ -379,7 +401,7 @@ void sim_server_start(struct sim_server *s) {
         sim_disk_restart(s->disk);
         (void) sim_process_new(s->world, s->name, s->disk, on_crash, s, &s->process);
         sim_process_io(s->process)->bucket = s->bucket;
-        sim_process_set_machine(s->process, s->number);
+        sim_process_set_machine(s->process, s->machine ?: s->number);
         sim_process_set_speed(s->process, &s->speed);
         sim_process_shift_wall(s->process, s->wall_shift_ms);
         sim_disk_check_before_start(s->check, s->config.n_nodes > 0);
@@ -424,12 +446,24 @@ void sim_server_stop(struct sim_server *s) {
         broker_stop(s->broker);
 }
 
+static void check_no_rollback(const struct sim_server *s) {
+        for (size_t i = 0; i < s->broker->n_shards; i++)
+                if (s->broker->shards[i]->raft && raft_is_rolled_back(s->broker->shards[i]->raft))
+                        sim_violation(
+                                s->verdict,
+                                "damage",
+                                "%s was not rolled back, but it has given up its vote for that reason",
+                                s->name);
+}
+
 void sim_server_settle(struct sim_server *s) {
         struct random *random = sim_world_random(s->world);
 
         if (s->has_disk_faults)
                 s->had_disk_faults = true;
         s->slow_usec = MAX(s->slow_usec, s->speed.log_max);
+        if (s->broker && !s->is_rolled_back && !s->may_find_damage)
+                check_no_rollback(s);
 
         if (s->process && (s->has_crashed || sim_disk_has_crashed(s->disk)))
                 sim_server_end(s,

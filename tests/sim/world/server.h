@@ -17,7 +17,8 @@
 #define SIM_SERVER_DATA_DIR "/data"
 
 struct sim_server {
-        unsigned number;  /* node id, and machine */
+        unsigned number;  /* node id */
+        unsigned machine; /* 0: the same */
         char name[16];    /* "node1" */
         char address[32]; /* "node1:9092" */
         struct sim_world *world;
@@ -59,9 +60,11 @@ struct sim_server {
         bool had_disk_faults; /* since it was started */
         bool may_be_removed;  /* somebody asked for that, whatever came of it */
         bool is_removed;      /* it was told that it is no member any more: it stays away */
-        bool keeps_power;     /* its processes die, its machine never does */
-        bool is_lost;         /* machine and disk: it comes back where another one replaces it */
-        bool is_wrecked;      /* it refused to start, for damage that was done */
+        bool is_cloned; /* it may be rejected as a copy; it then stays away, as if it were removed */
+        bool is_rolled_back; /* it may lack entries that its node has acknowledged */
+        bool keeps_power;    /* its processes die, its machine never does */
+        bool is_lost;        /* machine and disk: it comes back where another one replaces it */
+        bool is_wrecked;     /* it refused to start, for damage that was done */
         char bad_checkpoints[2][64]; /* by shard: the last in which a bit was flipped */
 };
 
@@ -85,6 +88,11 @@ void sim_server_lose(struct sim_server *s);
 /* Ends both, and starts each with the other's disk: as where it is not mounted, and what is below it is found. The
  * other one comes back only where somebody starts it. */
 void sim_server_swap_disks(struct sim_server *s, struct sim_server *other, usec_t down_usec);
+/* Ends it, and gives it a copy of @snapshot, which sim_disk_clone() has made of its disk. */
+void sim_server_roll_back(struct sim_server *s, const struct sim_disk *snapshot, usec_t down_usec);
+/* Initializes @clone as another machine with the configuration of @s and a copy of its disk. It advertises the address
+ * of @s, which must outlive it, and does not start by itself. */
+void sim_server_clone(struct sim_server *clone, struct sim_server *s, unsigned machine);
 /* Another machine has its name and address. */
 void sim_server_replace(struct sim_server *s);
 /* Stops the process for so long (SIGSTOP). */

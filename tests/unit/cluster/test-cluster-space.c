@@ -88,6 +88,19 @@ TEST(where_the_disks_of_a_majority_are_nearly_full_messages_are_refused_and_what
         cluster_fixture_done(&f);
 }
 
+/* A node may find a little room again just after it has reached the reserve. */
+static void
+fill_disk(struct cluster_fixture *f, uint64_t partition_id, const struct sim_server *s) {
+        const struct shard *shard = broker_find_shard(s->broker, SHARD_FIRST);
+
+        sim_disk_set_capacity(s->disk, 128 * MIB);
+        do {
+                while (!shard_log_is_below_reserve(shard->log))
+                        (void) fill(f, partition_id, 100 * USEC_PER_MSEC);
+                cluster_fixture_run(f, 2 * USEC_PER_SEC);
+        } while (!shard_log_is_below_reserve(shard->log));
+}
+
 /* Whether who leads the shard says that this node has no room, and no other one. */
 static bool is_told_of(struct cluster_fixture *f, const struct sim_server *full) {
         const uint64_t id = datadir_identity(full->broker->datadir)->node_id;
@@ -116,9 +129,7 @@ TEST(whose_disk_is_nearly_full_lets_another_one_lead, .timeout_sec = 60) {
         const uint64_t partition_id = begin(&f, 2);
         const struct sim_server *full = leader_of(&f, SHARD_FIRST);
 
-        sim_disk_set_capacity(full->disk, 128 * MIB);
-        while (!shard_log_is_below_reserve(broker_find_shard(full->broker, SHARD_FIRST)->log))
-                (void) fill(&f, partition_id, 100 * USEC_PER_MSEC);
+        fill_disk(&f, partition_id, full);
         cluster_fixture_run(&f, 10 * USEC_PER_SEC);
         ASSERT_TRUE(leader_of(&f, SHARD_FIRST) != full);
         ASSERT_TRUE(is_told_of(&f, full));
@@ -172,9 +183,7 @@ TEST(whose_disk_is_nearly_full_is_not_handed_what_a_drained_node_led, .timeout_s
         struct sim_server *leader = leader_of(&f, SHARD_FIRST), *full = f.servers;
 
         full += full == leader;
-        sim_disk_set_capacity(full->disk, 128 * MIB);
-        while (!shard_log_is_below_reserve(broker_find_shard(full->broker, SHARD_FIRST)->log))
-                (void) fill(&f, partition_id, 100 * USEC_PER_MSEC);
+        fill_disk(&f, partition_id, full);
         cluster_fixture_run(&f, 5 * USEC_PER_SEC);
         ASSERT_TRUE(leader_of(&f, SHARD_FIRST) == leader);
 

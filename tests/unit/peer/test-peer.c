@@ -932,7 +932,7 @@ TEST(a_copy_of_a_directory_is_refused_while_the_node_is_up) {
         c.nodes[2].config.incarnation = c.nodes[1].config.incarnation;
         node_start(c.nodes + 2);
         node_name(c.nodes + 2, &(struct peer_node){ .node_id = 1, .address = "n1:9092" }, 1);
-        WAIT_FOR(&c, c.nodes[2].refused == DRMQ_ERROR_BUSY);
+        WAIT_FOR(&c, c.nodes[2].refused == DRMQ_ERROR_FENCED);
         ASSERT_NOT_NULL(
                 strstr(c.nodes[2].refused_text, "n3:9092 uses a copy of the data directory"));
         ASSERT_NOT_NULL(strstr(c.nodes[2].refused_text, "running at n2:9092"));
