@@ -1191,7 +1191,8 @@ TEST(what_only_who_is_away_may_have_is_waited_for, .timeout_sec = 60) {
                 index = bad_index(leader, lost);
                 for (unsigned i = 0; i < CLUSTER_FIXTURE_NODES; i++)
                         lose(f.servers + i, i);
-                cluster_fixture_run(&f, 10 * USEC_PER_SEC);
+                /* The leadership returns to the preferred node after ten seconds. */
+                cluster_fixture_run(&f, 20 * USEC_PER_SEC);
                 wait_for_leaders(&f);
                 leader = cluster_fixture_leader(&f, SHARD_FIRST);
                 if (leader != away)
