@@ -7,12 +7,13 @@
 
 #include <poll.h>
 #include <signal.h>
+#include <stdio.h>
 #include <sys/eventfd.h>
 #include <time.h>
 #include <unistd.h>
 
 static struct {
-        volatile sig_atomic_t n, last, is_held, has_timer;
+        volatile sig_atomic_t n, first, last, is_held, has_timer;
         timer_t timer;
         struct itimerspec repeat;
         int fd;
@@ -22,6 +23,8 @@ static struct {
 static void handle(int signal_number) {
         int saved_errno = errno;
 
+        if (interrupt.n == 0)
+                interrupt.first = signal_number;
         interrupt.last = signal_number;
         interrupt.n = interrupt.n + 1;
         (void) eventfd_write(interrupt.fd, 1); /* full means readable all the same */
@@ -104,6 +107,24 @@ int interrupt_take(void) {
         interrupt.n = interrupt.last = 0;
         (void) sigprocmask(SIG_SETMASK, &before, NULL);
         return last;
+}
+
+void interrupt_raise(int signal_number) {
+        sigset_t others;
+
+        (void) fflush(NULL);
+        (void) sigfillset(&others);
+        (void) sigdelset(&others, signal_number);
+        (void) sigprocmask(SIG_SETMASK, &others, NULL);
+        (void) signal(signal_number, SIG_DFL);
+        (void) raise(signal_number);
+        _exit(128 + signal_number); /* the first process of a container survives that */
+}
+
+int interrupt_exit(int status) {
+        if (status != 0 && interrupt.n > 0)
+                interrupt_raise(interrupt.first);
+        return status;
 }
 
 int interrupt_wait(int fd, int other, usec_t timeout_usec) {

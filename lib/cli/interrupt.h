@@ -36,6 +36,12 @@ unsigned interrupt_look(void);
 /* For who goes on after a signal: the last one, or 0; from now on it is as if none had come. */
 int interrupt_take(void);
 
+/* Ends the process by the default action of a signal, so that a shell stops the script that ran it. */
+_noreturn_ void interrupt_raise(int signal_number);
+/* For the end of main(). If @status is not 0 and a signal has come, the process ends by the first signal.
+ * Otherwise it returns @status. */
+int interrupt_exit(int status);
+
 enum {
         WAIT_INPUT = 1 << 0,
         WAIT_OTHER = 1 << 1,

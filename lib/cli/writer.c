@@ -40,7 +40,8 @@ void writer_done(struct writer *w) {
         w->n = w->n_max = 0;
 }
 
-int write_all(int fd, const void *p, size_t n) {
+/* Adds the bytes that it writes to *@n_written, even if it fails. */
+static int write_counted(int fd, const void *p, size_t n, uint64_t *n_written) {
         struct pollfd room = { .fd = fd, .events = POLLOUT };
 
         for (size_t done = 0; done < n;) {
@@ -48,19 +49,25 @@ int write_all(int fd, const void *p, size_t n) {
 
                 if (k < 0 && errno == EAGAIN)
                         k = MIN(poll(&room, 1, /* timeout_ms= */ -1), 0);
-                if (k >= 0)
+                if (k >= 0) {
                         done += (size_t) k;
-                else if (errno != EINTR)
-                        return -errno;
+                        *n_written += (uint64_t) k;
+                } else if (errno != EINTR)
+                        return errno == ECONNRESET ? -EPIPE : -errno;
                 else if (interrupt_count() > 1)
                         return -ECANCELED;
         }
         return 0;
 }
 
+int write_all(int fd, const void *p, size_t n) {
+        return write_counted(fd, p, n, &(uint64_t){ 0 });
+}
+
 static void write_out(struct writer *w, const void *p, size_t n) {
+        w->n_flushed += n;
         if (w->error == 0)
-                w->error = write_all(w->fd, p, n);
+                w->error = write_counted(w->fd, p, n, &w->n_written);
 }
 
 int writer_flush(struct writer *w) {

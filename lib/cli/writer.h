@@ -14,6 +14,8 @@ struct writer {
         char *data;
         size_t n, n_max;
         int error; /* 0, or the first negative errno */
+        /* Bytes that have left the buffer, and how many of them were written instead of dropped. */
+        uint64_t n_flushed, n_written;
 };
 
 /* Writes at once, all of it. Who reads may hang: the second signal gives up. Another process that has the
