@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "api/api.h"
+#include "api/pipes.h"
 #include "api/start-offsets.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
@@ -652,6 +653,13 @@ _public_ int drmq_consumer_commit(drmq_consumer *k, bool all) {
                 return -EINVAL;
         }
         return k->consumer ? consumer_commit_all(k, all) : 0;
+}
+
+void consumer_limit_next_commit(drmq_consumer *k,
+                                const char *topic,
+                                uint32_t partition,
+                                uint64_t offset) {
+        consumer_limit_commit(k->consumer, topic, partition, offset);
 }
 
 _public_ int drmq_consumer_commit_offset(drmq_consumer *k,

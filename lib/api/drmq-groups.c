@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "api/api.h"
+#include "api/pipes.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "client/sharer.h"
@@ -199,6 +200,9 @@ struct groups {
         struct drmq_group_info *infos; /* grow(): mem_free() */
         size_t n, n_allocated;
         uint64_t next_group_id, next_member;
+        const struct sharer
+                *holder; /* optional: its leases are compared with what it has received */
+        bool lacks_leases;
         struct backlogs *backlogs; /* optional */
 };
 
@@ -282,6 +286,29 @@ static int take_group(struct groups *gs, const Drmq__Proto__GroupStatus *m) {
         return take_group_members(gs->client, m, g);
 }
 
+/* The list of leases has a limit, and old nodes send none, so the totals are compared too. */
+static bool sharer_lacks_leases(const struct sharer *s, const Drmq__Proto__GroupsResponse *m) {
+        for (size_t i = 0; i < m->n_lease; i++) {
+                const Drmq__Proto__GroupLease *l = m->lease[i];
+
+                if (l->member == sharer_id(s) &&
+                    sharer_n_kept(
+                            s, l->partition_id, l->first_offset, l->last_offset, l->delivery) <
+                            l->n_messages)
+                        return true;
+        }
+        for (size_t i = 0; i < m->n_group; i++)
+                for (size_t k = 0; k < m->group[i]->n_member_row; k++) {
+                        const Drmq__Proto__GroupStatus *g = m->group[i];
+
+                        if (g->member_row[k]->member == sharer_id(s) &&
+                            sharer_n_kept(s, g->partition_id, g->first_offset, g->end_offset, 1) <
+                                    g->member_row[k]->n_leased)
+                                return true;
+                }
+        return false;
+}
+
 static int on_groups(int r, const ProtobufCMessage *answer, void *userdata) {
         const Drmq__Proto__GroupsResponse *m = (const void *) answer;
         struct groups *gs = userdata;
@@ -304,6 +331,7 @@ static int on_groups(int r, const ProtobufCMessage *answer, void *userdata) {
                 if (r < 0)
                         return r;
         }
+        gs->lacks_leases = gs->lacks_leases || (gs->holder && sharer_lacks_leases(gs->holder, m));
         gs->next_group_id = m->next_group_id;
         gs->next_member = m->next_member;
         return 0;
@@ -317,6 +345,7 @@ static int ask_shard(struct groups *gs, uint64_t shard, const char *group, bool 
         m.group = (char *) (group ?: "");
         m.members = with_members;
         m.ages = gs->backlogs != NULL;
+        m.max_leases = gs->holder ? 1024 : 0;
         gs->next_group_id = gs->next_member = 0;
         do {
                 m.from_group_id = gs->next_group_id;
@@ -557,6 +586,19 @@ int groups_of_sharer(drmq_client *c,
         *ret = infos;
         *ret_n = gs.n;
         return 0;
+}
+
+int groups_sharer_has_all_leases(drmq_client *c, const struct sharer *s, const char *group) {
+        _cleanup_(places_done) struct places places = {};
+        struct groups gs = { .client = c, .places = &places, .holder = s };
+        int r;
+
+        client_forget(c);
+        r = places_of_sharer(c, s, &places);
+        for (size_t i = 0; r >= 0 && i < places.n_shards; i++)
+                r = ask_shard(&gs, places.shards[i], group, /* with_members= */ true);
+        mem_free(gs.infos);
+        return r < 0 ? r : !gs.lacks_leases && !sharer_is_ready(s);
 }
 
 /* ---- Positions of single mode ---- */

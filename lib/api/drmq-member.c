@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "api/api.h"
+#include "api/pipes.h"
 #include "api/results.h"
 #include "base/text/plural.h"
 #include "base/alloc.h"
@@ -462,6 +463,10 @@ _public_ int drmq_member_status(drmq_member *m, const struct drmq_group_info **r
         if (r >= 0)
                 r = member_begin(m);
         return r < 0 ? r : groups_of_sharer(m->client, m->sharer, m->group, ret, ret_n);
+}
+
+int member_has_all_leases(drmq_member *m) {
+        return groups_sharer_has_all_leases(m->client, m->sharer, m->group);
 }
 
 _public_ const drmq_message *drmq_member_message(const drmq_member *m, size_t i) {

@@ -11,6 +11,7 @@
 #include <time.h>
 
 #include "api/drmq-producer.h"
+#include "api/pipes.h"
 #include "base/text/plural.h"
 #include "api/sqs-messages.h"
 #include "base/alloc.h"
@@ -205,6 +206,17 @@ _public_ int drmq_producer_set_atomic(drmq_producer *p, bool on) {
 
 void producer_set_needs_topic(drmq_producer *p, bool on) {
         p->needs_topic = on;
+}
+
+void producer_set_gapless(drmq_producer *p) {
+        p->config.is_gapless = true;
+}
+
+uint64_t producer_abandon(drmq_producer *p) {
+        if (!p->producer)
+                return 0;
+        producer_fail_pending(p->producer, -ECANCELED, "no acknowledgement was awaited");
+        return producer_sums(p->producer)->n_in_doubt;
 }
 
 _public_ int drmq_producer_set_priority(drmq_producer *p, unsigned priority) {

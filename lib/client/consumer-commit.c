@@ -14,7 +14,9 @@ static int consumer_send_commit(struct consumer *k);
 
 /* What is to be committed of it. @all: also what the last take handed out. */
 static uint64_t source_reached(const struct source *s, bool all) {
-        return all ? s->position : s->position_before;
+        const uint64_t offset = all ? s->position : s->position_before;
+
+        return s->commit_limit > 0 ? MIN(offset, s->commit_limit - 1) : offset;
 }
 
 static bool source_has_moved(const struct source *s, bool all) {
@@ -238,7 +240,17 @@ static int consumer_reserve_commit(struct consumer *k, size_t n) {
         return -ENOMEM;
 }
 
-int consumer_commit(struct consumer *k, bool all) {
+void consumer_limit_commit(struct consumer *k,
+                           const char *topic,
+                           uint32_t partition,
+                           uint64_t offset) {
+        struct source *s = source_find(k, topic, partition);
+
+        if (s && (s->commit_limit == 0 || offset < s->commit_limit))
+                s->commit_limit = offset + 1;
+}
+
+static int consumer_commit_reached(struct consumer *k, bool all) {
         bool has_moved = false;
         size_t n = 0;
         int r;
@@ -266,6 +278,14 @@ int consumer_commit(struct consumer *k, bool all) {
         r = consumer_send_commit(k);
         if (r < 0)
                 consumer_drop_commit(k);
+        return r;
+}
+
+int consumer_commit(struct consumer *k, bool all) {
+        const int r = consumer_commit_reached(k, all);
+
+        LIST_FOREACH(&k->sources, s, struct source, link)
+                s->commit_limit = 0;
         return r;
 }
 

@@ -86,6 +86,7 @@ struct source {
         uint64_t position;        /* next to be handed out */
         uint64_t position_before; /* the same before the last take */
         uint64_t committed;
+        uint64_t commit_limit; /* one more than the next commit may name; 0: no limit */
         uint64_t start_offset; /* nothing before it was handed out */
         uint64_t group_offset; /* that the group has committed, as far as known; UINT64_MAX: none */
         uint64_t fetch_offset;

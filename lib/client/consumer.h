@@ -191,6 +191,11 @@ const char *consumer_error(const struct consumer *k);
  * one before has not ended; -ENOMEM.
  */
 int consumer_commit(struct consumer *k, bool all);
+/* The next consumer_commit() commits no more than @offset for this partition. The lowest limit counts. */
+void consumer_limit_commit(struct consumer *k,
+                           const char *topic,
+                           uint32_t partition,
+                           uint64_t offset);
 /* As consumer_commit(), one position, which is given. -ENOENT not subscribed. */
 int consumer_commit_offset(struct consumer *k,
                            const char *topic,

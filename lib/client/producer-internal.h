@@ -29,6 +29,7 @@
 /* A batch fills a request with its own prelude, header and row. */
 #define PRODUCER_BATCH_BYTES_MAX ((size_t) REQUEST_BYTES_MAX - 4096)
 #define PRODUCER_EXPIRY_USEC USEC_PER_SEC
+#define PRODUCER_STOPPED_ERROR "another batch of this partition has failed"
 
 struct transfer;
 struct lane;
@@ -56,6 +57,7 @@ struct pending_batch {
         uint8_t priority;
         uint64_t *tags;
         size_t n_tags_allocated;
+        uint64_t first_tag;
         usec_t open_usec;
         usec_t deadline_usec;
         bool in_doubt; /* it went out, and what came of it is not known (I5) */
@@ -83,6 +85,7 @@ struct lane {
         bool is_rewinding;  /* I1 */
         bool needs_id;      /* its sequence has a gap */
         bool is_introduced; /* the node has a batch of this id and epoch */
+        bool is_stopped;    /* a batch of a gapless producer has failed */
         uint32_t number;
         uint64_t id;
         struct list all;      /* producer->lanes */

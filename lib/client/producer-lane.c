@@ -117,7 +117,7 @@ static void lane_deliver(struct lane *lane) {
                         .base_offset = b->base_offset,
                         .n_messages = b->n_messages,
                         .n_bytes = b->n_bytes,
-                        .tags = b->tags,
+                        .tags = p->config.is_gapless && !b->tags ? &b->first_tag : b->tags,
                         .error = b->error,
                         .text = b->error < 0 ? b->text ?: "out of memory" : "",
                         .is_watched = p->watched == b,
@@ -204,6 +204,9 @@ static void batch_fail_alone(struct pending_batch *b, int error, const char *tex
         b->state = BATCH_ENDED;
         lane->n_ended++;
         b->error = error;
+        lane->is_stopped = lane->route->producer->config.is_gapless;
+        if (was_in_doubt)
+                lane->route->producer->sums.n_in_doubt += b->n_messages;
         slice_done(&b->bytes);
         b->text = mem_asprintf("%s/%" PRIu32 ": %s%s",
                                lane->route->name,
@@ -361,6 +364,8 @@ void lane_join_transaction(struct lane *lane) {
 
 /* What follows from outcomes. */
 void lane_settle(struct lane *lane) {
+        if (lane->is_stopped && lane->n_sent == 0)
+                lane_fail(lane, -EILSEQ, PRODUCER_STOPPED_ERROR);
         if (lane->is_rewinding && lane->n_sent == 0) {
                 if (lane->needs_id && lane->route->producer->transaction.id)
                         lane_fail(lane, -EILSEQ, "the transaction's sequence has a gap");
@@ -568,6 +573,7 @@ int lane_append(struct lane *lane, const struct producer_message *m, uint64_t n_
                 if (r < 0)
                         return r;
                 b = lane->open;
+                b->first_tag = m->tag;
                 lane->open_not_before_ms = m->not_before_ms;
                 lane->open_expires_at_ms = m->expires_at_ms;
                 lane->open_priority = m->priority;

@@ -363,6 +363,10 @@ int producer_append(struct producer *p, const struct producer_message *m) {
         r = producer_pick(route, m, &lane);
         if (r < 0)
                 return r;
+        if (lane->is_stopped) {
+                producer_say(p, PRODUCER_STOPPED_ERROR);
+                return -EILSEQ;
+        }
         if (lane->n_ready >= PRODUCER_QUEUED_MAX && m->may_wait && !p->config.is_atomic &&
             !lane_has_times_of(lane, m)) {
                 p->crowded_lane = lane;

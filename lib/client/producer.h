@@ -105,6 +105,9 @@ struct producer_config {
         bool is_idempotent;
         bool is_atomic;
         bool has_tags;
+        /* After a batch has failed, its partition takes no more messages. Without has_tags, a delivery has
+         * the tag of its first message only. */
+        bool is_gapless;
         enum producer_partitioner partitioner;
         uint32_t (*pick)(void *userdata, const void *key, size_t key_size, uint32_t n_partitions);
         void *pick_userdata;
@@ -151,6 +154,7 @@ struct producer_sums {
         uint64_t n_sent;
         uint64_t n_acknowledged;
         uint64_t n_failed;
+        uint64_t n_in_doubt; /* failed, but may have been stored */
         uint64_t n_bytes_acknowledged;
         uint64_t n_retries;
 };

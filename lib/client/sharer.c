@@ -564,6 +564,24 @@ uint64_t sharer_id(const struct sharer *s) {
         return s->id;
 }
 
+uint64_t sharer_n_kept(const struct sharer *s,
+                       uint64_t partition_id,
+                       uint64_t first,
+                       uint64_t last,
+                       uint32_t delivery) {
+        struct map_node *node = map_find(&s->shares, &partition_id);
+        const struct share *sh = node ? CONTAINER_OF(node, struct share, by_id) : NULL;
+        uint64_t n = 0, from, to;
+        uint32_t kept_delivery;
+
+        while (sh && holdings_next_kept(&sh->holdings, first, &from, &to, &kept_delivery) &&
+               from <= last) {
+                n += kept_delivery >= delivery ? MIN(to, last) - from + 1 : 0;
+                first = to + 1;
+        }
+        return n;
+}
+
 int sharer_place(const struct sharer *s,
                  uint64_t partition_id,
                  uint32_t *ret_number,

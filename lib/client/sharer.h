@@ -199,6 +199,13 @@ int sharer_partitions(const struct sharer *s, struct sharer_partition **ret, siz
 /* Whether a subscription has not joined its partitions yet. */
 bool sharer_is_subscribing(const struct sharer *s);
 uint64_t sharer_id(const struct sharer *s);
+/* Counts the messages from @first to @last that have arrived in this @delivery or a later one, and that the member
+ * has not settled. */
+uint64_t sharer_n_kept(const struct sharer *s,
+                       uint64_t partition_id,
+                       uint64_t first,
+                       uint64_t last,
+                       uint32_t delivery);
 
 /* Which of its topic's partitions that is, and on which shard. -ENXIO: no such partition. */
 int sharer_place(const struct sharer *s,

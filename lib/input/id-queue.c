@@ -13,6 +13,7 @@ struct id_flight {
         drmq_operation *operation;
         struct id_flight *next;
         size_t n_bytes, n_id, n_topic;
+        uint64_t tag;
         bool is_switch;
         char names[]; /* the id and the topic, each with a NUL */
 };
@@ -59,6 +60,7 @@ int id_queue_send(struct id_queue *q,
         }
         (void) drmq_operation_set_ready_callback(f->operation, q->on_ready, q->userdata);
 
+        f->tag = m->tag;
         f->n_id = n_id + 1;
         f->n_topic = n_topic + 1;
         memcpy(f->names, id, n_id);
@@ -82,6 +84,7 @@ bool id_queue_take(struct id_queue *q, struct id_result *ret) {
         memcpy(ret->id, f->names, f->n_id);
         memcpy(ret->topic, f->names + f->n_id, f->n_topic);
         ret->n_bytes = f->n_bytes;
+        ret->tag = f->tag;
         ret->offset = ret->partition = 0;
         ret->error = drmq_operation_wait(f->operation);
         ret->duplicate =

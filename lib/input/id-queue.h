@@ -13,6 +13,7 @@ struct id_result {
         uint32_t partition;
         uint64_t offset;
         size_t n_bytes; /* of the key, the value and the headers */
+        uint64_t tag;   /* of the message; always set */
 };
 
 /* Start with {}, and set the first two fields. */
