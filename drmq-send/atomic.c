@@ -115,6 +115,7 @@ static int abort_transaction(struct sender *s, int r) {
         if (r == -ESTALE || r == -ETIME)
                 log_error("If the input needs more time, raise --transaction-timeout");
         log_error("The transaction was aborted, and none of its messages will be delivered");
+        resume_on_total_failure(s->resume, /* n_in_doubt= */ 0);
         return r == -ESTALE || r == -ETIME ? EXIT_TIMED_OUT : exit_code_of(r);
 }
 
@@ -142,6 +143,7 @@ int atomic_finish(struct sender *s, int r) {
                 (void) connect_error(s->client, r, "Cannot commit");
         if (r == -EINPROGRESS || r == -ENOTRECOVERABLE) {
                 log_error("Either all of the messages will be delivered, or none");
+                resume_on_total_failure(s->resume, s->resume->n_stored);
                 return interrupt_count() > 1 ? EXIT_FAILED : EXIT_TIMED_OUT;
         }
         if (r < 0)

@@ -26,6 +26,7 @@ enum {
         ARG_JSON,
         ARG_IGNORE_TOPIC,
         ARG_FRAMED,
+        ARG_SKIP,
         ARG_PARTITION,
         ARG_PARTITIONER,
         ARG_ACKS,
@@ -71,6 +72,7 @@ static const struct option_spec options[] = {
           NULL,
           "read messages with a 4-byte big-endian length prefix",
           NULL },
+        { ARG_SKIP, "skip", "N", "skip the first N messages of the input, to resume a run", NULL },
         { 'k', "key", "KEY", "set the key of every message", NULL },
         { 'K',
           "key-separator",
@@ -172,7 +174,8 @@ static struct drmq_header *arg_headers;
 static size_t arg_n_headers, arg_n_headers_allocated;
 static uint32_t arg_partition = DRMQ_PARTITION_ANY;
 static usec_t arg_timeout_usec = CONNECT_TIMEOUT_USEC;
-static struct sender_config arg_config = { .linger_usec = USEC_INFINITY };
+static struct resume resume = { .line = 1 };
+static struct sender_config arg_config = { .linger_usec = USEC_INFINITY, .resume = &resume };
 static char **arg_messages;
 static size_t arg_n_messages;
 static int64_t arg_keep_result_ms;
@@ -286,6 +289,8 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_FRAMED:
                 arg_framed = true;
                 return 0;
+        case ARG_SKIP:
+                return options_uint(o, value, 0, INT64_MAX, &resume.n_skip);
         case 'k':
                 arg_key = value;
                 return 0;
@@ -539,6 +544,15 @@ static int send_all(struct sender *s) {
         return source_send_stream(&src, s, STDIN_FILENO);
 }
 
+static const char *input_unit(void) {
+        if (arg_file)
+                return "file";
+        if (arg_json)
+                return "object";
+        return arg_n_messages > 0 || arg_null || arg_has_delimiter || arg_framed ? "message"
+                                                                                 : "line";
+}
+
 static int run(void) {
         struct sender s;
         int r;
@@ -547,8 +561,7 @@ static int run(void) {
         if (r < 0)
                 return r == -EINVAL ? EXIT_USAGE : r;
 
-        if (arg_config.is_atomic)
-                interrupt_on_hangup(); /* an abandoned transaction would hold back readers */
+        interrupt_on_hangup();
         arg_config.total = total();
         r = sender_init(&s, client, &arg_config);
         if (r >= 0)
@@ -581,13 +594,16 @@ int main(int argc, char **argv) {
                 return exit_code_of(log_error_errno(r, "Cannot set up signal handling: %m"));
 
         r = parse_argv(argc, argv);
-        if (r >= 0)
+        if (r >= 0) {
+                resume.unit = input_unit();
                 r = exit_code_of(run());
-        else
+                if (r != EXIT_DONE && r != EXIT_USAGE)
+                        resume_report(&resume);
+        } else
                 r = options_exit_code(r);
 
         c = TAKE_PTR(client);
         drmq_client_free(c);
         forget_arguments();
-        return r;
+        return interrupt_exit(r);
 }

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "api/pipes.h"
 #include "base/text/plural.h"
 #include "base/alloc.h"
 #include "base/logging.h"
@@ -38,6 +39,10 @@ void sender_print_offsets(struct sender *s, const struct drmq_delivery *d) {
 static void on_delivery(void *userdata, const struct drmq_delivery *d) {
         struct sender *s = userdata;
 
+        if (d->error == 0)
+                s->resume->n_stored += d->n_messages;
+        else if (d->tags)
+                resume_on_failure(s->resume, d->tags[0]);
         if (d->error == 0 && s->results)
                 results_note(s->results, d);
         if (d->error == 0 && s->has_offsets && !s->atomic.is_transaction)
@@ -74,9 +79,11 @@ static bool take_id_result(struct sender *s, bool may_wait) {
                             .partition = result.partition,
                             .base_offset = result.offset,
                             .n_messages = 1,
+                            .tags = &result.tag,
                             .error = result.error,
                             .text = drmq_client_error(s->client),
                     });
+        s->resume->n_in_doubt += result.error < 0;
         if (result.error < 0)
                 return true;
         s->id_sums.n_acknowledged++;
@@ -145,6 +152,8 @@ static int configure(struct sender *s, const struct sender_config *config) {
                 r = drmq_producer_set_batch_bytes(p, config->batch_bytes);
         if (r >= 0)
                 r = drmq_producer_set_atomic(p, config->is_atomic);
+        if (!config->is_atomic)
+                producer_set_gapless(p);
         if (r >= 0)
                 r = drmq_producer_set_delivery_callback(p, on_delivery, s);
         if (r >= 0)
@@ -166,7 +175,9 @@ int sender_init(struct sender *s, drmq_client *c, const struct sender_config *co
                 .is_atomic = config->is_atomic,
                 .atomic = { .timeout_usec = config->transaction_timeout_usec },
                 .has_offsets = config->has_offsets,
+                .has_acks = config->acks != DRMQ_ACKS_NONE,
                 .results = config->results,
+                .resume = config->resume,
                 .rate = config->rate,
                 .times = config->times,
                 .ids = { .client = c, .options.partitioner = config->partitioner },
@@ -301,12 +312,10 @@ static int send_with_id(struct sender *s, const struct drmq_outgoing *m) {
                 (void) take_id_result(s, /* may_wait= */ true);
 
         /* After an error, each further request could take the whole timeout to fail. */
-        s->id_sums.n_sent++;
         if (s->error < 0)
-                return 0;
+                return s->error;
         r = id_queue_send(&s->ids, s->id, m, s->priority);
-        if (r < 0)
-                s->id_sums.n_sent--;
+        s->id_sums.n_sent += r >= 0;
         take_id_results(s, /* may_wait= */ false);
         return r;
 }
@@ -324,14 +333,23 @@ int sender_send_slowly(struct sender *s,
         if (s->id)
                 return send_with_id(s, &timed);
         take_id_results(s, /* may_wait= */ true);
+        if (s->error < 0)
+                return s->error;
         r = drmq_producer_send(s->producer, &timed);
         return r < 0 && s->is_atomic ? atomic_retry(s, &timed, r) : r;
 }
 
 /* The account: how many of what was taken are in the log. */
-static int say_how_many(const struct drmq_producer_sums *sums, int r) {
+static int say_how_many(const struct sender *s, const struct drmq_producer_sums *sums, int r) {
         uint64_t n_unknown = sums->n_sent - sums->n_acknowledged;
 
+        if (!s->has_acks && sums->n_acknowledged > 0) {
+                log_error("%" PRIu64
+                          " %s sent, but with --acks=none no message is known to be in the log",
+                          sums->n_acknowledged,
+                          plural(sums->n_acknowledged, "message was", "messages were"));
+                return EXIT_PARTLY;
+        }
         if (sums->n_acknowledged == 0) {
                 if (n_unknown == 1)
                         log_error("The message is not known to be in the log");
@@ -358,7 +376,7 @@ static int say_how_many(const struct drmq_producer_sums *sums, int r) {
 
 int sender_finish(struct sender *s, int r) {
         struct drmq_producer_sums sums;
-        int k = 0;
+        int k, error;
 
         assert(s);
 
@@ -372,13 +390,20 @@ int sender_finish(struct sender *s, int r) {
         if (r < 0 && s->is_atomic) {
                 progress_clear(&s->progress);
                 log_error("Nothing was sent");
+                resume_on_total_failure(s->resume, /* n_in_doubt= */ 0);
                 return exit_code_of(r);
         }
 
         take_id_results(s, /* may_wait= */ true);
         k = drmq_producer_flush(s->producer);
+        error = s->error;
+        s->resume->n_in_doubt += producer_abandon(s->producer); /* after a second signal */
         sender_sums(s, &sums);
         sender_finish_progress(s);
+        if (!s->has_acks)
+                resume_on_total_failure(s->resume, sums.n_acknowledged + s->resume->n_in_doubt);
+        else if (s->is_atomic && sums.n_acknowledged < sums.n_sent)
+                resume_on_total_failure(s->resume, s->resume->n_in_doubt);
 
         if (s->n_duplicates > 0)
                 log_info("%" PRIu64 " %s not stored again",
@@ -386,17 +411,16 @@ int sender_finish(struct sender *s, int r) {
                          plural(s->n_duplicates, "duplicate was", "duplicates were"));
         if (s->n_different > DIFFERENT_SHOWN_MAX)
                 log_warning("%" PRIu64 " of them had different content", s->n_different);
-        if (s->error < 0)
-                log_error("%s", s->error_text ?: strerror(-s->error));
+        if (error < 0)
+                log_error("%s", s->error_text ?: strerror(-error));
         else if (k < 0 && r >= 0)
                 (void) connect_error(s->client, k, "Cannot send");
-        if (s->offsets.error < 0 && s->offsets.error != -EPIPE)
+        if (s->offsets.error < 0 && (s->offsets.error != -EPIPE || !s->resume->is_complete))
                 (void) log_error_errno(s->offsets.error, "Cannot write to stdout: %m");
 
-        if (r < 0 || k < 0 || s->error < 0)
-                return say_how_many(&sums, r < 0 ? r : k < 0 ? k : s->error);
+        if (r < 0 || k < 0 || error < 0)
+                return say_how_many(s, &sums, r < 0 ? r : k < 0 ? k : error);
         if (s->offsets.error < 0 && s->offsets.error != -EPIPE)
-                return say_how_many(&sums, s->offsets.error);
-        /* Who read the offsets has gone: quietly, but not all was sent. */
-        return s->is_cut ? EXIT_FAILED : EXIT_DONE;
+                return say_how_many(s, &sums, s->offsets.error);
+        return s->resume->is_complete ? EXIT_DONE : EXIT_FAILED;
 }

@@ -10,6 +10,7 @@
 #include "cli/writer.h"
 #include "drmq-send/atomic.h"
 #include "drmq-send/results.h"
+#include "drmq-send/resume.h"
 #include "drmq.h"
 #include "input/id-queue.h"
 #include "input/times.h"
@@ -21,10 +22,12 @@ struct sender {
         drmq_client *client;     /* borrowed */
         drmq_producer *producer; /* owned */
         bool is_atomic;
+        bool has_acks;
         struct atomic atomic;
         bool has_offsets;
         struct writer offsets;
         struct results *results; /* borrowed; NULL without --wait-result */
+        struct resume *resume;   /* borrowed */
         struct progress progress;
         double rate;                /* messages a second; 0: as fast as it goes */
         struct message_times times; /* as in the configuration */
@@ -32,7 +35,6 @@ struct sender {
         uint64_t n_paced;
         usec_t paced_since_usec;
         uint64_t n_consumed; /* of the whole that the progress goes up to */
-        bool is_cut;         /* not all of the input was taken, for want of sender_is_well() */
         bool has_warned_of_cr;
         bool is_waiting;     /* for a leader */
         usec_t refused_usec; /* a node last had no space; 0: never */
@@ -60,6 +62,7 @@ struct sender_config {
         const char *id;
         bool is_atomic, has_offsets;
         struct results *results;
+        struct resume *resume;
         usec_t transaction_timeout_usec; /* 0: the library's default */
         enum progress_when progress;
         uint64_t total; /* progress_init() */
@@ -83,9 +86,17 @@ int sender_send_slowly(struct sender *s,
                        const struct drmq_outgoing *m,
                        const struct message_times *times);
 
-/* As drmq_producer_send(), at the pace that was asked for. */
+/* Passes over the next message and returns true, if --skip covers it. */
+static inline bool sender_skips(struct sender *s) {
+        if (s->resume->n_taken >= s->resume->n_skip)
+                return false;
+        s->resume->n_taken++;
+        return true;
+}
+
+/* As drmq_producer_send(), at the pace that was asked for. It sets the tag of @m. */
 static inline int
-sender_send(struct sender *s, const struct drmq_outgoing *m, const struct message_times *times) {
+sender_send(struct sender *s, struct drmq_outgoing *m, const struct message_times *times) {
         int r;
 
         if (s->rate > 0) {
@@ -93,9 +104,15 @@ sender_send(struct sender *s, const struct drmq_outgoing *m, const struct messag
                 if (r < 0)
                         return r;
         }
+        if (s->error < 0)
+                return s->error;
+        m->tag = resume_tag(s->resume);
         if (message_times_are_set(times) || s->id || s->ids.n > 0 || s->is_atomic)
-                return sender_send_slowly(s, m, times);
-        return drmq_producer_send(s->producer, m);
+                r = sender_send_slowly(s, m, times);
+        else
+                r = drmq_producer_send(s->producer, m);
+        s->resume->n_taken += r >= 0;
+        return r;
 }
 
 /* Whether it is of use to send more: no delivery has failed, and what is printed is read. */
@@ -120,8 +137,8 @@ void sender_print_offsets(struct sender *s, const struct drmq_delivery *d);
 
 /**
  * sender_finish() - send the rest, wait for all answers, and say what came of it
- * @r: 0 the input was taken, up to its end or to a signal; negative errno it was not, which was
- *         logged
+ * @r: 0 the input was taken, up to its end or until the sender was not well; negative errno it was
+ *         not, which was logged unless a delivery has failed
  *
  * Return: a status of cli/exit-code.h.
  */

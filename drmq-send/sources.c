@@ -36,6 +36,8 @@ static void split_key(const struct source *src, struct drmq_outgoing *m) {
 static int send_value(const struct source *src, struct sender *s, const char *p, size_t n) {
         struct drmq_outgoing m = src->message;
 
+        if (sender_skips(s))
+                return 0;
         if (src->is_tombstone) {
                 m.key = p;
                 m.key_size = n;
@@ -63,6 +65,8 @@ static int refused(struct sender *s, int r, const char *name) {
                 return log_error_errno(r, "%s: %s", name, s->atomic.obstacle);
         if (s->atomic.is_transaction && s->error < 0) /* an earlier message has failed */
                 return log_error_errno(s->error, "%s", s->error_text ?: strerror(-s->error));
+        if (s->error < 0 && (r == s->error || r == -EILSEQ)) /* sender_finish() reports it */
+                return s->error;
         if (r == -EMSGSIZE)
                 return log_error_errno(r, "%s: exceeds the 8M limit for a message", name);
         if (r == -ENOMEM)
@@ -84,10 +88,8 @@ int source_send_arguments(const struct source *src, struct sender *s, char **arg
         for (size_t i = 0; i < n; i++) {
                 char name[64];
 
-                if (!sender_is_well(s)) {
-                        s->is_cut = true;
+                if (!sender_is_well(s))
                         return 0;
-                }
                 if (interrupt_count() > 0)
                         return interrupted(s);
 
@@ -97,6 +99,7 @@ int source_send_arguments(const struct source *src, struct sender *s, char **arg
                         return refused(s, r, name);
                 s->n_consumed = i + 1;
         }
+        s->resume->is_complete = true;
         return 0;
 }
 
@@ -125,19 +128,18 @@ int source_send_files(const struct source *src, struct sender *s, char **paths, 
         assert(paths);
 
         for (size_t i = 0; i < n; i++) {
-                if (!sender_is_well(s)) {
-                        s->is_cut = true;
+                if (!sender_is_well(s))
                         return 0;
-                }
                 if (interrupt_count() > 0)
                         return interrupted(s);
 
-                r = send_file(src, s, paths[i]);
+                r = sender_skips(s) ? 0 : send_file(src, s, paths[i]);
                 if (r < 0)
                         return r;
                 s->n_consumed = i + 1;
                 sender_show(s);
         }
+        s->resume->is_complete = true;
         return 0;
 }
 
@@ -214,6 +216,15 @@ struct json_source {
         char place[64];
 };
 
+/* Notes where the next object begins. The input can be cut there only at the start of a line, outside an array.
+ * @has_begun: the stream has seen its first byte. */
+static void note_line(struct sender *s, const struct json_stream *js, bool has_begun) {
+        const uint64_t line = has_begun ? js->object_line : js->line;
+        const uint64_t column = has_begun ? js->object_column : js->column;
+
+        s->resume->line = !js->is_in_list && column == 0 ? line + 1 : 0;
+}
+
 /* Names the current object in a message. */
 static const char *place_of(struct json_source *j) {
         const uint64_t line = j->stream.object_line + 1;
@@ -287,7 +298,7 @@ static void warn_of_priority(struct sender *s, struct json_source *j, const char
 /* Release 0.3.0 ignored "priority", so input may use that name for something else. A priority that cannot be
  * honoured is therefore a warning, and the message is still sent. */
 static int send_object(struct sender *s, struct json_source *j) {
-        const struct json_message *m = &j->message;
+        struct json_message *m = &j->message;
         int r;
 
         if (m->has_bad_priority)
@@ -327,6 +338,9 @@ send_objects(const struct source *src, struct sender *s, struct input *in, struc
         int r;
 
         while ((r = json_stream_next(&j->stream, in, &object.p, &object.n)) > 0) {
+                note_line(s, &j->stream, /* has_begun= */ true);
+                if (sender_skips(s))
+                        continue;
                 r = json_message_parse(&j->message, object, &src->message, src->ignore_topic);
                 if (r < 0)
                         return bad_object(s, j, r, j->message.error);
@@ -345,6 +359,7 @@ send_objects(const struct source *src, struct sender *s, struct input *in, struc
                 if (r < 0)
                         return refused(s, r, place_of(j));
         }
+        note_line(s, &j->stream, /* has_begun= */ r < 0 || j->stream.depth > 0);
         return r < 0 ? bad_object(s, j, r, j->stream.error) : 0;
 }
 
@@ -358,21 +373,23 @@ send_input(const struct source *src, struct sender *s, struct input *in, struct 
                 r = sender_wait(s, in->fd);
                 if (r < 0)
                         return r;
-                if (r == 0) {
-                        s->is_cut = !sender_is_well(s);
-                        return s->is_atomic && !s->is_cut ? interrupted(s) : 0;
-                }
+                if (r == 0)
+                        return sender_is_well(s) ? interrupted(s) : 0;
 
                 r = input_fill(in);
                 if (r == -EINTR)
                         continue;
                 if (r < 0)
                         return log_error_errno(r, "Cannot read input: %m");
+                /* The same signal may have ended the writer of a pipe, even in the middle of a line. */
+                if (in->is_at_end && interrupt_count() > 0)
+                        return interrupted(s);
                 s->n_consumed = in->n_bytes;
 
                 r = src->is_json ? send_objects(src, s, in, json) : send_buffered(src, s, in);
                 if (r < 0)
                         return r;
+                s->resume->is_complete = in->is_at_end;
                 if (in->is_at_end)
                         return 0;
         }
