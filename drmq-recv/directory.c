@@ -1235,6 +1235,7 @@ int directory_run(const struct directory_config *config) {
         progress_finish(&d.progress,
                         &(struct progress_state){ .n = d.n, .n_bytes = d.n_bytes, .done = d.n });
 
+        *config->output->ending = (struct ending){ .n = d.n, .is_left = r == -EPIPE };
         if (r == -EPIPE) /* who reads has enough */
                 r = EXIT_DONE;
         else if (r < 0)

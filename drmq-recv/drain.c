@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "api/pipes.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/map.h"
@@ -22,6 +23,12 @@ void drain_done(struct drain *d) {
         d->ends = mem_free(d->ends);
 }
 
+static int check_failed(const struct drain *d, int r) {
+        if (r == -ECANCELED && interrupt_count() > 0)
+                return r;
+        return connect_error(d->client, r, "Cannot check for more messages");
+}
+
 /* Return: 1; 0 if there is no result yet; a negative errno. */
 static int get_status(struct drain *d, const struct drmq_group_info **ret, size_t *ret_n) {
         const usec_t began = now_monotonic_usec();
@@ -37,13 +44,20 @@ static int get_status(struct drain *d, const struct drmq_group_info **ret, size_
 
         if (r == -EINPROGRESS)
                 return 0;
-        if (r == -ECANCELED && interrupt_count() > 0)
-                return r;
-        return r < 0 ? connect_error(d->client, r, "Cannot check for more messages") : 1;
+        return r < 0 ? check_failed(d, r) : 1;
+}
+
+/* The broker refills a window only when a quarter of it is free. */
+static bool is_blocked_by_window(const struct drmq_group_info *g) {
+        const struct drmq_group_member *self = g->members;
+
+        return self->n_leased + MAX(self->window / 4, 1u) > self->window && !g->is_paused &&
+               (g->next_offset < g->end_offset || g->n_waiting > 0);
 }
 
 int drain_is_idle(struct drain *d, bool keeps_leases) {
         const struct drmq_group_info *groups;
+        bool has_leases = false, is_blocked = false;
         size_t n;
         int r;
 
@@ -57,8 +71,16 @@ int drain_is_idle(struct drain *d, bool keeps_leases) {
                 if (groups[i].n_members == 0 || !self->is_connected || self->window == 0 ||
                     (self->n_leased > 0 && !keeps_leases))
                         return 0;
+                has_leases = has_leases || self->n_leased > 0;
+                is_blocked = is_blocked || is_blocked_by_window(groups + i);
         }
-        return 1;
+        /* Leases that are kept look the same, whether or not their messages have arrived. */
+        r = has_leases ? member_has_all_leases(d->member) : 1;
+        if (r > 0 && is_blocked)
+                return log_error_errno(
+                        -EBUSY,
+                        "More messages are waiting, but too many are unacknowledged. Acknowledge them, or raise --take");
+        return r < 0 ? check_failed(d, r) : r;
 }
 
 static int compare_ends(const void *a, const void *b) {

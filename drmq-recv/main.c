@@ -226,7 +226,9 @@ static uint32_t arg_partitions[PARTITIONS_MAX];
 static size_t arg_n_partitions;
 static struct format arg_format = { .form = FORMAT_VALUE, .terminator = '\n' };
 static usec_t arg_timeout_usec = CONNECT_TIMEOUT_USEC;
+static struct ending ending;
 static struct receiver_config arg_config = {
+        .ending = &ending,
         .format = &arg_format,
         .n_max = UINT64_MAX,
         .idle_usec = USEC_INFINITY,
@@ -234,7 +236,7 @@ static struct receiver_config arg_config = {
 };
 
 /* With -g, and without --single. */
-static struct share_config arg_share = { .worker.n_jobs = 1 };
+static struct share_config arg_share = { .worker.n_jobs = 1, .ending = &ending };
 static struct drmq_group_setting arg_settings[DRMQ_GROUP_KEYS]; /* value 0: not given */
 
 static const char *arg_file_path;
@@ -938,6 +940,11 @@ static int run(void) {
         return r;
 }
 
+static bool has_end(void) {
+        return arg_exit_at_end || arg_config.n_max != UINT64_MAX ||
+               arg_config.idle_usec != USEC_INFINITY;
+}
+
 int main(int argc, char **argv) {
         drmq_client *c;
         int r;
@@ -957,5 +964,5 @@ int main(int argc, char **argv) {
         drmq_client_free(c);
         format_done(&arg_format);
         worker_file_done(&arg_file);
-        return r;
+        return ending_exit(&ending, has_end(), r);
 }

@@ -3,7 +3,7 @@
 /*
  * Hands the messages of the member's partitions to stdout or to commands.
  *
- *  I1  A message is finished when its text or its command's output is written, or is in the pipeline.
+ *  I1  A message is finished when its text or its command's output has been read, or is in the pipeline.
  *  I2  A partition has one command at a time, and no message is begun after one that failed.
  *  I3  A revocation is acknowledged when the partition's messages are finished and committed.
  *  I4  Nothing is begun, and commands are stopped, while the session may have ended.
@@ -521,7 +521,7 @@ static void look_at_signals(struct ordered *o) {
 
 static bool is_finished(const struct ordered *o) {
         return o->has_given_up || (o->is_leaving && (!o->worker || worker_n_jobs(o->worker) == 0) &&
-                                   (outlet_backlog(&o->output) == 0 || o->output.error < 0));
+                                   (outlet_is_empty(&o->output) || o->output.error < 0));
 }
 
 /* ---- The loop ---- */
@@ -529,8 +529,10 @@ static bool is_finished(const struct ordered *o) {
 static void wait_for_more(struct ordered *o, bool is_ready) {
         usec_t usec = MIN(TICK_USEC, drmq_client_wait_usec(o->client));
         size_t n = POLL_WORKER;
+        struct timespec ts = {};
         eventfd_t count;
 
+        usec = MIN(usec, outlet_wait_usec(&o->output));
         usec = MIN(usec, usec_sub(o->lanes.resume_usec, now_monotonic_usec()));
         if (o->is_valid)
                 usec = MIN(usec, usec_sub(o->news.valid_usec, now_monotonic_usec()));
@@ -545,8 +547,8 @@ static void wait_for_more(struct ordered *o, bool is_ready) {
                 n += worker_polls(o->worker, o->polls + POLL_WORKER);
                 usec = MIN(usec, worker_wait_usec(o->worker));
         }
-        if (poll(o->polls, n, is_ready ? 0 : (int) ((usec + USEC_PER_MSEC - 1) / USEC_PER_MSEC)) <
-            0)
+        ts.tv_nsec = is_ready ? 0 : (long) usec * 1000; /* less than a second */
+        if (ppoll(o->polls, n, &ts, NULL) < 0)
                 return;
 
         if (o->polls[POLL_HEARTBEAT].revents)
@@ -630,6 +632,11 @@ static void commit_last(struct ordered *o) {
         o->n -= o->lanes.n_discarded + (o->lanes.pipeline ? o->lanes.n_uncommitted : 0);
 }
 
+/* Whether the reader, which has closed the output, took everything that the run was to print. */
+static bool reader_has_all(struct ordered *o) {
+        return o->n >= o->config->n_max || (o->config->exit_at_end && is_at_end(o) > 0);
+}
+
 static int status(const struct ordered *o) {
         const int code = exit_code_of(o->error);
 
@@ -687,6 +694,9 @@ int ordered_run(drmq_client *c,
                 write_output(&o);
         if (!o.has_given_up)
                 commit_last(&o);
+        config->ending->n = o.n;
+        config->ending->is_left =
+                o.output.error == -EPIPE && o.error == 0 && !o.has_given_up && !reader_has_all(&o);
         heartbeat_stop(&o.heartbeat, /* leave= */ !o.has_given_up && o.news.error == 0);
         interrupt_hold(false);
 

@@ -30,6 +30,7 @@ void outlet_init(struct outlet *o, int fd) {
 
         *o = (struct outlet){ .fd = fd };
         writer_init_memory(&o->text);
+        gauge_init(&o->gauge, fd);
 
         n = fcntl(fd, F_GETPIPE_SZ);
         o->pipe_bytes = n > 0 ? (size_t) n : 0;
@@ -80,6 +81,9 @@ int outlet_write(struct outlet *o) {
 
         if (o->error == 0)
                 o->error = o->text.error;
+        /* After a failed write, a socket no longer tells what was read. */
+        if (o->gauge.kind == GAUGE_SOCKET)
+                (void) gauge_update(&o->gauge, o->n_written, o->has_failed);
         while (o->error == 0 && outlet_backlog(o) > 0) {
                 size_t n = MIN(outlet_backlog(o), room(o));
                 ssize_t k;
@@ -87,13 +91,16 @@ int outlet_write(struct outlet *o) {
                 if (n == 0)
                         break;
                 k = write(o->fd, o->text.data + o->pos, n);
-                if (k < 0 && errno != EINTR && errno != EAGAIN)
-                        o->error = -errno;
+                if (k < 0 && errno != EINTR && errno != EAGAIN) {
+                        o->error = errno == ECONNRESET ? -EPIPE : -errno;
+                        o->has_failed = true;
+                }
                 if (k <= 0)
                         break;
                 o->pos += (size_t) k;
                 o->n_written += (uint64_t) k;
         }
+        (void) gauge_update(&o->gauge, o->n_written, o->has_failed);
 
         if (outlet_backlog(o) == 0) {
                 o->pos = o->text.n = 0;
@@ -109,18 +116,35 @@ int outlet_write(struct outlet *o) {
         return o->error;
 }
 
-size_t outlet_n_ready(const struct outlet *o) {
+/* Counts the leases whose text ends within the first @n_bytes. */
+static size_t count_within(const struct outlet *o, uint64_t n_bytes) {
         size_t low = 0, high = o->n_leases;
 
         while (low < high) {
                 size_t middle = low + (high - low) / 2;
 
-                if (o->ends[middle] <= o->n_written)
+                if (o->ends[middle] <= n_bytes)
                         low = middle + 1;
                 else
                         high = middle;
         }
         return low;
+}
+
+size_t outlet_n_ready(const struct outlet *o) {
+        return count_within(o, o->gauge.n_read);
+}
+
+size_t outlet_n_unwritten(const struct outlet *o) {
+        return o->n_leases - count_within(o, o->n_written);
+}
+
+bool outlet_is_empty(const struct outlet *o) {
+        return outlet_backlog(o) == 0 && outlet_n_ready(o) == o->n_leases;
+}
+
+usec_t outlet_wait_usec(const struct outlet *o) {
+        return o->n_leases > 0 && o->error == 0 ? gauge_wait_usec(&o->gauge) : USEC_INFINITY;
 }
 
 void outlet_forget(struct outlet *o, size_t n) {

@@ -4,10 +4,11 @@
 /*
  * Standard output that nobody waits for, and the messages that wait for it: what is put here is
  * written as the reader takes it, and the lease of a message is given out, to be acknowledged, once
- * all that was put for it has been written. So a slow reader holds up neither the connection nor the
- * commands that run, and nothing is acknowledged that did not go out.
+ * all that was put for it has been read. So a slow reader holds up neither the connection nor the
+ * commands that run, and nothing is acknowledged that is still in a pipe.
  */
 
+#include "cli/gauge.h"
 #include "cli/writer.h"
 #include "drmq.h"
 
@@ -18,6 +19,8 @@ struct outlet {
         struct writer text; /* put, and from pos on not written */
         size_t pos;
         uint64_t n_written; /* bytes, since the beginning */
+        struct gauge gauge;
+        bool has_failed; /* a write */
         struct drmq_lease *leases;
         uint64_t *ends; /* in n_written, of each */
         size_t n_leases, n_leases_allocated, n_ends_allocated;
@@ -37,5 +40,11 @@ int outlet_expect(struct outlet *o, const struct drmq_lease *l);
 int outlet_write(struct outlet *o);
 /* How many leases, the first in o->leases, wait for nothing any more. */
 size_t outlet_n_ready(const struct outlet *o);
+/* How many leases, the last in o->leases, wait for text that is not written yet. */
+size_t outlet_n_unwritten(const struct outlet *o);
+/* Whether all text is written, and no lease waits for the reader. */
+bool outlet_is_empty(const struct outlet *o);
+/* When outlet_write() must look again at how far the reader is; USEC_INFINITY: no lease waits for that. */
+usec_t outlet_wait_usec(const struct outlet *o);
 /* Forgets the first @n leases. */
 void outlet_forget(struct outlet *o, size_t n);

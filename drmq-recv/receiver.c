@@ -3,7 +3,7 @@
 /*
  * Polls, prints, commits.
  *
- * I1: when a position is committed, all before it has been written to stdout.
+ * I1: when a position is committed, all before it has been read from stdout.
  * I2: nothing is waited for while output is held back.
  */
 
@@ -13,11 +13,13 @@
 #include <unistd.h>
 
 #include "base/text/plural.h"
+#include "base/alloc.h"
 #include "base/logging.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
 #include "cli/shown.h"
+#include "drmq-recv/unread.h"
 
 #define OUTPUT_BYTES ((size_t) 256 << 10)
 #define POLL_MESSAGES_MAX 4096u
@@ -25,12 +27,15 @@
 #define READER_USEC (1 * USEC_PER_SEC)
 /* How often --idle checks again while messages exist that have not arrived. */
 #define RECHECK_USEC (100 * USEC_PER_MSEC)
+/* While no message arrives, commits are at least this far apart, because the reader may not have moved. */
+#define UNREAD_COMMIT_USEC (10 * USEC_PER_MSEC)
 
 struct receiver {
         const struct receiver_config *config;
         drmq_client *client;
         drmq_consumer *consumer;
         struct writer output;
+        struct unread unread; /* with a group */
         struct progress progress;
         uint64_t n, n_bytes;
         uint64_t n_committed; /* of n */
@@ -68,7 +73,8 @@ static bool has_uncommitted(const struct receiver *rc) {
         return rc->config->group && rc->n > rc->n_committed;
 }
 
-/* Return: 0; negative errno, logged unless it is -EPIPE. */
+/* Commits what the reader has taken, even if it has gone since. Return: 0; negative errno, logged unless it is
+ * -EPIPE. */
 static int commit(struct receiver *rc) {
         int r;
 
@@ -76,9 +82,11 @@ static int commit(struct receiver *rc) {
         if (!rc->config->group)
                 return 0;
 
-        r = write_out(rc); /* I1 */
-        if (r < 0)
+        r = write_out(rc);
+        if (r < 0 && (r != -EPIPE || rc->unread.gauge.kind == GAUGE_NONE))
                 return r;
+        unread_update(&rc->unread, &rc->output);
+        unread_limit_commit(&rc->unread, rc->consumer, rc->config->topics); /* I1 */
 
         /* A signal, this one or one just before, ends the waiting for messages, not this. */
         interrupt_hold(true);
@@ -89,9 +97,9 @@ static int commit(struct receiver *rc) {
         if (r < 0)
                 return connect_error(
                         rc->client, r, "Cannot commit the offsets of group %s", rc->config->group);
-        rc->n_committed = rc->n;
+        rc->n_committed = rc->n - rc->unread.n;
         rc->committed_usec = now_monotonic_usec();
-        return 0;
+        return rc->output.error;
 }
 
 static usec_t idle_check_usec(const struct receiver *rc) {
@@ -155,9 +163,11 @@ static usec_t wait_usec(const struct receiver *rc, usec_t now) {
 
         if (rc->config->idle_usec != USEC_INFINITY)
                 wait = MIN(wait, usec_sub(idle_check_usec(rc), now));
-        if (has_uncommitted(rc))
-                wait = MIN(wait,
-                           usec_sub(usec_add(rc->committed_usec, rc->config->commit_usec), now));
+        if (has_uncommitted(rc)) {
+                const usec_t usec = MAX(rc->config->commit_usec, UNREAD_COMMIT_USEC);
+
+                wait = MIN(wait, usec_sub(usec_add(rc->committed_usec, usec), now));
+        }
         return wait;
 }
 
@@ -176,10 +186,23 @@ static int poll_messages(struct receiver *rc) {
         return drmq_consumer_poll(rc->consumer, n, wait_usec(rc, now_monotonic_usec()));
 }
 
+static uint32_t topic_index(const struct receiver *rc, const char *topic) {
+        uint32_t i = 0;
+
+        while (!streq(rc->config->topics[i], topic))
+                i++;
+        return i;
+}
+
 static int print(struct receiver *rc, size_t n) {
         const bool wants_headers = format_wants_headers(rc->config->format);
+        struct unread *u = rc->unread.gauge.kind != GAUGE_NONE ? &rc->unread : NULL;
+        const char *topic = NULL;
+        uint32_t index = 0;
         int r;
 
+        if (u && unread_reserve(u, &rc->output, n) < 0)
+                return log_oom();
         if (!has_uncommitted(rc))
                 rc->committed_usec = now_monotonic_usec();
         for (size_t i = 0; i < n; i++) {
@@ -198,6 +221,15 @@ static int print(struct receiver *rc, size_t n) {
                 format_print(rc->config->format, &rc->output, &shown);
                 rc->n_bytes += shown.n_value;
                 rc->n++;
+                if (!u)
+                        continue;
+                if (shown.topic != topic) {
+                        topic = shown.topic;
+                        index = topic_index(rc, topic);
+                }
+                u->messages[u->n++] = (struct unread_message){
+                        rc->output.n_flushed + rc->output.n, shown.offset, index, shown.partition
+                };
         }
         return rc->config->peek ? peek_pass(rc->config->peek) : 0;
 }
@@ -255,6 +287,27 @@ static int step(struct receiver *rc) {
         return 1;
 }
 
+/* Waits until the reader has taken all messages or has gone, and commits meanwhile. A second signal ends the
+ * wait. Return: as commit(). */
+static int await_reader(struct receiver *rc) {
+        for (;;) {
+                const bool is_gone = rc->unread.n > 0 && writer_has_lost_reader(&rc->output);
+                int r = 0;
+
+                unread_update(&rc->unread, &rc->output);
+                if (rc->unread.n == 0 || is_gone)
+                        return 0;
+                if (interrupt_look() > 1)
+                        return log_error_errno(-ECANCELED,
+                                               "Stopped before all of the output was read");
+                if (usec_sub(now_monotonic_usec(), rc->committed_usec) >= rc->config->commit_usec)
+                        r = commit(rc);
+                if (r < 0)
+                        return r;
+                (void) interrupt_wait(-EBADF, -EBADF, gauge_wait_usec(&rc->unread.gauge));
+        }
+}
+
 /* What is left to do when no more is to be received. */
 static int finish(struct receiver *rc) {
         int r;
@@ -262,9 +315,13 @@ static int finish(struct receiver *rc) {
         r = write_out(rc);
         if (r >= 0 && rc->config->peek && interrupt_count() == 0)
                 r = peek_finish(rc->config->peek);
+        if (r >= 0)
+                r = await_reader(rc);
         if (r < 0)
                 return r;
-        return commit(rc);
+        r = commit(rc);
+        /* The reader may close the pipe after the last message. */
+        return r == -EPIPE && rc->unread.n == 0 ? 0 : r;
 }
 
 static int status(const struct receiver *rc, int r) {
@@ -303,6 +360,8 @@ int receiver_run(drmq_client *c, drmq_consumer *k, const struct receiver_config 
                       "messages",
                       config->n_max == UINT64_MAX ? 0 : config->n_max);
         rc.last_usec = rc.committed_usec = now_monotonic_usec();
+        if (config->group)
+                gauge_init(&rc.unread.gauge, STDOUT_FILENO);
 
         do
                 r = step(&rc);
@@ -311,10 +370,14 @@ int receiver_run(drmq_client *c, drmq_consumer *k, const struct receiver_config 
                 r = finish(&rc);
         else
                 (void) writer_flush(&rc.output); /* what was received is printed all the same */
+        if (r == -EPIPE && config->group)
+                r = commit(&rc);
+        *config->ending = (struct ending){ .n = rc.n, .is_left = r == -EPIPE };
 
         s = state_of(&rc);
         progress_finish(&rc.progress, &s);
         writer_done(&rc.output);
         headers_done(&rc.headers);
+        mem_free(rc.unread.messages);
         return status(&rc, r);
 }

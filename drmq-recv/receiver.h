@@ -4,12 +4,13 @@
 /*
  * The loop of drmq-recv: messages from the consumer to stdout. Output is gathered while there is
  * more to come and written before every wait, so it is both fast and prompt; a group's position is
- * committed only behind what was written.
+ * committed only behind what was read.
  */
 
 #include "base/time.h"
 #include "cli/progress.h"
 #include "cli/shown.h"
+#include "drmq-recv/ending.h"
 #include "drmq-recv/peek.h"
 #include "drmq.h"
 
@@ -25,6 +26,7 @@ struct receiver_config {
         usec_t timeout_usec; /* of the client */
         bool fail_if_empty;
         enum progress_when progress;
+        struct ending *ending;
 };
 
 /**

@@ -3,7 +3,7 @@
 /*
  * Takes messages, hands them on, acknowledges, says goodbye.
  *
- * I1: a message is acknowledged behind what it led to: its text was written to stdout, its command has
+ * I1: a message is acknowledged behind what it led to: its text was read from stdout, its command has
  *     ended well.
  * I2: nothing blocks but calls of the library, which keeps the leases of what was taken meanwhile.
  * I3: what was taken is printed or has a command before the next poll.
@@ -31,6 +31,8 @@
 #define GATHERED_MESSAGES 256u
 /* No more is taken while the reader of stdout is so far behind. */
 #define BACKLOG_BYTES ((size_t) 64 << 10)
+/* After a failure, leases are still extended at this interval. */
+#define FINISH_TICK_USEC (100 * USEC_PER_MSEC)
 
 /* Of the descriptors that are waited for. */
 enum {
@@ -171,9 +173,9 @@ static int settle(struct share *s) {
 
         (void) outlet_write(&s->output); /* the error stays in output.error */
         /* Nothing was taken while its reader was behind. */
-        if (s->output.n_written > n_written)
-                s->last_usec = now_monotonic_usec();
         n = outlet_n_ready(&s->output);
+        if (s->output.n_written > n_written || n > 0)
+                s->last_usec = now_monotonic_usec();
         if (n == 0)
                 return 0;
 
@@ -191,7 +193,7 @@ static int settle(struct share *s) {
 
 static bool is_idle(const struct share *s) {
         return (!s->worker || worker_n_jobs(s->worker) == 0) &&
-               (outlet_backlog(&s->output) == 0 || s->output.error < 0);
+               (outlet_is_empty(&s->output) || s->output.error < 0);
 }
 
 /* When to check whether -e or --idle ends the run; USEC_INFINITY: never, as things are. */
@@ -220,6 +222,7 @@ static usec_t wait_usec(const struct share *s) {
         usec_t now = now_monotonic_usec();
         usec_t wait = MIN(drmq_client_wait_usec(s->client), progress_wait_usec(&s->progress));
 
+        wait = MIN(wait, outlet_wait_usec(&s->output));
         if (!s->is_leaving) {
                 wait = MIN(wait, usec_sub(end_check_usec(s), now));
                 wait = MIN(wait, usec_sub(s->subscription.due_usec, now));
@@ -320,7 +323,7 @@ static int step(struct share *s) {
         tell_pauses(s);
         tell_skips(s);
         if (n > 0 && !s->worker && outlet_backlog(&s->output) < GATHERED_BYTES &&
-            s->output.n_leases < GATHERED_MESSAGES && s->n < s->config->n_max)
+            outlet_n_unwritten(&s->output) < GATHERED_MESSAGES && s->n < s->config->n_max)
                 return 1;
 
         r = settle(s);
@@ -357,6 +360,7 @@ static void finish_begun(struct share *s) {
         leave(s);
         for (;;) {
                 nfds_t n = POLL_WORKER;
+                usec_t usec;
 
                 look_at_signals(s);
                 (void) drmq_client_dispatch(s->client);
@@ -374,10 +378,13 @@ static void finish_begun(struct share *s) {
                                                                                      : -1,
                         .events = POLLOUT,
                 };
+                usec = MIN(outlet_wait_usec(&s->output), FINISH_TICK_USEC);
                 if (s->worker)
                         n += worker_polls(s->worker, s->polls + POLL_WORKER);
-                if (poll(s->polls, n, /* timeout_ms= */ 1000) >= 0 && s->worker)
+                if (poll(s->polls, n, (int) (usec / USEC_PER_MSEC) + 1) >= 0 && s->worker)
                         (void) worker_look(s->worker, s->polls + POLL_WORKER);
+                if (s->output.error == 0 && fd_has_lost_reader(s->output.fd))
+                        s->output.error = -EPIPE;
         }
 }
 
@@ -425,6 +432,15 @@ static int begin(struct share *s) {
         return r < 0 ? log_error_errno(r, "Cannot prepare to run commands: %m") : 0;
 }
 
+/* Whether the reader, which has closed the output, took everything that the run was to print. */
+static bool reader_has_all(struct share *s) {
+        if (!outlet_is_empty(&s->output))
+                return false;
+        s->drain.due_usec = 0;
+        return s->n == s->config->n_max ||
+               (s->config->exit_at_end && drain_is_at_end(&s->drain, USEC_INFINITY) > 0);
+}
+
 /* Waits until what was settled is known to be, and gives back the rest. */
 static int say_goodbye(struct share *s) {
         struct drmq_member_sums sums;
@@ -447,6 +463,7 @@ static int say_goodbye(struct share *s) {
                 r = 0;
         } else if (r < 0)
                 (void) connect_error(s->client, r, "Cannot acknowledge");
+        s->config->ending->is_left = r >= 0 && s->output.error == -EPIPE && !reader_has_all(s);
         s->member = drmq_member_free(s->member);
         interrupt_hold(false);
         return r;
@@ -498,11 +515,12 @@ int share_run(drmq_client *c, const struct share_config *config) {
                 if (r < 0)
                         finish_begun(&s);
                 k = say_goodbye(&s);
-                r = r < 0 ? r : k;
+                r = r < 0 && (r != -EPIPE || k >= 0) ? r : k;
         }
 
         state = state_of(&s);
         progress_finish(&s.progress, &state);
+        config->ending->n = s.n;
         r = status(&s, r);
         worker_free(s.worker);
         drmq_member_free(s.member);

@@ -9,6 +9,7 @@
 
 #include "cli/progress.h"
 #include "cli/shown.h"
+#include "drmq-recv/ending.h"
 #include "drmq-recv/subscription.h"
 #include "drmq-recv/worker.h"
 
@@ -30,6 +31,7 @@ struct share_config {
         bool fail_if_empty;
         bool is_from_file; /* --config: settings that cannot work give EXIT_USAGE */
         enum progress_when progress;
+        struct ending *ending;
 };
 
 /**
