@@ -181,5 +181,8 @@ int main(int argc, char **argv) {
         r = run(&load, &native);
         load_done(&load);
         audit_done(&native.audit);
+        /* A failed check keeps its status. */
+        if (interrupt_count() > 0 && (r == 0 || r == -ECANCELED))
+                return interrupt_exit(EXIT_FAILED);
         return exit_code_of(r);
 }

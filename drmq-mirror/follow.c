@@ -441,7 +441,7 @@ static int run_loop(struct follower *f) {
 int follow_run(struct engine *m) {
         struct follower f = { .mirror = m };
         size_t n_failed;
-        int r;
+        int r, signal_number;
 
         f.n_missing = mirror_log_missing(m, m->exits_at_end ? LOG_ERR : LOG_WARNING);
         if (m->groups_wanted.n == 0)
@@ -461,7 +461,7 @@ int follow_run(struct engine *m) {
                             ? log_error_errno(r, "Interrupted before the target had caught up")
                             : 0;
 
-        (void) interrupt_take();
+        signal_number = interrupt_take();
         m->target->timeout_usec = LAST_REPORT_USEC;
         f.is_checked = false;
         if (topics_publish(m) >= 0)
@@ -478,6 +478,8 @@ int follow_run(struct engine *m) {
         else if (r >= 0 && m->exits_at_end && !m->promotes && count_topics(m, TOPIC_ACTIVE) > 0)
                 log_info(
                         "The topics stay read-only. To switch over, stop the source's producers, and repeat this command with --promote");
+        if (r < 0 && m->exits_at_end && signal_number != 0)
+                interrupt_raise(signal_number);
         if (r < 0)
                 return exit_code_of(r);
         if (m->exits_at_end && n_failed == 0 && m->source->topics.n_nodes == 0)

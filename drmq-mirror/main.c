@@ -390,6 +390,7 @@ static int run(void) {
 }
 
 int main(int argc, char **argv) {
+        bool has_end;
         int r;
 
         log_setup(program.name, LOG_INFO);
@@ -400,10 +401,11 @@ int main(int argc, char **argv) {
         mirror_init(&mirror);
         r = parse_argv(argc, argv);
         r = r < 0 ? options_exit_code(r) : run();
+        has_end = mirror.exits_at_end || mirror.is_check;
 
         mirror_done(&mirror);
         patterns_done(&mirror.topics_wanted);
         patterns_done(&mirror.groups_wanted);
         config_file_done(&arg_file);
-        return r;
+        return has_end ? interrupt_exit(r) : r;
 }

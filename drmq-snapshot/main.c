@@ -263,5 +263,5 @@ int main(int argc, char **argv) {
         if (r < 0)
                 return options_exit_code(r);
         bucket_options.timeout_usec = arg_tool.timeout_usec;
-        return exit_code_of(arg_verb->run(arg_args, arg_n_args, &arg_tool));
+        return interrupt_exit(exit_code_of(arg_verb->run(arg_args, arg_n_args, &arg_tool)));
 }

@@ -147,5 +147,5 @@ int main(int argc, char **argv) {
 
         c = TAKE_PTR(arg_view.client);
         drmq_client_free(c);
-        return r;
+        return interrupt_exit(r);
 }

@@ -750,6 +750,8 @@ static int top_show(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         struct top t = { .view = v, .timeout_usec = v->timeout_usec };
         usec_t interval_usec = arg_interval_usec > 0 ? arg_interval_usec : USEC_PER_SEC;
+        const bool is_live = arg_n_rounds == 0 && v->form != OUTPUT_JSON && isatty(STDIN_FILENO) &&
+                             isatty(STDOUT_FILENO);
         int r;
 
         (void) args;
@@ -757,15 +759,14 @@ static int top_show(char **args, size_t n_args, void *userdata) {
 
         meters_init(&t.groups);
         log_set_sink(on_log, &t);
-        if (arg_n_rounds == 0 && v->form != OUTPUT_JSON && isatty(STDIN_FILENO) &&
-            isatty(STDOUT_FILENO))
+        if (is_live)
                 r = show_live(&t, interval_usec);
         else
                 r = print_rounds(&t, MAX(arg_n_rounds, (uint64_t) 1), interval_usec);
         log_set_sink(/* sink= */ NULL, /* userdata= */ NULL);
-        if (interrupt_count() > 0)
-                r = 0;
-        if (r < 0)
+        if (interrupt_count() > 0) /* only the live view has no end */
+                r = is_live ? 0 : log_error_errno(-ECANCELED, "Interrupted before the last round");
+        else if (r < 0)
                 log_error("%s", t.trouble[0] ? t.trouble : "The terminal was closed");
 
         for (size_t i = 0; i < t.n_sources; i++)

@@ -159,11 +159,13 @@ static int visit_letter(const drmq_message *m, void *userdata) {
         return r;
 }
 
-/* Logs an error of dead_letters_read(). An interruption is not an error. */
+/* Logs an error of dead_letters_read(). */
 static int read_result(drmq_client *c, const struct dead_topic *t, int r) {
         if (r >= 0)
                 return r;
-        return interrupt_count() > 0 ? 0 : connect_error(c, r, "Cannot read %s", t->name);
+        if (interrupt_count() > 0)
+                return log_error_errno(-ECANCELED, "Interrupted before the end of %s", t->name);
+        return connect_error(c, r, "Cannot read %s", t->name);
 }
 
 /* Like dead_letters_read(), but every error is logged. */
@@ -421,8 +423,8 @@ static int dlq_show(char **args, size_t n_args, void *userdata) {
                 return none_there(s.view, args[0], args[1]);
         if (r >= 0)
                 r = read_letters(s.view->client, &t, show_letter, &s);
-        if (r >= 0)
-                r = show_rows(&s);
+        if (r >= 0 || r == -ECANCELED)
+                r = show_rows(&s) ?: MIN(r, 0);
         output_free(s.output);
         return r;
 }
@@ -458,7 +460,7 @@ static int redrive_all(struct redrive *d, const struct view *v, struct progress 
                 int r = redrive_next(d, USEC_INFINITY);
 
                 if (r <= 0)
-                        return read_result(v->client, d->letters, r);
+                        return interrupt_count() > 0 ? 0 : read_result(v->client, d->letters, r);
                 r = pace(v, begun_usec, d->n_sent);
                 if (r < 0 || interrupt_count() > 0)
                         return r;

@@ -611,6 +611,8 @@ static int log_dump(char **args, size_t n_args, void *userdata) {
                 r = fail(r, "read", d.path, what);
         else if (k < 0 && k != -EPIPE)
                 r = log_error_errno(k, "Cannot write to stdout: %m");
+        else if (interrupt_count() > 0)
+                r = log_error_errno(-ECANCELED, "Interrupted in shard %" PRIu64, d.shard);
         else if (r == 0 && d.n_damaged > 0) {
                 log_error("Found %" PRIu64 " corrupt region(s)", d.n_damaged);
                 r = EXIT_FAILED;

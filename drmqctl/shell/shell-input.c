@@ -2,6 +2,7 @@
 
 #include "drmqctl/shell/shell-input.h"
 
+#include <poll.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
@@ -31,6 +32,13 @@ int input_wait(drmq_client *c) {
 void lines_done(struct lines *l) {
         l->data = mem_free(l->data);
         l->n = l->at = l->n_allocated = 0;
+}
+
+bool lines_are_used_up(const struct lines *l) {
+        struct pollfd p = { .fd = STDIN_FILENO, .events = POLLIN };
+        char c;
+
+        return l->at == l->n && poll(&p, 1, /* timeout= */ 0) > 0 && read(STDIN_FILENO, &c, 1) == 0;
 }
 
 /* Return: 0; the same as lines_next(). */

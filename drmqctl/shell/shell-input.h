@@ -25,6 +25,8 @@ struct lines {
 };
 
 void lines_done(struct lines *l);
+/* Whether the input is known to have ended. It does not wait, and no line may be read after it. */
+bool lines_are_used_up(const struct lines *l);
 /**
  * lines_next() - the next line, without its newline
  * @ret: a NUL follows it; borrowed, and the caller's to write to, until the next call

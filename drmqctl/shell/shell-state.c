@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
 /*
- * I1: what is acknowledged or committed by itself has been written to stdout.
+ * I1: what is acknowledged or committed by itself has been read from stdout.
  * I2: but in shell_poll() a member is stopped: it takes nothing.
  */
 
@@ -42,6 +42,7 @@ int shell_init(struct shell *s, drmq_client *c, enum output_form form, bool is_t
                         form == OUTPUT_TABLE || (form == OUTPUT_AUTO && isatty(STDOUT_FILENO)),
                 .auto_commit = true,
         };
+        gauge_init(&s->gauge, STDOUT_FILENO);
         return writer_init(&s->output, STDOUT_FILENO, OUTPUT_BYTES) < 0 ? log_oom() : 0;
 }
 
@@ -317,7 +318,7 @@ static void hold_signals(struct shell *s) {
                 drmq_client_resume(s->client);
 }
 
-/* What was written to stdout is done (I1): in a group all that is held but for the first @n_held. */
+/* What was read from stdout is done (I1): in a group all that is held but for the first @n_held. */
 static int commit_printed(struct shell *s, size_t n_held) {
         int r;
 
@@ -329,6 +330,26 @@ static int commit_printed(struct shell *s, size_t n_held) {
                 r = drmq_consumer_commit(s->consumer, /* all= */ true);
         interrupt_hold(false);
         return r < 0 ? connect_error(s->client, r, "Cannot commit") : 0;
+}
+
+/* Waits until the reader of a pipe has taken what was printed. Return: 0; -EPIPE; -ECANCELED, logged, after a
+ * second signal. */
+static int await_reader(struct shell *s) {
+        for (;;) {
+                const bool is_gone = fd_has_lost_reader(s->output.fd);
+
+                if (gauge_update(&s->gauge, s->output.n_written, /* has_failed= */ false) ==
+                    s->output.n_written)
+                        return 0;
+                if (is_gone)
+                        return -EPIPE;
+                if (interrupt_look() > 1)
+                        return log_error_errno(-ECANCELED,
+                                               "Stopped before all of the output was read");
+                (void) interrupt_wait(-EBADF, -EBADF, gauge_wait_usec(&s->gauge));
+                drmq_client_resume(s->client);
+                (void) drmq_client_dispatch(s->client); /* extends the leases */
+        }
 }
 
 /* Prints @n messages, then has done with them where that goes by itself. */
@@ -355,7 +376,7 @@ static int hand_out(struct shell *s, size_t n) {
         r = writer_flush(&s->output);
         if (r < 0)
                 return r == -EPIPE ? r : log_error_errno(r, "Cannot write to stdout: %m");
-        return s->auto_commit && s->group ? commit_printed(s, n_held) : 0;
+        return s->auto_commit && s->group ? await_reader(s) ?: commit_printed(s, n_held) : 0;
 }
 
 /* Lets a member take as many as are wanted, and no more, but where a stream finds out by itself. What it
@@ -436,6 +457,7 @@ int shell_poll(struct shell *s, size_t n_max, usec_t timeout_usec) {
         if (!has_topics(s))
                 return EXIT_FAILED;
 
+        s->was_streaming = n_max == SIZE_MAX && timeout_usec == USEC_INFINITY;
         if (is_bounded)
                 n_max = n_free;
         r = s->member && n_max > 0 ? open_window(s, n_max) : 0;

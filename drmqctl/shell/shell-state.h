@@ -12,6 +12,7 @@
  * not logged: who read standard output has gone.
  */
 
+#include "cli/gauge.h"
 #include "cli/output.h"
 #include "cli/shown.h"
 
@@ -31,6 +32,8 @@ struct shell {
         drmq_member *member;     /* in group mode */
         drmq_consumer *consumer; /* else */
         struct writer output;
+        struct gauge gauge;     /* of the output */
+        bool was_streaming;     /* the last command was to receive without an end */
         struct headers headers; /* of the message at hand */
         struct drmq_lease *leases;
         struct place *places; /* of them */

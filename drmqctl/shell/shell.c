@@ -35,12 +35,22 @@ static int next_line(struct source *from, char **ret, size_t *ret_n) {
 }
 
 /* Whether to leave, now that a signal may have come. What it was for has ended; on a terminal only SIGTERM
- * is for the shell. */
+ * is for the shell. A script's signal stays counted, so that the process can end by it. */
 static bool signal_ends(struct shell *s) {
-        int last = interrupt_take();
+        const int last = s->is_talking ? interrupt_take() : interrupt_signal();
 
         drmq_client_resume(s->client);
         return last == SIGTERM || (last != 0 && !s->is_talking);
+}
+
+/* A signal has stopped the shell after a line whose result is @r. Return: as run(). */
+static int on_stop(const struct shell *s, struct source *from, int r) {
+        if (r != 0 && r != -EINTR)
+                return r;
+        if (s->is_talking || (r == 0 && s->was_streaming && lines_are_used_up(&from->lines)))
+                return SHELL_QUIT;
+        return log_error_errno(
+                -ECANCELED, "The script was interrupted at line %" PRIu64, from->number);
 }
 
 /* Return: as run(); 0 go on. */
@@ -73,10 +83,11 @@ static int run(struct shell *s, struct source *from) {
                 if (r < 0 && r != -EINTR)
                         return r;
 
+                s->was_streaming = false;
                 if (r > 0)
                         r = run_line(s, from, line, n);
                 if (signal_ends(s))
-                        return r == 0 || r == -EINTR ? SHELL_QUIT : r;
+                        return on_stop(s, from, r);
                 if (r != 0 && r != -EINTR)
                         return r;
         }
@@ -114,6 +125,8 @@ static int shell_run(char **args, size_t n_args, void *userdata) {
         editor_free(from.editor);
         lines_done(&from.lines);
         shell_done(&s);
+        if (r == -EPIPE && !is_terminal && !s.was_streaming)
+                interrupt_raise(SIGPIPE);
         return r == SHELL_QUIT || r == -EPIPE ? EXIT_DONE : r;
 }
 
