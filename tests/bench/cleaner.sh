@@ -66,7 +66,7 @@ for ((i = 0; i < messages / 2; i += 20000)); do
 done
 wait_for is_idle
 echo x | drmq-send probe
-{ yes "$line" || true; } | drmq-send load --rate "$rate" --timeout 300s &
+{ yes "$line" || true; } | drmq-send load --rate "$rate" --timeout 300s 2>"$work/load.log" &
 load=$!
 started+=("$load")
 normal=$(probe 20)
@@ -79,8 +79,7 @@ cleaning=$(probe 900 has_cleaned)
 wait "$clean" || die "the cleaner failed"
 took=$((SECONDS - begun)) copied=$(($(cleaner written_bytes) - before))
 normal+=" $(probe 20)"
-kill -TERM "$load"
-wait "$load" || die "the load failed"
+stop_sender "$load" "$work/load.log" || die "the load failed"
 figure "cleaning: files with purged messages" - "$(calc "$messages * 512 / 1e9")" GB
 figure "cleaning: copied" - "$(calc "$copied / 1e9")" GB
 figure "cleaning: took" - "$took" s

@@ -26,7 +26,8 @@ has_stored() { [ "$(stored)" -ge "$1" ]; }
         cluster_wait_leader 1 "$leader"
         cluster_until 30 has_stored $(($(stored) + 100))
         kill -TERM "$child"
-        wait "$child"
+        wait "$child" || status=$?
+        [ "$status" = 143 ]
         child=
         cat "$BATS_TEST_TMPDIR/result"
         jq -es ".[0] | .sent == $(stored) and .messages == .sent and .failed + .lost + .duplicated + .out_of_order == 0" \

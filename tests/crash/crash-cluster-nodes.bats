@@ -283,7 +283,7 @@ has_folder() { # NODE...
         before=$(od -A n -t x1 -j 32 -N 32 "$(cluster_data 1)/node")
         ASAN_OPTIONS=detect_leaks=0 run_timeout strace -o /dev/null -e trace=flock -e inject=flock:signal=INT \
                 drmqctl node recover --data-dir "$(cluster_data 1)" --accept-loss
-        expect 1
+        expect 130
         says 'still belongs to its original cluster'
         [ "$before" = "$(od -A n -t x1 -j 32 -N 32 "$(cluster_data 1)/node")" ]
         run_timeout drmqctl node recover --data-dir "$(cluster_data 1)" --accept-loss

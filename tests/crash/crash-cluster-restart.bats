@@ -49,8 +49,7 @@ lines() { wc -l <"$cluster/timed"; }
 
 # The sender ends with what it has taken, and nothing of it has failed.
 settle() {
-        kill -TERM "$sender"
-        wait "$sender"
+        stop_sender "$sender" "$cluster/send.log"
         cluster_check_prefix "$topic" "$(lines)"
         [ ! -s "$cluster/send.log" ] || ! grep -qi 'cannot\|fail\|lost' "$cluster/send.log"
 }

@@ -61,13 +61,10 @@ wait_for_all() { # MESSAGES
 # Ends the senders: what they have taken they still send, so all of it is acknowledged. Then each node has what was
 # acknowledged, there where that was said, and nothing else; and of each sender 1, 2, 3 …, those of a key in order.
 settle() {
-        local pid i
+        local names=(a b c) i
 
         cluster_wait_healthy 60
-        for pid in "${senders[@]}"; do
-                kill -TERM "$pid"
-                wait "$pid"
-        done
+        for i in "${!senders[@]}"; do stop_sender "${senders[i]}" "$cluster/send-${names[i]}.log"; done
         sort "$cluster"/acked-[abc] >"$cluster/acked"
         for i in 1 2 3; do
                 for topic in wide narrow; do

@@ -39,8 +39,7 @@ elections() {
         reader=$!
         # It ends only where it fails.
         timeout "$(volume 15 60)" tail -s 0.5 --pid="$sender" -f /dev/null || [ "$?" -eq 124 ]
-        kill -TERM "$sender"
-        wait "$sender"
+        stop_sender "$sender" "$cluster/send.log"
         echo "# $(drmqctl offsets load --json | jq -r .offset) messages" >&3
         [ "$(drmqctl offsets load --json | jq -r .offset)" -gt 1000000 ]
         cluster_wait_healthy 60

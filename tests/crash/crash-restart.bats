@@ -6,6 +6,7 @@
 
 load ../lib/drmq
 load ../lib/manager
+load ../lib/sender
 load ../lib/volume
 
 restarts=${DRMQ_RESTARTS:-$(volume 15 50)}
@@ -95,7 +96,7 @@ load_check() {
                 large_message "$i"
         done)
         for file in sender receiver large; do
-                diff /dev/null "$dir/$file.errors"
+                diff /dev/null <(sender_errors "$dir/$file.errors")
         done
         echo "# $restarts restarts: $n messages and $restarts of 8 MiB; the longest wait was $(cat "$dir/gap") ms" >&3
 }

@@ -25,6 +25,9 @@
 # "Not what was acknowledged" is said where something is lost, doubled or out of order, "Not one cluster" where nodes that
 # were to be one are several, and neither elsewhere: that is no matter of time, and .ci/run forgives it to nobody.
 
+# shellcheck source=tests/lib/sender.bash
+. "${BASH_SOURCE[0]%/*}/sender.bash"
+
 cluster_setup() {
         cluster=${cluster:-${BATS_TEST_TMPDIR:-$BATS_FILE_TMPDIR}/cluster}
         mkdir -p "$cluster"
@@ -370,11 +373,7 @@ cluster_load_start() { # TOPIC [OPTION OF drmq-send]...
 
 # Ends it; what it has taken it still sends.
 cluster_load_stop() {
-        kill -TERM "$cluster_load_pid"
-        wait "$cluster_load_pid" || {
-                cat "$cluster/send.log" >&2
-                return 1
-        }
+        stop_sender "$cluster_load_pid" "$cluster/send.log"
 }
 
 cluster_load_kill() {

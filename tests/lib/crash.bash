@@ -7,6 +7,9 @@
 # The load is `drmq-send --offsets` of ascending numbers into one partition: the k-th line of its output says that number
 # k is acknowledged, so the log must begin with 1..k, each once.
 
+# shellcheck source=tests/lib/sender.bash
+. "${BASH_SOURCE[0]%/*}/sender.bash"
+
 topic=numbers
 
 crash_setup() {
@@ -58,8 +61,7 @@ load_start() { # messages a second
 }
 
 load_stop() {
-        kill -TERM "$load_pid"
-        wait "$load_pid"
+        stop_sender "$load_pid" "$dir/send.log"
 }
 
 # Whole lines so far.

@@ -57,15 +57,14 @@ stop_clients() { # TOPIC
         local n
 
         await_progress "$1"
-        kill "${clients[send-$1]}"
-        wait "${clients[send-$1]}"
+        stop_sender "${clients[send-$1]}" "$1.send-errors"
         n=$(wc -l <"$1.acknowledged")
         wait_until has_lines "$1.received" "$n"
         kill "${clients[recv-$1]}"
         wait "${clients[recv-$1]}"
         unset "clients[send-$1]" "clients[recv-$1]"
         cmp "$1.received" <(seq "$n")
-        diff /dev/null <(cat "$1".{send,recv}-errors)
+        diff /dev/null <(sender_errors "$1.send-errors" && cat "$1.recv-errors")
 }
 
 has_no_anonymous_client() {

@@ -10,6 +10,7 @@ if [ ! -e /etc/drmq-test-container ]; then
 fi
 
 load ../lib/drmq
+load ../lib/sender
 
 patience=30
 # A first installation of the package writes this file, which makes new clusters require a login over TCP.
@@ -173,6 +174,6 @@ check_load() {
                 systemctl stop "drmq-receiver@$topic"
                 cmp "$file.received" <(seq "$n")
                 cmp <(all_of "$topic" -b "$(<"$file.brokers")") <(seq "$n")
-                diff /dev/null <(cat "$file".{send,recv}-errors)
+                diff /dev/null <(sender_errors "$file.send-errors" && cat "$file.recv-errors")
         done
 }

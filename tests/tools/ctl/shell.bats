@@ -288,7 +288,9 @@ END
         [ "$(left_to_do "$group")" = '1 1' ]
         kill -INT $pid
         exec 5>&-
-        wait $pid
+        wait $pid || status=$?
+        [ "$status" = 130 ]
+        grep -q 'script was interrupted at line' "$BATS_TEST_TMPDIR/err"
         wait_until has_left "$group" '1 0'
 }
 

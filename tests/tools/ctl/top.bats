@@ -33,7 +33,8 @@ start_looking() {
 stop_looking() {
         wait_until has_lines "$looks" $(($(wc -l <"$looks") + 2))
         kill -INT "$top"
-        wait "$top"
+        wait "$top" || status=$?
+        [ "$status" = 130 ]
 }
 
 # How many there were in all, by the rates of a topic and the time between looks; within a fifth of N.

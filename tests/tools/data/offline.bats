@@ -494,7 +494,7 @@ serve() {
         # What looks for leaks at the exit cannot do so while somebody traces.
         ASAN_OPTIONS=detect_leaks=0 run_timeout strace -o trace -e trace=flock -e inject=flock:signal=INT \
                 drmqctl log accept-loss data --yes
-        expect 1
+        expect 130
         says 'data was not changed'
         grep -q SIGINT trace
         lost=$output

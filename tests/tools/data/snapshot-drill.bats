@@ -140,7 +140,7 @@ corrupt() { printf XXXX | dd of="$1" bs=1 seek=500 conv=notrunc status=none; }
         wait_until compgen -G 'tmp/*/socket'
         kill $!
         wait $! || code=$?
-        [ "$code" -eq 1 ]
+        [ "$code" -eq 143 ]
         rmdir tmp
         has_no_node
 }

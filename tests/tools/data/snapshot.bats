@@ -514,7 +514,7 @@ nothing_left() {
                 wait_until is_asking
                 wait_until is_gone
                 wait "$tool" && status=0 || status=$?
-                [ "$status" = 1 ]
+                [ "$status" = 130 ]
                 grep -qi interrupted err
         done
         kill -CONT "$node"

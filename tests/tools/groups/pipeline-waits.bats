@@ -30,12 +30,15 @@ start_worker() {
 }
 
 # The log stays full for several leases, or until the first worker gives up.
-make_room_and_check() {
+make_room_and_check() { # [STATUS]
+        local status=0
+
         timeout 4 tail -s 0.1 --pid="${workers[0]}" -f /dev/null || true
         drmqctl config unset log.max_bytes
         cat log
         timeout 60 tail -s 0.1 --pid="${workers[0]}" -f /dev/null
-        wait "${workers[0]}"
+        wait "${workers[0]}" || status=$?
+        [ "$status" = "${1:-0}" ]
         [ "$(drmq-recv out -n 1 --idle 30s)" = a ]
         [ "$(all_of out)" = a ]
 }
@@ -51,7 +54,7 @@ make_room_and_check() {
         start_worker
         patience=60 wait_until grep 'trying again' log
         kill "${workers[0]}"
-        make_room_and_check
+        make_room_and_check 143
 }
 
 @test "the cluster allows no longer transaction" {

@@ -88,7 +88,7 @@ has_messages() { [ "$(stored)" -gt "${1:-1}" ]; }
         kill -CONT "$(cat "$(drmqd_dir)/pid")"
         patience=30 wait_until has_messages $(($(stored) + 100))
         kill -TERM "$child"
-        finish_bench 0
+        finish_bench 143
         result_has ".messages == $(stored) and .longest_stall_usec >= 500000"
         result_has '.p90_usec >= 400000 or .messages > 500'
 }

@@ -58,8 +58,7 @@ has_topics() { [ "$(n_topics)" = "$1" ]; }
         kill -TERM "$pid"
         exec 5>&-
         wait "$pid" || code=$?
-        # If the signal came before the response, the command cannot know that the batch was created.
-        [[ $code == [17] ]]
+        [ "$code" = 143 ]
         has_topics 1000
 }
 

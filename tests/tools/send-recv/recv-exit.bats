@@ -85,6 +85,43 @@ start_receivers() { # NODE OPTION...
         done
 }
 
+@test "--idle --no-commit prints a message that arrives while it checks for more" {
+        start_drmqd_as "$topic"
+        node=$(cat "$(drmqd_dir "$topic")/pid")
+        DRMQ_BROKERS=unix:$(drmqd_dir "$topic")/socket
+        # The reader cannot be idle while this message does not fit into its pipe.
+        printf '%0100000d\n' 1 | drmq-send "$topic"
+        mkfifo "$dir/pipe"
+        drmq-recv "$topic" -g g --no-commit --idle 1ms >"$dir/pipe" 2>"$dir/err" 3>&- &
+        worker=$!
+        workers+=("$worker")
+        exec 5<"$dir/pipe"
+        read -rn 1 _ <&5
+        # The node stops when it has sent the part of the second message that fits into the socket.
+        kill -STOP "$worker"
+        printf '%04000000d\n' 2 | drmq-send "$topic"
+        drmqctl groups describe g >/dev/null
+        kill -STOP "$node"
+        cat <&5 >"$dir/out" 3>&- &
+        exec 5<&-
+        kill -CONT "$worker"
+        wait_until has_lines "$dir/out" 1
+        # The idle time passes meanwhile, so the reader's check is waiting when the node continues.
+        run_timeout drmq-recv "$topic" --timeout 200ms
+        kill -CONT "$node"
+        worker_exits 0
+        wait $!
+        [ "$(wc -l <"$dir/out")" = 2 ]
+}
+
+@test "--idle --no-commit fails if unacknowledged messages hold back others" {
+        seq 5 | drmq-send "$topic"
+        run_timeout drmq-recv "$topic" -g g --no-commit --take 4 --idle 100ms
+        expect 7
+        prints "$(seq 4)"
+        says 'More messages are waiting'
+}
+
 @test "--idle receives what a node has when it returns after the idle time" {
         start_receivers "$topic" --idle 1s
         kill -STOP "${workers[@]}"

@@ -221,12 +221,12 @@ follow() {
 
 @test "a position is not committed behind what the reader took" {
         seq 100000 | drmq-send "$topic"
-        run_timeout bash -c "set -o pipefail; drmq-recv $topic --single -g me -e | head -n 1"
-        expect 0
+        run_timeout bash -c "set -o pipefail; drmq-recv $topic --single -g me -e | { read -r v; echo \$v; }"
+        expect 141
         prints 1
         silent
         run_timeout drmq-recv "$topic" --single -g me -n 1
-        prints 1
+        prints 2
 }
 
 @test "a position is not committed before the output is written, however often it is committed" {
@@ -240,7 +240,7 @@ follow() {
 @test "a reader that goes ends it quietly" {
         seq 100000 | drmq-send "$topic"
         run_timeout bash -c "set -o pipefail; drmq-recv $topic -e | head -n 1"
-        expect 0
+        expect 141
         prints 1
         silent
 }

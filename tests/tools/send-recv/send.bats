@@ -224,7 +224,7 @@ teardown_file() { stop_drmqd; }
         silent
 }
 
-@test "SIGTERM: whole lines are sent, the sums are shown, the status is 0" {
+@test "SIGTERM: whole lines are sent, the sums are shown, and it ends by the signal" {
         mkfifo "$BATS_TEST_TMPDIR/in"
         drmq-send "$topic" --progress <"$BATS_TEST_TMPDIR/in" 2>"$BATS_TEST_TMPDIR/err" &
         exec 5>"$BATS_TEST_TMPDIR/in"
@@ -232,8 +232,10 @@ teardown_file() { stop_drmqd; }
         arrived() { [ "$(all_of "$topic" 2>/dev/null | wc -l)" = 2 ]; }
         wait_until arrived
         kill -TERM $!
-        wait $!
+        wait $! || status=$?
         exec 5>&-
+        [ "$status" = 143 ]
+        grep -qx 'drmq-send: Resume at line 3, for example with --skip=2' "$BATS_TEST_TMPDIR/err"
         grep -q '^2 messages' "$BATS_TEST_TMPDIR/err"
         all_of "$topic" | cmp - <(printf 'one\ntwo\n')
 }
@@ -244,7 +246,8 @@ teardown_file() { stop_drmqd; }
         has_begun() { [ -n "$(all_of "$topic" 2>/dev/null)" ]; }
         wait_until has_begun
         kill -TERM $!
-        wait $!
+        wait $! || status=$?
+        [ "$status" = 143 ]
         all_of "$topic" | cmp - "$BATS_TEST_TMPDIR/in"
 }
 
@@ -275,11 +278,11 @@ teardown_file() { stop_drmqd; }
         prints_nothing all_of "$topic"
 }
 
-@test "a reader of --offsets that goes ends it quietly" {
+@test "a reader of --offsets that goes ends it" {
         run_timeout bash -c "set -o pipefail; yes | drmq-send $topic --offsets | head -n 1"
         expect 1
         prints "$topic"$'\t0\t0'
-        silent
+        says "Resume at line $(($(all_of "$topic" | wc -l) + 1)),"
 }
 
 @test "a stream over TCP" {
