@@ -24,6 +24,7 @@
 #include "log/segments/segment.h"
 #include "offline/accept-loss.h"
 #include "offline/offline.h"
+#include "offline/overlay.h"
 #include "offline/recover.h"
 #include "offline/salvage.h"
 #include "offline/store-walk.h"
@@ -557,7 +558,9 @@ static int dump_groups(struct dump *d) {
 
         if (!dir)
                 return -ENOMEM;
-        r = dump_packs(d, dir);
+        r = overlay_recover_shard(d->io, d->shard, /* ret= */ NULL);
+        if (r >= 0)
+                r = dump_packs(d, dir);
         if (r >= 0)
                 r = segment_list(d->io, dir, &indices, &n);
         for (size_t i = 0; i < n && r >= 0; i++)

@@ -542,15 +542,18 @@ static struct retention_limits broker_retention(const struct broker_config *conf
         };
 }
 
-static bool journal_is_allowed(void *userdata) {
+static enum journal_format journal_allowed_format(void *userdata) {
         const struct broker *b = userdata;
 
-        return b->stage == BROKER_SERVING &&
-               broker_cluster(b)->feature_level >= FEATURE_LEVEL_JOURNAL;
+        if (b->stage != BROKER_SERVING || broker_cluster(b)->feature_level < FEATURE_LEVEL_JOURNAL)
+                return JOURNAL_FORMAT_NONE;
+        return broker_cluster(b)->feature_level < FEATURE_LEVEL_JOURNAL_STAMPS
+                       ? JOURNAL_FORMAT_PLAIN
+                       : JOURNAL_FORMAT_STAMPED;
 }
 
 static const struct journal_events journal_events = {
-        .is_allowed = journal_is_allowed,
+        .allowed_format = journal_allowed_format,
         .on_closed = on_shard_event_done,
 };
 

@@ -27,6 +27,10 @@
         X(JOURNAL_ANY_FILE, "journal-any-file")       /* replay ignores a segment's salt */        \
         X(JOURNAL_OLD_LAP, "journal-old-lap")         /* replay ignores the sequence */            \
         X(JOURNAL_HIDE_LOSS, "journal-hide-loss")     /* a corrupt record goes unnoticed */        \
+        X(JOURNAL_ALL_TORN, "journal-all-torn")       /* a corrupt end counts as torn */           \
+        X(JOURNAL_NO_REPAIR, "journal-no-repair")     /* a record is never repaired */             \
+        X(JOURNAL_ANY_MARK, "journal-any-mark")       /* an earlier journal is accepted */         \
+        X(OFFLINE_RAW, "offline-raw")                 /* offline tools skip recovery */            \
         X(JOURNAL_TRUST_CACHE, "journal-trust-cache") /* replay reads the page cache */            \
         X(JOURNAL_UNSEEN, "journal-unseen")           /* offline tools ignore the journal */       \
         X(JOURNAL_KEEP, "journal-keep")               /* the journal is never erased */            \

@@ -32,8 +32,7 @@
 #include "log/recovery.h"
 #include "log/shard-log.h"
 
-#define NODE_MAGIC UINT32_C(0x444e5244)      /* "DRND" */
-#define NODE_HAS_JOURNAL (UINT32_C(1) << 16) /* in the format version */
+#define NODE_MAGIC UINT32_C(0x444e5244) /* "DRND" */
 #define N_COPIES 2u
 #define NODE_HEADER_BYTES 64u
 #define SHARDS_MAX ((NODE_COPY_BYTES - NODE_HEADER_BYTES) / 8u)
@@ -46,7 +45,7 @@ struct node {
         struct node_identity identity;
         size_t n_shards;
         uint64_t shards[SHARDS_MAX];
-        bool has_journal;
+        uint16_t journal_mark;
 };
 
 struct datadir {
@@ -103,7 +102,7 @@ static bool shard_name_parse(const char *name, uint64_t *ret) {
 static void node_encode(const struct node *n, uint8_t p[static NODE_COPY_BYTES]) {
         memset(p, 0, NODE_COPY_BYTES);
         le32_store(p + 4, NODE_MAGIC);
-        le32_store(p + 8, LOG_FORMAT_VERSION | (n->has_journal ? NODE_HAS_JOURNAL : 0));
+        le32_store(p + 8, LOG_FORMAT_VERSION | (uint32_t) n->journal_mark << 16);
         le32_store(p + 12, (uint32_t) n->n_shards);
         le64_store(p + 16, n->sequence);
         le64_store(p + 24, n->identity.node_id);
@@ -119,7 +118,8 @@ static int node_decode(const uint8_t p[static NODE_COPY_BYTES], struct node *ret
 
         if (le32_load(p + 4) != NODE_MAGIC || crc32c(0, p + 4, NODE_COPY_BYTES - 4) != le32_load(p))
                 return -EBADMSG;
-        if ((le32_load(p + 8) & ~NODE_HAS_JOURNAL) > LOG_FORMAT_VERSION)
+        /* Every mark is odd. */
+        if (le16_load(p + 8) > LOG_FORMAT_VERSION || (le16_load(p + 10) > 0 && p[10] % 2 == 0))
                 return -EPROTONOSUPPORT;
 
         n_shards = le32_load(p + 12);
@@ -131,7 +131,7 @@ static int node_decode(const uint8_t p[static NODE_COPY_BYTES], struct node *ret
                         return -EBADMSG;
         }
 
-        ret->has_journal = le32_load(p + 8) & NODE_HAS_JOURNAL;
+        ret->journal_mark = le16_load(p + 10);
         ret->sequence = le64_load(p + 16);
         ret->identity.node_id = le64_load(p + 24);
         memcpy(ret->identity.cluster_id, p + 32, sizeof(ret->identity.cluster_id));
@@ -174,11 +174,11 @@ static int node_write(struct io_file *file, const struct node *n) {
 static int node_update(struct datadir *d, struct node *next) {
         int r;
 
-        next->has_journal = d->written.has_journal;
+        next->journal_mark = d->written.journal_mark;
         r = node_write(d->file, next);
         if (r >= 0)
                 d->written = *next;
-        next->has_journal = false;
+        next->journal_mark = 0;
         return r;
 }
 
@@ -229,7 +229,7 @@ static int node_read(struct io_file *file, struct node *ret) {
         return 0;
 }
 
-int datadir_mark_journal(struct datadir *d, bool has_journal) {
+int datadir_mark_journal(struct datadir *d, uint16_t mark) {
         struct node found;
         /* This repairs a corrupt copy, so that the only intact one is never overwritten. */
         const int r = node_read(d->file, &found);
@@ -237,7 +237,7 @@ int datadir_mark_journal(struct datadir *d, bool has_journal) {
         if (r < 0 && r != -EBADMSG)
                 return r;
 
-        d->written.has_journal = has_journal;
+        d->written.journal_mark = mark;
         return node_write(d->file, &d->written);
 }
 
@@ -552,26 +552,36 @@ static int warn_if_cow(const struct datadir *d, const struct tracer *tracer) {
         return 0;
 }
 
-static int recover_journal(struct datadir *d, char **reterr_what) {
+static int recover_journal(struct datadir *d, const struct tracer *tracer, char **reterr_what) {
         _cleanup_(mem_freep) char *path = mem_asprintf("%s/" JOURNAL_FILE_NAME, d->path);
+        const char *damage = NULL;
         struct io_stat st;
         int r;
 
         d->written = d->node;
-        d->node.has_journal = false;
+        d->node.journal_mark = 0;
         r = path ? io_stat(d->io, path, &st) : -ENOMEM;
-        if (r == -ENOENT && !d->written.has_journal)
+        if (r == -ENOENT && d->written.journal_mark == 0)
                 return 0;
         /* Without the mark, the file may be left from an earlier copy of the directory. */
-        if (r >= 0 && d->written.has_journal)
-                r = journal_replay(d->io, d->path);
+        if (r >= 0 && d->written.journal_mark > 0)
+                r = journal_replay(d->io, d->path, d->written.journal_mark, &damage);
         if (r == -ENOENT || r == -EBADMSG)
-                return refuse(reterr_what,
-                              -EBADMSG,
-                              "%s/" JOURNAL_FILE_NAME " is %s, so the newest messages may be lost "
-                              "(put the file back, or keep the rest with \"drmqctl log salvage\")",
-                              d->path,
-                              r == -ENOENT ? "missing" : "corrupt");
+                return refuse(
+                        reterr_what,
+                        -EBADMSG,
+                        "%s %s, so the newest messages may be lost (put the file back, replace "
+                        "the node, or keep the rest with \"drmqctl log salvage\")",
+                        path,
+                        damage ?: "is missing");
+        if (r >= 0 && damage)
+                trace(tracer,
+                      LOG_WARNING,
+                      DRMQ_MESSAGE_CORRUPTION_FOUND,
+                      FIELDS(FIELD_FILE(path)),
+                      "The commit journal %s %s, but its newest record could be read. Check the disk",
+                      path,
+                      damage);
         if (r < 0)
                 return refuse(reterr_what, r, "cannot replay %s/" JOURNAL_FILE_NAME, d->path);
 
@@ -625,7 +635,7 @@ int datadir_open(struct io *io,
                         return r;
                 r = check_shards(d, tracer, reterr_what);
                 if (r >= 0)
-                        r = recover_journal(d, reterr_what);
+                        r = recover_journal(d, tracer, reterr_what);
                 if (r < 0)
                         return r;
         }
@@ -1097,15 +1107,19 @@ int datadir_read(struct io *io, const char *path, struct datadir_info *ret) {
                 ret->copies[i] = n == NODE_COPY_BYTES ? node_decode(block, node) : -EBADMSG;
                 if (ret->copies[i] == -EPROTONOSUPPORT)
                         return -EPROTONOSUPPORT;
+                ret->is_torn |= n == NODE_COPY_BYTES && bytes_are_zero(block, LOG_SECTOR_BYTES);
                 if (ret->copies[i] < 0 || node->sequence <= sequence)
                         continue;
                 sequence = node->sequence;
                 ret->identity = node->identity;
-                ret->has_journal = node->has_journal;
+                ret->journal_mark = node->journal_mark;
                 ret->n_shards = node->n_shards;
                 memcpy(ret->shards, node->shards, sizeof(ret->shards));
         }
 
+        /* A list that leaves the first sector can also be torn into old and new sectors. */
+        ret->is_torn |= NODE_HEADER_BYTES + ret->n_shards * 8 >= LOG_SECTOR_BYTES;
+        ret->is_torn &= (ret->copies[0] < 0) != (ret->copies[1] < 0);
         return sequence > 0 ? 0 : guess_shards(io, path, ret);
 }
 

@@ -62,9 +62,10 @@ struct datadir_info {
         struct node_identity identity;
         size_t n_shards;
         uint64_t shards[DATADIR_SHARDS_MAX]; /* ascending */
-        int copies[2];    /* of `node`: 0 good; -EBADMSG damaged; -EPROTONOSUPPORT a newer format */
-        bool has_journal; /* see datadir_mark_journal() */
-        bool is_guessed;  /* both are bad, or there is none: the shards are the folders that are
+        int copies[2]; /* of `node`: 0 good; -EBADMSG damaged; -EPROTONOSUPPORT a newer format */
+        bool is_torn;  /* one copy is good, and the other looks like an interrupted write */
+        uint16_t journal_mark; /* see datadir_mark_journal() */
+        bool is_guessed; /* both are bad, or there is none: the shards are the folders that are
                             there, the identity is zeroes */
 };
 
@@ -80,9 +81,9 @@ int datadir_read(struct io *io, const char *path, struct datadir_info *ret);
 /* "PATH/shard-N"; returns new string. */
 char *datadir_path_of_shard(const char *path, uint64_t shard);
 
-/* Records in the file "node" whether the directory has a commit journal. Versions that do not know the
- * journal reject a directory with this mark. Call it at start-up or in a job of DATADIR_QUEUE. */
-int datadir_mark_journal(struct datadir *d, bool has_journal);
+/* Records in the file "node" which commit journal the directory has; 0 means none. Versions that do not
+ * know the journal's format reject its mark. Call it at start-up or in a job of DATADIR_QUEUE. */
+int datadir_mark_journal(struct datadir *d, uint16_t mark);
 /* Encodes one copy of the file "node" at @p, which has room for NODE_COPY_BYTES. */
 void datadir_encode_node(const struct datadir *d, uint8_t *p);
 const struct node_identity *datadir_identity(const struct datadir *d);

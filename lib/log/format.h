@@ -216,6 +216,12 @@
  *    44    4  position of the run
  *    48   12  position, length and checksum of the group commit
  *    60    4  its position in the record; 0 if an earlier record has it
+ *
+ * Sector of a journal of version 2, 512 bytes (log/journal/stamp.h)
+ *     0  496  data: a part of a record, or the parity of its other sectors
+ *   496    8  sequence of the record; all ones: unused
+ *   504    4  size of the record in the ring; 0: unused
+ *   508    4  checksum of the sector, seeded with the salt xor its position
  */
 
 #include "base/bytes.h"

@@ -497,6 +497,12 @@ struct offline_log *offline_log_free(struct offline_log *l) {
         return mem_free(l);
 }
 
+void offline_log_commit_all(struct offline_log *l) {
+        if (l->last_index > l->commit_index && l->tail.group_pos > 0 &&
+            io_fdatasync(l->tail.segment->file) != -EIO)
+                l->commit_index = l->last_index;
+}
+
 uint64_t offline_log_first_index(const struct offline_log *l) {
         return l->start_index;
 }

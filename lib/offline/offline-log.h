@@ -58,6 +58,10 @@ DEFINE_CLEANUP(struct offline_log *, offline_log_free)
  * as above. */
 int offline_log_refresh(struct offline_log *l);
 
+/* For a node without peers, which commits all that is durable: syncs what the last refresh found, and
+ * counts it as committed. After a crash, the files name less than was acknowledged. */
+void offline_log_commit_all(struct offline_log *l);
+
 /* Where it begins, or should: before it entries have been dropped by decision. A file that is missing
  * there is damage. */
 uint64_t offline_log_first_index(const struct offline_log *l);

@@ -98,7 +98,7 @@ static int load_topics(struct offline_node *n) {
         if (!dir)
                 return -ENOMEM;
 
-        r = offline_log_open(n->io, dir, 0, &n->meta);
+        r = offline_node_open_log(n, 0, &n->meta);
         if (r < 0)
                 return r;
         r = state_new(&n->topics);
@@ -113,6 +113,7 @@ int offline_node_open(struct io *io,
                       struct offline_node **ret,
                       char **reterr_what) {
         _cleanup_(offline_node_freep) struct offline_node *n = NULL;
+        bool is_lost;
         int r;
 
         assert(io);
@@ -138,13 +139,13 @@ int offline_node_open(struct io *io,
 
         r = overlay_new(io, path, &n->overlay);
         if (r < 0)
+                return refuse(reterr_what, r, path, "/journal cannot be read");
+        if (overlay_journal_damage(io, &is_lost) && is_lost)
                 return refuse(
                         reterr_what,
-                        r,
+                        -EBADMSG,
                         path,
-                        r == -EBADMSG
-                                ? "/journal is corrupt or missing (keep the rest with \"drmqctl log salvage\")"
-                                : "/journal cannot be read");
+                        "/journal is corrupt or missing (keep the rest with \"drmqctl log salvage\")");
 
         if (n->info.n_shards > 0 && n->info.shards[0] == 0) {
                 r = load_topics(n);
@@ -192,8 +193,6 @@ int offline_node_refresh(struct offline_node *n) {
 
         assert(n);
 
-        if (n->overlay && overlay_is_stale(n->overlay))
-                n->overlay = overlay_free(n->overlay);
         if (!n->meta)
                 return 0;
 
@@ -226,8 +225,27 @@ int offline_node_refresh_shards(struct offline_node *n) {
         return r;
 }
 
+static bool is_alone(const struct offline_node *n) {
+        if (!n->topics || n->n_lost > 0 ||
+            !cluster_node(&n->topics->cluster, n->info.identity.node_id))
+                return false;
+        MAP_FOREACH(&n->topics->cluster.nodes, i) {
+                const struct cluster_node *node = CONTAINER_OF(i, struct cluster_node, by_id);
+
+                if (node->state != NODE_REMOVED && node->id != n->info.identity.node_id)
+                        return false;
+        }
+        return true;
+}
+
 int offline_node_open_log(const struct offline_node *n, uint64_t shard, struct offline_log **ret) {
         _cleanup_(mem_freep) char *dir = datadir_path_of_shard(n->path, shard);
+        int r;
 
-        return dir ? offline_log_open(n->io, dir, shard, ret) : -ENOMEM;
+        r = dir ? overlay_recover_shard(n->io, shard, /* ret= */ NULL) : -ENOMEM;
+        if (r >= 0)
+                r = offline_log_open(n->io, dir, shard, ret);
+        if (r >= 0 && is_alone(n))
+                offline_log_commit_all(*ret);
+        return r;
 }

@@ -5,173 +5,169 @@
 #include "base/alloc.h"
 #include "base/bug.h"
 #include "log/datadir.h"
+#include "log/intent.h"
 #include "log/journal/replay.h"
+#include "log/recovery.h"
+#include "offline/draft.h"
 
-#define READ_ATTEMPTS 3u
-
-struct patched_file {
-        const struct io_file *file;
-        const struct journal_patch *patch;
-};
+#define READ_ATTEMPTS 4u
 
 struct overlay {
-        struct io_ops ops;
-        const struct io_ops *inner;
         struct io *io;
-        char *journal_path;
-        struct journal_patches patches;
-        struct patched_file *files;
-        size_t n_files, n_files_allocated;
+        char *dir;
+        struct draft *draft;
+        struct datadir_info info;
+        struct overlay_shard shards[DATADIR_SHARDS_MAX]; /* in the order of info.shards */
+        const char *journal_damage;
+        bool journal_is_lost;
 };
 
-static struct overlay *overlay_of(const struct io *io) {
-        return CONTAINER_OF((struct io_ops *) io->ops, struct overlay, ops);
-}
+/* A running node changes its journal and its mark while they are read. Damage therefore counts only if
+ * two attempts in a row read the same. */
+static int read_journal(struct overlay *o, struct journal_patches *patches) {
+        uint64_t previous = UINT64_MAX;
 
-static int overlay_open(struct io *io, const char *path, unsigned flags, struct io_file **ret) {
-        struct overlay *o = overlay_of(io);
-        int r;
-
-        if (!grow(o->files, o->n_files_allocated, o->n_files + 1))
-                return -ENOMEM;
-
-        r = o->inner->open(io, path, flags, ret);
-        for (size_t i = 0; r >= 0 && i < o->patches.n; i++)
-                if (o->patches.items[i].differs && streq(o->patches.items[i].path, path)) {
-                        o->files[o->n_files++] =
-                                (struct patched_file){ *ret, o->patches.items + i };
-                        break;
-                }
-        return r;
-}
-
-static struct patched_file *find_file(const struct overlay *o, const struct io_file *f) {
-        for (size_t i = 0; i < o->n_files; i++)
-                if (o->files[i].file == f)
-                        return o->files + i;
-        return NULL;
-}
-
-static void overlay_close(struct io_file *f) {
-        struct overlay *o = overlay_of(f->io);
-        struct patched_file *found = find_file(o, f);
-
-        if (found)
-                *found = o->files[--o->n_files];
-        o->inner->close(f);
-}
-
-static uint64_t patch_end(const struct journal_patch *patch) {
-        return patch->row.run_pos + patch->n_bytes;
-}
-
-/* Replay extends a segment that was shortened. */
-static int overlay_size(struct io_file *f, uint64_t *ret) {
-        const struct overlay *o = overlay_of(f->io);
-        const struct patched_file *found = find_file(o, f);
-        const int r = o->inner->size(f, ret);
-
-        if (r >= 0 && found)
-                *ret = MAX(*ret, patch_end(found->patch));
-        return r;
-}
-
-static ssize_t overlay_pread(struct io_file *f, void *p, size_t n, uint64_t pos, unsigned flags) {
-        const struct overlay *o = overlay_of(f->io);
-        const struct patched_file *found = find_file(o, f);
-        ssize_t k = o->inner->pread(f, p, n, pos, flags);
-
-        if (found && k >= 0 && (size_t) k < n && pos + (uint64_t) k < patch_end(found->patch)) {
-                const size_t n_patched = (size_t) MIN((uint64_t) n, patch_end(found->patch) - pos);
-
-                memset((uint8_t *) p + k, 0, n_patched - (size_t) k);
-                k = (ssize_t) n_patched;
-        }
-        if (found && k > 0) {
-                const uint64_t run_pos = found->patch->row.run_pos;
-                const uint64_t from = MAX(pos, run_pos);
-                const uint64_t to = MIN(pos + (uint64_t) k, patch_end(found->patch));
-
-                if (from < to)
-                        memcpy((uint8_t *) p + (from - pos),
-                               found->patch->data + (from - run_pos),
-                               (size_t) (to - from));
-        }
-        return k;
-}
-
-/* A running node may remove its journal after the mark was read, so a missing file is looked for again. */
-static int read_if_marked(struct overlay *o, const char *dir) {
         for (unsigned i = 0; i < READ_ATTEMPTS; i++) {
-                struct datadir_info info;
+                uint64_t seen;
                 int r;
 
-                r = datadir_read(o->io, dir, &info);
-                if (r < 0 || !(info.has_journal || info.is_guessed))
+                r = datadir_read(o->io, o->dir, &o->info);
+                if (r < 0 || !(o->info.journal_mark > 0 || o->info.is_guessed) ||
+                    BUG(JOURNAL_UNSEEN))
                         return r;
-                r = journal_read(o->io, dir, &o->patches);
-                if (r != -ENOENT)
-                        return r;
-                if (info.is_guessed)
+                r = journal_read(o->io, o->dir, o->info.journal_mark, patches);
+                if (r == -ENOENT && o->info.is_guessed)
                         return 0;
+                if (r < 0 ? r != -ENOENT && r != -EBADMSG : !patches->damage)
+                        return r;
+
+                seen = (uint64_t) o->info.journal_mark << 32 | patches->checksum;
+                if (seen == previous) {
+                        o->journal_damage = r == -ENOENT ? "is missing" : patches->damage;
+                        o->journal_is_lost = r < 0;
+                        return 0;
+                }
+                previous = seen;
+                journal_patches_done(patches);
         }
-        return -EBADMSG;
+        return 0;
+}
+
+static int replay_journal(struct overlay *o) {
+        _cleanup_(journal_patches_done) struct journal_patches patches = {};
+        int r = read_journal(o, &patches);
+
+        draft_begin(o->draft);
+        for (size_t i = 0; r >= 0 && i < patches.n; i++) {
+                _cleanup_(io_file_unrefp) struct io_file *file = NULL;
+                const struct journal_patch *p = patches.items + i;
+
+                if (!p->differs)
+                        continue;
+                r = io_open(o->io, p->path, IO_OPEN_WRITE, &file);
+                if (r >= 0)
+                        r = io_pwrite(file, p->data, p->n_bytes, p->row.run_pos);
+                else if (r == -ENOENT) /* a running node has removed it */
+                        r = 0;
+        }
+        draft_end(o->draft, /* keep= */ true);
+        return r;
+}
+
+/* Here and below, a shard that recovery fails on stays as it is, and the tool reports what is wrong. */
+static int carry_out_intent(struct overlay *o, struct overlay_shard *s) {
+        _cleanup_(mem_freep) char *dir = datadir_path_of_shard(o->dir, s->number);
+        _cleanup_(mem_freep) char *path = dir ? mem_asprintf("%s/" HARDSTATE_FILE_NAME, dir) : NULL;
+        struct io_file *file = NULL;
+        struct hardstate h;
+        int r;
+
+        draft_begin(o->draft);
+        r = path ? hardstate_open(o->io, path, &file, &h) : -ENOMEM;
+        if (r >= 0)
+                r = intent_carry_out(o->io, dir, s->number, file, &h);
+        io_file_unref(file);
+        s->has_intent = r > 0;
+        draft_end(o->draft, /* keep= */ s->has_intent);
+        return r == -ENOMEM ? r : 0;
+}
+
+static int cut_incomplete_write(struct overlay *o, struct overlay_shard *s) {
+        _cleanup_(mem_freep) char *dir = datadir_path_of_shard(o->dir, s->number);
+        struct recovered *found = NULL;
+        int r;
+
+        draft_begin(o->draft);
+        r = dir ? recovery_run(o->io, dir, s->number, /* tracer= */ NULL, &found) : -ENOMEM;
+        if (r >= 0 && found->report.cut_index > 0) {
+                const struct segment *newest = found->segments[found->n_segments - 1];
+
+                s->cut_path = mem_strdup(newest->path);
+                s->cut_pos = newest->end_pos;
+                s->cut_index = found->report.cut_index;
+                s->lost_index = found->report.lost_index;
+                r = s->cut_path ? 0 : -ENOMEM;
+        }
+        recovered_free(found);
+        draft_end(o->draft, /* keep= */ s->cut_path);
+        s->is_recovered = r != -ENOMEM;
+        return s->is_recovered ? 0 : r;
 }
 
 int overlay_new(struct io *io, const char *dir, struct overlay **ret) {
         _cleanup_(overlay_freep) struct overlay *o = NULL;
-        bool differs = false;
         int r;
 
         *ret = NULL;
-        if (io->ops->open == overlay_open || BUG(JOURNAL_UNSEEN))
+        if (draft_userdata(io))
                 return 0;
 
         o = new0(struct overlay, 1);
         if (!o)
                 return -ENOMEM;
         o->io = io;
-        o->inner = io->ops;
-        o->journal_path = mem_asprintf("%s/" JOURNAL_FILE_NAME, dir);
-        r = o->journal_path ? read_if_marked(o, dir) : -ENOMEM;
-        if (r < 0)
-                return r;
-        for (size_t i = 0; i < o->patches.n; i++)
-                differs |= o->patches.items[i].differs;
-        if (!differs)
-                return 0;
-
-        o->ops = *io->ops;
-        o->ops.open = overlay_open;
-        o->ops.close = overlay_close;
-        o->ops.pread = overlay_pread;
-        o->ops.size = overlay_size;
-        io->ops = &o->ops;
-        *ret = TAKE_PTR(o);
-        return 0;
+        o->dir = mem_strdup(dir);
+        r = o->dir ? draft_new(io, o, &o->draft) : -ENOMEM;
+        if (r >= 0)
+                r = replay_journal(o);
+        for (size_t i = 0; r >= 0 && i < o->info.n_shards && !BUG(OFFLINE_RAW); i++) {
+                o->shards[i].number = o->info.shards[i];
+                r = carry_out_intent(o, o->shards + i);
+        }
+        if (r >= 0)
+                *ret = TAKE_PTR(o);
+        return r;
 }
 
 struct overlay *overlay_free(struct overlay *o) {
         if (!o)
                 return NULL;
 
-        o->io->ops = o->inner;
-        journal_patches_done(&o->patches);
-        mem_free(o->journal_path);
-        mem_free(o->files);
+        draft_free(o->draft);
+        for (size_t i = 0; i < o->info.n_shards; i++)
+                mem_free(o->shards[i].cut_path);
+        mem_free(o->dir);
         return mem_free(o);
 }
 
-bool overlay_is_stale(const struct overlay *o) {
-        _cleanup_(io_file_unrefp) struct io_file *file = NULL;
-        const int r = io_open(o->io, o->journal_path, IO_OPEN_READ, &file);
-        uint8_t block[JOURNAL_BLOCK_BYTES] = {};
-        uint32_t salt;
+const char *overlay_journal_damage(const struct io *io, bool *ret_is_lost) {
+        const struct overlay *o = draft_userdata(io);
 
-        if (r < 0)
-                return r == -ENOENT;
+        *ret_is_lost = o->journal_is_lost;
+        return o->journal_damage;
+}
 
-        /* The node may already have created its next journal. */
-        return io_pread(file, block, sizeof(block), 0, /* flags= */ 0) >= 0 &&
-               journal_header_decode(block, &salt) >= 0 && salt != o->patches.salt;
+int overlay_recover_shard(struct io *io, uint64_t number, const struct overlay_shard **ret) {
+        struct overlay *o = draft_userdata(io);
+
+        for (size_t i = 0; i < o->info.n_shards && !BUG(OFFLINE_RAW); i++) {
+                struct overlay_shard *s = o->shards + i;
+
+                if (s->number != number)
+                        continue;
+                if (ret)
+                        *ret = s;
+                return (s->is_recovered ? 0 : cut_incomplete_write(o, s)) ?: 1;
+        }
+        return 0;
 }

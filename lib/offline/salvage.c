@@ -1459,6 +1459,7 @@ int salvage_run(struct io *io,
         struct salvage s = { .io = io, .from = from, .events = events, .userdata = userdata };
         _cleanup_(overlay_freep) struct overlay *overlay = NULL;
         _cleanup_(mem_freep) struct datadir_info *info = NULL;
+        bool is_lost;
         int r;
 
         assert(io);
@@ -1474,13 +1475,16 @@ int salvage_run(struct io *io,
                 return r;
         s.sums.n_lost_places += info->is_guessed;
         r = overlay_new(io, from, &overlay);
-        if (r == -EBADMSG) {
+        for (size_t i = 0; r >= 0 && i < info->n_shards; i++)
+                r = overlay_recover_shard(io, info->shards[i], /* ret= */ NULL);
+        if (r < 0)
+                return r;
+        if (overlay_journal_damage(io, &is_lost) && is_lost) {
                 s.sums.n_lost_places++;
                 if (events->on_warning)
                         events->on_warning(
                                 "The commit journal is corrupt or missing. The copy may lack the newest messages, and then uses their offsets again");
-        } else if (r < 0)
-                return r;
+        }
 
         /* Until the copy is complete, `node` has another name, so that drmqd rejects the directory.
          * The open datadir keeps writing to the same file. */

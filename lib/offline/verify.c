@@ -158,10 +158,20 @@ static int read_all(struct verify *v, const char *path, size_t max, uint8_t **re
         return count_bytes(v, (uint64_t) n);
 }
 
+static void note_torn_copy(struct verify *v, const char *path, uint64_t pos) {
+        tell(v,
+             (struct verify_finding){
+                     .path = path,
+                     .pos = pos,
+                     .what = "incomplete write of one copy; the node will restore it from the other",
+             });
+}
+
 /* Two copies in blocks of their own. Return: 0; -EPROTONOSUPPORT; -ENOMEM; -ECANCELED. */
 static int verify_hardstate(struct verify *v, const char *dir) {
         _cleanup_(mem_freep) char *path = mem_asprintf("%s/" HARDSTATE_FILE_NAME, dir);
         int state[2] = { -EBADMSG, -EBADMSG };
+        bool is_zero[2] = {};
 
         if (!path)
                 return -ENOMEM;
@@ -187,11 +197,15 @@ static int verify_hardstate(struct verify *v, const char *dir) {
                         state[i] = hardstate_decode(p + (size_t) i * HARDSTATE_COPY_BYTES, &h);
                         if (state[i] == -EPROTONOSUPPORT)
                                 return state[i];
+                        is_zero[i] = bytes_are_zero(p + (size_t) i * HARDSTATE_COPY_BYTES,
+                                                    HARDSTATE_COPY_BYTES);
                 }
         }
 
         for (unsigned i = 0; i < ELEMENTSOF(state); i++)
-                if (state[i] < 0)
+                if (is_zero[i] && state[!i] >= 0)
+                        note_torn_copy(v, path, (uint64_t) i * HARDSTATE_COPY_BYTES);
+                else if (state[i] < 0)
                         tell_file(v,
                                   path,
                                   (uint64_t) i * HARDSTATE_COPY_BYTES,
@@ -1287,6 +1301,33 @@ static int verify_segments(struct shard_verify *s, const struct store *store) {
         return 0;
 }
 
+/* Notes what the next start will change. The shard is verified as it will be afterwards. */
+static int note_recovery(struct verify *v, const char *dir, uint64_t number) {
+        const struct overlay_shard *s;
+        const int r = overlay_recover_shard(v->io, number, &s);
+
+        if (r <= 0)
+                return r;
+        if (s->has_intent)
+                tell(v,
+                     (struct verify_finding){
+                             .path = dir,
+                             .shard = number,
+                             .what = "interrupted truncation or catch-up; the node will complete it at the next start",
+                     });
+        if (s->cut_path)
+                tell(v,
+                     (struct verify_finding){
+                             .path = s->cut_path,
+                             .pos = s->cut_pos,
+                             .shard = number,
+                             .first_index = s->cut_index,
+                             .last_index = MAX(s->cut_index, s->lost_index),
+                             .what = "incomplete write; the node will truncate it at the next start",
+                     });
+        return 0;
+}
+
 static int verify_shard(struct verify *v, uint64_t number) {
         _cleanup_(mem_freep) char *dir = datadir_path_of_shard(v->path, number);
         _cleanup_(store_unrefp) struct store *store = NULL;
@@ -1310,6 +1351,8 @@ static int verify_shard(struct verify *v, uint64_t number) {
         map_init(&s.followed, followed_compare);
         r = verify_hardstate(v, dir);
         if (r >= 0)
+                r = note_recovery(v, dir, number);
+        if (r >= 0)
                 r = load_checkpoints(&s);
         if (r >= 0)
                 r = store_open_unlocked(v->io, dir, number, &store);
@@ -1331,6 +1374,23 @@ static int verify_shard(struct verify *v, uint64_t number) {
 }
 
 /* ---- The directory ---- */
+
+static int verify_journal(struct verify *v, const char *path) {
+        _cleanup_(mem_freep) char *what = NULL;
+        bool is_lost;
+        const char *damage = overlay_journal_damage(v->io, &is_lost);
+
+        if (!damage)
+                return 0;
+        what = mem_asprintf(
+                is_lost ? "the commit journal is corrupt or missing, so the newest messages may be lost: the file %s"
+                        : "the commit journal %s, but its newest record can be read",
+                damage);
+        if (!what)
+                return -ENOMEM;
+        tell_file(v, path, 0, what);
+        return 0;
+}
 
 int verify_directory(struct io *io,
                      const char *path,
@@ -1360,7 +1420,9 @@ int verify_directory(struct io *io,
         v.sums.n_files++;
         v.sums.n_bytes += 2 * (uint64_t) NODE_COPY_BYTES;
         for (unsigned i = 0; i < ELEMENTSOF(info->copies); i++)
-                if (info->copies[i] < 0)
+                if (info->copies[i] < 0 && info->is_torn)
+                        note_torn_copy(&v, node, (uint64_t) i * NODE_COPY_BYTES);
+                else if (info->copies[i] < 0)
                         tell_file(&v,
                                   node,
                                   (uint64_t) i * NODE_COPY_BYTES,
@@ -1368,10 +1430,8 @@ int verify_directory(struct io *io,
                                                    : "one copy is corrupt; the other is intact");
 
         r = overlay_new(io, path, &overlay);
-        if (r == -EBADMSG) {
-                tell_file(&v, journal, 0, "the commit journal is corrupt or missing");
-                r = 0;
-        }
+        if (r >= 0)
+                r = verify_journal(&v, journal);
         for (size_t i = 0; i < info->n_shards && r >= 0; i++)
                 r = verify_shard(&v, info->shards[i]);
         if (r < 0)

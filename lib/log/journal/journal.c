@@ -7,10 +7,9 @@
 #include "base/crc32c.h"
 #include "log/datadir.h"
 #include "log/journal/file.h"
+#include "log/journal/stamp.h"
 
 #define RECORD_QUEUE (DATADIR_QUEUE - 1)
-/* A record takes at most this fraction of the ring. */
-#define RECORD_PART 16u
 /* A larger group is not worth writing twice. */
 #define GROUP_BYTES_SMALL ((size_t) 64 << 10)
 /* A large group costs a seal, so this many small ones must follow it before the next run begins. */
@@ -141,7 +140,7 @@ static void release_ring(struct journal *j) {
                 return;
 
         LIST_FOREACH(&j->runs, m, struct journal_member, run_link) {
-                if (!j->is_closing && held_bytes(m) < j->file.ring_bytes / 4 * 3)
+                if (!j->is_closing && held_bytes(m) < j->file.header.ring_bytes / 4 * 3)
                         break;
                 start_seal(m);
         }
@@ -199,8 +198,9 @@ static void submit_record(struct journal *j) {
                 journal_row_encode(&m->row, p);
                 p += JOURNAL_ROW_BYTES;
         }
-        j->record_bytes = journal_record_encode(&record, j->file.salt, j->file.record);
-        j->record_job.n_bytes = j->record_bytes;
+        journal_record_encode(&record, j->file.header.salt, j->file.record);
+        j->record_bytes = journal_record_length(&record);
+        j->record_job.n_bytes = journal_record_space(&j->file.header, j->record_bytes);
         io_submit(j->io, IO_LANE_LOG, &j->record_job);
 }
 
@@ -216,7 +216,7 @@ static void on_turn(_unused_ struct io_timer *t, void *userdata) {
         j->record_bytes = JOURNAL_RECORD_HEADER_BYTES;
         j->record_job.off_loop = false;
         j->is_gathering = true;
-        while (j->record_bytes <= j->file.record_bytes_max / 2 &&
+        while (j->record_bytes <= j->file.capacity / 2 &&
                (m = list_pop(&j->waiting, struct journal_member, waiting_link)))
                 m->events->on_turn(m->userdata);
         j->is_gathering = false;
@@ -233,7 +233,7 @@ static void on_record_done(struct io_job *job, int r) {
                 return;
         }
 
-        j->sequence += j->record_bytes;
+        j->sequence += journal_record_space(&j->file.header, j->record_bytes);
         j->n_records++;
         while (j->state != STATE_FAILED &&
                (m = list_pop(&j->in_record, struct journal_member, record_link))) {
@@ -349,6 +349,8 @@ static void on_file_done(struct io_job *job, int r) {
 }
 
 static void count_small_write(struct journal *j) {
+        struct journal_header *h = &j->file.header;
+
         j->n_tick_writes++;
         if (j->state != STATE_CLOSED || j->is_closing || j->config.ring_bytes == 0)
                 return;
@@ -358,16 +360,18 @@ static void count_small_write(struct journal *j) {
                         j->n_busy_writes = 0;
                 begin_tick(j);
         }
-        if (++j->n_busy_writes < j->config.start_writes || !j->events->is_allowed(j->userdata))
+        if (++j->n_busy_writes < j->config.start_writes)
+                return;
+        h->format = j->events->allowed_format(j->userdata);
+        if (h->format == JOURNAL_FORMAT_NONE)
                 return;
 
         j->state = STATE_CREATING;
-        j->file.ring_bytes = ALIGN_TO(MAX(j->config.ring_bytes, JOURNAL_BYTES_MIN),
-                                      RECORD_PART * JOURNAL_BLOCK_BYTES);
-        j->file.record_bytes_max = (size_t) (j->file.ring_bytes / RECORD_PART);
+        h->ring_bytes = (uint32_t) ALIGN_TO(MAX(j->config.ring_bytes, JOURNAL_BYTES_MIN),
+                                            JOURNAL_RECORD_PART * JOURNAL_BLOCK_BYTES);
         j->file.reserve_bytes = j->config.reserve_bytes;
         j->file.is_cached = j->config.is_cached;
-        j->file.salt = segment_new_salt(j->io);
+        h->salt = segment_new_salt(j->io);
         j->file_job.run = run_create;
         io_submit(j->io, IO_LANE_LOG, &j->file_job);
 }
@@ -386,16 +390,17 @@ bool journal_close(struct journal *j) {
 static bool can_take(const struct journal_member *m, const struct journal_request *request) {
         const struct journal *j = m->journal;
         const struct journal_member *oldest = list_first(&j->runs, struct journal_member, run_link);
-        const size_t n_max = j->file.record_bytes_max;
+        const struct journal_header *h = &j->file.header;
 
-        if (j->state != STATE_OPEN || j->is_closing || request->n_bytes > n_max / 4)
+        if (j->state != STATE_OPEN || j->is_closing || request->n_bytes > j->file.capacity / 4)
                 return false;
-        if (oldest && held_bytes(oldest) + n_max > j->file.ring_bytes && !BUG(JOURNAL_OVERRUN))
+        if (oldest && held_bytes(oldest) + journal_record_bytes_max(h) > h->ring_bytes &&
+            !BUG(JOURNAL_OVERRUN))
                 return false; /* N2 */
         if (m->file)
                 return true;
 
-        return (j->n_runs + 1) * JOURNAL_ROW_BYTES <= n_max / 4 &&
+        return (j->n_runs + 1) * JOURNAL_ROW_BYTES <= j->file.capacity / 4 &&
                (request->segment->end_pos % request->sector_bytes == 0 || /* N1 */
                 BUG(JOURNAL_MID_SECTOR));
 }

@@ -16,6 +16,7 @@
  *  N5  No log is truncated or replaced while the file has records.
  *  N6  The file is removed after erase_usec at the latest, and with it any deleted message.
  *  N7  After a failed write or sync nothing more is written, and the file stays.
+ *  N8  Replay finds the newest record that was written completely, or it fails (log/journal/ring.h).
  */
 
 #include "log/journal/record.h"
@@ -35,7 +36,8 @@ struct journal_config {
 };
 
 struct journal_events {
-        bool (*is_allowed)(void *userdata); /* whether the file may be created now */
+        /* The format of a file that is created now, or JOURNAL_FORMAT_NONE if none may be. */
+        enum journal_format (*allowed_format)(void *userdata);
         void (*on_closed)(void *userdata);
 };
 

@@ -7,22 +7,37 @@
 #define HEADER_MAGIC UINT32_C(0x4e4a5244) /* "DRJN" */
 #define RECORD_MAGIC UINT32_C(0x524a5244) /* "DRJR" */
 
-void journal_header_encode(uint32_t salt, uint8_t *p) {
+bool journal_ring_bytes_are_valid(uint64_t n) {
+        return n >= JOURNAL_BYTES_MIN && n <= JOURNAL_BYTES_MAX &&
+               n % (JOURNAL_RECORD_PART * JOURNAL_BLOCK_BYTES) == 0;
+}
+
+uint16_t journal_mark(const struct journal_header *h) {
+        return h->format == JOURNAL_FORMAT_PLAIN ? 1 : (uint16_t) (3 + h->salt % INT16_MAX * 2);
+}
+
+void journal_header_encode(const struct journal_header *h, uint8_t *p) {
         memset(p, 0, JOURNAL_BLOCK_BYTES);
         le32_store(p + 4, HEADER_MAGIC);
-        le32_store(p + 8, LOG_FORMAT_VERSION);
-        le32_store(p + 12, salt);
+        le32_store(p + 8, h->format);
+        le32_store(p + 12, h->salt);
+        le32_store(p + 16, h->format == JOURNAL_FORMAT_PLAIN ? 0 : h->ring_bytes);
         le32_store(p, crc32c(0, p + 4, JOURNAL_BLOCK_BYTES - 4));
 }
 
-int journal_header_decode(const uint8_t *p, uint32_t *ret_salt) {
+int journal_header_decode(const uint8_t *p, struct journal_header *ret) {
+        const uint32_t format = le32_load(p + 8);
+
         if (le32_load(p + 4) != HEADER_MAGIC ||
             le32_load(p) != crc32c(0, p + 4, JOURNAL_BLOCK_BYTES - 4))
                 return -EBADMSG;
-        if (le32_load(p + 8) > LOG_FORMAT_VERSION)
+        if (format > JOURNAL_FORMAT_STAMPED)
                 return -EPROTONOSUPPORT;
+        if (format != JOURNAL_FORMAT_PLAIN &&
+            (format != JOURNAL_FORMAT_STAMPED || !journal_ring_bytes_are_valid(le32_load(p + 16))))
+                return -EBADMSG;
 
-        *ret_salt = le32_load(p + 12);
+        *ret = (struct journal_header){ format, le32_load(p + 12), le32_load(p + 16) };
         return 0;
 }
 
@@ -66,8 +81,8 @@ bool journal_row_decode(const struct journal_record *record,
                 (uint64_t) ret->data_pos + ret->group_bytes <= record->rows_pos);
 }
 
-size_t journal_record_encode(const struct journal_record *record, uint32_t salt, uint8_t *p) {
-        const size_t n = record->rows_pos + record->n_rows * JOURNAL_ROW_BYTES;
+void journal_record_encode(const struct journal_record *record, uint32_t salt, uint8_t *p) {
+        const size_t n = journal_record_length(record);
         const size_t n_padded = ALIGN_TO(n, JOURNAL_BLOCK_BYTES);
 
         le32_store(p + 4, RECORD_MAGIC);
@@ -76,7 +91,6 @@ size_t journal_record_encode(const struct journal_record *record, uint32_t salt,
         le32_store(p + 20, record->n_rows);
         le32_store(p, crc32c(salt, p + 4, n - 4));
         memset(p + n, 0, n_padded - n);
-        return n_padded;
 }
 
 bool journal_record_decode(const uint8_t *p, size_t n, uint32_t salt, struct journal_record *ret) {

@@ -6,74 +6,7 @@
 #include "base/bug.h"
 #include "base/crc32c.h"
 #include "log/datadir.h"
-
-struct ring {
-        uint8_t *data;
-        size_t n;
-        uint32_t salt;
-};
-
-static void ring_done(struct ring *ring) {
-        mem_free(ring->data);
-}
-
-/* Unreadable blocks are filled with bytes that count as corrupt. */
-static int read_blocks(struct io_file *file, uint8_t *p, size_t n, uint64_t pos) {
-        ssize_t k = io_pread(file, p, n, pos, /* flags= */ 0);
-
-        if (k != -EIO)
-                return k < 0 ? (int) k : 0;
-
-        for (size_t i = 0; i < n; i += JOURNAL_BLOCK_BYTES) {
-                const size_t n_block = MIN(n - i, JOURNAL_BLOCK_BYTES);
-
-                k = io_pread(file, p + i, n_block, pos + i, /* flags= */ 0);
-                if (k == -EIO)
-                        memset(p + i, 0xff, n_block);
-                else if (k < 0)
-                        return (int) k;
-        }
-        return 0;
-}
-
-static int read_ring(struct io *io, const char *dir, unsigned flags, struct ring *ring) {
-        _cleanup_(mem_freep) char *path = mem_asprintf("%s/" JOURNAL_FILE_NAME, dir);
-        _cleanup_(io_file_unrefp) struct io_file *file = NULL;
-        uint64_t size;
-        int r;
-
-        r = path ? io_open(io, path, flags, &file) : -ENOMEM;
-        if (r >= 0 && flags & IO_OPEN_WRITE)
-                r = io_fdatasync(file); /* N1: a killed process may have left a record unsynced */
-        if (r >= 0)
-                r = io_file_size(file, &size);
-        if (r < 0)
-                return r;
-        if (size < JOURNAL_RING_POS || size > 2 * JOURNAL_BYTES_MAX)
-                return -EBADMSG;
-
-        ring->n = (size_t) size;
-        ring->data = mem_alloc0(ring->n);
-        r = ring->data ? read_blocks(file, ring->data, ring->n, 0) : -ENOMEM;
-        if (r < 0)
-                return r;
-
-        r = journal_header_decode(ring->data, &ring->salt);
-        return r == -EBADMSG ? journal_header_decode(ring->data + JOURNAL_BLOCK_BYTES, &ring->salt)
-                             : r;
-}
-
-/* Returns the next intact record in the file after @previous, or the first if that is NULL. */
-static const uint8_t *
-next_record(const struct ring *ring, const uint8_t *previous, struct journal_record *ret) {
-        size_t pos = previous ? (size_t) (previous - ring->data) + JOURNAL_BLOCK_BYTES
-                              : JOURNAL_RING_POS;
-
-        for (; pos < ring->n; pos += JOURNAL_BLOCK_BYTES)
-                if (journal_record_decode(ring->data + pos, ring->n - pos, ring->salt, ret))
-                        return ring->data + pos;
-        return NULL;
-}
+#include "log/journal/ring.h"
 
 /* Reads what the segment has of the run, and the sector after it. A shortened file reads as zeroes. */
 static int load_patch(struct io *io, const char *dir, unsigned flags, struct journal_patch *patch) {
@@ -88,7 +21,7 @@ static int load_patch(struct io *io, const char *dir, unsigned flags, struct jou
         patch->path = shard_dir ? segment_path(shard_dir, row->first_index, ".log") : NULL;
         r = patch->path ? io_open(io, patch->path, flags, &file) : -ENOMEM;
         if (r >= 0)
-                r = read_blocks(file, block, sizeof(block), 0);
+                r = journal_read_blocks(file, block, sizeof(block), 0);
         if (r < 0)
                 return r == -ENOENT ? 0 : r;
         if (segment_header_decode(block, &header) >= 0 && header.salt != row->salt &&
@@ -100,7 +33,8 @@ static int load_patch(struct io *io, const char *dir, unsigned flags, struct jou
         patch->data = mem_alloc0(patch->n_bytes + IO_SECTOR_BYTES_MAX);
         if (!patch->data)
                 return -ENOMEM;
-        return read_blocks(file, patch->data, patch->n_bytes + IO_SECTOR_BYTES_MAX, row->run_pos);
+        return journal_read_blocks(
+                file, patch->data, patch->n_bytes + IO_SECTOR_BYTES_MAX, row->run_pos);
 }
 
 static void
@@ -145,42 +79,32 @@ static bool lacks_last_group(const struct journal_patch *patch) {
                        row->group_checksum;
 }
 
-static int
-read_patches(struct io *io, const char *dir, unsigned flags, struct journal_patches *patches) {
-        _cleanup_(ring_done) struct ring ring = {};
-        struct journal_record record, newest = {};
-        const uint8_t *newest_data = NULL;
+static int make_patches(struct io *io,
+                        const char *dir,
+                        unsigned flags,
+                        const struct journal_ring *ring,
+                        struct journal_patches *patches) {
+        struct journal_record record;
         struct journal_row row;
         int r;
 
-        r = read_ring(io, dir, flags, &ring);
-        if (r < 0)
-                return r;
-
-        patches->salt = ring.salt;
-        for (const uint8_t *p = NULL; (p = next_record(&ring, p, &record));)
-                if (record.sequence >= newest.sequence || BUG(JOURNAL_OLD_LAP)) {
-                        newest = record;
-                        newest_data = p;
-                }
-        if (newest.n_rows == 0)
-                return 0;
-
-        patches->items = new0(struct journal_patch, newest.n_rows);
+        patches->items = new0(struct journal_patch, ring->newest.n_rows);
         if (!patches->items)
                 return -ENOMEM;
-        patches->n = newest.n_rows;
+        patches->n = ring->newest.n_rows;
         for (size_t i = 0; i < patches->n; i++) {
-                if (!journal_row_decode(&newest, newest_data, i, &row) ||
-                    journal_row_end(&row) - row.run_pos > ring.n)
+                if (!journal_row_decode(&ring->newest, ring->newest_data, i, &row) ||
+                    journal_row_end(&row) - row.run_pos > ring->n) {
+                        patches->damage = "has an invalid record";
                         return -EBADMSG;
+                }
                 patches->items[i].row = row;
                 r = load_patch(io, dir, flags, patches->items + i);
                 if (r < 0)
                         return r;
         }
 
-        for (const uint8_t *p = NULL; (p = next_record(&ring, p, &record));)
+        for (const uint8_t *p = NULL; (p = journal_ring_next(ring, p, &record));)
                 for (size_t i = 0; i < record.n_rows; i++)
                         if (journal_row_decode(&record, p, i, &row) && row.data_pos > 0)
                                 for (size_t k = 0; k < patches->n; k++)
@@ -192,6 +116,19 @@ read_patches(struct io *io, const char *dir, unsigned flags, struct journal_patc
         return 0;
 }
 
+static int read_patches(struct io *io,
+                        const char *dir,
+                        uint16_t mark,
+                        unsigned flags,
+                        struct journal_patches *patches) {
+        _cleanup_(journal_ring_done) struct journal_ring ring = {};
+        const int r = journal_ring_read(io, dir, mark, flags, &ring);
+
+        patches->damage = ring.damage;
+        patches->checksum = ring.checksum;
+        return (ring.newest.n_rows > 0 ? make_patches(io, dir, flags, &ring, patches) : 0) ?: r;
+}
+
 void journal_patches_done(struct journal_patches *patches) {
         for (size_t i = 0; i < patches->n; i++) {
                 mem_free(patches->items[i].path);
@@ -201,8 +138,8 @@ void journal_patches_done(struct journal_patches *patches) {
         *patches = (struct journal_patches){};
 }
 
-int journal_read(struct io *io, const char *dir, struct journal_patches *patches) {
-        return read_patches(io, dir, IO_OPEN_READ, patches);
+int journal_read(struct io *io, const char *dir, uint16_t mark, struct journal_patches *patches) {
+        return read_patches(io, dir, mark, IO_OPEN_READ, patches);
 }
 
 static int write_patch(struct io *io, struct journal_patch *patch) {
@@ -219,13 +156,14 @@ static int write_patch(struct io *io, struct journal_patch *patch) {
         return r < 0 ? r : io_fdatasync(file);
 }
 
-int journal_replay(struct io *io, const char *dir) {
+int journal_replay(struct io *io, const char *dir, uint16_t mark, const char **ret_damage) {
         /* After a failed sync, the page cache can show bytes that the disk does not have. */
         const unsigned direct = BUG(JOURNAL_TRUST_CACHE) ? 0 : IO_OPEN_DIRECT;
         _cleanup_(journal_patches_done) struct journal_patches patches = {};
         int r;
 
-        r = read_patches(io, dir, IO_OPEN_READ | IO_OPEN_WRITE | direct, &patches);
+        r = read_patches(io, dir, mark, IO_OPEN_READ | IO_OPEN_WRITE | direct, &patches);
+        *ret_damage = patches.damage;
         for (size_t i = 0; r >= 0 && i < patches.n; i++)
                 if (patches.items[i].data)
                         r = write_patch(io, patches.items + i);

@@ -6,8 +6,7 @@
  * runs. Each is rebuilt from its segment and from all intact records. If neither has a group, a later
  * group header records it as durable, so that the log's own recovery reports corruption.
  *
- * The functions block. They return -ENOENT if there is no journal, -EBADMSG if it cannot be interpreted,
- * and -EPROTONOSUPPORT for a newer format.
+ * The functions block. @mark, the errors and the description of damage are as in log/journal/ring.h.
  */
 
 #include "log/journal/record.h"
@@ -25,11 +24,13 @@ struct journal_patch {
 struct journal_patches {
         struct journal_patch *items;
         size_t n;
-        uint32_t salt; /* of the journal */
+        const char *damage;
+        uint32_t checksum; /* of the file, as it was read */
 };
 
 void journal_patches_done(struct journal_patches *patches);
-/* Changes nothing, so the node may be running. Free @patches also after an error. */
-int journal_read(struct io *io, const char *dir, struct journal_patches *patches);
+/* Changes nothing, so the node may be running. Free @patches also after an error. After -EBADMSG, they
+ * have what the intact records hold. */
+int journal_read(struct io *io, const char *dir, uint16_t mark, struct journal_patches *patches);
 /* Writes the runs to their segments and seals them. The caller holds the directory's lock. */
-int journal_replay(struct io *io, const char *dir);
+int journal_replay(struct io *io, const char *dir, uint16_t mark, const char **ret_damage);
