@@ -10,7 +10,7 @@ static const struct sim_focus focuses[] = {
                 .name = "crashes",
                 .fault_usec = 40 * USEC_PER_SEC,
                 .n_servers = 1,
-                .acts = CRASHES | ACT(BREAK) | ACT(FLIP_COPY),
+                .acts = CRASHES | ACT(BREAK) | ACT(FLIP_COPY) | ACT(DAMAGE_JOURNAL),
                 .pause_max_usec = 200 * USEC_PER_MSEC,
                 .value_bytes_max = 2000,
         },

@@ -85,7 +85,7 @@ exercised() {
 }
 
 @test "power cuts leave writes only in the commit journal" {
-        exercised crashes 'segments completed from the commit journal'
+        exercised crashes 'segments completed from the commit journal' 'power cut, and the commit journal is damaged'
 }
 
 @test "schedules fire under faults" {
@@ -168,6 +168,10 @@ exercised() {
 
 @test "planted: the commit journal is reused before the segments are synced" {
         found journal-skip-seal crashes acknowledged agree complete damage dense durable
+}
+
+@test "planted: a damaged end of the commit journal is taken for a torn write" {
+        found journal-all-torn crashes acknowledged agree complete damage dense durable
 }
 
 @test "planted: durable is reported before the sync" {

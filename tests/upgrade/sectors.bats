@@ -136,13 +136,19 @@ has_everything() { # NODE
         old drmq-recv numbers -e --dir "$(cluster_data "$1")" 2>/dev/null | cmp -s - <(seq 300000)
 }
 
-# bats test_tags=not:d81e1626
-@test "the released tools reject a directory that has a commit journal" {
-        tar -xzf "$BATS_TEST_DIRNAME/../golden/journal/cut.tar.gz"
-        for command in 'drmq-recv last -e --dir data' 'drmq-snapshot create --dir data --to old.tar.zst'; do
-                # shellcheck disable=SC2086
-                run old $command
-                [ "$status" -ne 0 ]
-                [[ $output = *newer* ]]
+@test "the released programs reject a commit journal of a newer format" {
+        local fixtures=(journal-stamps)
+
+        ((release_level >= 9)) || fixtures+=(journal)
+        for fixture in "${fixtures[@]}"; do
+                rm -rf data
+                tar -xzf "$BATS_TEST_DIRNAME/../golden/$fixture/cut.tar.gz"
+                for command in 'drmq-recv last -e --dir data' 'drmq-snapshot create --dir data --to old.tar.zst' \
+                        'drmqctl log verify data' "timeout 60 drmqd --data-dir data --port 0 --listen unix:$PWD/socket"; do
+                        # shellcheck disable=SC2086
+                        run old $command
+                        [ "$status" -ne 0 ]
+                        [[ $output = *newer* ]]
+                done
         done
 }

@@ -24,6 +24,7 @@ static const char *const act_names[_SIM_ACT_MAX] = {
         [SIM_ACT_FLIP_COPY] = "a bit flips in one of two copies",
         [SIM_ACT_FLIP_REBUILDABLE] = "a bit flips in what can be rebuilt",
         [SIM_ACT_FLIP_LOG] = "a bit flips in the log",
+        [SIM_ACT_DAMAGE_JOURNAL] = "power cut, and the commit journal is damaged",
         [SIM_ACT_BREAK] = "connections break",
         [SIM_ACT_BAD_NETWORK] = "bad network",
         [SIM_ACT_KILL_CLIENT] = "a client dies",
@@ -59,6 +60,7 @@ static const unsigned act_weights[_SIM_ACT_MAX] = {
         [SIM_ACT_FLIP_COPY] = 6,
         [SIM_ACT_FLIP_REBUILDABLE] = 4,
         [SIM_ACT_FLIP_LOG] = 4,
+        [SIM_ACT_DAMAGE_JOURNAL] = 6,
         /* all else */
         [SIM_ACT_BREAK] = 10,
         [SIM_ACT_ISOLATE_CLIENTS] = 4,
@@ -560,6 +562,12 @@ static bool act_on_server(struct sim_nemesis *n, struct sim_server *s, enum sim_
                 return flip_rebuildable(n, s);
         case SIM_ACT_FLIP_LOG:
                 return flip_log(n, s);
+        case SIM_ACT_DAMAGE_JOURNAL:
+                if (!s->is_ready || s->has_disk_faults || s->config.sync_usec > 0 ||
+                    !has_journal(s->disk))
+                        return false;
+                sim_server_damage_journal(s, &n->random, down_usec(n));
+                return true;
         case SIM_ACT_BREAK:
                 return s->process && sim_port_break(sim_process_port(s->process)) > 0;
         case SIM_ACT_BAD_NETWORK:

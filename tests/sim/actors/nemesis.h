@@ -32,6 +32,7 @@ enum sim_act {
         SIM_ACT_FLIP_COPY,
         SIM_ACT_FLIP_REBUILDABLE,
         SIM_ACT_FLIP_LOG,
+        SIM_ACT_DAMAGE_JOURNAL,
         SIM_ACT_BREAK,
         SIM_ACT_BAD_NETWORK,
         SIM_ACT_KILL_CLIENT,

@@ -51,7 +51,7 @@
  *     good order (server.c, run.c)
  *     running       a broker stops only for a reason that it was given (")
  *     damage        damage is found, by a start, a reader or a look at all that is on a disk, only
- *     where some was done (server.c, clients.c, check-cluster.c, run.c)
+ *     where some was done (server.c, clients.c, check-cluster.c, check-offline.c, run.c)
  *     live          when the faults have ended everything comes to its end (run.c)
  *     replay        a seed does the same each time (main.c)
  *     leak          when all are gone their memory is free (run.c)

@@ -21,6 +21,8 @@
 #include "drmqd/core/shard/cleaner/compactor.h"
 #include "log/journal/replay.h"
 #include "raft/rollback.h"
+#include "tests/sim/checkers/check-offline.h"
+#include "tests/sim/world/journal-damage.h"
 
 /* How long a broker that ended by itself is down: as a service manager would wait. */
 #define RESTART_USEC (100 * USEC_PER_MSEC)
@@ -355,6 +357,10 @@ static void on_start_failed(struct sim_server *s, int error, const char *what) {
         sim_trace(
                 sim_world_trace(s->world), "%s does not start: %d, %s", s->name, error, what ?: "");
         s->lost_power = s->lost_power || error == -EIO; /* as in end_process() */
+        if (s->has_bad_journal && error == -EBADMSG) {
+                sim_server_end(s, /* power_cut= */ false, RESTART_USEC);
+                return;
+        }
         if (is_damage) {
                 sim_server_end(s, /* power_cut= */ false, RESTART_USEC);
                 s->restart_usec = USEC_INFINITY;
@@ -382,7 +388,8 @@ static bool has_replaced_log(const struct broker *b) {
 static void count_journal_patches(struct sim_server *s) {
         _cleanup_(journal_patches_done) struct journal_patches patches = {};
 
-        if (journal_read(sim_process_io(s->process), SIM_SERVER_DATA_DIR, &patches) < 0)
+        if (journal_read(sim_process_io(s->process), SIM_SERVER_DATA_DIR, /* mark= */ 0, &patches) <
+            0)
                 return;
         for (size_t i = 0; i < patches.n; i++)
                 if (patches.items[i].differs)
@@ -406,6 +413,8 @@ void sim_server_start(struct sim_server *s) {
         sim_process_shift_wall(s->process, s->wall_shift_ms);
         sim_disk_check_before_start(s->check, s->config.n_nodes > 0);
         count_journal_patches(s);
+        if (s->lost_power && !s->has_bad_journal && !s->may_find_damage)
+                sim_offline_check(s->verdict, s->disk, SIM_SERVER_DATA_DIR, s->name);
 
         s->config.started_usec = sim_world_now(s->world);
         r = broker_new(sim_process_io(s->process), &s->config, &events, s, &s->broker, &what);
@@ -420,6 +429,32 @@ void sim_server_start(struct sim_server *s) {
                 sim_disk_check_after_start(s->check);
         sim_port_listen(sim_process_port(s->process), s->address, on_accept, s);
         broker_start(s->broker);
+}
+
+void sim_server_damage_journal(struct sim_server *s, struct random *random, usec_t down_usec) {
+        static const char path[] = SIM_SERVER_DATA_DIR "/journal";
+        const enum sim_journal_damage how = random_below(random, _SIM_JOURNAL_DAMAGE_MAX);
+        struct io *io = sim_disk_io(s->disk);
+        struct sim_journal intact;
+
+        sim_server_end(s, /* power_cut= */ true, down_usec);
+        sim_disk_restart(s->disk);
+        if (!sim_journal_load(io, path, &intact))
+                return;
+
+        sim_trace(sim_world_trace(s->world), "%s: its journal gets damage %u", s->name, how);
+        sim_journal_damage(io, path, &intact, how, random);
+        s->has_bad_journal = true;
+        sim_server_start(s);
+        s->has_bad_journal = false;
+        if (!s->process) {
+                if (how < SIM_JOURNAL_BLOCK)
+                        sim_violation(
+                                s->verdict, "start", "%s does not repair its journal", s->name);
+                sim_disk_restart(s->disk);
+                sim_journal_store(io, path, &intact);
+        }
+        free(intact.data);
 }
 
 void sim_server_pause(struct sim_server *s, usec_t usec) {

@@ -61,10 +61,11 @@ struct sim_server {
         bool may_be_removed;  /* somebody asked for that, whatever came of it */
         bool is_removed;      /* it was told that it is no member any more: it stays away */
         bool is_cloned; /* it may be rejected as a copy; it then stays away, as if it were removed */
-        bool is_rolled_back; /* it may lack entries that its node has acknowledged */
-        bool keeps_power;    /* its processes die, its machine never does */
-        bool is_lost;        /* machine and disk: it comes back where another one replaces it */
-        bool is_wrecked;     /* it refused to start, for damage that was done */
+        bool is_rolled_back;  /* it may lack entries that its node has acknowledged */
+        bool keeps_power;     /* its processes die, its machine never does */
+        bool is_lost;         /* machine and disk: it comes back where another one replaces it */
+        bool is_wrecked;      /* it refused to start, for damage that was done */
+        bool has_bad_journal; /* it may refuse to start */
         char bad_checkpoints[2][64]; /* by shard: the last in which a bit was flipped */
 };
 
@@ -81,6 +82,8 @@ void sim_server_set_peers(struct sim_server *s, unsigned n_servers);
 void sim_server_start(struct sim_server *s);
 /* Ends it at once; @power_cut: and what its disk had not synced. It comes back after @down_usec. */
 void sim_server_end(struct sim_server *s, bool power_cut, usec_t down_usec);
+/* Cuts its power and damages its commit journal. If it then refuses to start, the file is put back. */
+void sim_server_damage_journal(struct sim_server *s, struct random *random, usec_t down_usec);
 /* Ends it, and takes its disk: it comes back with an empty one. */
 void sim_server_wipe(struct sim_server *s, usec_t down_usec);
 /* The same, and it does not come back by itself. */

@@ -1,7 +1,8 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# The commit journal in the daemon and the tools. In the fixture, only the journal has the messages of the topic "last".
+# The commit journal in the daemon and the tools. In the fixtures, only the journal has the messages of the topic "last".
+# The fixture "journal" has the plain format, and "journal-stamps" the stamped one.
 
 bats_require_minimum_version 1.5.0
 load ../../lib/drmq
@@ -24,9 +25,38 @@ has_all() { # [OPTION]...
         [ "$(drmq-recv last -e "$@" | xargs)" = "needle-1 needle-2 needle-3" ]
 }
 
+use_fixture() { # NAME
+        rm -rf data salvaged "$data"
+        tar -xzf "$BATS_TEST_DIRNAME/../../golden/$1/cut.tar.gz"
+}
+
+needle() { grep -abo needle-3 data/journal | tail -n 1 | cut -d : -f 1; }
+
+overwrite() { dd of=data/journal bs=1 seek="$1" conv=notrunc status=none; } # POSITION
+
+# The position of the newest record.
+newest() {
+        perl -0777 -ne 'for ($p = 8192; $p < length; $p += 4096) { ($m, $s) = unpack "x4 a4 Q<", substr $_, $p, 16;
+                ($max, $at) = ($s, $p) if $m eq "DRJR" && $s >= $max } print $at' data/journal
+}
+
+is_rejected() { # WORDS
+        run -1 drmqctl log verify data
+        [[ $output = *"newest messages may be lost"*"$1"* ]]
+        run ! drmq-recv last -e --dir data
+        [[ $output = *data/journal* ]]
+        run ! timeout 60 drmqd --data-dir data --port 0 --listen "$DRMQ_BROKERS"
+        [[ $output = *"data/journal $1"*"drmqctl log salvage"* ]]
+}
+
 syncs_after_load() {
         drmq-bench send load --in-flight 1 -n 400 >/dev/null
         drmqctl metrics | awk '$1 == "drmq_journal_syncs_total" { print $2 }'
+}
+
+has_version_under_load() { # VERSION
+        syncs_after_load >/dev/null
+        [ "$(od -A n -t u4 -j 8 -N 4 "$data/journal")" -eq "$1" ]
 }
 
 @test "a start replays the journal" {
@@ -68,6 +98,65 @@ syncs_after_load() {
         mv "salvaged by rm" "$data"
         start_drmqd_as "$node"
         echo more | drmq-send load
+}
+
+@test "a stamped journal is read and replayed" {
+        use_fixture journal-stamps
+        run -1 grep -rq needle-1 data/shard-1
+        has_all --dir data
+        drmqctl log verify data
+        mv data "$data"
+        start_drmqd_as "$node"
+        has_all
+}
+
+@test "a flipped bit in the newest record is reported and corrected" {
+        for fixture in journal journal-stamps; do
+                use_fixture "$fixture"
+                printf E | overwrite $(($(newest) + 4))
+                [ "$fixture" = journal ] || printf rotten | overwrite "$(needle)"
+                run -1 drmqctl log verify data
+                [[ $output = *"newest record can be read"* ]]
+                has_all --dir data
+                mv data "$data"
+                start_drmqd_as "$node"
+                has_all
+                stop_drmqd "$node"
+                grep -q 'commit journal .* Check the disk' "$(drmqd_dir "$node")/log"
+                drmqctl log verify "$data"
+        done
+}
+
+@test "a journal that is cut short is reported, and salvage keeps its intact records" {
+        for fixture in journal journal-stamps; do
+                use_fixture "$fixture"
+                truncate -s $(($(needle) / 4096 * 4096)) data/journal
+                is_rejected 'is cut short'
+                run -7 drmqctl log salvage data --to salvaged
+                [ "$(drmq-recv last -e --dir salvaged | xargs)" = "needle-1 needle-2" ]
+        done
+}
+
+@test "a journal that is garbled, zeroed or another one is reported" {
+        use_fixture journal-stamps
+        yes | head -c 4096 | overwrite "$(newest)"
+        is_rejected 'has a corrupt newest record'
+
+        use_fixture journal-stamps
+        dd if=/dev/zero of=data/journal bs=4096 seek=2 count=256 conv=notrunc status=none
+        is_rejected 'is partly zeroed'
+
+        tar -xzf "$BATS_TEST_DIRNAME/../../golden/journal/cut.tar.gz" data/journal
+        is_rejected 'is from another time'
+}
+
+@test "the journal has stamps from feature level 10 on" {
+        for level in 9 10; do
+                rm -rf "$data"
+                start_drmqd_as "$node" --set "cluster.feature_level=$level"
+                wait_until has_version_under_load $((level - 8))
+                stop_drmqd "$node"
+        done
 }
 
 @test "the journal completes a shortened segment, and what it lacks is corruption" {

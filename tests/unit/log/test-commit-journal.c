@@ -7,15 +7,21 @@
 #include "base/bug.h"
 #include "log/datadir.h"
 #include "log/file-check.h"
+#include "log/install.h"
 #include "log/journal/journal.h"
+#include "offline/draft.h"
 #include "offline/offline.h"
 #include "offline/overlay.h"
+#include "offline/verify.h"
+#include "offline/walk.h"
 #include "tests/lib/log-fixture.h"
 #include "tests/lib/test.h"
+#include "tests/sim/world/journal-damage.h"
 
 #define N_LOGS 3u
 #define N_SEEDS 12u
 #define JOURNAL "data/journal"
+#define SEGMENT "00000000000000000001.log"
 #define ERASE_USEC (5 * USEC_PER_SEC)
 
 struct node {
@@ -25,12 +31,17 @@ struct node {
         struct journal *journal;
         struct log_fixture logs[N_LOGS];
         uint64_t acknowledged[N_LOGS]; /* before the last crash */
+        struct random random;
+        enum journal_format format;
+        usec_t sync_usec;
         bool is_forbidden;
         unsigned n_closed;
 };
 
-static bool is_allowed(void *userdata) {
-        return !((struct node *) userdata)->is_forbidden;
+static enum journal_format allowed_format(void *userdata) {
+        const struct node *n = userdata;
+
+        return n->is_forbidden ? JOURNAL_FORMAT_NONE : n->format;
 }
 
 static void on_closed(void *userdata) {
@@ -38,7 +49,7 @@ static void on_closed(void *userdata) {
 }
 
 static int node_open(struct node *n) {
-        static const struct journal_events events = { is_allowed, on_closed };
+        static const struct journal_events events = { allowed_format, on_closed };
         static const char *const dirs[] = { "data/shard-1", "data/shard-2", "data/shard-3" };
         int r = datadir_open(n->io, "data", 1, NULL, &n->dir, NULL);
 
@@ -62,6 +73,7 @@ static int node_open(struct node *n) {
                                     .segment_bytes = 4 * SEGMENT_BYTES_MIN,
                                     .group_bytes = GROUP_BYTES_DEFAULT,
                                     .append_budget_bytes = APPEND_BUDGET_BYTES_DEFAULT,
+                                    .sync_usec = n->sync_usec,
                                     .journal = n->journal },
                 };
                 r = log_fixture_open(n->logs + i);
@@ -77,7 +89,9 @@ static void node_close(struct node *n) {
 }
 
 static void node_init(struct node *n, uint64_t seed) {
-        *n = (struct node){};
+        *n = (struct node){ .format =
+                                    seed % 4 == 2 ? JOURNAL_FORMAT_PLAIN : JOURNAL_FORMAT_STAMPED };
+        random_init(&n->random, seed);
         ASSERT_OK(sim_disk_new(seed, &n->disk));
         if (seed % 3 != 0)
                 sim_disk_set_large_sectors(n->disk, /* destroys= */ true);
@@ -121,7 +135,8 @@ static bool has_file(const struct node *n) {
 
 static bool survives(struct node *n) {
         crash(n, sim_disk_power_cut);
-        ASSERT_OK(node_open(n));
+        if (node_open(n) < 0)
+                return false;
         ASSERT_FALSE(has_file(n));
         for (unsigned i = 0; i < N_LOGS; i++) {
                 const struct recovery_report *report = &n->logs[i].report;
@@ -194,6 +209,7 @@ static bool record_is_corrupt(struct node *n) {
         write_rounds(n, 1, 3);
         crash(n, sim_disk_power_cut);
         ASSERT_OK(sim_disk_flip_bit(n->disk, JOURNAL, JOURNAL_RING_POS + 100, 0));
+        ASSERT_OK(sim_disk_flip_bit(n->disk, JOURNAL, JOURNAL_RING_POS + 600, 0));
         ASSERT_OK(node_open(n));
         for (unsigned i = 0; i < N_LOGS; i++)
                 if (n->logs[i].report.last_index < n->acknowledged[i] &&
@@ -238,6 +254,155 @@ static bool tool_reads(struct node *n) {
                 n_entries++;
         ASSERT_EQ(sim_disk_n_ops(n->disk), n_ops);
         return n_entries == 9;
+}
+
+/* Returns the last index that dump and salvage read, or -1 if they meet corruption. */
+static int64_t read_offline(struct io *io, uint64_t shard) {
+        _cleanup_(mem_freep) char *dir = datadir_path_of_shard("data", shard);
+        _cleanup_(offline_node_freep) struct offline_node *node = NULL;
+        _cleanup_(offline_log_freep) struct offline_log *log = NULL;
+        _cleanup_(walk_freep) struct walk *walk = NULL;
+        uint64_t last = 0, n_bad;
+        struct entry e;
+        int r;
+
+        if (offline_node_open(io, "data", &node, NULL) < 0 ||
+            offline_node_open_log(node, shard, &log) < 0)
+                return -1;
+        while ((r = offline_log_next(log, offline_log_last_index(log), &e)) > 0)
+                ;
+        ASSERT_OK(walk_new(io, dir, shard, 1, &walk));
+        while (r == 0 && walk_next(walk, &e) > 0)
+                r = e.index != ++last;
+        return r == 0 && !walk_follows_bad(walk, &n_bad) && last == offline_log_last_index(log)
+                       ? (int64_t) last
+                       : -1;
+}
+
+/* The entries of the fixture mean nothing, so findings about their contents do not count. */
+static void on_finding(void *userdata, const struct verify_finding *f) {
+        *(unsigned *) userdata += f->is_damage && f->partition_id == 0 &&
+                                  !strstr(f->what, "inconsistent") && !strstr(f->what, "offsets");
+}
+
+static bool verifies(struct node *n) {
+        static const struct verify_events events = { .on_finding = on_finding };
+        struct verify_sums sums;
+        unsigned n_damaged = 0;
+
+        ASSERT_OK(verify_directory(n->io, "data", &events, &n_damaged, &sums));
+        return n_damaged == 0;
+}
+
+/* Runs the tools on a crashed node, and then starts it. */
+static bool tools_agree(struct node *n) {
+        const uint64_t n_ops = sim_disk_n_ops(n->disk);
+        const int64_t last_index = read_offline(n->io, 1);
+        const bool is_intact = verifies(n);
+
+        ASSERT_EQ(sim_disk_n_ops(n->disk), n_ops);
+        ASSERT_OK(node_open(n));
+        ASSERT_EQ(n->logs[0].report.n_damaged_regions, 0);
+        return is_intact && last_index == (int64_t) n->logs[0].report.last_index;
+}
+
+static void write_groups(struct node *n) {
+        for (unsigned i = 1; i <= 4; i++) {
+                (void) log_fixture_append(n->logs, i);
+                advance(n, 0);
+        }
+}
+
+static void truncate_log(struct node *n) {
+        (void) shard_log_truncate(n->logs[0].log, 5 + random_below(&n->random, 12));
+        advance(n, 0);
+}
+
+/* The log receives its own closed segment. */
+static void install_log(struct node *n) {
+        (void) shard_log_install(n->logs[0].log,
+                                 10,
+                                 1,
+                                 /* joins= */ false,
+                                 /* is_damaged= */ true,
+                                 &(struct log_floor){});
+        advance(n, 0);
+        if (!sim_disk_has_crashed(n->disk))
+                ASSERT_OK(n->logs[0].install_result);
+}
+
+static void save_hardstate(struct node *n) {
+        (void) shard_log_save_hardstate(n->logs[0].log, 2, 1, 1);
+        (void) datadir_mark_journal(n->dir, 0);
+        advance(n, 0);
+}
+
+static bool
+tools_agree_at_any_step(void (*work)(struct node *n), bool has_journal, usec_t sync_usec) {
+        for (uint64_t step = 3, has_crashed = true; has_crashed; step++) {
+                _cleanup_(node_done) struct node n;
+
+                node_init(&n, step);
+                node_close(&n);
+                n.is_forbidden = !has_journal;
+                n.sync_usec = sync_usec;
+                n.io->sector_bytes =
+                        IO_SECTOR_BYTES_MAX; /* also on disks that tear such a sector */
+                ASSERT_OK(node_open(&n));
+                write_groups(&n);
+                ASSERT_OK(shard_log_roll(n.logs[0].log));
+                advance(&n, 0);
+                advance(&n, 2 * USEC_PER_SEC); /* for the closed file to be trimmed */
+                write_groups(&n);
+                ASSERT_OK(io_mkdir(n.io, "data/shard-1/incoming"));
+                ASSERT_OK(io_link(n.io, "data/shard-1/" SEGMENT, "data/shard-1/incoming/" SEGMENT));
+
+                sim_disk_crash_at(n.disk, step / 3);
+                work(&n);
+                has_crashed = sim_disk_has_crashed(n.disk);
+                crash(&n, sim_disk_power_cut);
+                if (!tools_agree(&n))
+                        return false;
+        }
+        return true;
+}
+
+/* Leaves acknowledged entries only in the journal, sometimes after the ring has wrapped. */
+static void load_journal(struct node *n, struct sim_journal *ret) {
+        write_rounds(n, N_LOGS, 3 + (unsigned) random_below(&n->random, 60));
+        crash(n, sim_disk_power_cut);
+        ASSERT_TRUE(sim_journal_load(n->io, JOURNAL, ret));
+}
+
+/* The damage is reported. The node either loses nothing, or starts only when the file is back. */
+static bool withstands(struct node *n, enum sim_journal_damage how) {
+        struct sim_journal intact;
+        bool is_reported, tools_read, starts;
+
+        load_journal(n, &intact);
+        sim_journal_damage(n->io, JOURNAL, &intact, how, &n->random);
+        is_reported = !verifies(n);
+        tools_read = read_offline(n->io, 1) >= 0;
+        starts = node_open(n) >= 0;
+        if (!starts) {
+                sim_journal_store(n->io, JOURNAL, &intact);
+                ASSERT_OK(node_open(n));
+        }
+        free(intact.data);
+        return is_reported && starts == (how < SIM_JOURNAL_BLOCK) && tools_read == starts &&
+               survives(n);
+}
+
+static enum sim_journal_damage damage_kind;
+
+static bool journal_is_damaged(struct node *n) {
+        n->format = JOURNAL_FORMAT_STAMPED;
+        return withstands(n, damage_kind);
+}
+
+static bool plain_journal_is_damaged(struct node *n) {
+        n->format = JOURNAL_FORMAT_PLAIN;
+        return withstands(n, damage_kind);
 }
 
 static bool node_goes_idle(struct node *n) {
@@ -303,6 +468,80 @@ TEST(a_removed_shard_stays_away) {
 
 TEST(a_corrupt_record_is_not_a_torn_tail) {
         check(record_is_corrupt, "journal-hide-loss");
+}
+
+TEST(a_damaged_journal_is_repaired_or_stops_the_start) {
+        static const char *const bugs[_SIM_JOURNAL_DAMAGE_MAX] = {
+                [SIM_JOURNAL_FLIP] = "journal-no-repair", [SIM_JOURNAL_BLOCK] = "journal-all-torn",
+                [SIM_JOURNAL_CUT] = "journal-all-torn",   [SIM_JOURNAL_ZEROES] = "journal-all-torn",
+                [SIM_JOURNAL_OTHER] = "journal-any-mark",
+        };
+
+        for (damage_kind = 0; damage_kind < _SIM_JOURNAL_DAMAGE_MAX; damage_kind++)
+                if (bugs[damage_kind])
+                        check(journal_is_damaged, bugs[damage_kind]);
+                else
+                        ASSERT_TRUE(always_holds(journal_is_damaged));
+}
+
+TEST(a_plain_journal_gets_the_checks_that_it_allows) {
+        damage_kind = SIM_JOURNAL_FLIP;
+        check(plain_journal_is_damaged, "journal-no-repair");
+        damage_kind = SIM_JOURNAL_CUT;
+        check(plain_journal_is_damaged, "journal-all-torn");
+}
+
+TEST(any_flipped_bit_of_the_newest_record_is_corrected) {
+        for (enum journal_format f = JOURNAL_FORMAT_PLAIN; f <= JOURNAL_FORMAT_STAMPED; f++) {
+                _cleanup_(node_done) struct node n;
+                struct sim_journal j;
+
+                node_init(&n, 1);
+                n.format = f;
+                write_rounds(&n, N_LOGS, 5);
+                crash(&n, sim_disk_power_cut);
+                ASSERT_TRUE(sim_journal_load(n.io, JOURNAL, &j));
+                for (size_t i = 0; i < 2 * JOURNAL_BLOCK_BYTES; i += i < 32 ? 1 : 31) {
+                        ASSERT_OK(sim_disk_flip_bit(n.disk, JOURNAL, j.newest_pos + i, i % 8));
+                        ASSERT_EQ(read_offline(n.io, 1), 5);
+                        ASSERT_OK(sim_disk_flip_bit(n.disk, JOURNAL, j.newest_pos + i, i % 8));
+                }
+                free(j.data);
+        }
+}
+
+/* Whichever sectors of the last write arrive or are destroyed, it is not taken for corruption. */
+TEST(a_torn_record_is_not_damage) {
+        for (uint64_t seed = 0; seed < 60; seed++) {
+                _cleanup_(node_done) struct node n;
+
+                node_init(&n, seed);
+                write_rounds(&n, N_LOGS, seed % 5 == 0 ? 50 : 2);
+                sim_disk_crash_in(n.disk, SIM_DISK_SYNC, "/journal", 1);
+                write_rounds(&n, N_LOGS, 3);
+                ASSERT_TRUE(sim_disk_has_crashed(n.disk));
+                crash(&n, sim_disk_power_cut);
+                ASSERT_TRUE(tools_agree(&n) && survives(&n));
+        }
+}
+
+TEST(offline_tools_agree_with_recovery) {
+        static const struct {
+                void (*work)(struct node *n);
+                usec_t sync_usec;
+        } cases[] = { { write_groups, 0 },
+                      { write_groups, USEC_INFINITY },
+                      { truncate_log, 0 },
+                      { install_log, 0 } };
+
+        for (size_t i = 0; i < ELEMENTSOF(cases); i++) {
+                ASSERT_TRUE(tools_agree_at_any_step(cases[i].work, false, cases[i].sync_usec));
+                ASSERT_OK(bug_plant("offline-raw"));
+                ASSERT_FALSE(tools_agree_at_any_step(cases[i].work, false, cases[i].sync_usec));
+                ASSERT_OK(bug_plant("none"));
+        }
+        ASSERT_TRUE(tools_agree_at_any_step(write_groups, /* has_journal= */ true, 0));
+        ASSERT_TRUE(tools_agree_at_any_step(save_hardstate, /* has_journal= */ false, 0));
 }
 
 TEST(a_failed_sync_of_a_segment_loses_nothing) {
@@ -396,6 +635,7 @@ TEST(a_full_disk_neither_stops_writes_nor_replay) {
 TEST(the_journal_of_an_earlier_copy_is_ignored) {
         _cleanup_(node_done) struct node n;
         struct overlay *overlay;
+        bool is_lost;
 
         node_init(&n, 3);
         write_rounds(&n, N_LOGS, 9);
@@ -407,24 +647,68 @@ TEST(the_journal_of_an_earlier_copy_is_ignored) {
         ASSERT_OK(io_link(n.io, "aside", JOURNAL));
         ASSERT_OK(io_sync_dir(n.io, "data"));
         ASSERT_OK(overlay_new(n.io, "data", &overlay));
-        ASSERT_TRUE(!overlay);
+        ASSERT_TRUE(!overlay_journal_damage(n.io, &is_lost));
+        ASSERT_EQ(read_offline(n.io, 1), 6);
+        overlay_free(overlay);
         ASSERT_TRUE(survives(&n));
         ASSERT_EQ(n.logs[0].report.last_index, 6);
 }
 
-TEST(an_overlay_does_not_outlive_its_journal) {
-        _cleanup_(node_done) struct node n;
-        _cleanup_(overlay_freep) struct overlay *overlay = NULL;
+/* A reader that began on a crashed directory follows the node that starts on it. */
+TEST(an_overlay_yields_to_a_running_node) {
+        for (uint64_t seed = 0; seed < 2 * N_SEEDS; seed++) {
+                _cleanup_(node_done) struct node n;
+                _cleanup_(overlay_freep) struct overlay *overlay = NULL;
+                struct sim_io tool;
 
-        node_init(&n, 1);
-        write_rounds(&n, N_LOGS, 9);
-        crash(&n, sim_disk_power_cut);
-        ASSERT_OK(overlay_new(n.io, "data", &overlay));
-        ASSERT_FALSE(overlay_is_stale(overlay));
-        ASSERT_OK(node_open(&n));
-        write_rounds(&n, N_LOGS, 3);
-        ASSERT_TRUE(has_file(&n));
-        ASSERT_TRUE(overlay_is_stale(overlay));
+                node_init(&n, seed);
+                tool = *CONTAINER_OF(n.io, struct sim_io, io);
+                n.is_forbidden = seed % 2;
+                write_rounds(&n, N_LOGS, 9);
+                sim_disk_crash_in(n.disk, SIM_DISK_SYNC, NULL, 1);
+                (void) log_fixture_append(n.logs, 9);
+                advance(&n, 0);
+                crash(&n, sim_disk_power_cut);
+                ASSERT_OK(overlay_new(&tool.io, "data", &overlay));
+                ASSERT_TRUE(read_offline(&tool.io, 1) >= 9);
+                ASSERT_OK(node_open(&n));
+                write_rounds(&n, N_LOGS, 1 + seed % 5);
+                ASSERT_EQ(read_offline(&tool.io, 1), (int64_t) n.logs[0].synced_index);
+        }
+}
+
+/* Recovery in memory may cut a write that a running node has completed since. The next write ends that. */
+TEST(a_draft_is_dropped_when_the_file_goes_on) {
+        for (unsigned lists = 0; lists < 2; lists++) {
+                _cleanup_(sim_disk_freep) struct sim_disk *disk = NULL;
+                struct io_file *node, *tool;
+                struct draft *draft;
+                char p[2], **names;
+                struct io *io;
+                size_t n;
+
+                ASSERT_OK(sim_disk_new(1, &disk));
+                io = sim_disk_io(disk);
+                ASSERT_OK(io_mkdir(io, "d"));
+                ASSERT_OK(io_open(io, "d/f", IO_OPEN_WRITE | IO_OPEN_CREATE, &node));
+                ASSERT_OK(io_pwrite(node, "a", 1, 0));
+                ASSERT_OK(draft_new(io, NULL, &draft));
+                draft_begin(draft);
+                ASSERT_OK(io_open(io, "d/f", IO_OPEN_WRITE, &tool));
+                ASSERT_OK(io_pwrite(tool, "", 1, 0));
+                draft_end(draft, /* keep= */ true);
+                ASSERT_TRUE(io_pread(tool, p, 2, 0, 0) == 1 && p[0] == 0);
+
+                ASSERT_OK(io_pwrite(node, "b", 1, 1));
+                if (lists) {
+                        ASSERT_OK(io_list(io, "d", &names, &n));
+                        io_names_free(names, n);
+                }
+                ASSERT_TRUE(io_pread(tool, p, lists ? 1 : 2, 0, 0) > 0 && p[0] == 'a');
+                io_file_unref(tool);
+                io_file_unref(node);
+                draft_free(draft);
+        }
 }
 
 TEST(the_scrubber_restores_the_mark) {

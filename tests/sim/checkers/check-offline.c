@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+#include "tests/sim/checkers/check-offline.h"
+
+#include <inttypes.h>
+
+#include "offline/verify.h"
+
+struct inspection {
+        struct sim_verdict *verdict;
+        const char *name;
+};
+
+static void on_finding(void *userdata, const struct verify_finding *f) {
+        const struct inspection *i = userdata;
+
+        if (f->is_damage)
+                sim_violation(i->verdict,
+                              "damage",
+                              "after a crash of %s, log verify finds at byte %" PRIu64 " of %s: %s",
+                              i->name,
+                              f->pos,
+                              f->path,
+                              f->what);
+}
+
+void sim_offline_check(struct sim_verdict *verdict,
+                       struct sim_disk *disk,
+                       const char *dir,
+                       const char *name) {
+        static const struct verify_events events = { .on_finding = on_finding };
+        _cleanup_(sim_disk_freep) struct sim_disk *copy = NULL;
+        struct inspection inspection = { verdict, name };
+        struct verify_sums sums;
+        int r;
+
+        if (sim_disk_has_flipped(disk, dir))
+                return;
+
+        (void) sim_disk_clone(disk, /* seed= */ 1, &copy);
+        r = verify_directory(sim_disk_io(copy), dir, &events, &inspection, &sums);
+        if (r < 0 && r != -ENOENT && r != -ENOTDIR) /* or it crashed during its first start */
+                sim_violation(verdict, "damage", "log verify fails on %s with %d", name, r);
+}

@@ -1,0 +1,12 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+#include "tests/sim/checkers/check.h"
+#include "tests/sim/world/disk.h"
+
+/* After a crash, and unless bits have flipped, the offline tools must find no damage in @dir. This works
+ * on a copy of @disk, so it does not change the run. */
+void sim_offline_check(struct sim_verdict *verdict,
+                       struct sim_disk *disk,
+                       const char *dir,
+                       const char *name);
