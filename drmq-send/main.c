@@ -26,6 +26,7 @@ enum {
         ARG_JSON,
         ARG_IGNORE_TOPIC,
         ARG_FRAMED,
+        ARG_SKIP,
         ARG_PARTITION,
         ARG_PARTITIONER,
         ARG_ACKS,
@@ -43,6 +44,7 @@ enum {
         ARG_OFFSETS,
         ARG_KEEP_RESULT,
         ARG_WAIT_RESULT,
+        ARG_RESULT_GROUP,
         ARG_PROGRESS,
         ARG_TIMEOUT,
 };
@@ -70,6 +72,7 @@ static const struct option_spec options[] = {
           NULL,
           "read messages with a 4-byte big-endian length prefix",
           NULL },
+        { ARG_SKIP, "skip", "N", "skip the first N messages of the input, to resume a run", NULL },
         { 'k', "key", "KEY", "set the key of every message", NULL },
         { 'K',
           "key-separator",
@@ -131,6 +134,11 @@ static const struct option_spec options[] = {
           "have workers store the result of each job for TIME",
           NULL },
         { ARG_WAIT_RESULT, "wait-result", NULL, "wait for each job, and print its result", NULL },
+        { ARG_RESULT_GROUP,
+          "result-group",
+          "GROUP",
+          "the group that decides the result (default: workers, or else the oldest)",
+          NULL },
         { ARG_PROGRESS, "progress", NULL, "show rates and totals on stderr", NULL },
         { 'b', "brokers", "LIST", "broker addresses: host:port,unix:/path,...", NULL },
         OPTIONS_TLS,
@@ -166,10 +174,12 @@ static struct drmq_header *arg_headers;
 static size_t arg_n_headers, arg_n_headers_allocated;
 static uint32_t arg_partition = DRMQ_PARTITION_ANY;
 static usec_t arg_timeout_usec = CONNECT_TIMEOUT_USEC;
-static struct sender_config arg_config = { .linger_usec = USEC_INFINITY };
+static struct resume resume = { .line = 1 };
+static struct sender_config arg_config = { .linger_usec = USEC_INFINITY, .resume = &resume };
 static char **arg_messages;
 static size_t arg_n_messages;
 static int64_t arg_keep_result_ms;
+static char arg_result_group[sizeof(RESULT_HEADER_GROUP) + TOPIC_NAME_MAX + 1]; /* as a header */
 static usec_t arg_wait_result_usec = USEC_INFINITY;
 static struct results results;
 static volatile sig_atomic_t awaits_results;
@@ -279,6 +289,8 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_FRAMED:
                 arg_framed = true;
                 return 0;
+        case ARG_SKIP:
+                return options_uint(o, value, 0, INT64_MAX, &resume.n_skip);
         case 'k':
                 arg_key = value;
                 return 0;
@@ -346,6 +358,16 @@ static int parse_option(struct options *o, int id, const char *value) {
                 return 0;
         case ARG_KEEP_RESULT:
                 return parse_milliseconds(o, value, &arg_keep_result_ms);
+        case ARG_RESULT_GROUP:
+                if (!group_name_is_valid(value))
+                        return options_error(
+                                o,
+                                "Option --result-group needs the name of a group: " GROUP_NAME_RULE);
+                (void) snprintf(arg_result_group,
+                                sizeof(arg_result_group),
+                                RESULT_HEADER_GROUP "=%s",
+                                value);
+                return 0;
         case ARG_WAIT_RESULT:
                 arg_config.results = &results;
                 return 0;
@@ -423,7 +445,10 @@ static int ask_for_results(const struct options *o) {
         static char header[sizeof(RESULT_HEADER_KEEP) + 32];
 
         if (!arg_config.results && arg_keep_result_ms == 0)
-                return 0;
+                return arg_result_group[0]
+                               ? options_error(
+                                         o, "--result-group needs --keep-result or --wait-result")
+                               : 0;
         if (arg_config.results && arg_config.acks == DRMQ_ACKS_NONE)
                 return options_error(o, "--wait-result cannot be used with --acks=none");
         if ((uint64_t) arg_keep_result_ms > RESULT_KEEP_MS_MAX)
@@ -434,7 +459,9 @@ static int ask_for_results(const struct options *o) {
                         sizeof(header),
                         RESULT_HEADER_KEEP "=%" PRIi64,
                         arg_keep_result_ms ?: KEEP_RESULT_MS_DEFAULT);
-        return parse_header(o, header);
+        return parse_header(o, header)
+                       ?: arg_result_group[0] ? parse_header(o, arg_result_group)
+                                              : 0;
 }
 
 static int parse_argv(int argc, char **argv) {
@@ -489,7 +516,7 @@ static int send_all(struct sender *s) {
                 .delimiter = "\n",
                 .n_delimiter = 1,
                 .is_json = arg_json,
-                .asks_for_result = arg_config.results || arg_keep_result_ms > 0,
+                .n_result_headers = arg_result_group[0] ? 2 : arg_config.results || arg_keep_result_ms > 0,
                 .is_tombstone = arg_tombstone,
                 .ignore_topic = arg_ignore_topic,
                 .key_separator = arg_key_separator,
@@ -517,6 +544,15 @@ static int send_all(struct sender *s) {
         return source_send_stream(&src, s, STDIN_FILENO);
 }
 
+static const char *input_unit(void) {
+        if (arg_file)
+                return "file";
+        if (arg_json)
+                return "object";
+        return arg_n_messages > 0 || arg_null || arg_has_delimiter || arg_framed ? "message"
+                                                                                 : "line";
+}
+
 static int run(void) {
         struct sender s;
         int r;
@@ -525,8 +561,7 @@ static int run(void) {
         if (r < 0)
                 return r == -EINVAL ? EXIT_USAGE : r;
 
-        if (arg_config.is_atomic)
-                interrupt_on_hangup(); /* an abandoned transaction would hold back readers */
+        interrupt_on_hangup();
         arg_config.total = total();
         r = sender_init(&s, client, &arg_config);
         if (r >= 0)
@@ -559,13 +594,16 @@ int main(int argc, char **argv) {
                 return exit_code_of(log_error_errno(r, "Cannot set up signal handling: %m"));
 
         r = parse_argv(argc, argv);
-        if (r >= 0)
+        if (r >= 0) {
+                resume.unit = input_unit();
                 r = exit_code_of(run());
-        else
+                if (r != EXIT_DONE && r != EXIT_USAGE)
+                        resume_report(&resume);
+        } else
                 r = options_exit_code(r);
 
         c = TAKE_PTR(client);
         drmq_client_free(c);
         forget_arguments();
-        return r;
+        return interrupt_exit(r);
 }

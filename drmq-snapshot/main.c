@@ -303,5 +303,5 @@ int main(int argc, char **argv) {
         bucket_options.timeout_usec = arg_tool.timeout_usec;
         r = arg_tool.status_stem ? run_and_record(arg_tool.status_stem)
                                  : arg_verb->run(arg_args, arg_n_args, &arg_tool);
-        return exit_code_of(r);
+        return interrupt_exit(exit_code_of(r));
 }

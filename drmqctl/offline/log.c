@@ -24,6 +24,7 @@
 #include "log/segments/segment.h"
 #include "offline/accept-loss.h"
 #include "offline/offline.h"
+#include "offline/overlay.h"
 #include "offline/recover.h"
 #include "offline/salvage.h"
 #include "offline/store-walk.h"
@@ -557,7 +558,9 @@ static int dump_groups(struct dump *d) {
 
         if (!dir)
                 return -ENOMEM;
-        r = dump_packs(d, dir);
+        r = overlay_recover_shard(d->io, d->shard, /* ret= */ NULL);
+        if (r >= 0)
+                r = dump_packs(d, dir);
         if (r >= 0)
                 r = segment_list(d->io, dir, &indices, &n);
         for (size_t i = 0; i < n && r >= 0; i++)
@@ -611,6 +614,8 @@ static int log_dump(char **args, size_t n_args, void *userdata) {
                 r = fail(r, "read", d.path, what);
         else if (k < 0 && k != -EPIPE)
                 r = log_error_errno(k, "Cannot write to stdout: %m");
+        else if (interrupt_count() > 0)
+                r = log_error_errno(-ECANCELED, "Interrupted in shard %" PRIu64, d.shard);
         else if (r == 0 && d.n_damaged > 0) {
                 log_error("Found %" PRIu64 " corrupt region(s)", d.n_damaged);
                 r = EXIT_FAILED;

@@ -14,6 +14,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/peer/endpoints.h"
 #include "drmqd/core/peering.h"
+#include "drmqd/core/repair/marks.h"
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/watch.h"
 #include "drmqd/core/shard/cleaner/compactor.h"
@@ -125,6 +126,7 @@ write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_w
         _cleanup_(mem_freep) Drmq__Proto__PeerCompaction **compaction_pointers =
                 new (Drmq__Proto__PeerCompaction *, b->n_shards + 1);
         struct endpoint_hints hints;
+        _cleanup_(ping_marks_done) struct ping_marks marks = {};
 
         rows = new (Drmq__Proto__PeerCheckpoint, b->n_shards + 1);
         pointers = new (Drmq__Proto__PeerCheckpoint *, b->n_shards + 1);
@@ -157,6 +159,7 @@ write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_w
         fill_compactions(b, compactions, &ping);
         listeners_fill_ping(b, &ping);
         endpoints_fill_ping(b->peers, node_id, &hints, &ping);
+        marks_fill_ping(b, node_id, incarnation, &marks, &ping);
         mesh_write_ping(b->mesh, node_id, &gossip);
         if (!gossip.failed)
                 ping.gossip = (ProtobufCBinaryData){ gossip.size, gossip.data };
@@ -183,6 +186,7 @@ static int on_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struc
         listeners_on_ping(b, node_id, ping);
         if (endpoints_on_ping(b->peers, node_id, ping))
                 drive_touch(b->drive);
+        marks_on_ping(b, node_id, ping);
         for (size_t i = 0; i < ping->n_checkpoint; i++) {
                 const Drmq__Proto__PeerCheckpoint *c = ping->checkpoint[i];
                 struct shard *s = broker_find_shard(b, c->shard);
@@ -226,6 +230,7 @@ static void on_link(void *userdata, const struct peer_event *e) {
                         mesh_on_link(b->mesh, e->node_id, e->error == 0);
                 if (!e->is_optional)
                         watch_on_link(userdata, e->node_id, e->error == 0, e->why);
+                marks_on_link(b, e);
                 for (size_t i = 0; i < b->n_shards; i++)
                         shard_on_link(b->shards[i], e->node_id, e->error == 0);
                 if (b->drive)

@@ -48,6 +48,10 @@ metrics() {
         keeps metrics
 }
 
+@test "libdrmq keeps its structures, constants and prototypes" {
+        compare_headers "$DRMQ_RELEASE/lib/drmq.h" "$BATS_TEST_DIRNAME/../../lib/drmq.h"
+}
+
 @test "JSON fields keep their names and types" {
         for query in "${queries[@]}" 'dlq show billing jobs'; do
                 # shellcheck disable=SC2086 # several words
@@ -143,7 +147,7 @@ status_of() {
         [ "$(old drmq-recv single --from 5 -n 1)" = redriven ]
 }
 
-# bats test_tags=not:f55be4d1
+# bats test_tags=not:f55be4d1,not:d81e1626
 @test "the released daemon rejects the control of single jobs" {
         use_node old
         run_timeout drmqctl jobs cancel numbers 0
@@ -151,7 +155,7 @@ status_of() {
         says 'upgrade drmqd'
 }
 
-# bats test_tags=not:f55be4d1
+# bats test_tags=not:f55be4d1,not:d81e1626
 @test "the released daemon has no dead letters for ordered groups, so a rejected message stays" {
         use_node old
         drmq-send rejected bad
