@@ -7,7 +7,6 @@
 #include "base/logging.h"
 #include "base/replace-file.h"
 #include "base/text/address-list.h"
-#include "drmqd/core/node/listeners.h"
 
 #define INTERVAL_USEC (500 * USEC_PER_MSEC)
 #define JOIN_ADDED_MAX 16u
@@ -41,7 +40,7 @@ static void on_written(struct io_job *job, int r) {
 static void on_timer(_unused_ struct io_timer *t, void *userdata) {
         struct address_file *f = userdata;
         bool is_complete;
-        _cleanup_(mem_freep) char *text = listeners_list_addresses(f->broker, &is_complete);
+        _cleanup_(mem_freep) char *text = broker_list_addresses(f->broker, &is_complete);
 
         if (!text ||
             (f->text && streq(text, f->text) && is_complete == f->is_complete && !f->has_failed)) {

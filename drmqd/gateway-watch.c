@@ -6,7 +6,6 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/messages.h"
-#include "drmqd/core/node/listeners.h"
 #include "s3/http.h"
 
 /* The pause doubles after each request, so that a gateway that starts with the node is soon seen. */

@@ -1088,6 +1088,10 @@ void broker_list_problems(const struct broker *b, struct problem_list *l) {
         broker_problems(b, l);
 }
 
+char *broker_list_addresses(const struct broker *b, bool *ret_is_complete) {
+        return listeners_list_addresses(b, ret_is_complete);
+}
+
 void broker_summary(const struct broker *b, struct broker_summary *ret) {
         const struct shard *data;
 

@@ -6,6 +6,7 @@
  */
 
 #include "base/alloc.h"
+#include "base/text/address-list.h"
 #include "drmqd/config-load.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
@@ -55,10 +56,27 @@ static void fuzz_value(struct config *c, const struct config_key *k, const char 
                 check_again(c, k);
 }
 
+/* As node.address_file: merging it again changes nothing, and loses no address of any kind. */
+static void fuzz_addresses(const uint8_t *data, size_t n) {
+        _cleanup_(mem_freep) char *text =
+                mem_asprintf("%.*s", (int) n, n > 0 ? (const char *) data : "");
+        _cleanup_(mem_freep) char *once = address_list_merge("", text);
+        _cleanup_(mem_freep) char *twice = address_list_merge(once, text);
+
+        assert(streq(once, twice));
+        for (enum address_kind kind = ADDRESS_PLAIN; kind <= ADDRESS_GATEWAY; kind++) {
+                _cleanup_(mem_freep) char *before = address_list_select("a:1", text, kind);
+                _cleanup_(mem_freep) char *after = address_list_select("a:1", once, kind);
+
+                assert(streq(before, after) && !strchr(after, '\n'));
+        }
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n) {
         size_t before = mem_bytes();
         struct config c;
 
+        fuzz_addresses(data, MIN(n, (size_t) 1024));
         config_init(&c);
         if (n > 0 && data[0] >= IS_VALUE)
                 fuzz_value(&c,

@@ -37,6 +37,8 @@
 #define METRICS_PARTITIONS_MAX 5000u
 
 #define BROKER_LISTENERS_MAX 8u
+/* The URL of a node's gateway spreads as the address of a listener without a port. No configured name has a slash. */
+#define LISTENER_GATEWAY "/gateway"
 
 struct problem_list;
 

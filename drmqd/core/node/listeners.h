@@ -13,9 +13,6 @@
 
 #include "drmqd/core/node/core.h"
 
-/* The URL of a node's gateway spreads as the address of a listener without a port. No configured name has a slash. */
-#define LISTENER_GATEWAY "/gateway"
-
 /* Return: 0; -ENOMEM. */
 int listeners_open(struct broker *b, const struct broker_listener *configured, size_t n);
 void listeners_close(struct broker *b);
@@ -29,6 +26,5 @@ void listeners_on_ping(struct broker *b, uint64_t node_id, const Drmq__Proto__Pe
 const char *broker_client_address(const struct broker *b, unsigned listener, uint64_t node_id);
 /* The same for the node whose usual address is @address. Returns @address if there is none. */
 const char *listeners_translate(const struct broker *b, unsigned listener, const char *address);
-/* Returns a new text with the addresses of all nodes, their TLS addresses and the URLs of their gateways
- * (base/text/address-list.h). It is complete if every node has been heard. Returns NULL without memory. */
+/* See broker_list_addresses(). */
 char *listeners_list_addresses(const struct broker *b, bool *ret_is_complete);
