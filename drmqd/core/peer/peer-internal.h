@@ -127,7 +127,6 @@ struct peers {
         uint8_t cluster_id[PEER_CLUSTER_ID_BYTES];
         char address[PEER_ADDRESS_MAX + 1];
         char listen_ip[IO_REMOTE_MAX];
-        usec_t started_usec;
         bool has_moved; /* according to some peer */
         struct node_labels labels;
         char version[PEER_VERSION_MAX + 1];

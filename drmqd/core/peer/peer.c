@@ -963,7 +963,6 @@ int peers_new(const struct peers_config *config,
         memcpy(p->cluster_id, config->cluster_id, sizeof(p->cluster_id));
         (void) snprintf(p->address, sizeof(p->address), "%s", config->address);
         (void) snprintf(p->listen_ip, sizeof(p->listen_ip), "%s", config->listen_ip ?: "");
-        p->started_usec = io_now(p->io);
         (void) snprintf(p->version, sizeof(p->version), "%s", config->version);
         p->labels = config->labels;
         p->must_have_secret = config->must_have_secret;
