@@ -187,6 +187,38 @@ is_cleaned_up() { prints_nothing all_of "$topic"; }
         done <"$BATS_TEST_TMPDIR/jobs"
 }
 
+@test "a reader cannot take over the results by creating the group workers" {
+        local reader=(-u 'reader:the secret of reader') workers=/consumer-groups/workers/topics/$topic
+
+        add_user reader
+        drmqctl acl allow reader read --topic "$topic*"
+        drmqctl acl allow reader read --group workers
+        drmqctl topics alter "$topic" --cleanup delete
+        drmq-send "$topic" --keep-result 1h finished waiting
+        receive
+        finish real 600000
+        http POST "$workers/receive" -d '{}' "${reader[@]}"
+        problem 403 'would take the results'
+        drmqctl topics alter "$topic" --partitions 2
+        http POST "$workers/receive" -d '{}' "${reader[@]}"
+        problem 403 'would take the results'
+        result_is 0 real
+        result_is 1 pending
+
+        # A writer may hand the results over, and the group can then join new partitions.
+        work_as workers 'printf new' -n 2
+        result_is 1 new
+        drmqctl topics alter "$topic" --partitions 3
+        drmq-send "$topic" --partition 2 --keep-result 1h later
+        receive
+        queue=$workers receive "${reader[@]}"
+
+        # Without results, the name means nothing.
+        drmq-send "$topic-plain" job
+        drmq-recv "$topic-plain" -g first -n 1
+        queue=$workers-plain receive "${reader[@]}"
+}
+
 @test "a worker needs no further right for a requested result, and a sender needs one to read it" {
         add_user worker
         add_user sender

@@ -16,6 +16,7 @@
 #include "drmqd/core/service/groups/group-alter.h"
 #include "drmqd/core/service/groups/group-starts.h"
 #include "drmqd/core/service/groups/ordered.h"
+#include "drmqd/core/service/jobs/results.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/groups/settle-reports.h"
 #include "proto/table.h"
@@ -341,6 +342,7 @@ bool group_may_start(struct request *r,
                share_groups_are_known(r, "Groups without a first member", handle_group_change) &&
                ordered_name_is_free(r, q->group, ids, q->n_partition, handle_group_change) &&
                has_dead_letter_names(r, q->group, ids, q->n_partition) &&
+               results_admit_group(r, q->group, ids, q->n_partition) &&
                has_room_for_groups(r, s, n_new);
 }
 
@@ -497,6 +499,7 @@ void handle_group_join(struct request *r) {
             join_is_for_deleted_queue(r, q->group, ids, call->n, handle_group_join) ||
             !ordered_name_is_free(r, q->group, ids, call->n, handle_group_join) ||
             !join_sort_single(r, call) || !has_dead_letter_names(r, q->group, ids, call->n_known) ||
+            !results_admit_group(r, q->group, ids, call->n_known) ||
             !join_has_room(r, call->shard, q, call->n))
                 return;
         if (call->n == 0) {

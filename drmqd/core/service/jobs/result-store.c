@@ -8,6 +8,7 @@
  *  I3  Only the deciding group (job-terms.h) stores a result. The workers of other groups see the same request for a
  *      result, so theirs is only an acknowledgement.
  *  I4  Without the right to write, a worker stores only a result that the sender asked for, and no longer than that.
+ *  I5  Nor can it take the results of a topic from another group, by creating the group that decides by default.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -303,6 +304,53 @@ static bool may_write(const struct request *r, const char *topic) {
         return r->conn &&
                (conn_may(r->conn, RIGHT_WRITE, RESOURCE_TOPIC, topic) ||
                 conn_may(r->conn, RIGHT_WRITE, RESOURCE_TOPIC, result_topic_name(topic, name)));
+}
+
+/* Returns a group that decides the results of @t only because there is no RESULT_GROUP_DEFAULT, or NULL. If that group
+ * has some of the partitions already, it may join the others. */
+static const struct group *find_incumbent(struct broker *b, const struct topic *t) {
+        const struct group *found = NULL;
+        char name[RESULT_NAME_SIZE];
+
+        if (!state_topic(broker_metadata_state(b), result_topic_name(t->name, name)))
+                return NULL;
+        for (uint32_t i = 0; i < t->n_partitions; i++) {
+                const struct shard *s = broker_find_shard(b, t->partitions[i]->shard);
+                const struct group *g =
+                        s ? job_deciding_group(s, t->partitions[i]->id, /* group= */ 0) : NULL;
+
+                if (g && streq(g->name, RESULT_GROUP_DEFAULT))
+                        return NULL;
+                found = found ?: g;
+        }
+        return found;
+}
+
+/* I5 */
+bool results_admit_group(struct request *r, const char *group, const uint64_t *ids, size_t n) {
+        const struct topic *checked = NULL;
+
+        if (!streq(group, RESULT_GROUP_DEFAULT))
+                return true;
+        for (size_t i = 0; i < n; i++) {
+                const struct topic_partition *tp =
+                        state_topic_partition(broker_metadata_state(r->broker), ids[i]);
+
+                if (!tp || tp->topic == checked)
+                        continue;
+                checked = tp->topic;
+                if (may_write(r, checked->name) || !find_incumbent(r->broker, checked))
+                        continue;
+                request_fail(
+                        r,
+                        DRMQ_ERROR_NOT_PERMITTED,
+                        "A new group " RESULT_GROUP_DEFAULT
+                        " would take the results of topic \"%s\" from another group, which needs the "
+                        "right to write to the topic. Use another name, or delete the other groups",
+                        checked->name);
+                return false;
+        }
+        return true;
 }
 
 /* I4. Returns false if the request has failed or is deferred. */
