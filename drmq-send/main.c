@@ -13,6 +13,7 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/text/parse.h"
+#include "base/text/plural.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
@@ -553,6 +554,17 @@ static const char *input_unit(void) {
                                                                                  : "line";
 }
 
+/* Otherwise a wrong --skip would report success for an input of which nothing was sent. */
+static int check_skip(void) {
+        if (resume.n_taken >= resume.n_skip)
+                return EXIT_DONE;
+        log_error("Nothing was sent: --skip is %" PRIu64 ", but the input has only %" PRIu64 " %s",
+                  resume.n_skip,
+                  resume.n_taken,
+                  plural(resume.n_taken, "message", "messages"));
+        return EXIT_USAGE;
+}
+
 static int run(void) {
         struct sender s;
         int r;
@@ -567,6 +579,8 @@ static int run(void) {
         if (r >= 0)
                 r = sender_finish(&s, send_all(&s));
         sender_done(&s);
+        if (r == EXIT_DONE)
+                r = check_skip();
         if (r == EXIT_DONE && arg_config.results) {
                 awaits_results = true;
                 interrupt_hold(false);

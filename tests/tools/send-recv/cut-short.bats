@@ -48,6 +48,15 @@ teardown() {
         all_of "$topic" | cmp - <(seq 2000 && seq 2002 50000)
 }
 
+@test "--skip past the end of the input is an error" {
+        run_timeout drmq-send "$topic" --skip 3 <<<$'a\nb'
+        expect 2
+        says 'Nothing was sent: --skip is 3, but the input has only 2 messages'
+        run_timeout drmq-send "$topic" --skip 2 --atomic a
+        expect 2
+        drmq-send "$topic" --skip 2 a b
+}
+
 @test "bad JSON: the place to resume at is a line only if the input can be cut there" {
         run_timeout drmq-send "$topic" --json <<<$'{"value":\n1}\n\n{"value": 2}\n{"value":\n]'
         says 'Resume at line 5, for example with --skip=2$'
