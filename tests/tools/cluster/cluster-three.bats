@@ -92,31 +92,23 @@ is_degraded() { [ "$(cluster_status "$1")" -eq 1 ]; }
 # Milliseconds since 1970.
 now() { echo $((${EPOCHREALTIME/[.,]/} / 1000)); }
 
-@test "a leader that hears nobody says so within two election timeouts" {
+# tests/raft/check-quorum.txt checks how soon it does.
+@test "a leader that hears nobody says so" {
         drmqctl topics create "$topic"
         seq 100 | drmq-send "$topic"
         leader=$(cluster_leader 1)
         for i in 1 2 3; do
                 if [ "$i" != "$leader" ]; then cluster_pause "$i"; fi
         done
-        begun=$(now)
-        until [ "$(leader_status "$leader")" -eq 5 ]; do
-                [ $(($(now) - begun)) -lt 5000 ]
-                pause
-        done
-        took=$(($(now) - begun))
+        cluster_until 30 has_no_quorum "$leader"
         knows_no_leader "$leader"
-        # This is not timed, because status waits for the paused nodes until its own timeout.
         [ "$(cluster_status "$leader")" -eq 5 ]
-        echo "# the leader said so after $took ms" >&3
         # Nothing is taken, and nothing that was is given up.
         run_timeout drmq-send "$topic" 101 -b "$(cluster_address "$leader")" --timeout 1s
         [ "$status" -eq 4 ] || [ "$status" -eq 5 ]
         for i in 1 2 3; do cluster_continue "$i"; done
         cluster_wait_healthy
         cluster_check_prefix "$topic" 100
-        # Twice 600 ms, and what drmqctl and a busy machine take.
-        [ "$took" -lt 2500 ]
 }
 
 leader_status() { # NODE
@@ -125,6 +117,7 @@ leader_status() { # NODE
         timeout 10 drmqctl -b "$(cluster_address "$1")" leader 1 >/dev/null 2>&1 || r=$?
         echo "$r"
 }
+has_no_quorum() { [ "$(leader_status "$1")" -eq 5 ]; }
 knows_no_leader() { # NODE
         run_timeout drmqctl -b "$(cluster_address "$1")" leader 1 --json
         [ "$status" -eq 5 ] && [ "$(jq .leader <<<"$output")" = null ]
