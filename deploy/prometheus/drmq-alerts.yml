@@ -15,7 +15,7 @@ groups:
             DRMQ node {{ $labels.instance }} cannot be scraped.
           description: >-
             Check the service and its journal on that machine, and the network path from Prometheus. If the disk is lost,
-            run "drmqctl node replace".
+            run "sudo drmqctl cluster join" with --replace.
 
       - alert: DrmqCertificateExpiring
         expr: |-
@@ -27,19 +27,19 @@ groups:
           summary: >-
             The TLS certificate of DRMQ node {{ $labels.instance }} expires within two weeks, or has expired.
           description: >-
-            Replace the certificate and its key. The node reads the files again by itself; systemd credentials need a restart.
+            With the private CA, renewal has failed: read the journal, and run "sudo drmqctl cluster address" on that machine.
+            Otherwise replace the certificate. The node reads the files again by itself; systemd credentials need a restart.
 
       - alert: DrmqNodeUnhealthy
         expr: drmq_healthy{job="drmq"} == 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-node
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#problem-codes
           summary: >-
             DRMQ node {{ $labels.instance }} fails its health check.
           description: >-
-            Run "curl http://{{ $labels.instance }}/health" for the cause, and "drmqctl status" for the state of the
-            cluster.
+            Run "sudo drmqctl status" on that machine for the cause. If it gets no response, read "sudo journalctl -u drmqd@node1".
 
       - alert: DrmqGatewayDown
         expr: drmq_problems{job="drmq",code="gateway-down"} > 0
@@ -63,7 +63,7 @@ groups:
           summary: >-
             Cluster {{ $labels.cluster }} has the problem {{ $labels.code }}.
           description: >-
-            Run "drmqctl status" for the details and the next step.
+            Run "sudo drmqctl status" for the details and the next step.
 
       - alert: DrmqNodeRestarting
         expr: changes(process_start_time_seconds{job="drmq"}[30m]) >= 3
@@ -84,8 +84,8 @@ groups:
           summary: >-
             Shard {{ $labels.shard }} of cluster {{ $labels.cluster }} has no leader and accepts no writes.
           description: >-
-            Run "drmqctl nodes", and restore nodes or links until a majority of the replicas can reach each other. Use
-            "drmqctl node recover" only if the majority is lost permanently.
+            Run "sudo drmqctl nodes", and restore nodes or links until a majority of the replicas can reach each other. Use
+            "sudo drmqctl node recover" only if the majority is lost permanently.
 
       - alert: DrmqServerErrors
         expr: sum by (cluster, instance, code) (rate(drmq_errors_total{job="drmq",code=~"INTERNAL|NO_MEMORY|DAMAGED|TIMED_OUT|BUSY"}[5m])) > 0.1
@@ -110,7 +110,7 @@ groups:
           summary: >-
             Node {{ $labels.node }} does not replicate shard {{ $labels.shard }} of cluster {{ $labels.cluster }}.
           description: >-
-            The shard tolerates fewer failures. Run "drmqctl nodes" to see whether the node or a link is down, and restore
+            The shard tolerates fewer failures. Run "sudo drmqctl nodes" to see whether the node or a link is down, and restore
             it.
 
       - alert: DrmqReplicaLagging
@@ -123,7 +123,7 @@ groups:
             Node {{ $labels.node }} is more than 30 seconds behind on shard {{ $labels.shard }} of cluster
             {{ $labels.cluster }}.
           description: >-
-            Run "drmqctl shards" to see whether the lag shrinks. If it does not, check the disk and the network of that
+            Run "sudo drmqctl shards" to see whether the lag shrinks. If it does not, check the disk and the network of that
             node.
 
       - alert: DrmqTopicsLackReplicas
@@ -135,7 +135,7 @@ groups:
           summary: >-
             Topics of cluster {{ $labels.cluster }} have fewer replicas than they asked for.
           description: >-
-            They tolerate fewer failures. Run "drmqctl status" for the shards, and add a data node.
+            They tolerate fewer failures. Run "sudo drmqctl status" for the shards, and add a data node.
 
       - alert: DrmqTopicsLackRacks
         expr: max by (cluster) (drmq_shards_short_of_racks{job="drmq"}) > 0
@@ -146,7 +146,7 @@ groups:
           summary: >-
             Rack-aware topics of cluster {{ $labels.cluster }} are in too few racks.
           description: >-
-            The loss of one rack may stop them. Run "drmqctl status" for the shards and "drmqctl nodes" for the racks. Add a
+            The loss of one rack may stop them. Run "sudo drmqctl status" for the shards and "sudo drmqctl nodes" for the racks. Add a
             data node in another rack, and check that balancing is not paused.
 
       - alert: DrmqFrequentElections
@@ -157,7 +157,7 @@ groups:
           summary: >-
             Shard {{ $labels.shard }} of cluster {{ $labels.cluster }} had more than five elections in 15 minutes.
           description: >-
-            Run "drmqctl watch" for the causes. Look for packet loss, a slow disk or a lack of CPU time.
+            Run "sudo drmqctl watch" for the causes. Look for packet loss, a slow disk or a lack of CPU time.
 
       - alert: DrmqReplicasDiffer
         expr: drmq_checkpoint_mismatches_total{job="drmq"} > 0
@@ -216,8 +216,8 @@ groups:
           summary: >-
             The log of shard {{ $labels.shard }} on {{ $labels.instance }} has corrupt regions.
           description: >-
-            Check the disk, and run "drmqctl log verify" on the data directory. Replace the node if other replicas are
-            intact; otherwise restore a backup or run "drmqctl log salvage".
+            Check the disk, and run "sudo drmqctl log verify" on the data directory. Replace the node if other replicas are
+            intact; otherwise restore a backup or run "sudo drmqctl log salvage".
 
       - alert: DrmqCorruptionNotRepaired
         expr: drmq_scrub_corrupt_files{job="drmq"} > 0
@@ -228,7 +228,7 @@ groups:
           summary: >-
             Shard {{ $labels.shard }} on {{ $labels.instance }} has corrupt files that the node cannot repair.
           description: >-
-            Run "drmqctl scrub status" to see the affected messages, and check the disk. Bring back any node that is down.
+            Run "sudo drmqctl scrub status" to see the affected messages, and check the disk. Bring back any node that is down.
             If no replica has the messages, restore a backup or purge them.
 
       - alert: DrmqPurgeOverdue
@@ -240,7 +240,7 @@ groups:
           summary: >-
             Shard {{ $labels.shard }} on {{ $labels.instance }} has kept purged messages for longer than log.clean_within.
           description: >-
-            Look for cleaner errors in the journal, free disk space or raise log.clean_rate, and run "drmqctl clean --wait".
+            Look for cleaner errors in the journal, free disk space or raise log.clean_rate, and run "sudo drmqctl clean --wait".
 
       - alert: DrmqCheckpointsFailing
         expr: increase(drmq_checkpoint_failures_total{job="drmq"}[30m]) > 0
@@ -264,7 +264,7 @@ groups:
           summary: >-
             More than 1% of the disk syncs on {{ $labels.instance }} take over 250 ms.
           description: >-
-            Check the disk for errors and for other programs that use it. "drmqctl transfer-leader" moves a leadership to
+            Check the disk for errors and for other programs that use it. "sudo drmqctl transfer-leader" moves a leadership to
             a faster node.
 
       - alert: DrmqProduceSlow
@@ -316,7 +316,7 @@ groups:
           summary: >-
             Group {{ $labels.group }} is falling behind on topic {{ $labels.topic }}.
           description: >-
-            Run "drmqctl groups describe" to see whether the group is paused or has no members. Otherwise add consumers.
+            Run "sudo drmqctl groups describe" to see whether the group is paused or has no members. Otherwise add consumers.
 
       - alert: DrmqGroupStalled
         expr: max by (cluster, group, topic) (drmq_group_oldest_due_seconds{job="drmq"}) > 600
@@ -327,7 +327,7 @@ groups:
           summary: >-
             A message in topic {{ $labels.topic }} has waited more than 10 minutes for group {{ $labels.group }}.
           description: >-
-            Run "drmqctl groups describe" to see whether its consumers are running. Delete the group if it is no longer used.
+            Run "sudo drmqctl groups describe" to see whether its consumers are running. Delete the group if it is no longer used.
 
       - alert: DrmqSchedulesStuck
         expr: sum by (cluster) (drmq_schedules{job="drmq",state=~"blocked|suspended"}) > 0
@@ -338,7 +338,7 @@ groups:
           summary: >-
             Some schedules cannot fire.
           description: >-
-            Run "drmqctl schedules list" for the reasons.
+            Run "sudo drmqctl schedules list" for the reasons.
 
       # A node's backup and drill cover only its own shards. DrmqProblem covers those that fail or are overdue.
       - alert: DrmqShardNotBackedUp
@@ -353,7 +353,7 @@ groups:
           summary: >-
             Cluster {{ $labels.cluster }} takes backups, but none has shard {{ $labels.shard }}.
           description: >-
-            Run "drmqctl shards" for the shard's nodes, and enable a backup timer on them.
+            Run "sudo drmqctl shards" for the shard's nodes, and enable a backup timer on them.
 
       - alert: DrmqMirrorStopped
         expr: min by (cluster, topic) (drmq_mirror_healthy{job="drmq"}) == 0
@@ -364,7 +364,7 @@ groups:
           summary: >-
             Mirrored topic {{ $labels.topic }} is not being copied.
           description: >-
-            Run "drmqctl mirrors list" for the reason.
+            Run "sudo drmqctl mirrors list" for the reason.
 
       - alert: DrmqMirrorLagging
         expr: |-
@@ -377,7 +377,7 @@ groups:
           summary: >-
             Mirrored topic {{ $labels.topic }} is more than a minute behind its source.
           description: >-
-            A failover now would lose the newer messages. Run "drmqctl mirrors list" to see whether it is catching up.
+            A failover now would lose the newer messages. Run "sudo drmqctl mirrors list" to see whether it is catching up.
 
       - alert: DrmqDeadLetters
         expr: |-
@@ -390,7 +390,7 @@ groups:
           summary: >-
             Group {{ $labels.group }} has new dead letters from topic {{ $labels.topic }}.
           description: >-
-            Run "drmqctl dlq show" for the reasons. Fix the consumer, then run "drmqctl dlq redrive".
+            Run "sudo drmqctl dlq show" for the reasons. Fix the consumer, then run "sudo drmqctl dlq redrive".
 
       - alert: DrmqGroupLostMessages
         expr: |-
@@ -415,7 +415,7 @@ groups:
           summary: >-
             A transaction has been open for more than five minutes, and holds back the readers of its partitions.
           description: >-
-            Run "drmqctl transactions list". If its producer is gone, run "drmqctl transactions abort".
+            Run "sudo drmqctl transactions list". If its producer is gone, run "sudo drmqctl transactions abort".
 
       - alert: DrmqColdStorageFailing
         expr: drmq_cold_failing{job="drmq"} == 1
@@ -426,7 +426,7 @@ groups:
           summary: >-
             {{ $labels.instance }} cannot upload, read or delete cold data.
           description: >-
-            Run "drmqctl cold status" for the reason. Meanwhile, messages stay on the local disks and cold reads wait.
+            Run "sudo drmqctl cold status" for the reason. Meanwhile, messages stay on the local disks and cold reads wait.
 
       - alert: DrmqColdUploadLag
         expr: max by (cluster) (drmq_cold_upload_lag_seconds{job="drmq"}) > 3600
@@ -437,4 +437,4 @@ groups:
           summary: >-
             Messages have waited for more than an hour to be uploaded to the bucket.
           description: >-
-            Run "drmqctl cold status". The local disks fill up, and a restore from the bucket would lack these messages.
+            Run "sudo drmqctl cold status". The local disks fill up, and a restore from the bucket would lack these messages.

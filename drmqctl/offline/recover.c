@@ -392,12 +392,13 @@ static int node_recover(char **args, size_t n_args, void *userdata) {
                                     "Cannot write to %s: %m; it is safe to run the command again",
                                     arg_data_dir);
         else {
-                log_notice("%s is now the single-node cluster %s. Start node %" PRIu64 " as "
-                           "usual; add other nodes with 'drmqctl node add' and empty data "
-                           "directories",
-                           arg_data_dir,
-                           format_id128(text, id.cluster_id),
-                           id.node_id);
+                log_notice(
+                        "%s is now the single-node cluster %s. Start node %" PRIu64 " as "
+                        "usual; add other nodes with empty data directories, by 'drmqctl cluster join' "
+                        "or 'drmqctl node add'",
+                        arg_data_dir,
+                        format_id128(text, id.cluster_id),
+                        id.node_id);
                 log_warn_of_review(recover_review(rec), recover_n_others(rec) > 0);
                 if (recover_n_replicated_topics(rec) > 0)
                         log_warning(

@@ -23,7 +23,7 @@ tests:
                 DRMQ node bad:9092 cannot be scraped.
               description: >-
                 Check the service and its journal on that machine, and the network path from Prometheus. If the disk is lost,
-                run "drmqctl node replace".
+                run "sudo drmqctl cluster join" with --replace.
 
   - name: DrmqCertificateExpiring
     interval: 1m
@@ -42,7 +42,8 @@ tests:
               summary: >-
                 The TLS certificate of DRMQ node bad:9092 expires within two weeks, or has expired.
               description: >-
-                Replace the certificate and its key. The node reads the files again by itself; systemd credentials need a restart.
+                With the private CA, renewal has failed: read the journal, and run "sudo drmqctl cluster address" on that machine.
+                Otherwise replace the certificate. The node reads the files again by itself; systemd credentials need a restart.
 
   - name: DrmqNodeUnhealthy
     interval: 1m
@@ -56,11 +57,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: "drmq", cluster: "bad", instance: "bad:9092"}
             exp_annotations:
-              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-lost-node
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#problem-codes
               summary: >-
                 DRMQ node bad:9092 fails its health check.
               description: >-
-                Run "curl http://bad:9092/health" for the cause, and "drmqctl status" for the state of the cluster.
+                Run "sudo drmqctl status" on that machine for the cause. If it gets no response, read "sudo journalctl -u drmqd@node1".
 
   - name: DrmqGatewayDown
     interval: 1m
@@ -97,7 +98,7 @@ tests:
               summary: >-
                 Cluster bad has the problem transaction-ids-limit.
               description: >-
-                Run "drmqctl status" for the details and the next step.
+                Run "sudo drmqctl status" for the details and the next step.
 
   - name: DrmqNodeRestarting
     interval: 1m
@@ -133,8 +134,8 @@ tests:
               summary: >-
                 Shard 1 of cluster bad has no leader and accepts no writes.
               description: >-
-                Run "drmqctl nodes", and restore nodes or links until a majority of the replicas can reach each other. Use
-                "drmqctl node recover" only if the majority is lost permanently.
+                Run "sudo drmqctl nodes", and restore nodes or links until a majority of the replicas can reach each other. Use
+                "sudo drmqctl node recover" only if the majority is lost permanently.
 
   - name: DrmqServerErrors
     interval: 1m
@@ -171,7 +172,7 @@ tests:
               summary: >-
                 Node 2 does not replicate shard 1 of cluster bad.
               description: >-
-                The shard tolerates fewer failures. Run "drmqctl nodes" to see whether the node or a link is down, and restore
+                The shard tolerates fewer failures. Run "sudo drmqctl nodes" to see whether the node or a link is down, and restore
                 it.
 
   - name: DrmqReplicaLagging
@@ -190,7 +191,7 @@ tests:
               summary: >-
                 Node 2 is more than 30 seconds behind on shard 1 of cluster bad.
               description: >-
-                Run "drmqctl shards" to see whether the lag shrinks. If it does not, check the disk and the network of that
+                Run "sudo drmqctl shards" to see whether the lag shrinks. If it does not, check the disk and the network of that
                 node.
 
   - name: DrmqTopicsLackReplicas
@@ -209,7 +210,7 @@ tests:
               summary: >-
                 Topics of cluster bad have fewer replicas than they asked for.
               description: >-
-                They tolerate fewer failures. Run "drmqctl status" for the shards, and add a data node.
+                They tolerate fewer failures. Run "sudo drmqctl status" for the shards, and add a data node.
 
   - name: DrmqTopicsLackRacks
     interval: 1m
@@ -227,7 +228,7 @@ tests:
               summary: >-
                 Rack-aware topics of cluster bad are in too few racks.
               description: >-
-                The loss of one rack may stop them. Run "drmqctl status" for the shards and "drmqctl nodes" for the racks.
+                The loss of one rack may stop them. Run "sudo drmqctl status" for the shards and "sudo drmqctl nodes" for the racks.
                 Add a data node in another rack, and check that balancing is not paused.
 
   - name: DrmqFrequentElections
@@ -246,7 +247,7 @@ tests:
               summary: >-
                 Shard 1 of cluster bad had more than five elections in 15 minutes.
               description: >-
-                Run "drmqctl watch" for the causes. Look for packet loss, a slow disk or a lack of CPU time.
+                Run "sudo drmqctl watch" for the causes. Look for packet loss, a slow disk or a lack of CPU time.
 
   - name: DrmqReplicasDiffer
     interval: 1m
@@ -342,8 +343,8 @@ tests:
               summary: >-
                 The log of shard 1 on bad:9092 has corrupt regions.
               description: >-
-                Check the disk, and run "drmqctl log verify" on the data directory. Replace the node if other replicas are
-                intact; otherwise restore a backup or run "drmqctl log salvage".
+                Check the disk, and run "sudo drmqctl log verify" on the data directory. Replace the node if other replicas are
+                intact; otherwise restore a backup or run "sudo drmqctl log salvage".
 
   - name: DrmqCorruptionNotRepaired
     interval: 1m
@@ -361,7 +362,7 @@ tests:
               summary: >-
                 Shard 1 on bad:9092 has corrupt files that the node cannot repair.
               description: >-
-                Run "drmqctl scrub status" to see the affected messages, and check the disk. Bring back any node that is down.
+                Run "sudo drmqctl scrub status" to see the affected messages, and check the disk. Bring back any node that is down.
                 If no replica has the messages, restore a backup or purge them.
 
   - name: DrmqPurgeOverdue
@@ -380,7 +381,7 @@ tests:
               summary: >-
                 Shard 1 on bad:9092 has kept purged messages for longer than log.clean_within.
               description: >-
-                Look for cleaner errors in the journal, free disk space or raise log.clean_rate, and run "drmqctl clean
+                Look for cleaner errors in the journal, free disk space or raise log.clean_rate, and run "sudo drmqctl clean
                 --wait".
 
   - name: DrmqCheckpointsFailing
@@ -422,7 +423,7 @@ tests:
               summary: >-
                 More than 1% of the disk syncs on bad:9092 take over 250 ms.
               description: >-
-                Check the disk for errors and for other programs that use it. "drmqctl transfer-leader" moves a leadership to
+                Check the disk for errors and for other programs that use it. "sudo drmqctl transfer-leader" moves a leadership to
                 a faster node.
 
   - name: DrmqProduceSlow
@@ -504,7 +505,7 @@ tests:
               summary: >-
                 Group billing is falling behind on topic orders.
               description: >-
-                Run "drmqctl groups describe" to see whether the group is paused or has no members. Otherwise add consumers.
+                Run "sudo drmqctl groups describe" to see whether the group is paused or has no members. Otherwise add consumers.
 
   - name: DrmqGroupStalled
     interval: 1m
@@ -522,7 +523,7 @@ tests:
               summary: >-
                 A message in topic orders has waited more than 10 minutes for group billing.
               description: >-
-                Run "drmqctl groups describe" to see whether its consumers are running. Delete the group if it is no longer used.
+                Run "sudo drmqctl groups describe" to see whether its consumers are running. Delete the group if it is no longer used.
 
   - name: DrmqSchedulesStuck
     interval: 1m
@@ -541,7 +542,7 @@ tests:
               summary: >-
                 Some schedules cannot fire.
               description: >-
-                Run "drmqctl schedules list" for the reasons.
+                Run "sudo drmqctl schedules list" for the reasons.
 
   - name: DrmqShardNotBackedUp
     interval: 1m
@@ -565,7 +566,7 @@ tests:
               summary: >-
                 Cluster bad takes backups, but none has shard 2.
               description: >-
-                Run "drmqctl shards" for the shard's nodes, and enable a backup timer on them.
+                Run "sudo drmqctl shards" for the shard's nodes, and enable a backup timer on them.
 
   - name: DrmqMirrorStopped
     interval: 1m
@@ -583,7 +584,7 @@ tests:
               summary: >-
                 Mirrored topic orders is not being copied.
               description: >-
-                Run "drmqctl mirrors list" for the reason.
+                Run "sudo drmqctl mirrors list" for the reason.
 
   - name: DrmqMirrorLagging
     interval: 1m
@@ -604,7 +605,7 @@ tests:
               summary: >-
                 Mirrored topic orders is more than a minute behind its source.
               description: >-
-                A failover now would lose the newer messages. Run "drmqctl mirrors list" to see whether it is catching up.
+                A failover now would lose the newer messages. Run "sudo drmqctl mirrors list" to see whether it is catching up.
 
   - name: DrmqDeadLetters
     interval: 1m
@@ -623,7 +624,7 @@ tests:
               summary: >-
                 Group billing has new dead letters from topic orders.
               description: >-
-                Run "drmqctl dlq show" for the reasons. Fix the consumer, then run "drmqctl dlq redrive".
+                Run "sudo drmqctl dlq show" for the reasons. Fix the consumer, then run "sudo drmqctl dlq redrive".
 
   - name: DrmqGroupLostMessages
     interval: 1m
@@ -661,7 +662,7 @@ tests:
               summary: >-
                 A transaction has been open for more than five minutes, and holds back the readers of its partitions.
               description: >-
-                Run "drmqctl transactions list". If its producer is gone, run "drmqctl transactions abort".
+                Run "sudo drmqctl transactions list". If its producer is gone, run "sudo drmqctl transactions abort".
 
   - name: DrmqColdStorageFailing
     interval: 1m
@@ -679,7 +680,7 @@ tests:
               summary: >-
                 bad:9092 cannot upload, read or delete cold data.
               description: >-
-                Run "drmqctl cold status" for the reason. Meanwhile, messages stay on the local disks and cold reads wait.
+                Run "sudo drmqctl cold status" for the reason. Meanwhile, messages stay on the local disks and cold reads wait.
 
   - name: DrmqColdUploadLag
     interval: 1m
@@ -697,4 +698,4 @@ tests:
               summary: >-
                 Messages have waited for more than an hour to be uploaded to the bucket.
               description: >-
-                Run "drmqctl cold status". The local disks fill up, and a restore from the bucket would lack these messages.
+                Run "sudo drmqctl cold status". The local disks fill up, and a restore from the bucket would lack these messages.

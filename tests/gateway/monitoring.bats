@@ -35,16 +35,16 @@ teardown() {
         cluster_teardown
 }
 
-# Starts Prometheus with the shipped files. Only the addresses, the intervals and the times of DrmqGroupStalled are replaced.
+# Starts Prometheus with the shipped files. Only the connection, the intervals and the times of DrmqGroupStalled are changed.
 start_prometheus() {
         local dir=$BATS_TEST_TMPDIR/prometheus targets
 
         mkdir "$dir"
         sed '/drmq_group_oldest_due_seconds/ { s/> 600/> 1/; n; s/5m/1s/; }' "$rules" >"$dir/drmq-alerts.yml"
         targets=$(cluster_brokers | jq -Rc 'split(",")')
-        sed -e "s/targets: .*/targets: $targets/" -e 's/_interval: .*/_interval: 1s/' \
+        sed -e "s/targets: .*/targets: $targets/" -e 's/_interval: .*/_interval: 1s/' -Ee '/^ *(scheme|tls_config|authorization):/d' \
                 "$top/deploy/prometheus/prometheus.yml" >"$dir/prometheus.yml"
-        [ "$(grep -c example.com "$dir/prometheus.yml")" = 0 ]
+        [ "$(grep -c example.org "$dir/prometheus.yml")" = 0 ]
         "$PROMETHEUS" --config.file="$dir/prometheus.yml" --storage.tsdb.path="$dir/data" \
                 --web.listen-address=127.0.0.1:0 >"$dir/log" 2>&1 3>&- &
         pids+=($!)
@@ -87,7 +87,9 @@ all_have_results() { # reads lines of QUERY [TAB LEGEND]
 has_alert() { has_result "ALERTS{$1}" 2>/dev/null; }
 
 @test "promtool accepts the configuration and the rules" {
-        "$PROMTOOL" check config "$top/deploy/prometheus/prometheus.yml"
+        cp "$top"/deploy/prometheus/*.yml "$BATS_TEST_TMPDIR"
+        touch "$BATS_TEST_TMPDIR"/{ca.pem,metrics-token}
+        "$PROMTOOL" check config "$BATS_TEST_TMPDIR/prometheus.yml"
 }
 
 @test "every alert fires when it should, and only then" {

@@ -1,12 +1,11 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Follows docs/production.md on three containers. This script has a network of its own, and is the machine of the
-# application and of Prometheus. It prints TAP.
+# Follows docs/production.md, and the other guides' commands for that cluster, on containers. This script has a network of
+# its own, and is the machine of the application, the load balancer and Prometheus. It prints TAP.
 set -Eeuo pipefail
 cd "$(dirname "$0")/../.."
 tree=$PWD
-page=$tree/docs/production.md
 
 if [ "${1-}" != --inside ]; then
         prometheus=$(tests/lib/promtool.sh --fetch prometheus)
@@ -20,8 +19,8 @@ mount -t tmpfs tmpfs /srv
 cd "$work"
 exec 3>&1 >log 2>&1
 
-declare -A number=([a]=1 [b]=2 [c]=3) container=() init=()
-token='' n_passed=0 n_links=0
+declare -A number=([a]=1 [b]=2 [c]=3 [d]=4) container=() init=()
+token='' node='' n_passed=0 n_links=0 producers=()
 
 finish() {
         local status=$? name
@@ -36,6 +35,8 @@ finish() {
         fi >&3
         touch stop
         jobs -p | xargs -r kill
+        # "jobs" lists only the first process of a pipeline.
+        [ "${#producers[@]}" -eq 0 ] || kill "${producers[@]}"
         wait
         cd / && umount -l "$work" && rmdir "$work"
 }
@@ -43,7 +44,7 @@ trap finish EXIT
 trap 'echo "Line $LINENO has failed"' ERR
 trap 'exit 143' HUP INT TERM
 
-passed() { echo "ok $((++n_passed)) - $1" >&3; }
+passed() { printf 'ok %d - %s\n# after %d s\n' $((++n_passed)) "$1" $SECONDS >&3; }
 
 await() {
         local deadline=$((SECONDS + 90))
@@ -55,6 +56,10 @@ await() {
 }
 
 on() { # MACHINE COMMAND
+        if [ "$1" = app ]; then
+                timeout 180 env -i PATH="$PATH" HOME="$work" bash -ec "$2" </dev/null
+                return
+        fi
         timeout 180 nsenter --target "${init[$1]}" --mount --uts --ipc --net --pid --cgroup --root --wd -- \
                 env -i -C /root PATH=/usr/sbin:/usr/bin bash -ec "$2" </dev/null
 }
@@ -77,21 +82,50 @@ boot() { # MACHINE
         nsenter --target "$pid" --net sh -ec "ip address add 192.0.2.${number[$1]}/24 dev eth0; ip link set eth0 up"
 }
 
-follow() { # HEADING
+switch_off() { # MACHINE...
+        local name
+
+        for name; do
+                kill "${container[$name]}"
+                wait "${container[$name]}" || true
+                unset "init[$name]"
+        done
+}
+
+section() { sed -nE "/^##+ $1/,/^##/ s/^ *//p" "$tree/docs/${2:-production}.md"; } # HEADING [PAGE]
+
+# Runs a section's commands on the machines that their prompts name.
+follow() { # HEADING [PAGE]
         local lines line machines name command
 
-        mapfile -t lines < <(sed -n "/^## $1/,/^## /p" "$page" | grep -E '^[abc,]+\$ ')
+        mapfile -t lines < <(section "$@" | grep -E '^([a-d,]+|app)\$ ')
         [ "${#lines[@]}" -gt 0 ]
         for line in "${lines[@]}"; do
                 machines=${line%%\$*} command=${line#* }
+                command=${command/ NODE/ $node}
+                # A container has no block devices.
+                command=${command/LABEL=drmq \/var\/lib\/drmq ext4 nofail 0 2/tmpfs /var/lib/drmq tmpfs nofail,mode=755 0 0}
                 for name in ${machines//,/ }; do
                         echo "$name\$ $command"
-                        on "$name" "${command/TOKEN/$token}" | tee output
+                        on "$name" "${command/ TOKEN/ $token}" >output || { cat output && return 1; }
+                        tail -n 20 output
                         token=$(grep -oE 'drmq_[0-9a-f_]+\.[0-9A-F]{64}' output || echo "$token")
                         [ ! -e orders.out ] || await_progress
                 done
         done
 }
+
+# Runs a runbook's commands that have no prompt, on b and with sudo.
+follow_runbook() { # HEADING
+        local commands
+
+        commands=$(section "$1" runbooks | sed -nE 's/^(sudo )?((drmq|systemctl|journalctl).*)/sudo \2/p' | grep .)
+        on b "set -x; $commands"
+}
+
+has_own_disk() { on "$1" 'findmnt -T /var/lib/drmq/node1 | grep ^/var/lib/drmq; systemctl show -P Requires drmqd@node1 | grep var-lib-drmq.mount'; }
+use_sqs() { on app "AWS_CONFIG_FILE=/srv/shop/aws.config AWS_EC2_METADATA_DISABLED=true /usr/bin/python3 '$tree/tests/systemd/shop.py' sqs"; }
+use_jobs() { on app "set -a; . /srv/shop/jobs.env; PYTHONPATH='$tree/clients/python' /usr/bin/python3 -B '$tree/tests/systemd/shop.py' jobs"; }
 
 has_lines() { [ "$(wc -l <"$1")" -ge "$2" ]; }
 await_progress() {
@@ -103,7 +137,7 @@ generate() { perl -e '$| = 1; until (-e "stop") { printf "%0200d\n", ++$n for 1 
 prometheus_has() { curl -fsS --noproxy '*' -m 10 127.0.0.1:9090/api/v1/query --data-urlencode "query=$1" | jq -en 'input.data.result != []' >/dev/null; }
 node_pids() { for name in a b c; do on "$name" "echo $name \$(systemctl show -P MainPID drmqd@node1)"; done; }
 
-echo 1..6 >&3
+echo 1..11 >&3
 package=$(echo "$tree"/build/deb/drmq_*.deb)
 "$tree/tests/systemd/minimal-root.sh" root "apt, dbus, sudo, systemd, $(dpkg-deb -f "$package" Depends)"
 [ ! -e root/usr/bin/curl ]
@@ -115,13 +149,15 @@ dpkg-deb -Znone -b unpacked root/root/new
 PATH=$work/unpacked/usr/bin:$PATH
 
 echo '127.0.0.1 localhost drmq-test' >hosts
-for name in a b c; do echo "192.0.2.${number[$name]} $name.example.org"; done >>hosts
+for name in a b c d; do echo "192.0.2.${number[$name]} $name.example.org"; done >>hosts
+printf '%s\n' '192.0.2.4 e.example.org' '192.0.2.100 mq.example.org' >>hosts
 mount --bind hosts /etc/hosts
 ip link set lo up
 ip link add switch up address 02:00:00:00:00:01 type bridge
 ip address add 192.0.2.100/24 dev switch
 for name in a b c; do boot "$name"; done
 
+follow 'Put the data on its own disk'
 # As in installing.md, two machines already run nodes of their own.
 for name in a b; do on "$name" 'dpkg -i drmq_*.deb; systemctl enable --now drmqd@node1'; done
 on a 'drmq-send early kept'
@@ -134,16 +170,19 @@ on c 'cd /etc/drmq/node1.cluster
                 -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:c.example.org
         mv short live/node.pem
         systemctl reload drmqd@node1; openssl x509 -in live/node.pem -checkend 5000000'
+has_own_disk c
 passed 'three machines form one cluster, and a node can renew its certificate'
 
 follow 'Connect an application'
+follow 'Add a load balancer'
 follow 'Set up alerts'
 on a 'tar -C /srv -c .' | tar -C /srv -x
-curl -fsS --noproxy '*' -m 60 --cacert /srv/shop/ca.pem -u "shop:$(</srv/shop/password)" https://c.example.org:8443/topics/orders
 {
-        echo 'global: {scrape_interval: 2s, evaluation_interval: 2s}'
-        awk '/^```/ { inside = $0 == "```yaml"; next } inside' "$page"
-} >/srv/monitoring/prometheus.yml
+        echo "load_module /usr/lib/nginx/modules/ngx_stream_module.so; daemon off; master_process off; pid $work/nginx.pid; events {}"
+        section 'Add a load balancer' | sed -n '/^stream {/,/^\x60/ { /^\x60/!p }'
+} >nginx.conf
+/usr/sbin/nginx -c "$work/nginx.conf" -e stderr &
+sed -i 's/_interval: .*/_interval: 2s/' /srv/monitoring/prometheus.yml
 "$prometheus" --config.file=/srv/monitoring/prometheus.yml --web.listen-address=127.0.0.1:9090 --storage.tsdb.path=metrics --log.level=warn &
 
 set -a
@@ -161,6 +200,16 @@ await prometheus_has 'sum(up) == 3'
 await_progress
 passed 'the clients and Prometheus connect with the written settings'
 
+use_sqs
+use_jobs
+on a 'systemctl stop drmq-gateway@8443.socket drmq-gateway@8443'
+use_sqs
+use_jobs
+await prometheus_has 'ALERTS{alertname="DrmqGatewayDown",instance="a.example.org:9093"}'
+follow 'In a cluster' gateway
+await on a 'drmqctl status'
+passed 'SQS clients and the job library work without one gateway, whose loss is noticed'
+
 follow 'Back up and drill'
 for name in a b c; do
         await on "$name" 'drmqctl metrics | grep -c "^drmq_backup_last_success_timestamp_seconds.* [1-9]" | grep -x 2'
@@ -169,15 +218,29 @@ follow 'Restore a deleted topic'
 [ "$(on b 'drmq-recv orders-restored -n 1')" = "$(head -n 1 orders.in)" ]
 passed 'the backups pass their drills, and restore a topic'
 
-kill "${container[a]}"
-wait "${container[a]}" || true
-unset 'init[a]'
+follow Logins gateway
+follow Prometheus monitoring
+follow 'The first login' security
+follow 'Renew a certificate' tls
+follow 'Manual control' placement
+on b 'drmq-send charges a b c; drmq-recv charges -g billing -n 1 --exec "exit 100" || drmqctl dlq show billing charges | grep .'
+for heading in 'A growing backlog' 'A poison message' 'A full disk' 'A lost node' 'A failing backup' Corruption; do
+        follow_runbook "$heading"
+done
+passed 'the commands of the other guides and of the runbooks work'
+
+switch_off a
 await prometheus_has 'ALERTS{instance="a.example.org:9093"}'
 await_progress
 boot a
 follow 'Replace a lost machine'
 await prometheus_has 'sum(up) == 3'
+use_sqs
 passed 'the loss of the first machine is noticed, and it is replaced under load'
+
+follow 'Move existing data'
+has_own_disk a
+passed 'a node moves to another disk under load'
 
 node_pids >before
 follow Upgrade
@@ -185,6 +248,7 @@ node_pids >after
 [ -z "$(comm -12 before after)" ]
 touch stop
 for pid in "${producers[@]}"; do wait "$pid"; done
+producers=()
 for topic in orders jobs; do
         await has_all "$topic"
         drmq-recv "$topic" -e | cmp - "$topic.in"
@@ -201,11 +265,7 @@ for name in a b c; do
 done
 mkdir saved/etc
 on c 'tar -C /etc/drmq -c .' | tar -C saved/etc -x
-for name in a b c; do
-        kill "${container[$name]}"
-        wait "${container[$name]}" || true
-        unset "init[$name]"
-done
+switch_off a b c
 rm orders.out
 for name in a b c; do boot "$name"; done
 cp -r saved "/proc/${init[a]}/root/root"
@@ -217,3 +277,33 @@ for name in a b c; do
 done
 await prometheus_has 'sum(up) == 3'
 passed 'after the loss of all machines, the cluster is restored with its gateways and timers'
+
+# This time, only the disk is lost.
+on a 'systemctl stop drmqd@node1.socket drmqd@node1; mv /var/lib/drmq/node1 /var/lib/drmq/corrupt'
+follow 'Replace a lost machine'
+boot d
+follow 'Add a machine'
+node=$(on a 'drmqctl nodes' | awk '/c.example.org/ && $3 == "active" { print $1 }')
+follow 'Retire a machine'
+switch_off c
+await on a 'drmqctl status'
+on a 'drmqctl shards --json' | jq -es 'all(.votes == "yes") and (group_by(.shard) | all(length == 3))'
+use_sqs
+use_jobs
+follow 'Change a name'
+on a 'drmqctl nodes' | grep e.example.org
+follow Racks placement
+follow 'Replicas per topic' placement
+follow 'Reading from' placement
+cmp <(sort output) orders.in
+passed 'machines are emptied, added, retired, renamed and put in racks'
+
+switch_off a d
+follow 'A lost quorum' runbooks
+boot d
+on b 'drmqctl cluster token --json' | jq -r .token >token
+on d "dpkg -i drmq_*.deb; drmqctl cluster join b.example.org $(<token)"
+await on d 'drmqctl shards | grep -c "^1\s.*\syes\s" | grep -x 2'
+drmq-recv orders -e | cmp - orders.in
+use_jobs
+passed 'after the loss of two machines, the survivor is recovered and grows again'
