@@ -14,6 +14,7 @@ struct promoter {
         pthread_t thread;
         drmq_client *client;
         usec_t wait_usec;
+        bool is_restore; /* the source is a backup, in which nothing fires */
         atomic_bool is_done;
         int result;
         size_t n;
@@ -30,7 +31,7 @@ static int promote(struct promoter *p, size_t first, size_t n) {
         for (size_t i = 0; r == 0 && i < n; i++)
                 if (results[i].text[0])
                         log_error("Cannot promote topic %s: %s", results[i].topic, results[i].text);
-        if (r > 0)
+        if (r > 0 && !p->is_restore)
                 mirror_warn_of_schedules(p->client, p->names + first, n);
         return r > 0 ? 0 : -EBUSY;
 }
@@ -51,6 +52,7 @@ int promoter_start(const struct engine *m, struct promoter **ret) {
         if (!p)
                 return log_oom();
         p->wait_usec = m->timeout_usec;
+        p->is_restore = m->restored;
         TOPICS_FOREACH(m, t)
         if (t->phase == TOPIC_ACTIVE)
                 p->names[p->n++] = t->name;

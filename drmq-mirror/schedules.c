@@ -128,7 +128,8 @@ static int change(struct pair *p,
 
         if (t->mirror->is_check)
                 pair_set_difference(p, x->name);
-        t->is_behind |= ++*n_changes > CHANGES_MAX;
+        /* A restore must see the owner of each copy before the topic is promoted. */
+        t->is_behind |= ++*n_changes > CHANGES_MAX || t->mirror->restored;
         if (t->mirror->is_check || *n_changes > CHANGES_MAX)
                 return 0;
         q.action = action;
@@ -164,6 +165,12 @@ static int order_compare(const void *a, const void *b) {
         return name_compare((*(Drmq__Proto__Schedule *const *) a)->name, b);
 }
 
+/* The schedule of a user who was removed after the backup must not fire with the rights of the restoring user. */
+static bool has_lost_its_user(const Drmq__Proto__Schedule *x, const Drmq__Proto__Schedule *copy) {
+        return copy && !streq(x->owner, copy->owner) && !streq(x->owner, "anonymous") &&
+               strncmp(x->owner, "uid:", strlen("uid:")) != 0;
+}
+
 /* R1: gives the source's schedules their ids and topics on the target. A name that another topic uses there gets the
  * suffix ".TOPIC". */
 static int
@@ -171,6 +178,7 @@ translate(const struct engine *m, struct listing *wanted, const struct listing *
         for (size_t i = 0; i < wanted->n; i++) {
                 Drmq__Proto__Schedule x = *wanted->all[i], *copy, **other;
                 const struct pair *p = pair_of(m->source, &x);
+                const Drmq__Proto__Schedule *stored;
                 _cleanup_(mem_freep) char *name = NULL;
 
                 if (!p)
@@ -187,7 +195,20 @@ translate(const struct engine *m, struct listing *wanted, const struct listing *
                         name = mem_asprintf("%s.%s", x.name, x.topic);
                         x.name = name;
                 }
-                if (!x.name || native_copy(&x.base, &copy) < 0)
+                if (!x.name)
+                        return -ENOMEM;
+                stored = listing_find(present, &x);
+                if (!x.is_paused && has_lost_its_user(&x, stored)) {
+                        x.is_paused = true;
+                        if (!stored->is_paused)
+                                log_warning(
+                                        "Schedule %s is paused, because it now belongs to %s instead of %s. To let it fire, run: drmqctl schedules resume %s",
+                                        x.name,
+                                        stored->owner,
+                                        x.owner,
+                                        x.name);
+                }
+                if (native_copy(&x.base, &copy) < 0)
                         return -ENOMEM;
                 message_free(wanted->all[i]);
                 wanted->all[i] = copy;

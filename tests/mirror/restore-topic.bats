@@ -41,6 +41,7 @@ fill() {
         drmq-send jobs dead waiting
         drmq-send jobs --delay 20d delayed
         drmq-recv jobs -g workers -n 2 --take 1 --exec 'grep -q finished || exit 100' || true
+        wait_until drmq-recv dlq.workers.jobs -e --fail-if-empty
         [ "$(drmq-recv dlq.workers.jobs -e)" = dead ]
         [ "$(drmq-recv jobs -g reader --single -n 1)" = finished ]
         drmqctl schedules add tick jobs --every 20d --value tick
@@ -116,6 +117,30 @@ has_its_state() { # TOPIC
         restore ticks backup.tar.zst --as ticks2
         expect 0
         [ "$(timeout 60 drmq-recv ticks2 -n $(($(jq .messages <<<"$output") + 1)) | tail -n 1)" = fast ]
+}
+
+@test "the schedule of a user who was removed after the backup comes back paused" {
+        start_drmqd
+        drmqctl topics create jobs
+        drmqctl schedules add own jobs --every 20d --value x
+        for user in gone stays; do
+                drmqctl users add "$user" --no-password
+                drmqctl acl allow "$user" write --topic 'job*'
+                drmqctl schedules add "$user" jobs --every 20d --value x
+                drmqctl schedules take-over "$user" --owner "$user"
+        done
+        drmq-snapshot create --to backup.tar.zst
+        drmqctl users remove gone --yes
+
+        restore jobs backup.tar.zst --as jobs2
+        expect 0
+        says 'Schedule gone.jobs2 is paused'
+        [[ ${stderr?} != *'Run there'* ]]
+        drmqctl topics delete jobs --yes
+        restore jobs backup.tar.zst
+        expect 0
+        [ "$(drmqctl schedules list --json | jq -r 'select(.state != "active") | "\(.name):\(.state)"' | sort | xargs)" = 'gone.jobs2:paused gone:paused' ]
+        [ "$(drmqctl schedules list stays --json | jq -r .owner)" = stays ]
 }
 
 @test "an existing topic is never changed, even if it is empty or appears late" {
