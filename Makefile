@@ -519,7 +519,7 @@ release: deps-more
 	$(quiet)for r in $(RELEASES); do tests/upgrade/build-release.sh $$r build/release/$$r || exit; done
 # SUITE@COMMIT runs a suite against one release: `make check-upgrade TESTS=tests/upgrade/data.bats@14f2cf83`.
 # without_COMMIT lists the suites for features that a release lacks.
-without_f55be4d1 := level-9 job-libraries
+without_f55be4d1 := level-9 job-libraries setup
 without_14f2cf83 := level-8 $(without_f55be4d1)
 without_f0783d1 := features gateway $(without_14f2cf83)
 upgrade_suites = $(filter-out $(patsubst %,tests/upgrade/%.bats,first-release $(without_$(1))),$(wildcard tests/upgrade/*.bats))

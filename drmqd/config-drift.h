@@ -10,7 +10,7 @@
 struct config_drift {
         usec_t next_usec;
         const struct config_key *key; /* a changed key; one that needs a restart is preferred */
-        bool is_invalid, has_new_peers;
+        bool is_invalid, has_new_peers, has_old_setup;
 };
 
 void config_drift_update(struct config_drift *d,

@@ -102,6 +102,24 @@ static int list_gateways(const struct machine *m, struct view *v, struct client 
         return list_addresses(v, own, ADDRESS_GATEWAY, &c->gateways);
 }
 
+/* A cluster of three nodes survives a machine, so its job libraries need a second gateway. */
+static int check_has_spare(drmq_client *admin, const struct client *c) {
+        const struct drmq_cluster_info *info;
+        const int r = drmq_nodes(admin, &info);
+        size_t n_active = 0;
+
+        if (r < 0)
+                return connect_error(admin, r, "Cannot list the nodes");
+        for (size_t i = 0; i < info->n_nodes; i++)
+                n_active += streq(info->nodes[i].state, "active");
+        if (n_active < 3 || strchr(c->gateways, ','))
+                return 0;
+        return log_error_errno(
+                -ENOENT,
+                "This node knows only the gateway %s, so clients would stop with one machine. Run \"drmqctl cluster address\" on each machine, or set node.gateway and node.address_file by hand. To use a single URL, pass --gateway",
+                c->gateways);
+}
+
 static int save_jobs(drmq_client *admin, const struct client *c) {
         const char *token;
         uint64_t id;
@@ -263,7 +281,8 @@ int setup_client(const struct machine *m,
             setup_read(machine_file(m, "ca.pem"), false, &c.ca) < 0 || save(&c, "ca.pem", c.ca) < 0)
                 return -EIO;
         if (format == CLIENT_AWS || format == CLIENT_JOBS) {
-                if (!gateway && list_gateways(m, v, &c) < 0)
+                if (!gateway && (list_gateways(m, v, &c) < 0 ||
+                                 (format == CLIENT_JOBS && check_has_spare(v->client, &c) < 0)))
                         return -EIO;
                 return format == CLIENT_AWS ? save_aws(v->client, &c) : save_jobs(v->client, &c);
         }
