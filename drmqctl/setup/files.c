@@ -251,9 +251,17 @@ int machine_get_join(const struct machine *m, const char **ret) {
         return r;
 }
 
+static const char *peers_file(const struct machine *m) {
+        return setup_text("%s.d/52-moved.conf", m->config);
+}
+
+bool machine_has_peers(const struct machine *m) {
+        return access(peers_file(m), F_OK) >= 0;
+}
+
 /* The list has a file of its own, because cluster.join must come back when it is removed. */
 int machine_write_peers(const struct machine *m, const char *peers) {
-        const struct file f = { setup_text("%s.d/52-moved.conf", m->config),
+        const struct file f = { peers_file(m),
                                 setup_text(HEADING "[cluster]\njoin=\npeers=\npeers=%s\n",
                                            peers ?: ""),
                                 SETTINGS };

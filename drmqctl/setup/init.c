@@ -71,7 +71,10 @@ static int configure(struct machine *m) {
         if (m->is_restored) {
                 data = (struct machine_data){};
                 join = "none";
-        }
+        } else if (machine_has_peers(m))
+                return log_error_errno(
+                        -EEXIST,
+                        "This node belongs to a cluster that has moved. Run \"drmqctl cluster address\" without --peers first, or \"drmqctl cluster join\" if its disk is new");
         if (data.has_others && access(m->drop_in, F_OK) < 0)
                 return log_error_errno(
                         -EEXIST,

@@ -96,6 +96,8 @@ int machine_write(const struct machine *m, const struct machine_keys *k, const c
 int machine_get_join(const struct machine *m, const char **ret);
 /* Gives the node new addresses of all others, for a cluster that has moved as a whole. NULL takes them back. */
 int machine_write_peers(const struct machine *m, const char *peers);
+/* Whether such a list is in effect. It hides cluster.join. */
+bool machine_has_peers(const struct machine *m);
 /* Keeps the first node from creating a second cluster if it loses its disk. Call it once the node runs. */
 int machine_require_data(const struct machine *m);
 

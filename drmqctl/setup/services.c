@@ -62,6 +62,8 @@ static const char *node_command(const struct machine *m) {
 
 int machine_get(const struct machine *m, const char *key, const char **ret) {
         _cleanup_(fd_closep) int fd = memfd_create("value", MFD_CLOEXEC);
+        /* drmqd rejects the list of "cluster address --peers" once the data directory is empty. */
+        const bool ignores_peers = machine_has_peers(m) && !streq(key, "cluster.peers");
         char value[PATH_MAX];
         ssize_t n;
 
@@ -71,8 +73,11 @@ int machine_get(const struct machine *m, const char *key, const char **ret) {
         }
         if (fd < 0)
                 return log_error_errno(-errno, "Cannot create a temporary file: %m");
-        if (run(setup_text("%s --set=node.log_level=warning --get=%s", node_command(m), key), fd) <
-            0)
+        if (run(setup_text("%s --set=node.log_level=warning%s --get=%s",
+                           node_command(m),
+                           ignores_peers ? " --set=cluster.peers=" : "",
+                           key),
+                fd) < 0)
                 return -EIO;
         n = fd_pread_full(fd, value, sizeof(value), 0);
         if (n <= 0)
