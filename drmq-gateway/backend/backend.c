@@ -339,7 +339,7 @@ static void run_request(struct job *j, drmq_client *c) {
         q->throttled_usec = now_monotonic_usec();
         q->throttled_usec += drmq_client_throttle(c, DRMQ_QUOTA_REQUESTS);
         /* A client remembers a denial for a while. */
-        j->discards_client = client_is_denied(c);
+        j->discards_client |= client_is_denied(c);
 }
 
 static void finish_request(struct job *j, bool has_run) {
