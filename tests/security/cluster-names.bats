@@ -209,6 +209,65 @@ client_works() { client drmq-send orders after && [ "$(client drmq-recv orders -
         [ "$(at b drmq-recv -b "unix:$top/b/node1.sock" orders -e)" = kept ]
 }
 
+@test "an emptied node joins and restores although the list of a move is still in place" {
+        machine a 192.0.2.1
+        machine b 192.0.2.2
+        machine c 192.0.2.3
+        publish
+        empty() { at "$1" sh -ec 'kill -KILL $(cat $0/drmqd.pid); flock $0/data/lock rm -r $0/data' "$1"; }
+        cluster a init --advertise 192.0.2.1 >token
+        for name in b c; do cluster "$name" join 192.0.2.1 token; done
+        at a drmq-send -b "unix:$top/a/node1.sock" orders kept
+        at a drmq-snapshot rotate -b "unix:$top/a/node1.sock" backups
+        for name in b c; do cluster "$name" address --peers 1:192.0.2.1:9092,2:192.0.2.2:9092,3:192.0.2.3:9092; done
+        wait_until is_healthy a
+
+        empty c
+        fails 'cluster that has moved' cluster c init --advertise 192.0.2.3
+        wait_until fails 'node 3 is down' on a status
+        cluster c join 192.0.2.1 token --replace 3
+        wait_until is_healthy c
+
+        for name in a c; do switch_off "$name"; done
+        empty b
+        cluster b restore backups --advertise 192.0.2.2
+        [ "$(at b drmq-recv -b "unix:$top/b/node1.sock" orders -e)" = kept ]
+}
+
+@test "a node may not stop if clients could not use the others, and a gateway leaves a node that is cut off" {
+        machine a 192.0.2.1
+        machine b 192.0.2.2
+        machine c 192.0.2.3
+        publish
+        cluster a init --advertise 192.0.2.1 >token
+        for name in b c; do cluster "$name" join 192.0.2.1 token; done
+        wait_until is_healthy a
+
+        at a nft 'table ip pin { chain out { type filter hook output priority 0; oifname eth0 tcp dport 9093 reject with tcp reset; }; }'
+        wait_until get https://192.0.2.1:8443/ready
+        at a nft 'table ip wall { chain in { type filter hook input priority 0; tcp dport 9092 drop; tcp sport 9092 drop; }; }'
+        wait_until on b topics create elected
+        wait_until fails 503 get https://192.0.2.1:8443/ready
+        # The gateway now uses the node that is cut off. Each failed check makes it choose again.
+        at a nft delete table ip pin
+        get 'https://192.0.2.1:8443/ready?[1-40]' -w '%{stderr}%{http_code}\n' >/dev/null 2>codes || true
+        grep -qx 200 codes
+        at a nft flush ruleset
+        wait_until is_healthy a
+
+        for name in b c; do at "$name" sh -c "kill \$(cat $name/drmq-gateway.pid)"; done
+        wait_until fails 'No working gateway' on a node ok-to-stop
+        wait_until on a node ok-to-stop 2
+        cluster b address
+        wait_until on a node ok-to-stop
+
+        # The command reaches its own node without TLS.
+        openssl req -x509 -key c/node1.cluster/node.key -subj /CN=node -CA c/node1.cluster/issuer.pem -days 90 \
+                -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:other.example.org -out c/node1.cluster/live/node.pem
+        wait_until fails 'unable to use node 3' on c node ok-to-stop 1
+        wait_until on c node ok-to-stop
+}
+
 @test "an emptied node rejoins after the node that it first joined has left" {
         for n in a:1 b:2 c:3 d:4; do machine "${n%:*}" "192.0.2.${n#*:}"; done
         publish

@@ -142,6 +142,56 @@ static bool is_affected(const Drmq__Proto__ShardView *view, const uint64_t *node
         return view->shard == 0;
 }
 
+/* Whether the node has this problem itself. It also passes on some problems of other nodes. */
+static bool reports(const Drmq__Proto__ShardsResponse *m, enum problem_id id) {
+        for (size_t i = 0; m->problems && i < m->problems->n_problem; i++)
+                if (m->problems->problem[i]->node_id == m->node_id &&
+                    streq(m->problems->problem[i]->code, problem_types[id].code))
+                        return true;
+        return false;
+}
+
+/* A quorum is of no use to clients that cannot connect to the remaining nodes, or have no gateway left. */
+static void
+check_access(const struct inquiry *x, const uint64_t *nodes, size_t n, struct problem_list *l) {
+        bool loses_gateway = false, keeps_gateway = false;
+        uint64_t without_gateway = 0;
+
+        for (size_t i = 0; i < x->census.n; i++) {
+                const uint64_t id = x->census.nodes[i].id;
+                const Drmq__Proto__ShardsResponse *m =
+                        id == x->first->node_id ? x->first : x->reports[i].response;
+
+                if (!m)
+                        continue;
+                if (is_among(id, nodes, n)) {
+                        loses_gateway |= !reports(m, PROBLEM_GATEWAY_DOWN);
+                        continue;
+                }
+                if (reports(m, PROBLEM_GATEWAY_DOWN))
+                        without_gateway = id;
+                else
+                        keeps_gateway = true;
+                if (reports(m, PROBLEM_TLS_UNAVAILABLE) || reports(m, PROBLEM_CERTIFICATE))
+                        problem_add(
+                                l,
+                                PROBLEM_NODE_CRITICAL,
+                                id,
+                                PROBLEM_NO_SHARD,
+                                "Clients may be unable to use node %" PRIu64
+                                ", which has an expired, rejected or unsuitable TLS certificate",
+                                id);
+        }
+        if (loses_gateway && without_gateway != 0 && !keeps_gateway)
+                problem_add(
+                        l,
+                        PROBLEM_NODE_CRITICAL,
+                        without_gateway,
+                        PROBLEM_NO_SHARD,
+                        "No working gateway would remain on the other machines. Start that of node %" PRIu64,
+                        without_gateway);
+}
+
 int client_check_stop(drmq_client *c, const struct stop_request *q, struct problem_list *l) {
         _cleanup_(message_freep) Drmq__Proto__MetadataResponse *topics = NULL;
         _cleanup_(inquiry_done) struct inquiry x = { .client = c };
@@ -160,6 +210,7 @@ int client_check_stop(drmq_client *c, const struct stop_request *q, struct probl
         n = select_nodes(&x, q, l, nodes);
         if (n < 0)
                 return (int) n;
+        check_access(&x, nodes, (size_t) n, l);
 
         /* The first node may be behind, and not know all shards. */
         all = x.first;
