@@ -89,9 +89,6 @@ is_degraded() { [ "$(cluster_status "$1")" -eq 1 ]; }
         cluster_check_numbers "$topic" 200000
 }
 
-# Milliseconds since 1970.
-now() { echo $((${EPOCHREALTIME/[.,]/} / 1000)); }
-
 # tests/raft/check-quorum.txt checks how soon it does.
 @test "a leader that hears nobody says so" {
         drmqctl topics create "$topic"

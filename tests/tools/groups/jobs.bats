@@ -289,7 +289,7 @@ kill_all() { # N
         kill_all 1
         drmq-send "$topic" -K : k:middle
         drmqctl dlq retry g "$topic"
-        drmq-send "$topic" --json <<<'{"key":"k","value":"new"}'$'\n''{"key":"gone","value":null}'
+        drmq-send "$topic" --json <<<'{"key":"gone","value":null}'$'\n''{"key":"k","value":"new"}'
         is_compacted() { drmqctl clean --wait && [ "$(drmq-recv "$topic" -e -f '%k\n')" = k ]; }
         patience=30 wait_until is_compacted
         [ "$(drmq-recv "$topic" -e)/$(take g -e)" = "new/old new" ]
