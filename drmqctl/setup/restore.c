@@ -21,7 +21,7 @@
 #include "base/replace-file.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
-#include "cli/sibling.h"
+#include "cli/process/sibling.h"
 #include "drmqctl/setup/setup.h"
 
 #define INCOMPLETE "incomplete\n"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/sibling.h"
+#include "cli/process/sibling.h"
 
 #include <libgen.h>
 #include <limits.h>
