@@ -5,11 +5,22 @@
 #include "base/bytes.h"
 #include "base/fs.h"
 #include "base/logging.h"
+#include "base/messages.h"
 #include "base/replace-file.h"
 #include "base/text/address-list.h"
 
 #define INTERVAL_USEC (500 * USEC_PER_MSEC)
 #define JOIN_ADDED_MAX 16u
+
+static void warn(const char *verb, const char *path, int error) {
+        log_event(LOG_WARNING,
+                  DRMQ_MESSAGE_CONFIG_PROBLEM,
+                  FIELDS(FIELD_FILE(path), FIELD_ERROR(error)),
+                  "Cannot %s %s (node.address_file): %s",
+                  verb,
+                  path,
+                  strerrordesc_np(-error));
+}
 
 /* A node knows the addresses of another only after a ping from it. Until it has all, it removes no line. */
 static int write_file(struct io_job *job) {
@@ -32,7 +43,7 @@ static void on_written(struct io_job *job, int r) {
         struct address_file *f = CONTAINER_OF(job, struct address_file, job);
 
         if (r < 0 && !f->has_failed)
-                log_warning("Cannot write %s: %s", f->path, strerrordesc_np(-r));
+                warn("write", f->path, r);
         f->has_failed = r < 0;
         schedule(f);
 }
@@ -95,7 +106,7 @@ int address_file_nodes(const struct config *c, struct broker_peer **ret, size_t 
                 r = join ? config_nodes_new(/* peers= */ NULL, join, ret, ret_n) : -ENOMEM;
         }
         if (r < 0 && r != -ENOENT)
-                log_warning("Cannot use %s: %s", c->address_file, strerrordesc_np(-r));
+                warn("use", c->address_file, r);
         return r >= 0 ? r : config_nodes_new(c->peers, c->join, ret, ret_n);
 }
 

@@ -62,7 +62,12 @@ static void on_response(struct io_job *job, int status) {
 
         w->problem = describe(w, status);
         if (w->problem && !w->has_warned && w->pause_usec == PAUSE_USEC_MAX) {
-                log_warning("The gateway %s: %s", w->problem, w->error.text);
+                log_event(LOG_WARNING,
+                          DRMQ_MESSAGE_GATEWAY_DOWN,
+                          NULL,
+                          "The gateway %s: %s",
+                          w->problem,
+                          w->error.text);
                 w->has_warned = true;
         } else if (!w->problem && w->has_warned) {
                 log_info("The gateway is ready");

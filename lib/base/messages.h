@@ -14,6 +14,7 @@
 #define DRMQ_MESSAGE_QUORUM_RESTORED "8d3ee1c47e03fab33dd270efb9c766e3"
 #define DRMQ_MESSAGE_PEERS_IGNORED "0fe3d1f1b49f4f578f38ca4fdbcc740c"
 #define DRMQ_MESSAGE_NODE_FAILED "593daf8e46e80ecd89cf24048093568d"
+#define DRMQ_MESSAGE_GATEWAY_DOWN "d9a28e8a876c405e90e66b16f62145c0"
 
 /* The configuration: a line of it that is not understood or does not go with another; it was read
  * anew; it was not, because it is wrong, and the old one stays. */
