@@ -277,8 +277,9 @@ void sim_stream_close(struct io_stream *stream) {
         if (!s->port->is_dead)
                 sim_trace(n->trace, "%s: close stream %" PRIu64, s->port->name, s->number);
         if (s->peer) {
-                /* TCP resets what is closed with bytes unread. */
-                bool is_cut = s->n_bytes > 0 || random_chance(&n->random, 1, 10);
+                /* TCP resets what is closed with bytes unread, which cannot arrive later from a peer that has finished. */
+                bool is_cut = s->n_bytes > 0 ||
+                              (random_chance(&n->random, 1, 10) && !s->peer->has_finished);
 
                 end_stream(s->peer, is_cut ? -ECONNRESET : 0, is_cut, 0);
         }
