@@ -140,7 +140,7 @@ int setup_change_address(struct machine *m,
                          struct view *v,
                          const char *address,
                          const char *peers) {
-        const char *listen, *old_host, *join;
+        const char *listen, *old_host = NULL, *join;
         struct machine_keys k = {};
         int r;
 
