@@ -98,6 +98,26 @@ static int try_name(const struct machine *m, struct view *v, const char *listen)
         return r < 0 ? log_error_errno(r, "Nothing was changed") : 0;
 }
 
+/* The restart must not take the quorum from a cluster that still has one. */
+static int check_may_restart(const struct machine *m, struct view *v) {
+        const struct drmq_cluster_info *info;
+        size_t n_members = 0, n_up = 0;
+        const int r = machine_connect(m, v);
+
+        if (r < 0 || access(m->socket, F_OK) < 0 || drmq_nodes(v->client, &info) < 0)
+                return r;
+        for (const struct drmq_cluster_node *n = info->nodes; n < info->nodes + info->n_nodes;
+             n++) {
+                n_members += !streq(n->state, "removed");
+                n_up += !streq(n->state, "removed") && n->is_up;
+        }
+        if (n_up == n_members || n_up != n_members / 2 + 1)
+                return 0;
+        return log_error_errno(
+                -EBUSY,
+                "Another node is down, so restarting this one would interrupt the cluster. Start that node first, or stop this one yourself");
+}
+
 static int await_cluster(const struct machine *m, drmq_client *c, bool has_moved_too) {
         const usec_t deadline = usec_add(now_monotonic_usec(), has_moved_too ? 0 : m->timeout_usec);
         bool is_linked;
@@ -151,6 +171,8 @@ int setup_change_address(struct machine *m,
                 r = names_add(&m->added, old_host);
         if (r >= 0)
                 r = setup_check(m, /* is_member= */ false) ?: machine_certify(m, &k);
+        if (r >= 0 && !peers && !m->is_dry_run)
+                r = check_may_restart(m, v);
         if (r >= 0 && address && !m->is_dry_run)
                 r = try_name(m, v, listen);
         if (r >= 0)

@@ -305,6 +305,7 @@ all_by_hand() { # [OPTION]...
 }
 
 gateway() { echo "https://127.0.0.1:${ports[$1 + 10]}"; }
+sees_down() { on "$1" status --json | jq -en 'input.problems | any(.code == "node-down")'; }
 is_degraded() { ! on "$1" status; }
 lists_all() { # N
         local n
@@ -343,6 +344,8 @@ serves_new_login() { # N
         on 3 status --json | jq -en 'input.problems | any(.code == "gateway-down" and .node == 1)'
 
         crash 1
+        wait_until sees_down 3
+        fails 'Another node is down' drmqctl cluster address --dir 3 --add-name other.example.org
         PYTHONPATH=$BATS_TEST_DIRNAME/../../clients/python PYTHONDONTWRITEBYTECODE=1 \
                 sh -ac '. app/jobs.env && timeout 60 python3 -c "import drmq; drmq.Queue(\"jobs\").send(42)"'
         [ "$(drmq-recv -b "unix:$top/3/node1.sock" jobs -n 1)" = 42 ]

@@ -51,7 +51,8 @@ def main(old_header, new_header, *extensible):
     old, new = facts_of(old_header), facts_of(new_header)
     # A new group setting raises DRMQ_GROUP_KEYS, which is the size of no structure.
     may_grow = {f"sizeof(struct {name})" for name in extensible} | {"DRMQ_GROUP_KEYS"}
-    changed = [fact for fact in old if new.get(fact) != old[fact] and not (fact in may_grow and new.get(fact, 0) > old[fact])]
+    grown = {fact for fact in may_grow if new.get(fact, 0) > old.get(fact, 0)}
+    changed = [fact for fact in old if new.get(fact) != old[fact] and fact not in grown]
     for fact in changed:
         print(f"{fact} was {old[fact]}, and is now {new.get(fact, 'missing')}")
     return 1 if changed else 0
