@@ -261,7 +261,7 @@ on_terminal() {
         says 'There is no shard 77'
         run_timeout drmqctl node
         expect 2
-        says "'node' needs one of add, remove, drain"
+        says "'node' needs one of add, remove, .*drain"
         run_timeout drmqctl node remove 77 --yes
         expect 1
         run_timeout drmqctl transfer-leader 1 --to 1

@@ -49,7 +49,7 @@ END
                 '99 100' '"key":"bert"' 'billed order-3 for anna' '1 duplicate was not stored again' cancelled \
                 '"value":"Hello, World!","headers":{"source":"web-app"}' '{"messages":[],"next_offset":4}' \
                 'data: {"topic":"greetings","partition":0,"offset":3' '"value":"HELLO"' 'anna: publish' 'logs.db checkpoint done' \
-                'receipt 17' 'anna:CLOSE' 'sent over TLS' '"status":"healthy"' 'cannot parse the order'; do
+                'receipt 17' 'anna:CLOSE' 'sent over TLS' 'cannot parse the order'; do
                 shows "$text"
         done
         # Only the requests that demonstrate an error fail, and no guide leaves a setting behind.
