@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "offline/verify.h"
+#include "state/observer.h"
 
 struct inspection {
         struct sim_verdict *verdict;
@@ -24,6 +25,18 @@ static void on_finding(void *userdata, const struct verify_finding *f) {
                               f->what);
 }
 
+/* The tool also replays entries that are not committed, which the other checkers must not see. Returns the old observer. */
+static struct state_observer *swap_observer(struct state_observer *o) {
+#ifdef DRMQ_PLANTED_BUGS
+        struct state_observer *old = state_observer;
+
+        state_observer = o;
+        return old;
+#else
+        return o;
+#endif
+}
+
 void sim_offline_check(struct sim_verdict *verdict,
                        struct sim_disk *disk,
                        const char *dir,
@@ -31,6 +44,7 @@ void sim_offline_check(struct sim_verdict *verdict,
         static const struct verify_events events = { .on_finding = on_finding };
         _cleanup_(sim_disk_freep) struct sim_disk *copy = NULL;
         struct inspection inspection = { verdict, name };
+        struct state_observer *observer;
         struct verify_sums sums;
         int r;
 
@@ -38,7 +52,9 @@ void sim_offline_check(struct sim_verdict *verdict,
                 return;
 
         (void) sim_disk_clone(disk, /* seed= */ 1, &copy);
+        observer = swap_observer(NULL);
         r = verify_directory(sim_disk_io(copy), dir, &events, &inspection, &sums);
+        (void) swap_observer(observer);
         if (r < 0 && r != -ENOENT && r != -ENOTDIR) /* or it crashed during its first start */
                 sim_violation(verdict, "damage", "log verify fails on %s with %d", name, r);
 }
