@@ -88,9 +88,10 @@ start_three() {
         cluster_load_start "$topic" --rate 5000
         cluster_wait_acked 1000
 
-        # One after the other goes to another address, and leads there: the sender, which has run all the time, finds it.
+        # Each node moves, and leads once it is ready at its new address. The sender, which has run all the time, finds it.
+        for i in 1 2 3; do move "$i" 2; done
         for i in 1 2 3; do
-                move "$i" 2
+                cluster_until 60 curl -fsS --noproxy '*' -m 5 "http://127.0.2.$i:$(cat "$cluster/$i/port")/ready"
                 cluster_until 20 drmqctl transfer-leader 1 --to "$i"
                 [ "$(cluster_leader 1)" = "$i" ]
                 cluster_wait_acked 5000
