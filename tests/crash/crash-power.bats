@@ -19,6 +19,7 @@ setup() {
         mnt=$dir/mnt
         data=$mnt/data
         mkdir -p "$mnt"
+        rm -f "$dir/disk.img" # another mount namespace may still have the previous one mounted
         truncate -s 1G "$dir/disk.img"
         mkfs.ext4 -q -F "$dir/disk.img"
         mount -o loop "$dir/disk.img" "$mnt" || skip "cannot mount a loop device"

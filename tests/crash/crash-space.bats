@@ -21,6 +21,7 @@ setup() {
         mkdir -p "$mnt"
         # Another mount namespace may still hold the previous file system, so each test gets a new image.
         rm -f "$dir/disk.img"
+        rm -f "$dir/disk.img" # another mount namespace may still have the previous one mounted
         truncate -s 512M "$dir/disk.img"
         mkfs.ext4 -q -F -m 0 "$dir/disk.img"
         mount -o loop "$dir/disk.img" "$mnt" || skip "cannot mount a loop device"
