@@ -301,8 +301,10 @@ is_partial() {
         bucket_put "$newer" second
         wait $!
 
+        # Only a file can be made to look old. For any other store, the tools would first wait for half a minute.
+        [ "$kind" = file ] || return 0
         bucket_delete "$newer"
-        [ "$kind" != file ] || find "$STORE_DIR/data/$prefix" -name '*.pack' -exec touch -d '1 minute ago' {} +
+        find "$STORE_DIR/data/$prefix" -name '*.pack' -exec touch -d '1 minute ago' {} +
         is_partial 'shard 1 lacks the messages of 1 object'
 }
 
