@@ -7,6 +7,7 @@ and exits with 1 if there is anything. Only the named structures may become larg
 """
 
 import json
+import os
 import re
 import subprocess
 import sys
@@ -59,4 +60,5 @@ def main(old_header, new_header, *extensible):
 
 
 if __name__ == "__main__":
+    os.environ["CCACHE_DISABLE"] = "1"  # it can return the syntax tree of another header
     sys.exit(main(*sys.argv[1:]))

@@ -140,7 +140,7 @@ static size_t claimed_length(const uint8_t *p, size_t n) {
         return (size_t) MIN(MAX(length, (uint64_t) JOURNAL_RECORD_HEADER_BYTES), (uint64_t) n);
 }
 
-/* Flips a bit for good if that makes the record intact. The checksums of its groups rule out a torn
+/* Flips a bit permanently if that makes the record intact. The checksums of its groups rule out a torn
  * record whose own checksum matches by chance. */
 static bool try_flip(uint8_t *p, size_t n, uint32_t salt, size_t bit) {
         struct journal_record record;
