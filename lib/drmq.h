@@ -1288,6 +1288,16 @@ int drmq_shard_add(drmq_client *c, uint32_t n_replicas, uint64_t *ret_shard);
 /* So many replicas from now on, on nodes that the cluster chooses. -EINVAL: there is no such shard, or it
  * is shard 0, which is on every node; or there are not so many nodes. */
 int drmq_shard_set_replicas(drmq_client *c, uint64_t shard, uint32_t n_replicas);
+/* Begins to move partitions (drmq_partition_info.id), and those that are tied to them, to a new shard. @n_replicas 0:
+ * as many as now. @ret_shard may be NULL; it is 0 if the split has ended already. */
+int drmq_shard_split(drmq_client *c,
+                     uint64_t shard,
+                     const uint64_t *partition_ids,
+                     size_t n,
+                     uint32_t n_replicas,
+                     uint64_t *ret_shard);
+/* The split ends without effect, unless its partitions are moving already. */
+int drmq_shard_cancel_split(drmq_client *c, uint64_t shard);
 /* @to 0: whoever is most up to date. Return: 0 it leads; -EAGAIN another one is under way; -ETIMEDOUT. */
 int drmq_leader_transfer(drmq_client *c, uint64_t shard, uint64_t to, uint64_t *ret_leader);
 

@@ -14,7 +14,7 @@
 #include "drmqctl/members.h"
 #include "drmqctl/view.h"
 
-static bool arg_is_auto;
+static bool arg_is_auto, arg_cancels;
 static const char *arg_to;
 static uint32_t arg_n_replicas;
 
@@ -154,6 +154,85 @@ static int shards_alter(char **args, size_t n_args, void *userdata) {
         return EXIT_DONE;
 }
 
+struct id_list {
+        uint64_t *ids;
+        size_t n, n_allocated;
+};
+
+static void id_list_done(struct id_list *l) {
+        mem_free(l->ids);
+}
+
+/* Adds the partitions that TOPIC or TOPIC:PARTITION names on the shard. Returns 0, or an exit status or error. */
+static int add_partitions(drmq_client *c, uint64_t shard, const char *word, struct id_list *l) {
+        const char *colon = strchr(word, ':');
+        _cleanup_(mem_freep) char *name =
+                mem_asprintf("%.*s", (int) (colon ? (size_t) (colon - word) : strlen(word)), word);
+        const struct drmq_topic_info *t;
+        const size_t n_before = l->n;
+        uint64_t number = 0;
+        int r;
+
+        if (!name)
+                return log_oom();
+        if (colon && parse_uint64(colon + 1, &number) < 0) {
+                log_error("'%s' is not a partition number; see drmqctl --help", colon + 1);
+                return EXIT_USAGE;
+        }
+        r = drmq_topic_describe(c, name, &t);
+        if (r < 0)
+                return connect_error(c, r, "Cannot describe topic %s", name);
+        if (!grow(l->ids, l->n_allocated, l->n + t->n_partitions))
+                return log_oom();
+
+        for (size_t i = 0; i < t->n_partitions; i++)
+                if (t->partitions[i].shard == shard &&
+                    (!colon || t->partitions[i].number == number))
+                        l->ids[l->n++] = t->partitions[i].id;
+        if (l->n > n_before)
+                return 0;
+        log_error("%s is not on shard %" PRIu64 "; see drmqctl topics describe %s",
+                  word,
+                  shard,
+                  name);
+        return EXIT_FAILED;
+}
+
+static int shards_split(char **args, size_t n_args, void *userdata) {
+        static const struct output_column columns[] = { { "SHARD", "shard", OUTPUT_NUMBER } };
+        _cleanup_(output_freep) struct output *o = NULL;
+        _cleanup_(id_list_done) struct id_list l = {};
+        const struct view *v = userdata;
+        uint64_t shard, child;
+        int r;
+
+        if (arg_cancels != (n_args == 1)) {
+                log_error("'shards split' needs either topics or --cancel; see drmqctl --help");
+                return EXIT_USAGE;
+        }
+        r = parse_shard(args[0], &shard);
+        for (size_t i = 1; r == 0 && i < n_args; i++)
+                r = add_partitions(v->client, shard, args[i], &l);
+        if (r != 0)
+                return r;
+
+        r = arg_cancels ? drmq_shard_cancel_split(v->client, shard)
+                        : drmq_shard_split(v->client, shard, l.ids, l.n, arg_n_replicas, &child);
+        if (r < 0)
+                return connect_error(v->client,
+                                     r,
+                                     "Cannot %s shard %" PRIu64,
+                                     arg_cancels ? "cancel the split of" : "split",
+                                     shard);
+        if (arg_cancels)
+                return EXIT_DONE;
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+
+        output_number(o, child);
+        return view_show(v, o);
+}
+
 static int unpin_leader(drmq_client *c, uint64_t shard) {
         const int r = drmq_leader_unpin(c, shard);
 
@@ -246,6 +325,18 @@ static const struct verb_option replicas_options[] = {
         {},
 };
 
+static const struct verb_option split_options[] = {
+        { "replicas",
+          "N",
+          "number of replicas of the new shard",
+          .u32 = &arg_n_replicas,
+          .min = 1,
+          .max = VIEW_REPLICAS_MAX,
+          .excludes = "cancel" },
+        { "cancel", NULL, "cancel the shard's split, if it is not too late", .flag = &arg_cancels },
+        {},
+};
+
 static const struct verb_option transfer_options[] = {
         { "to",
           "NODE",
@@ -280,6 +371,13 @@ const struct verb shards_verbs[] = {
           .example = "shards alter all --replicas 3",
           .details = "--replicas is required, and cannot exceed the number of nodes.",
           .options = replicas_options },
+        { "shards split",
+          "SHARD [TOPIC[:PARTITION]...]",
+          "move partitions to a new shard",
+          shards_split,
+          .example = "shards split 1 orders:0 orders:1",
+          .details = "The split continues in the background.",
+          .options = split_options },
         { "transfer-leader",
           "SHARD",
           "move the leadership of a shard to another node",

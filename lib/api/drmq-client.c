@@ -636,6 +636,7 @@ static uint64_t target_of(enum frame_type type) {
         case FRAME_SHARD_ADD:
         case FRAME_CONFIG_CHANGE:
         case FRAME_SHARD_CHANGE:
+        case FRAME_SPLIT:
                 return ROSTER_SHARD_METADATA;
         case FRAME_METADATA:
                 return ROSTER_ANY;

@@ -400,6 +400,47 @@ _public_ int drmq_shard_set_replicas(drmq_client *c, uint64_t shard, uint32_t n_
                            /* userdata= */ NULL);
 }
 
+static int on_split(int r, const ProtobufCMessage *answer, void *userdata) {
+        if (r >= 0 && userdata)
+                *(uint64_t *) userdata = ((const Drmq__Proto__SplitResponse *) answer)->shard;
+        return r;
+}
+
+static int call_split(drmq_client *c, Drmq__Proto__SplitRequest *m, uint64_t *ret_shard) {
+        client_forget(c);
+        m->call = client_new_call(c);
+        return client_call(
+                c, FRAME_SPLIT, m, &drmq__proto__split_response__descriptor, on_split, ret_shard);
+}
+
+_public_ int drmq_shard_split(drmq_client *c,
+                              uint64_t shard,
+                              const uint64_t *partition_ids,
+                              size_t n,
+                              uint32_t n_replicas,
+                              uint64_t *ret_shard) {
+        Drmq__Proto__SplitRequest m = DRMQ__PROTO__SPLIT_REQUEST__INIT;
+
+        assert_return(c, -EINVAL);
+        assert_return(partition_ids && n > 0, -EINVAL);
+
+        m.shard = shard;
+        m.partition_id = (uint64_t *) partition_ids;
+        m.n_partition_id = n;
+        m.replicas = n_replicas;
+        return call_split(c, &m, ret_shard);
+}
+
+_public_ int drmq_shard_cancel_split(drmq_client *c, uint64_t shard) {
+        Drmq__Proto__SplitRequest m = DRMQ__PROTO__SPLIT_REQUEST__INIT;
+
+        assert_return(c, -EINVAL);
+
+        m.shard = shard;
+        m.cancel = true;
+        return call_split(c, &m, /* ret_shard= */ NULL);
+}
+
 static int on_transferred(int r, const ProtobufCMessage *answer, void *userdata) {
         if (r >= 0)
                 *(uint64_t *) userdata =

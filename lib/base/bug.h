@@ -80,6 +80,22 @@
         X(OUTAGE_AS_GAP, "outage-as-gap")     /* a failed cold read counts as deleted messages */  \
         X(MIRROR_APPLIED, "mirror-applied")   /* a mirror's offset ignores entries in flight */    \
         X(MIRROR_UNFENCED, "mirror-unfenced") /* a mirror may append after a promotion */          \
+        X(SPLIT_NO_FENCE, "split-no-fence")   /* a parent accepts partitions that have moved */    \
+        X(SPLIT_NO_HOLD, "split-no-hold")     /* a parent cleans what its seed still needs */      \
+        X(SPLIT_NO_TAIL, "split-no-tail")     /* a child lacks what was not in packs yet */        \
+        X(SPLIT_UNSYNCED, "split-unsynced")   /* a child is created before the entry is synced */  \
+        X(SPLIT_EMPTY_LEADS,                                                                       \
+          "split-empty-leads")              /* a replica without the seed founds the child */      \
+        X(SPLIT_UNTIED, "split-untied")     /* tied partitions are separated */                    \
+        X(SPLIT_FORGETS, "split-forgets")   /* a child forgets producers and ids */                \
+        X(SPLIT_OLD_TERM, "split-old-term") /* a child's terms begin at the parent's */            \
+        X(SPLIT_IN_TRANSACTION, "split-in-transaction") /* an open transaction is ignored */       \
+        X(SPLIT_KEEPS_SEED, "split-keeps-seed")   /* a parent keeps moved messages, even purged */ \
+        X(SPLIT_FULL_DISK, "split-full-disk")     /* a split ignores a full disk */                \
+        X(SPLIT_WHOLE_LIMIT, "split-whole-limit") /* both shards keep a group's whole share */     \
+        X(SPLIT_MOVES_EARLY, "split-moves-early") /* a child moves with its parent's messages */   \
+        X(SPLIT_DELETES_COLD, "split-deletes-cold") /* a drop deletes objects in the bucket */     \
+        X(SPLIT_STALE_KEY, "split-stale-key") /* a key is looked up only where the client asks */  \
         X(KEEP_CHRONICLE, "keep-chronicle")   /* what a node remembers is not freed */
 
 enum bug {

@@ -62,6 +62,8 @@ const struct problem_type problem_types[_PROBLEM_MAX] = {
                 "Add a node in a third place, so that any two places are a majority." },
         [PROBLEM_PLACEMENT_UNMET] = { "placement-unmet", SEVERITY_DEGRADED, SHARED,
                 "Add a data node in a suitable rack, and check that \"drmqctl balance\" is not paused." },
+        [PROBLEM_SPLIT_POSTPONED] = { "split-postponed", SEVERITY_DEGRADED, LOCAL,
+                "Remove the cause, after which the split continues by itself." },
         [PROBLEM_SCHEDULES_STUCK] = { "schedules-stuck", SEVERITY_DEGRADED, LOCAL,
                 "Run \"drmqctl schedules list\" for the cause." },
         [PROBLEM_REDRIVE_DENIED] = { "redrive-denied", SEVERITY_DEGRADED, LOCAL,

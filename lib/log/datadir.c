@@ -695,6 +695,13 @@ static char *left_path(const struct datadir *d, uint64_t shard) {
         return mem_asprintf("%s/left-%" PRIu64, d->path, shard);
 }
 
+bool datadir_had_shard(const struct datadir *d, uint64_t shard) {
+        _cleanup_(mem_freep) char *path = left_path(d, shard);
+        struct io_stat st;
+
+        return !path || io_stat(d->io, path, &st) != -ENOENT;
+}
+
 /* Notes in which term a replica was that is about to go (I4). */
 static int note_left(const struct datadir *d, uint64_t shard, uint64_t term) {
         _cleanup_(mem_freep) char *from = NULL, *to = left_path(d, shard);

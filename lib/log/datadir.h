@@ -91,6 +91,9 @@ const char *datadir_path(const struct datadir *d);
 /* Borrows; ascending. */
 const uint64_t *datadir_shards(const struct datadir *d, size_t *ret_n);
 bool datadir_has_shard(const struct datadir *d, uint64_t shard);
+/* Whether a replica of the shard was here, and has been removed. Blocks briefly. */
+bool datadir_had_shard(const struct datadir *d, uint64_t shard);
+
 /* A shard to be made, and what its log begins with. */
 struct datadir_shard {
         uint64_t number;

@@ -137,6 +137,8 @@ enum frame_type {
         FRAME_MIRROR_SYNC = 88,
         FRAME_RESULT_STORE = 89,
         FRAME_RESULT_GET = 90,
+        FRAME_SPLIT = 92,
+        FRAME_SPLIT_REPORT = 93, /* between nodes */
         _FRAME_TYPE_MAX,
 };
 

@@ -548,6 +548,14 @@ void raft_tick(struct raft *r, usec_t now_usec) {
                 raft_become_follower(r, r->term, 0, 0);
 }
 
+void raft_campaign(struct raft *r, usec_t now_usec) {
+        r->now_usec = now_usec;
+        if (r->leader == 0 && r->role != RAFT_CANDIDATE && may_campaign(r)) {
+                r->cause = "split";
+                raft_start_campaign(r);
+        }
+}
+
 /* Messages in */
 
 bool raft_is_ours(const struct raft *r, const struct raft_message *m) {

@@ -139,6 +139,8 @@ struct raft_entry {
  * the others said meanwhile is given the chance to be read before anything is concluded from
  * silence. */
 void raft_tick(struct raft *r, usec_t now_usec);
+/* Asks for pre-votes now instead of after a timeout, if no leader is known and no vote is in progress. */
+void raft_campaign(struct raft *r, usec_t now_usec);
 /* When raft_tick() next has something to do; USEC_INFINITY: never. */
 usec_t raft_deadline(const struct raft *r);
 

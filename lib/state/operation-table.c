@@ -100,6 +100,27 @@ static const struct operation_type schedule_rows[] = {
 };
 static const struct operation_table schedule_operations = { schedule_rows, ELEMENTSOF(schedule_rows) };
 
+static const struct operation_type split_rows[] = {
+        [SPLIT_OP_PLAN] = { FEATURE_LEVEL_SPLITS, split_apply_plan,
+                { ULEB(shard), ULEB(number), ULEB(kind), U8(flag), LIST(OPERAND_ULEB) }, .changes_cluster = true,
+                .text = "plan to split {n} partition(s) of shard {shard} off to shard {number}" },
+        [SPLIT_OP_CANCEL] = { FEATURE_LEVEL_SPLITS, split_apply_step, { ULEB(shard) }, .changes_cluster = true,
+                .text = "cancel the split of shard {shard}" },
+        [SPLIT_OP_PLACE] = { FEATURE_LEVEL_SPLITS, split_apply_step, { ULEB(shard) }, .changes_cluster = true,
+                .text = "the partitions split off from shard {shard} are on their new shard" },
+        [SPLIT_OP_END] = { FEATURE_LEVEL_SPLITS, split_apply_step, { ULEB(shard) }, .changes_cluster = true,
+                .text = "the split of shard {shard} has ended" },
+        [SPLIT_OP_TIE] = { FEATURE_LEVEL_SPLITS, split_apply_tie, { NAME(name), ULEB(id) },
+                .text = "keep {name} with the topic of partition {id}" },
+        [SPLIT_OP_DIVIDE] = { FEATURE_LEVEL_SPLITS, moved_apply_divide,
+                { ULEB(id), ULEB(shard), ULEB(number), LIST(OPERAND_ULEB) },
+                .text = "split {n} partition(s) off to shard {number}" },
+        [SPLIT_OP_DECLINE] = { FEATURE_LEVEL_SPLITS, moved_apply_decline, { ULEB(id) }, .text = "decline split {id}" },
+        [SPLIT_OP_RELEASE] = { FEATURE_LEVEL_SPLITS, moved_apply_release, { ULEB(number) },
+                .text = "drop the messages that have moved to shard {number}" },
+};
+const struct operation_table split_operations = { split_rows, ELEMENTSOF(split_rows) };
+
 static const struct operation_type admin_rows[] = {
         [ADMIN_TOPIC_CREATE] = { FEATURE_LEVEL_MIN, state_apply_topic, { NAME(name), ULEB(number), ULEB(id) },
                 .text = "create {name}: {number} partition(s), ids from {id}" },
@@ -150,6 +171,7 @@ static const struct operation_type admin_rows[] = {
         [ADMIN_SCHEDULE] = { FEATURE_LEVEL_SCHEDULES, .family = &schedule_operations },
         [ADMIN_MIRROR] = { FEATURE_LEVEL_MIRRORS, apply_mirror, .describe = text_of_mirror },
         [ADMIN_COLD] = { FEATURE_LEVEL_COLD, apply_cold, .describe = text_of_cold },
+        [ADMIN_SPLIT] = { FEATURE_LEVEL_SPLITS, .family = &split_operations },
 };
 const struct operation_table admin_operations = { admin_rows, ELEMENTSOF(admin_rows) };
 

@@ -99,6 +99,11 @@ int operation_replay(struct state *s, enum entry_kind kind, struct byte_reader *
 
         s->cluster.n_changes += type->changes_cluster;
         r = type->apply(s, &op);
+        /* An operation that raced a split must not bring the partition back (I5 of state/topics/moved.h). */
+        if (r >= 0 && moved_to(s, op.partition_id) != 0) {
+                state_drop_partition(s, op.partition_id);
+                s->moved.n_strays++;
+        }
         if (r < 0 || !type->has_result)
                 return r;
         if (!grow(gs->results, gs->n_allocated, gs->n_results + 1))

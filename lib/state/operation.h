@@ -74,7 +74,8 @@ struct operation_table {
         size_t n_rows;
 };
 
-extern const struct operation_table admin_operations, group_operations, transaction_operations;
+extern const struct operation_table admin_operations, group_operations, transaction_operations,
+        split_operations;
 /* A committed offset is the only operation without a code. */
 extern const struct operation_type position_operation;
 
@@ -101,6 +102,8 @@ operation_apply_fn state_apply_topic, state_apply_topic_delete, state_apply_drop
 operation_apply_fn cluster_apply_node, cluster_apply_node_remove, cluster_apply_shard,
         cluster_apply_feature_level, cluster_apply_setting, placement_apply_labels,
         placement_apply_class, balancing_apply;
+operation_apply_fn split_apply_plan, split_apply_step, split_apply_tie, moved_apply_divide,
+        moved_apply_decline, moved_apply_release;
 operation_apply_fn policies_enable, policy_apply_topic, policy_apply_partition, policy_apply_trim,
         policy_apply_acked, policy_apply_expire, horizons_apply, topic_configs_apply, keys_apply,
         key_window_apply, schedule_apply, schedule_apply_status, schedule_apply_forget;

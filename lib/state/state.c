@@ -460,8 +460,7 @@ int state_get_partition(struct state *s, uint64_t id, struct partition **ret) {
         return 0;
 }
 
-int state_apply_drop(struct state *s, struct operation *op) {
-        const uint64_t id = op->partition_id;
+void state_drop_partition(struct state *s, uint64_t id) {
         struct partition_key key = { .partition_id = id, .producer_id = INT64_MIN, .group = "" };
         struct partition *p = state_partition(s, id);
 
@@ -488,6 +487,11 @@ int state_apply_drop(struct state *s, struct operation *op) {
                 map_remove(&s->partitions, &p->by_id);
                 mem_free(p);
         }
+}
+
+int state_apply_drop(struct state *s, struct operation *op) {
+        state_drop_partition(s, op->partition_id);
+        moved_on_partition_deleted(&s->moved, op->partition_id);
         return 0;
 }
 
@@ -1182,6 +1186,7 @@ struct state *state_free(struct state *s) {
         access_done(&s->access);
         group_configs_done(&s->group_configs);
         schedules_done(&s->schedules);
+        moved_done(&s->moved);
         cluster_done(&s->cluster);
         mem_free(s->membership);
         return mem_free(s);

@@ -55,6 +55,7 @@
 #include "state/groups/group.h"
 #include "state/topics/keys.h"
 #include "state/topics/mirrors.h"
+#include "state/topics/moved.h"
 #include "state/groups/ordered.h"
 #include "state/topics/policy.h"
 #include "state/groups/position-metadata.h"
@@ -102,6 +103,7 @@ enum admin_op {
         ADMIN_SCHEDULE = 23,
         ADMIN_MIRROR = 25,
         ADMIN_COLD = 28,
+        ADMIN_SPLIT = 29,
 };
 
 struct topic {
@@ -113,6 +115,7 @@ struct topic {
         size_t n_allocated;
         struct topic_policy policy;
         struct mirror *mirror; /* NULL: it has never been one */
+        uint64_t with_id; /* the first partition of the topic that it was created with; 0: none */
 };
 
 /* Shard 0's knowledge of a partition. */
@@ -225,6 +228,7 @@ struct state {
         struct map group_configs;
         struct schedules schedules;
         struct transactions transactions;
+        struct moved moved;
         size_t n_mirrors;                /* topics that have a struct mirror */
         uint64_t n_group_config_changes; /* not stored */
 
@@ -286,6 +290,8 @@ struct topic_partition *state_topic_partition(const struct state *s, uint64_t id
 struct partition *state_partition(const struct state *s, uint64_t id);
 /* The same, which is made where it is not there yet. Return: 0; -ENOMEM. */
 int state_get_partition(struct state *s, uint64_t id, struct partition **ret);
+/* Removes the partition from every kind of state. */
+void state_drop_partition(struct state *s, uint64_t id);
 struct producer *state_producer(const struct state *s, uint64_t partition_id, int64_t producer_id);
 /* 0 and true, or false where the group has none. */
 bool state_position(const struct state *s,

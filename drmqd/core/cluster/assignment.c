@@ -156,9 +156,7 @@ bool assignment_plan_shard(const struct cluster *c,
         if (!assignment_is_possible(c, &a, problem) || !assignment_next_nodes(c, &a))
                 return false;
         *ret = (struct cluster_shard){
-                .number = CONTAINER_OF(map_last(&c->shards), struct cluster_shard, by_number)
-                                  ->number +
-                          1,
+                .number = split_next_shard_number(c),
                 .n_replicas = k.n_replicas,
                 .n_nodes = k.n_replicas,
                 .class = k,

@@ -13,6 +13,7 @@
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/drive.h"
 #include "drmqd/core/cluster/mesh.h"
+#include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -176,6 +177,8 @@ int cluster_open(struct broker *b, const struct broker_config *config, char **re
         int r;
 
         r = drive_new(b, &b->drive);
+        if (r >= 0)
+                r = splitter_new(b, &b->splitter);
         if (r >= 0)
                 r = mesh_new(b, config, &b->mesh);
         if (r < 0)
@@ -608,6 +611,7 @@ void cluster_free(struct broker *b) {
         io_timer_cancel(b->io, &b->lost_timer);
         b->lost_leader = mem_free(b->lost_leader);
         b->drive = drive_free(b->drive);
+        b->splitter = splitter_free(b->splitter);
         b->mesh = mesh_free(b->mesh);
         b->birth = birth_free(b->birth);
         b->no_state = state_free(b->no_state);

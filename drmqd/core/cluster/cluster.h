@@ -41,6 +41,7 @@ void decisions_free_all(struct broker *b);
 void handle_node_change(struct request *r);
 void handle_shard_add(struct request *r);
 void handle_shard_change(struct request *r);
+void handle_split(struct request *r);
 void handle_join(struct request *r);
 void handle_config_change(struct request *r);
 void handle_access_change(struct request *r);

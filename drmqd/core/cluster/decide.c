@@ -27,6 +27,7 @@
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/drive.h"
 #include "drmqd/core/cluster/plan.h"
+#include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/cluster/users.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/core.h"
@@ -849,6 +850,14 @@ static enum drmq_error judge_shard_change(struct decision *d, struct byte_writer
                       s->n_replicas);
 }
 
+static enum drmq_error judge_split(struct decision *d, struct byte_writer *w) {
+        if (decide_level_is_coming(d->broker, FEATURE_LEVEL_SPLITS))
+                return refuse(
+                        d, DRMQ_ERROR_BUSY, "The cluster is about to enable splits; try again");
+        d->id = DRMQ_MESSAGE_SHARD_SPLIT;
+        return split_decide_request(broker_metadata_state(d->broker), d->message, w, d->text);
+}
+
 /* A node is to lead a shard from now on, where it can. */
 static enum drmq_error judge_preference(struct decision *d, struct byte_writer *w) {
         const Drmq__Proto__TransferLeaderRequest *q = d->message;
@@ -1144,6 +1153,11 @@ static void plan_one(struct decision *d, struct byte_writer *w) {
                 return;
         }
 
+        if (split_decide_next(b, w, d->text)) {
+                d->id = DRMQ_MESSAGE_SHARD_SPLIT;
+                return;
+        }
+
         n_up = find_up(b, up);
         MAP_FOREACH(&c->shards, i) {
                 const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);
@@ -1207,6 +1221,8 @@ static uint64_t decision_call(const struct decision *d) {
                 return ((const Drmq__Proto__BalanceChangeRequest *) d->message)->call;
         case FRAME_SHARD_CHANGE:
                 return ((const Drmq__Proto__ShardChangeRequest *) d->message)->call;
+        case FRAME_SPLIT:
+                return ((const Drmq__Proto__SplitRequest *) d->message)->call;
         default:
                 return 0;
         }
@@ -1249,6 +1265,15 @@ static void answer_join(struct decision *d) {
         request_answer(TAKE_PTR(d->request), &answer, NULL, 0, NULL, 0);
 }
 
+static void answer_split(struct decision *d) {
+        const Drmq__Proto__SplitRequest *q = d->message;
+        const struct split *x = split_of_parent(cluster_of(d), q->shard);
+        Drmq__Proto__SplitResponse answer = DRMQ__PROTO__SPLIT_RESPONSE__INIT;
+
+        answer.shard = x ? x->child : 0;
+        request_answer(TAKE_PTR(d->request), &answer, NULL, 0, NULL, 0);
+}
+
 static void answer(struct decision *d) {
         Drmq__Proto__NodeChangeResponse changed = DRMQ__PROTO__NODE_CHANGE_RESPONSE__INIT;
         Drmq__Proto__ShardAddResponse added = DRMQ__PROTO__SHARD_ADD_RESPONSE__INIT;
@@ -1262,6 +1287,8 @@ static void answer(struct decision *d) {
                 return;
         if (d->type == FRAME_JOIN)
                 answer_join(d);
+        else if (d->type == FRAME_SPLIT)
+                answer_split(d);
         else if (d->type == FRAME_SHARD_ADD) {
                 added.shard = d->shard;
                 request_answer(TAKE_PTR(d->request), &added, NULL, 0, NULL, 0);
@@ -1338,6 +1365,8 @@ static void decision_go(struct decision *d) {
                 code = judge_shard_change(d, &w);
         else if (d->type == FRAME_BALANCE_CHANGE)
                 code = judge_balance_change(d, &w);
+        else if (d->type == FRAME_SPLIT)
+                code = judge_split(d, &w);
         else if (!shard_class_is_default(d->class))
                 add_class_shard(d, &w);
         else
@@ -1488,6 +1517,11 @@ void handle_shard_add(struct request *r) {
 void handle_shard_change(struct request *r) {
         if (!request_await_lead(r, handle_shard_change))
                 handle(r, &drmq__proto__shard_change_request__descriptor);
+}
+
+void handle_split(struct request *r) {
+        if (!request_await_lead(r, handle_split))
+                handle(r, &drmq__proto__split_request__descriptor);
 }
 
 void handle_balance_change(struct request *r) {

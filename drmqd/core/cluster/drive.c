@@ -6,14 +6,17 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "base/messages.h"
 #include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/plan.h"
+#include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/peer/endpoints.h"
+#include "drmqd/core/shard/shard-child.h"
 #include "log/recovery.h"
 
 /* While something is under way it is looked at again after this. */
@@ -23,6 +26,8 @@
 #define UNLED_USEC (5 * USEC_PER_SEC)
 /* What a leader said of its shard holds for so long. */
 #define VIEW_USEC (2 * USEC_PER_SEC)
+/* A split pauses its partitions while it waits for a sync, so that is polled often. */
+#define SYNC_POLL_USEC (5 * USEC_PER_MSEC)
 /* A learner that lacks no more than this votes soon. */
 #define CAUGHT_UP_ENTRIES 1000u
 /* A message about more members than this names only the voters. */
@@ -87,6 +92,8 @@ struct replica {
         struct entry first;
         char *dir;
         struct recovered *recovered; /* in there */
+        struct shard_child *child;   /* if it is split from a replica here */
+        uint64_t parent;
 };
 
 /* One that was ours: its files are on their way out. */
@@ -110,6 +117,8 @@ struct drive {
         struct list asked;
         struct map views;
         usec_t transferred_usec;
+        usec_t child_usec; /* no child is created before this, because the last attempt failed */
+        bool awaits_sync;
 
         struct shard_read barrier; /* I4 */
         bool is_asking;
@@ -685,6 +694,8 @@ static void drive_shard(struct drive *d, struct shard *s) {
         v->is_changing = false; /* else the log had no room for it */
         if (drive_leader(d, s, v, &wanted))
                 return;
+        if (s->fenced || s->state->moved.seed)
+                return; /* I1 of splitter.h */
 
         for (unsigned i = 0; i < current->n; i++) {
                 const struct raft_member *m = current->members + i;
@@ -736,6 +747,7 @@ static int replica_run(struct io_job *job) {
 
 static void replica_clear(struct replica *x) {
         byte_writer_done(&x->body);
+        x->child = shard_child_free(x->child);
         x->dir = mem_free(x->dir);
         x->recovered = recovered_free(x->recovered);
 }
@@ -837,6 +849,81 @@ static void replica_fail(struct drive *d, uint64_t number, int error) {
                 fail_on_shard(d->broker, error, "create", number);
 }
 
+/* I3 of splitter.h */
+static bool may_make_child(const struct broker *b, const struct shard *parent) {
+        return shard_may_create_child(parent) &&
+               !datadir_has_shard(b->datadir, parent->state->moved.seed->child) &&
+               !datadir_had_shard(b->datadir, parent->state->moved.seed->child);
+}
+
+static int make_child(struct drive *d, struct shard *parent) {
+        struct datadir_shard shard = { .number = parent->state->moved.seed->child,
+                                       .fill = shard_child_fill };
+        struct replica *x = &d->replica;
+        int r;
+
+        replica_clear(x);
+        x->parent = parent->number;
+        x->dir = datadir_shard_path(d->broker->datadir, shard.number);
+        r = x->dir ? shard_child_new(parent, &x->child) : -ENOMEM;
+        shard.userdata = x->child;
+        if (r >= 0)
+                r = datadir_begin_create(d->broker->datadir, &shard, &x->change);
+        if (r >= 0)
+                replica_begin(d, shard.number, /* goes= */ false);
+        else
+                replica_clear(x);
+        return r;
+}
+
+/* This does not depend on shard 0, which may not know the child yet. */
+static void make_children(struct drive *d) {
+        struct broker *b = d->broker;
+
+        for (size_t i = 0; i < b->n_shards && !d->replica.change && !d->replica.is_put_off; i++) {
+                struct shard *s = b->shards[i];
+                const struct seed *seed = s->state->moved.seed;
+
+                if (!seed || broker_find_shard(b, seed->child))
+                        continue;
+                d->is_under_way = true;
+                if (datadir_has_shard(b->datadir, seed->child)) {
+                        replica_fail(d,
+                                     seed->child,
+                                     broker_take_shard(b, seed->child, /* recovered= */ NULL));
+                        return;
+                }
+                if (io_now(b->io) < d->child_usec || !may_make_child(b, s))
+                        continue;
+                /* A power failure must not leave the partitions on both shards. */
+                if (shard_log_durable_index(s->log) < seed->index && !BUG(SPLIT_UNSYNCED))
+                        d->awaits_sync = shard_log_sync(s->log) >= 0;
+                else
+                        (void) make_child(d, s); /* or at the next look */
+        }
+}
+
+/* Whether the shard is a child that this node is about to create from its parent, which needs no copying. */
+static bool awaits_seed(const struct drive *d, uint64_t number) {
+        const struct split *x = split_of_shard(cluster_of(d), number);
+        const struct shard *parent =
+                x && x->child == number ? broker_find_shard(d->broker, x->parent) : NULL;
+
+        return parent && !BUG(SPLIT_EMPTY_LEADS) &&
+               (parent->state->moved.split_id < x->id ? !shard_is_cut_off(parent)
+                                                      : may_make_child(d->broker, parent));
+}
+
+static void child_done(struct drive *d, int error) {
+        struct shard *parent = broker_find_shard(d->broker, d->replica.parent);
+
+        splitter_on_child(d->broker->splitter, d->replica.parent, error);
+        if (error < 0)
+                d->child_usec = usec_add(io_now(d->broker->io), 4 * LOOK_USEC);
+        if (error == -EBADMSG && parent)
+                (void) shard_on_unreadable(parent, /* index= */ 0, io_now(d->broker->io));
+}
+
 static void make_replicas(struct drive *d) {
         MAP_FOREACH(&cluster_of(d)->shards, i) {
                 const struct cluster_shard *c = CONTAINER_OF(i, struct cluster_shard, by_number);
@@ -847,7 +934,7 @@ static void make_replicas(struct drive *d) {
                         return; /* replica_done() */
                 if ((!cluster_shard_has(c, my_id(d->broker)) &&
                      !cluster_shard_is_founder(c, my_id(d->broker))) ||
-                    broker_find_shard(d->broker, c->number) ||
+                    broker_find_shard(d->broker, c->number) || awaits_seed(d, c->number) ||
                     (!cluster_shard_is_made(c) && !may_found(d)))
                         continue;
                 r = make_replica(d, c);
@@ -977,7 +1064,10 @@ static void replica_done(struct io_job *job, int r) {
         else {
                 if (r >= 0 && b->stage == BROKER_SERVING) /* else the next start takes it */
                         r = broker_take_shard(b, x->number, TAKE_PTR(x->recovered));
-                replica_fail(d, x->number, r);
+                if (x->child)
+                        child_done(d, r);
+                if (!x->child || r != -EBADMSG) /* the parent is repaired instead */
+                        replica_fail(d, x->number, r);
         }
 
         replica_clear(x);
@@ -1019,10 +1109,12 @@ static void on_drop_timer(struct io_timer *t, void *userdata) {
 static void look(struct drive *d) {
         struct broker *b = d->broker;
 
-        d->is_under_way = d->wants_views = false;
+        d->is_under_way = d->wants_views = d->awaits_sync = false;
         balancer_look(b->balancer);
         drop_again(d);
+        make_children(d);
         make_replicas(d);
+        splitter_look(b->splitter);
         for (size_t i = 0; i < b->n_shards && b->stage == BROKER_SERVING; i++)
                 if (leads(b->shards[i]))
                         drive_shard(d, b->shards[i]);
@@ -1030,7 +1122,9 @@ static void look(struct drive *d) {
                         drop_later(d, 0);
         decide_what_follows(b);
 
-        if (d->is_under_way || d->wants_views)
+        if (d->awaits_sync)
+                (void) io_timer_set(b->io, &d->timer, usec_add(io_now(b->io), SYNC_POLL_USEC));
+        else if (d->is_under_way || d->wants_views)
                 drive_look_later(d);
 }
 

@@ -465,12 +465,11 @@ static int new_shard(const struct cluster *c,
         struct cluster_shard s = {
                 .n_replicas = n_replicas, .class = k, .nodes = { leader }, .n_nodes = leader != 0
         };
-        struct map_node *last = map_last(&c->shards);
         unsigned first = 0;
 
         assert(n_replicas > 0 && n_replicas <= SHARD_REPLICAS_MAX);
 
-        s.number = last ? CONTAINER_OF(last, struct cluster_shard, by_number)->number + 1 : 1;
+        s.number = split_next_shard_number(c);
         if (s.number > SHARD_NUMBER_MAX)
                 return -EMFILE;
 

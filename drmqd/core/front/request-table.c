@@ -6,6 +6,7 @@
 #include "drmqd/core/cluster/birth.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/load-report.h"
+#include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/cluster/users.h"
 #include "drmqd/core/cold/control.h"
 #include "drmqd/core/front/login.h"
@@ -282,6 +283,9 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
         [FRAME_SHARD_CHANGE] = {
                 .name = "shard_change", .client = handle_shard_change,
                 .what = "change a shard of the cluster", .cluster_right = RIGHT_ALTER, .role = ROLE_ADMIN, .is_change = true },
+        [FRAME_SPLIT] = {
+                .name = "split", .client = handle_split,
+                .what = "split a shard of the cluster", .role = ROLE_ADMIN, .is_change = true },
         [FRAME_TRANSFER_LEADER] = {
                 .name = "transfer_leader", .client = handle_transfer_leader, .peer = handle_preference,
                 .what = "move a leader of the cluster", .cluster_right = RIGHT_ALTER, .role = ROLE_ADMIN, .is_change = true },
@@ -317,6 +321,7 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
         [FRAME_ENTRY_READ] = { .name = "entry_read", .peer = handle_entry_read },
         [FRAME_RANGE_READ] = { .name = "range_read", .peer = handle_range_read },
         [FRAME_LOAD] = { .name = "load", .peer = handle_load },
+        [FRAME_SPLIT_REPORT] = { .name = "split_report", .peer = handle_split_report },
         [FRAME_TRANSACTION_PEER] = { .name = "transaction_peer", .peer = handle_transaction_peer },
 
         /* Frames that the links between nodes handle without a request */

@@ -263,7 +263,7 @@ find_partition(struct dead_letters *d, const char *group, uint64_t partition_id,
                 const struct topic_partition *tp =
                         t->partitions[(source->number + i) % t->n_partitions];
 
-                if (tp->shard == d->shard->number)
+                if (broker_shard_of(d->broker, tp) == d->shard->number)
                         return mirror_rejects_writers(d->broker, tp->id) ? 0 : tp->id;
         }
         if (!topic_is_mirrored(t))

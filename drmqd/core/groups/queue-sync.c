@@ -46,7 +46,8 @@ bool queues_log_topic(struct broker *b, struct shard *s, const struct topic *t) 
         bool has_logged = false;
 
         for (uint32_t i = 0; t->policy.configs && i < t->n_partitions; i++)
-                if (t->partitions[i]->shard == s->number && log_partition(b, s, t->partitions[i]))
+                if (t->partitions[i]->shard == s->number && !shard_lacks(s, t->partitions[i]->id) &&
+                    log_partition(b, s, t->partitions[i]))
                         has_logged = true;
         return has_logged;
 }

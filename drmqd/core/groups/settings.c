@@ -48,6 +48,7 @@ struct settings_sync {
 /* ---- A shard's share ---- */
 
 struct share {
+        const struct broker *broker;
         const struct state *metadata;
         struct offsets counted;                 /* topics, by their first partition */
         uint32_t weights[SHARD_NUMBER_MAX + 1]; /* partitions, by shard */
@@ -62,11 +63,14 @@ static void share_count(struct share *x, uint64_t partition_id) {
                 return;
         /* Without memory the topic counts again, and the next round corrects the share. */
         (void) offsets_add(&x->counted, t->partitions[0]->id, t->partitions[0]->id);
-        for (uint32_t i = 0; i < t->n_partitions; i++)
-                if (t->partitions[i]->shard <= SHARD_NUMBER_MAX) {
-                        x->weights[t->partitions[i]->shard]++;
-                        x->last_shard = MAX(x->last_shard, t->partitions[i]->shard);
+        for (uint32_t i = 0; i < t->n_partitions; i++) {
+                const uint64_t shard = broker_shard_of(x->broker, t->partitions[i]);
+
+                if (shard <= SHARD_NUMBER_MAX) {
+                        x->weights[shard]++;
+                        x->last_shard = MAX(x->last_shard, shard);
                 }
+        }
 }
 
 static void share_count_known(struct share *x, const struct shard *s, const char *group) {
@@ -148,7 +152,7 @@ static bool log_rules(struct broker *b,
         uint32_t n_shards = 0;
 
         if (rules_have_limit(&rules)) {
-                struct share x = { .metadata = broker_metadata_state(b) };
+                struct share x = { .broker = b, .metadata = broker_metadata_state(b) };
 
                 offsets_init(&x.counted);
                 share_count_known(&x, s, group);
@@ -263,7 +267,7 @@ static void find_topic_changes(const struct settings_sync *y, struct report *x) 
                 const struct topic_partition *tp = state_topic_partition(metadata, id);
                 const struct group *g = groups_find(gs, id, c->group);
 
-                if (id > 0 && (!tp || tp->shard == y->shard->number) &&
+                if (id > 0 && (!tp || broker_shard_of(y->broker, tp) == y->shard->number) &&
                     !(tp && g && rules_have_limit(group_rules_of(g))))
                         note_topic(x, c->group, id, /* is_read= */ false);
         }

@@ -178,6 +178,7 @@ struct broker {
         size_t n_damaged_told;               /* … and how many replicas here were damaged then */
         bool has_peers; /* they were named, so it takes connections before it serves */
         struct balancer *balancer;
+        struct splitter *splitter;
         struct drive *drive; /* brings about what shard 0 wants */
         struct mesh *mesh;   /* cluster/mesh.h */
         bool auto_join;

@@ -11,7 +11,7 @@ bool has_standby_level(const struct broker *b) {
 bool mirror_rejects_writers(const struct broker *b, uint64_t partition_id) {
         const struct topic_partition *tp =
                 state_topic_partition(broker_metadata_state(b), partition_id);
-        const struct shard *s = tp ? broker_find_shard(b, tp->shard) : NULL;
+        const struct shard *s = tp ? broker_find_shard(b, broker_shard_of(b, tp)) : NULL;
 
         return (tp && topic_is_mirrored(tp->topic)) ||
                (s && shard_is_writable(s) && mirror_gate_of(s->state, partition_id) == GATE_MIRROR);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/node/route.h"
 
+#include "base/bug.h"
 #include "base/messages.h"
 
 uint64_t broker_leader(const struct broker *b, uint64_t shard, const char **ret_address) {
@@ -51,11 +52,22 @@ const struct state *broker_metadata_state(const struct broker *b) {
         return b->n_shards > 0 ? broker_metadata(b)->state : b->no_state;
 }
 
+uint64_t broker_shard_of(const struct broker *b, const struct topic_partition *tp) {
+        for (uint64_t number = tp->shard;;) {
+                const struct shard *s = broker_find_shard(b, number);
+                const uint64_t child = s && !BUG(SPLIT_NO_FENCE) ? moved_to(s->state, tp->id) : 0;
+
+                if (child <= number)
+                        return number;
+                number = child;
+        }
+}
+
 uint64_t broker_shard_number(const struct broker *b, uint64_t partition_id) {
         const struct topic_partition *tp =
                 state_topic_partition(broker_metadata(b)->state, partition_id);
 
-        return tp ? tp->shard : 0;
+        return tp ? broker_shard_of(b, tp) : 0;
 }
 
 enum drmq_error broker_route(const struct broker *b, uint64_t partition_id, struct shard **ret) {
@@ -65,8 +77,8 @@ enum drmq_error broker_route(const struct broker *b, uint64_t partition_id, stru
 
         if (!tp)
                 return DRMQ_ERROR_UNKNOWN_PARTITION;
-        s = broker_find_shard(b, tp->shard);
-        if (!s)
+        s = broker_find_shard(b, broker_shard_of(b, tp));
+        if (!s || (s->fenced && shard_lacks(s, partition_id)))
                 return DRMQ_ERROR_NOT_LEADER;
 
         *ret = s;

@@ -14,10 +14,12 @@ struct shard *broker_find_shard(const struct broker *b, uint64_t number);
 struct shard *broker_metadata(const struct broker *b);
 /* What it says; nothing where this node belongs to no cluster yet. */
 const struct state *broker_metadata_state(const struct broker *b);
+/* Returns tp->shard, or the child that has the partition if a replica here knows of a split before shard 0 does. */
+uint64_t broker_shard_of(const struct broker *b, const struct topic_partition *tp);
 /* The number of its shard; 0: there is no such partition. */
 uint64_t broker_shard_number(const struct broker *b, uint64_t partition_id);
 /* Where a partition is. Return: NONE, and our replica of its shard; UNKNOWN_PARTITION; NOT_LEADER:
- * its shard is not on this node. */
+ * its shard is not on this node, or it is moving to another one. */
 enum drmq_error broker_route(const struct broker *b, uint64_t partition_id, struct shard **ret);
 /* Why nothing can be proposed to a shard now; DRMQ_ERROR_NONE: it can. */
 enum drmq_error broker_refusal(const struct broker *b, const struct shard *s);

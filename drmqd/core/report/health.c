@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/report/health.h"
 
 #include <inttypes.h>
@@ -191,6 +192,22 @@ static void check_placement(const struct broker *b, struct problem_list *l) {
                         l, PROBLEM_PLACEMENT_UNMET, 0, s.shard, "%s", shortfall_format(&s, text));
 }
 
+static void check_splits(const struct broker *b, struct problem_list *l) {
+        MAP_FOREACH(&broker_metadata_state(b)->cluster.splits, i) {
+                const uint64_t parent = CONTAINER_OF(i, struct split, by_parent)->parent;
+                const enum split_obstacle obstacle = splitter_local_obstacle(b->splitter, parent);
+
+                if (obstacle != SPLIT_OBSTACLE_NONE)
+                        problem_add(l,
+                                    PROBLEM_SPLIT_POSTPONED,
+                                    b->shard_config.node_id,
+                                    parent,
+                                    "the split of shard %" PRIu64 " is postponed because %s",
+                                    parent,
+                                    split_obstacle_text(obstacle));
+        }
+}
+
 static void check_clones(const struct broker *b, struct problem_list *l) {
         MAP_FOREACH(&broker_metadata_state(b)->cluster.nodes, i) {
                 const uint64_t id = CONTAINER_OF(i, struct cluster_node, by_id)->id;
@@ -314,11 +331,17 @@ static void check_process(const struct broker *b, struct problem_list *l) {
 }
 
 static void (*const checks[])(const struct broker *b, struct problem_list *l) = {
-        check_placement,    check_schedules,
-        check_redrives,     check_mirrors,
-        check_dedup,        transactions_find_problems,
-        cold_find_problems, broker_security_problems,
-        check_process,      backups_find_problems,
+        check_placement,
+        check_schedules,
+        check_splits,
+        check_redrives,
+        check_mirrors,
+        check_dedup,
+        transactions_find_problems,
+        cold_find_problems,
+        broker_security_problems,
+        check_process,
+        backups_find_problems,
         check_clones,
 };
 

@@ -276,7 +276,7 @@ static size_t sync_topic(struct enforcer *e, const struct topic *t) {
                 const struct topic_partition *tp = t->partitions[i];
                 const struct partition *p = state_partition(e->shard->state, tp->id);
 
-                if (tp->shard != e->shard->number)
+                if (broker_shard_of(e->broker, tp) != e->shard->number)
                         continue;
                 /* Without memory, the next produce request or deletion tries again. */
                 (void) policy_reset_offsets(e->broker, e->shard, tp->id);

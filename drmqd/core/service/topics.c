@@ -575,6 +575,11 @@ static void write_create(struct change *c,
                          uint32_t n_partitions,
                          uint64_t *next_id) {
         write_partitions(c, w, name, with, k, /* first= */ 0, n_partitions, *next_id);
+        /* The topics that take dead letters and results are tied to their sources by their names. */
+        if (with && !result_topic_origin(name) &&
+            strncmp(name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0 &&
+            broker_metadata_state(c->broker)->cluster.feature_level >= FEATURE_LEVEL_SPLITS)
+                split_write_tie(w, name, with);
         *next_id += n_partitions;
 }
 
@@ -1091,6 +1096,16 @@ static int reconcile_shard(struct broker *b, struct shard *s) {
 
                 if (state_topic_partition(metadata, id) || id >= metadata->next_partition_id ||
                     state_partition(s->state, id) || (n > 0 && ids[n - 1] == id))
+                        continue;
+                if (!grow(ids, n_allocated, n + 1))
+                        return -ENOMEM;
+                ids[n++] = id;
+        }
+
+        for (size_t i = 0; i < s->state->moved.n_forwards; i++) {
+                const uint64_t id = s->state->moved.forwards[i].partition_id;
+
+                if (state_topic_partition(metadata, id) || id >= metadata->next_partition_id)
                         continue;
                 if (!grow(ids, n_allocated, n + 1))
                         return -ENOMEM;

@@ -10,6 +10,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/alloc.h"
 #include "base/bug.h"
@@ -418,6 +419,24 @@ uint64_t shard_last_flying(const struct shard *s) {
         return last ? last->ticket : 0;
 }
 
+static int id_compare(const void *a, const void *b) {
+        return CMP(*(const uint64_t *) a, *(const uint64_t *) b);
+}
+
+bool shard_lacks(const struct shard *s, uint64_t partition_id) {
+        return !BUG(SPLIT_NO_FENCE) &&
+               (moved_to(s->state, partition_id) != 0 ||
+                (s->fenced &&
+                 bsearch(&partition_id, s->fenced, s->n_fenced, sizeof(*s->fenced), id_compare)));
+}
+
+static bool is_misdirected(const struct shard *s, const struct proposal *p) {
+        for (unsigned i = 0; i < p->entry.n_slices; i++)
+                if (shard_lacks(s, p->entry.slices[i].partition_id))
+                        return true;
+        return false;
+}
+
 static uint64_t shard_take(struct shard *s,
                            struct proposal *p,
                            int64_t time_ms,
@@ -434,10 +453,15 @@ static uint64_t shard_take(struct shard *s,
         list_append(&s->unappended, &p->link); /* I2 */
         if (w)
                 waiters_add(ws, w, ticket, on_done);
-        if (shard_is_leader(s))
-                shard_append_more(s);
-        else
+        if (!shard_is_leader(s))
                 shard_refuse_unappended(s, -ESTALE);
+        else if (is_misdirected(s, p)) {
+                list_remove(&p->link);
+                proposal_free(p);
+                shard_forget_head(s);
+                shard_tell(s, ticket, ticket, -ESTALE);
+        } else
+                shard_append_more(s);
         return ticket;
 }
 

@@ -372,6 +372,7 @@ static void shard_apply_one(struct shard *s, const struct entry *e, uint64_t tic
         const enum entry_kind kind = e->kind;
         const uint64_t index = e->index;
         const size_t n_groups = s->state->groups.by_id.n_nodes;
+        const struct moved moved = s->state->moved;
         int r;
 
         r = state_apply(s->state, e); /* I1: asserted there */
@@ -402,6 +403,14 @@ static void shard_apply_one(struct shard *s, const struct entry *e, uint64_t tic
                 shard_checkpoint_marked(s);
         }
 
+        if ((moved.split_id != s->state->moved.split_id || moved.seed != s->state->moved.seed) &&
+            s->events->on_changed)
+                s->events->on_changed(s->userdata, s, SHARD_SPLIT);
+        /* The caller repeats it on the child. Operations of groups have results of their own. */
+        if (ticket != 0 && moved.n_strays != s->state->moved.n_strays && kind != ENTRY_GROUP) {
+                waiters_tell(&s->persisted_waiters, ticket, ticket, -ESTALE);
+                waiters_tell(&s->waiters, ticket, ticket, -ESTALE);
+        }
         if (ticket != 0) {
                 waiters_tell(&s->persisted_waiters, 0, ticket, 0);
                 waiters_tell(&s->waiters, 0, ticket, 0);

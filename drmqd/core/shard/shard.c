@@ -331,6 +331,13 @@ int shard_change(struct shard *s, const struct raft_membership *target) {
         return r;
 }
 
+void shard_campaign(struct shard *s) {
+        if (s->has_failed || !s->raft)
+                return;
+        raft_campaign(s->raft, io_now(s->io));
+        shard_act(s);
+}
+
 int shard_transfer(struct shard *s, uint64_t target) {
         int r;
 

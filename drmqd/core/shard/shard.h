@@ -74,6 +74,7 @@ enum shard_change {
         SHARD_SNAPSHOT_DUE = 1 << 3,   /* we lead, and a member is to be sent files */
         SHARD_TRANSFER_ENDED = 1 << 4, /* shard_transfer(): transfer_result says how */
         SHARD_INSTALLED = 1 << 5,      /* shard_install(): install_result says how */
+        SHARD_SPLIT = 1 << 6,          /* a step of a split was applied (state/topics/moved.h) */
 };
 
 /* So many readers at a time are told of what is lost, each of another entry. */
@@ -235,6 +236,10 @@ struct shard {
         struct settings_sync *settings;  /* the broker's; NULL on shard 0 */
         struct scheduler *scheduler;     /* the broker's; NULL on shard 0 */
         struct tiering *tiering;         /* the broker's */
+        /* The leader's: partitions that are about to move, ascending; mem_free(). See shard_lacks(). */
+        uint64_t *fenced;
+        size_t n_fenced;
+        usec_t gate_usec; /* until then, no transaction may begin on a partition of the split */
         struct list reads;
         struct io_timer reads_due;
         uint64_t next_read_token;   /* begins by chance: what a process before asked is not ours */
@@ -330,6 +335,12 @@ bool shard_is_leader(const struct shard *s);
 bool shard_is_alone(const struct shard *s);
 /* False: damage hides what the last offsets are; what is good is served, "the end" is not known. */
 bool shard_knows_its_end(const struct shard *s);
+
+/* Whether a split has taken the partition from this shard, or is about to. A proposal with messages for it fails
+ * with -ESTALE. */
+bool shard_lacks(const struct shard *s, uint64_t partition_id);
+/* Asks for votes now, if no leader is known. */
+void shard_campaign(struct shard *s);
 
 /* An election takes less. */
 #define SHARD_CUT_OFF_USEC USEC_PER_SEC

@@ -188,7 +188,8 @@ int pack_decode_trailer(const uint8_t *p, uint64_t shard, uint64_t id, struct pa
                 return -EPROTONOSUPPORT;
 
         byte_reader_init(&b, p + 24, PACK_INFO_BYTES);
-        if (le64_load(p + 16) != shard || pack_info_decode(&b, ret) < 0 || ret->id != id)
+        /* A shard inherits packs from the shards that it was split from, which have lower numbers. */
+        if (le64_load(p + 16) > shard || pack_info_decode(&b, ret) < 0 || ret->id != id)
                 return -EBADMSG;
         return 0;
 }

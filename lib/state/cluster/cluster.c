@@ -23,6 +23,7 @@ void cluster_init(struct cluster *c) {
         map_init(&c->nodes, node_compare);
         map_init(&c->shards, shard_compare);
         map_init(&c->settings, setting_compare);
+        splits_init(c);
 }
 
 static void node_free(struct cluster *c, struct cluster_node *n) {
@@ -39,6 +40,7 @@ static void setting_free(struct cluster *c, struct cluster_setting *s) {
 }
 
 void cluster_done(struct cluster *c) {
+        splits_done(c);
         MAP_FOREACH(&c->nodes, n)
                 node_free(c, CONTAINER_OF(n, struct cluster_node, by_id));
         MAP_FOREACH(&c->shards, n) {

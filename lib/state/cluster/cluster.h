@@ -23,6 +23,7 @@
 #include "base/map.h"
 #include "base/time.h"
 #include "state/cluster/placement.h"
+#include "state/cluster/splits.h"
 
 #define NODE_ID_MAX 2147483647u
 #define NODE_ADDRESS_MAX 300u
@@ -141,6 +142,7 @@ struct cluster {
         struct map nodes;
         struct map shards;
         struct map settings;
+        struct map splits; /* state/cluster/splits.h */
         bool is_balancer_paused;
         uint64_t feature_level; /* 0: none was logged yet */
         uint64_t n_changes;     /* of all this, since it was in memory: to see that there was one */

@@ -312,6 +312,43 @@ static void pool_free(struct group_pools *ps, struct group_pool *p) {
         mem_free(p);
 }
 
+/* The parent gets what is left after the child's part, so the two add up to @whole. Each gets at least 1. */
+static uint32_t part_of(uint32_t whole, uint64_t n_going, uint64_t n, bool is_child) {
+        const uint32_t of_child = whole < 2 ? 0 : (uint32_t) (1 + (whole - 2) * n_going / n);
+
+        return whole == 0 ? 0 : MAX(is_child ? of_child : whole - of_child, 1u);
+}
+
+void group_pools_divide(struct groups *gs,
+                        bool is_child,
+                        bool (*goes)(const void *userdata, uint64_t partition_id),
+                        const void *userdata) {
+        MAP_FOREACH(&gs->pools.by_name, i) {
+                struct group_pool *p = CONTAINER_OF(i, struct group_pool, by_name);
+                struct group_rules rules = p->rules;
+                uint64_t n = 0, n_going = 0;
+
+                LIST_FOREACH(&p->groups, g, struct group, limits.in_pool) {
+                        n++;
+                        n_going += goes(userdata, g->partition->id);
+                }
+                if (n_going == 0 || n_going == n)
+                        continue;
+
+                /* A weight of 1 cannot be divided. */
+                while (rules.rate > 0 && rules.weight < n &&
+                       rules.total_weight <= GROUP_WEIGHT_MAX / 2) {
+                        rules.weight *= 2;
+                        rules.total_weight *= 2;
+                }
+                rules.weight = part_of(rules.weight, n_going, n, is_child);
+                rules.concurrency = part_of(rules.concurrency, n_going, n, is_child);
+                p->credit = is_child ? 0 : credit_under(p, &rules);
+                p->rules = rules;
+                gs->pools.n_changes++;
+        }
+}
+
 void group_pools_init(struct group_pools *ps) {
         map_init(&ps->by_name, name_compare);
         map_init(&ps->named, named_compare);

@@ -127,6 +127,13 @@ int group_pools_serve(struct groups *gs,
                       int64_t time_ms,
                       int (*serve)(struct groups *gs, struct group *g, uint64_t n_max));
 
+/* Reduces each pool to the share of one side of a split. Call it while the groups of both sides exist.
+ * @goes: whether a partition goes to the child */
+void group_pools_divide(struct groups *gs,
+                        bool is_child,
+                        bool (*goes)(const void *userdata, uint64_t partition_id),
+                        const void *userdata);
+
 /* These return 0, -EBADMSG or -ENOMEM. */
 int group_limits_decode(struct state *s, struct byte_reader *b);
 bool group_limits_are_used(const struct state *s);

@@ -169,6 +169,11 @@ void cold_on_purge(struct state *s, const struct partition *p) {
         }
 }
 
+void cold_on_split(struct state *s, _unused_ const struct seed *seed, bool is_child) {
+        if (is_child)
+                s->cold.claim = (struct cold_claim){};
+}
+
 void cold_on_partition_gone(struct state *s, struct partition *p) {
         cold_on_purge(s, p);
         for (size_t i = 0; i < p->cold.n_extents; i++)

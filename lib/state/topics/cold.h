@@ -43,6 +43,7 @@
 #define COLD_KEY_MAX 96u
 
 struct partition;
+struct seed;
 struct state;
 
 enum cold_op {
@@ -245,6 +246,8 @@ void cold_on_batch(struct partition *p, int64_t time_ms);
 void cold_on_policy(struct state *s, struct partition *p, bool was_tiered);
 void cold_on_purge(struct state *s, const struct partition *p);
 void cold_on_partition_gone(struct state *s, struct partition *p);
+/* One side of a split is about to drop the other's partitions. */
+void cold_on_split(struct state *s, const struct seed *seed, bool is_child);
 /* Adds an object whose id is unused to the catalog, and takes it in any case.
  * Return: 0; -EBADMSG it would break I3; -ENOMEM. */
 int cold_insert(struct state *s, struct cold_object *o);

@@ -344,8 +344,11 @@ enum batch_fate state_batch_fate(const struct state *s,
 
         if (partition_id == PARTITION_OUTCOMES)
                 return BATCH_DEAD;
-        if (!p)
-                return BATCH_ERASE;
+        if (!p) {
+                const struct held_partition *held = moved_held(s, partition_id);
+
+                return !held ? BATCH_ERASE : last < held->first_offset ? BATCH_DEAD : BATCH_LIVE;
+        }
         if (partition_next_live(p, first) <= last &&
             (expires_at_ms <= 0 || expires_at_ms > s->policies.expiry_horizon_ms))
                 return BATCH_LIVE;

@@ -465,6 +465,12 @@ void transactions_on_partition_gone(struct state *s, uint64_t id, struct partiti
         transactions_forget_aborted(s, p, UINT64_MAX);
 }
 
+void transaction_writers_forget_open(struct state *s) {
+        LIST_FOREACH(&s->transactions.open_writers, w, struct transaction_writer, link)
+                writer_free(s, w);
+        s->transactions.n_open_writers = 0;
+}
+
 void transaction_writers_done(struct state *s) {
         MAP_FOREACH(&s->transactions.writers, n)
                 writer_free(s, CONTAINER_OF(n, struct transaction_writer, by_producer));

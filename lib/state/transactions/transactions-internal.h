@@ -13,3 +13,4 @@ int transaction_status_read(struct byte_reader *b, struct transaction_status *re
 
 void transaction_writers_init(struct transactions *ts);
 void transaction_writers_done(struct state *s);
+void transaction_writers_forget_open(struct state *s);

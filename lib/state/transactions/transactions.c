@@ -62,9 +62,18 @@ static void transaction_free(struct transactions *ts, struct transaction *t) {
         mem_free(t);
 }
 
+static void forget_ids(struct transactions *ts) {
+        MAP_FOREACH(&ts->ids, n)
+                transaction_free(ts, CONTAINER_OF(n, struct transaction, by_id));
+}
+
+void transactions_on_birth(struct state *s) {
+        forget_ids(&s->transactions);
+        transaction_writers_forget_open(s);
+}
+
 void transactions_done(struct state *s) {
-        MAP_FOREACH(&s->transactions.ids, n)
-                transaction_free(&s->transactions, CONTAINER_OF(n, struct transaction, by_id));
+        forget_ids(&s->transactions);
         transaction_writers_done(s);
         mem_free(s->transactions.dependencies);
 }

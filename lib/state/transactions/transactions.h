@@ -306,6 +306,9 @@ void transactions_forget_aborted(struct state *s, struct partition *p, uint64_t 
 /* @p is NULL if the partition never had a message. */
 void transactions_on_partition_gone(struct state *s, uint64_t id, struct partition *p);
 
+/* For the child of a split: forgets all ids, and the transactions that are open. None has messages here. */
+void transactions_on_birth(struct state *s);
+
 /* The checkpoint sections (state/sections.h) of slots and ids, and of participants. */
 bool transaction_ids_are_used(const struct state *s);
 void transaction_ids_encode(const struct state *s, struct byte_writer *w);

@@ -315,7 +315,9 @@ static uint64_t source_of(const struct job_call *call, const struct job_item *it
                 state_topic(broker_metadata_state(call->request->broker), call->topic);
 
         return t && item->partition < t->n_partitions &&
-                               t->partitions[item->partition]->shard == call->shard->number
+                               broker_shard_of(call->request->broker,
+                                               t->partitions[item->partition]) ==
+                                       call->shard->number
                        ? t->partitions[item->partition]->id
                        : 0;
 }

@@ -94,7 +94,8 @@ static uint64_t find_target(struct result_store *x, const struct topic_partition
                 const struct topic_partition *tp =
                         t->partitions[(source->number + i) % t->n_partitions];
 
-                if (tp->shard == source->shard && !mirror_rejects_writers(r->broker, tp->id))
+                if (broker_shard_of(r->broker, tp) == broker_shard_of(r->broker, source) &&
+                    !mirror_rejects_writers(r->broker, tp->id))
                         return tp->id;
         }
         if (strlen(name) > TOPIC_NAME_MAX)
@@ -315,7 +316,7 @@ static const struct group *find_incumbent(struct broker *b, const struct topic *
         if (!state_topic(broker_metadata_state(b), result_topic_name(t->name, name)))
                 return NULL;
         for (uint32_t i = 0; i < t->n_partitions; i++) {
-                const struct shard *s = broker_find_shard(b, t->partitions[i]->shard);
+                const struct shard *s = broker_find_shard(b, broker_shard_of(b, t->partitions[i]));
                 const struct group *g =
                         s ? job_deciding_group(s, t->partitions[i]->id, /* group= */ 0) : NULL;
 

@@ -155,8 +155,11 @@ static uint64_t unneeded_index(const struct cleaner *c) {
 }
 
 static uint64_t adoptable_index(const struct cleaner *c) {
+        const struct seed *seed = c->shard->state->moved.seed;
+
         return MIN(MIN(checkpointed_index(c), unneeded_index(c)),
-                   shard_log_commit_index(c->shard->log));
+                   seed ? seed->index /* I3 of state/topics/moved.h */
+                        : shard_log_commit_index(c->shard->log));
 }
 
 /* The size of the segments that end at or before @to_index and are not in the store yet. */

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "base/messages.h"
 #include "drmqd/core/shard/cleaner/compactor.h"
 
@@ -59,8 +60,23 @@ static int add_rule(struct store_rules *rules, const struct partition *p, bool m
         return r;
 }
 
+/* Adds the seed's partitions from *@at on, up to @last_id (I3 of state/topics/moved.h). */
+static int
+add_held(struct store_rules *rules, const struct seed *seed, size_t *at, uint64_t last_id) {
+        int r = 0;
+
+        for (; seed && *at < seed->n_held && seed->held[*at].id <= last_id && r >= 0; ++*at) {
+                r = store_rules_add_partition(rules, seed->held[*at].id, /* purge_offset= */ 0);
+                if (r >= 0)
+                        r = store_rules_add_range(rules, 0, seed->held[*at].first_offset);
+        }
+        return r;
+}
+
 /* The same decisions as state_batch_fate(). */
 static int copy_rules(const struct state *state, bool may_evict, struct store_rules *rules) {
+        const struct seed *seed = BUG(SPLIT_NO_HOLD) ? NULL : state->moved.seed;
+        size_t n_held = 0;
         int r;
 
         rules->expiry_horizon_ms = state->policies.expiry_horizon_ms;
@@ -71,10 +87,12 @@ static int copy_rules(const struct state *state, bool may_evict, struct store_ru
              n = map_next(n)) {
                 const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
 
-                if (p->id != PARTITION_OUTCOMES)
+                r = add_held(rules, seed, &n_held, p->id);
+                /* A held partition is back in the state if it was deleted, and an operation came late. */
+                if (r >= 0 && p->id != PARTITION_OUTCOMES && !store_rule(rules, p->id))
                         r = add_rule(rules, p, may_evict);
         }
-        return r;
+        return r < 0 ? r : add_held(rules, seed, &n_held, UINT64_MAX);
 }
 
 static void submit(struct cleaner *c, enum cleaner_phase phase) {

@@ -1,0 +1,259 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The invariants are those of splits.h. */
+#include "state/cluster/splits.h"
+
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "state/operation.h"
+
+static int split_compare(const void *key, const struct map_node *n) {
+        return CMP(*(const uint64_t *) key, CONTAINER_OF(n, struct split, by_parent)->parent);
+}
+
+static int id_compare(const void *a, const void *b) {
+        return CMP(*(const uint64_t *) a, *(const uint64_t *) b);
+}
+
+static void split_free(struct cluster *c, struct split *x) {
+        map_remove(&c->splits, &x->by_parent);
+        mem_free(x);
+}
+
+void splits_init(struct cluster *c) {
+        map_init(&c->splits, split_compare);
+}
+
+void splits_done(struct cluster *c) {
+        MAP_FOREACH(&c->splits, n)
+                split_free(c, CONTAINER_OF(n, struct split, by_parent));
+}
+
+struct split *split_of_parent(const struct cluster *c, uint64_t parent) {
+        struct map_node *n = map_find(&c->splits, &parent);
+
+        return n ? CONTAINER_OF(n, struct split, by_parent) : NULL;
+}
+
+struct split *split_of_shard(const struct cluster *c, uint64_t shard) {
+        MAP_FOREACH(&c->splits, n) {
+                struct split *x = CONTAINER_OF(n, struct split, by_parent);
+
+                if (x->parent == shard || x->child == shard)
+                        return x;
+        }
+        return NULL;
+}
+
+bool split_has_partition(const struct split *x, uint64_t partition_id) {
+        return bsearch(&partition_id, x->ids, x->n_ids, sizeof(x->ids[0]), id_compare);
+}
+
+uint64_t split_next_shard_number(const struct cluster *c) {
+        const struct map_node *last = map_last(&c->shards);
+        uint64_t number = last ? CONTAINER_OF(last, struct cluster_shard, by_number)->number : 0;
+
+        MAP_FOREACH(&c->splits, n)
+                number = MAX(number, CONTAINER_OF(n, struct split, by_parent)->child);
+        return number + 1;
+}
+
+/* ---- Operations ---- */
+
+static void write_code(struct byte_writer *w, enum split_op op) {
+        byte_writer_u8(w, ADMIN_SPLIT);
+        byte_writer_u8(w, (uint8_t) op);
+}
+
+static void put_plan(struct byte_writer *w,
+                     uint64_t parent,
+                     uint64_t child,
+                     struct shard_class class,
+                     const uint64_t *ids,
+                     size_t n) {
+        byte_writer_uleb(w, parent);
+        byte_writer_uleb(w, child);
+        byte_writer_uleb(w, class.n_replicas);
+        byte_writer_u8(w, class.is_rack_aware);
+        byte_writer_uleb(w, n);
+        for (size_t i = 0; i < n; i++)
+                byte_writer_uleb(w, ids[i]);
+}
+
+void split_write_plan(struct byte_writer *w,
+                      uint64_t parent,
+                      uint64_t child,
+                      struct shard_class class,
+                      const uint64_t *ids,
+                      size_t n) {
+        write_code(w, SPLIT_OP_PLAN);
+        put_plan(w, parent, child, class, ids, n);
+}
+
+void split_write_step(struct byte_writer *w, enum split_op op, uint64_t parent) {
+        write_code(w, op);
+        byte_writer_uleb(w, parent);
+}
+
+void split_write_tie(struct byte_writer *w, const char *name, const struct topic *with) {
+        write_code(w, SPLIT_OP_TIE);
+        byte_writer_string(w, name);
+        byte_writer_uleb(w, with->partitions[0]->id);
+}
+
+static int split_read(struct operation *op, struct split **ret) {
+        _cleanup_(mem_freep) struct split *x = NULL;
+
+        if (op->shard == 0 || op->number <= op->shard || op->number > SHARD_NUMBER_MAX ||
+            op->kind > SHARD_REPLICAS_MAX || op->flag > (op->kind > 0))
+                return -EBADMSG;
+        x = mem_alloc0(sizeof(*x) + op->n * sizeof(x->ids[0]));
+        if (!x)
+                return -ENOMEM;
+
+        x->parent = op->shard;
+        x->child = op->number;
+        x->class = (struct shard_class){ (unsigned) op->kind, op->flag != 0 };
+        for (uint64_t last = PARTITION_OUTCOMES; x->n_ids < op->n; last = x->ids[x->n_ids++]) {
+                x->ids[x->n_ids] = byte_reader_uleb(&op->items);
+                if (x->ids[x->n_ids] <= last)
+                        return -EBADMSG;
+        }
+        *ret = TAKE_PTR(x);
+        return 0;
+}
+
+/* Takes @x. Returns false if that would break I1. */
+static bool split_insert(struct cluster *c, struct split *x) {
+        if (!cluster_shard(c, x->parent) || split_of_shard(c, x->parent) ||
+            split_of_shard(c, x->child)) {
+                mem_free(x);
+                return false;
+        }
+        (void) map_insert(&c->splits, &x->parent, &x->by_parent, NULL);
+        return true;
+}
+
+int split_apply_plan(struct state *s, struct operation *op) {
+        struct split *x;
+        const int r = split_read(op, &x);
+
+        if (r < 0)
+                return r;
+        x->id = s->index; /* I3 */
+        if (cluster_shard(&s->cluster, x->child))
+                mem_free(x);
+        else
+                (void) split_insert(&s->cluster, x);
+        return 0;
+}
+
+static void place(struct state *s, struct split *x) {
+        x->phase = SPLIT_PLACED;
+        for (size_t i = 0; i < x->n_ids; i++) {
+                struct topic_partition *tp = state_topic_partition(s, x->ids[i]);
+
+                if (!tp || tp->shard != x->parent)
+                        continue;
+                s->n_shard_partitions[x->parent]--;
+                s->n_shard_partitions[x->child]++;
+                tp->shard = x->child;
+                /* The child's leader may have missed a change of the settings. */
+                policies_on_topic(s, tp->topic, /* is_new= */ false);
+        }
+}
+
+int split_apply_step(struct state *s, struct operation *op) {
+        struct split *x = split_of_parent(&s->cluster, op->shard);
+
+        if (!x)
+                return 0;
+        if (op->code == SPLIT_OP_END)
+                split_free(&s->cluster, x);
+        else if (op->code == SPLIT_OP_CANCEL && x->phase == SPLIT_PLANNED)
+                x->phase = SPLIT_CANCELLING;
+        else if (op->code == SPLIT_OP_PLACE && cluster_shard(&s->cluster, x->child)) /* I2 */
+                place(s, x);
+        return 0;
+}
+
+int split_apply_tie(struct state *s, struct operation *op) {
+        struct topic *t = state_topic(s, op->name);
+
+        if (t)
+                t->with_id = op->id;
+        return 0;
+}
+
+/* ---- Checkpoints ---- */
+
+bool splits_are_used(const struct state *s) {
+        return s->cluster.splits.n_nodes > 0;
+}
+
+void splits_encode(const struct state *s, struct byte_writer *w) {
+        byte_writer_uleb(w, s->cluster.splits.n_nodes);
+        MAP_FOREACH(&s->cluster.splits, n) {
+                const struct split *x = CONTAINER_OF(n, struct split, by_parent);
+
+                byte_writer_uleb(w, x->id);
+                byte_writer_u8(w, (uint8_t) x->phase);
+                put_plan(w, x->parent, x->child, x->class, x->ids, x->n_ids);
+        }
+}
+
+int splits_decode(struct state *s, struct byte_reader *b) {
+        for (uint64_t n = byte_reader_uleb(b); n > 0; n--) {
+                const uint64_t id = byte_reader_uleb(b);
+                const uint8_t phase = byte_reader_u8(b);
+                struct operation op = {};
+                struct split *x;
+                int r;
+
+                if (operation_read(split_operations.rows + SPLIT_OP_PLAN, b, &op) < 0 ||
+                    phase > SPLIT_PLACED ||
+                    (phase == SPLIT_PLACED && !cluster_shard(&s->cluster, op.number)))
+                        return -EBADMSG;
+                r = split_read(&op, &x);
+                if (r < 0)
+                        return r;
+                x->id = id;
+                x->phase = (enum split_phase) phase;
+                if (!split_insert(&s->cluster, x))
+                        return -EBADMSG;
+        }
+        return 0;
+}
+
+static size_t count_ties(const struct state *s) {
+        size_t n = 0;
+
+        MAP_FOREACH(&s->topics, i)
+                n += CONTAINER_OF(i, struct topic, by_name)->with_id != 0;
+        return n;
+}
+
+bool ties_are_used(const struct state *s) {
+        return count_ties(s) > 0;
+}
+
+void ties_encode(const struct state *s, struct byte_writer *w) {
+        byte_writer_uleb(w, count_ties(s));
+        MAP_FOREACH(&s->topics, i) {
+                const struct topic *t = CONTAINER_OF(i, struct topic, by_name);
+
+                if (t->with_id == 0)
+                        continue;
+                byte_writer_string(w, t->name);
+                byte_writer_uleb(w, t->with_id);
+        }
+}
+
+int ties_decode(struct state *s, struct byte_reader *b) {
+        const uint64_t n = byte_reader_uleb(b);
+        int r = 0;
+
+        for (uint64_t i = 0; r >= 0 && i < n; i++)
+                r = operation_restore(s, split_operations.rows + SPLIT_OP_TIE, b);
+        return r < 0 || count_ties(s) == n ? r : -EBADMSG;
+}
