@@ -203,6 +203,14 @@ overwrite() {
         is_ready 3
 }
 
+@test "a split that has no space" {
+        cluster_start 1
+        drmq-send orders x
+        drmqctl config set log.reserve 1000T
+        drmqctl shards split 1 orders
+        everywhere split-postponed 'split of shard 1 is postponed because a disk is too full'
+}
+
 @test "corruption" {
         cluster_start 1
         for word in first second third; do drmq-send orders "$word"; done

@@ -777,6 +777,7 @@ static int make_replica(struct drive *d, const struct cluster_shard *c) {
         struct datadir_shard shard = { .number = c->number };
         struct byte_writer *body = &d->replica.body;
         struct entry *first = &d->replica.first;
+        struct cluster_shard alone;
         int r;
 
         if (datadir_has_shard(b->datadir, c->number))
@@ -789,6 +790,13 @@ static int make_replica(struct drive *d, const struct cluster_shard *c) {
                 return -ENOMEM;
 
         shard.is_blind = cluster_shard_is_made(c); /* others have it, and it may have been here */
+        if (BUG(SPLIT_EMPTY_LEADS) && c->number > SHARD_FIRST && cluster_shard_is_made(c)) {
+                alone = (struct cluster_shard){ .number = c->number,
+                                                .n_founders = 1,
+                                                .founders = { { my_id(b), incarnation } } };
+                c = &alone;
+                shard.is_blind = false;
+        }
         if (!cluster_shard_is_made(c)) {
                 if (!is_founded_by(c, my_id(b), incarnation))
                         return 0; /* once it is there; that touches us */
@@ -909,7 +917,7 @@ static bool awaits_seed(const struct drive *d, uint64_t number) {
         const struct shard *parent =
                 x && x->child == number ? broker_find_shard(d->broker, x->parent) : NULL;
 
-        return parent && !BUG(SPLIT_EMPTY_LEADS) &&
+        return parent &&
                (parent->state->moved.split_id < x->id ? !shard_is_cut_off(parent)
                                                       : may_make_child(d->broker, parent));
 }

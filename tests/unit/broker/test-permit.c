@@ -217,6 +217,7 @@ static const struct operation operations[] = {
         { &native, FRAME_NODE_CHANGE, ROLE_ADMIN, 0, 0, EMPTY },
         { &native, FRAME_SHARD_ADD, ROLE_ADMIN, 0, 0, EMPTY },
         { &native, FRAME_SHARD_CHANGE, ROLE_ADMIN, 0, 0, EMPTY },
+        { &native, FRAME_SPLIT, ROLE_ADMIN, 0, 0, EMPTY },
         { &native, FRAME_TRANSFER_LEADER, ROLE_ADMIN, 0, 0, EMPTY },
         { &native, FRAME_BALANCE_CHANGE, ROLE_ADMIN, 0, 0, EMPTY },
         { &native, FRAME_CONFIG_CHANGE, ROLE_ADMIN, 0, 0, EMPTY },
