@@ -236,6 +236,24 @@ static const struct sim_focus focuses[] = {
                 .value_bytes_max = 500,
         },
         {
+                .name = "moves",
+                .fault_usec = 15 * USEC_PER_SEC,
+                .n_servers = 3,
+                .parts = SIM_PART_MOVER | SIM_PART_KEYED | SIM_PART_KAFKA | SIM_PART_CLEANER,
+                .acts = CRASHES | CUTS | ACT(DISK_FULL) | ACT(WIPE),
+                .pause_max_usec = 3 * USEC_PER_SEC,
+                .value_bytes_max = 100,
+        },
+        {
+                .name = "move-restarts",
+                .fault_usec = 15 * USEC_PER_SEC,
+                .n_servers = 1,
+                .parts = SIM_PART_MOVER | SIM_PART_KEEPER | SIM_PART_WORKERS | SIM_PART_CLEANER,
+                .acts = CRASHES | ACT(DISK_FULL) | ACT(SLOW_DISK),
+                .pause_max_usec = 3 * USEC_PER_SEC,
+                .value_bytes_max = 500,
+        },
+        {
                 .name = "kafka",
                 .fault_usec = 20 * USEC_PER_SEC,
                 .n_servers = 3,
@@ -275,13 +293,15 @@ unsigned sim_focus_parts(const struct sim_focus *f, uint64_t seed) {
                 parts |= SIM_PART_BALANCER;
         if (seed % 3 != 1)
                 parts |= SIM_PART_CLEANER;
+        if (seed % 5 == 3)
+                parts |= SIM_PART_MOVER;
         if (seed % 4 == 2 || seed % 8 == 1)
                 parts |= SIM_PART_SCRUBBER;
         return parts;
 }
 
 void sim_focus_configure(const struct sim_focus *f, struct broker_config *c) {
-        c->default_partitions = f->parts & SIM_PART_OWNERS ? 4 : 1;
+        c->default_partitions = f->parts & (SIM_PART_OWNERS | SIM_PART_MOVER) ? 4 : 1;
         c->segment_bytes = 1U << 20U;
         c->checkpoint_bytes = f->log_max_bytes > 0 ? 4U << 20U : 64U << 10U;
         c->log_max_bytes = f->log_max_bytes;

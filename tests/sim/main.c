@@ -35,6 +35,7 @@ static usec_t arg_fault_usec;
 static const struct sim_focus *arg_focus; /* NULL: none */
 static const char *arg_plant;             /* NULL: none */
 static bool arg_cold;
+static bool arg_moves;
 static bool arg_trace;
 static bool arg_hash;
 static const char *arg_disks;
@@ -58,6 +59,7 @@ static int help(void) {
                "     --nodes N                so many brokers in each run (by the seed)\n"
                "     --requests-per-second N  clients ask for no more than that, together (70)\n"
                "     --cold                   add a bucket that fails, and tier the topics\n"
+               "     --moves                  split shards in every run\n"
                "     --counts                 print how often what went wrong\n"
                "     --every-kind             fail where something never went wrong, or too little\n"
                "     --twice                  run each seed twice: it must do the same\n"
@@ -119,6 +121,7 @@ static void parse_arguments(int argc, char *argv[]) {
                 NODES,
                 REQUESTS,
                 COLD,
+                MOVES,
                 COUNTS,
                 EVERY_KIND,
                 TWICE,
@@ -141,6 +144,7 @@ static void parse_arguments(int argc, char *argv[]) {
                 { "nodes", required_argument, NULL, NODES },
                 { "requests-per-second", required_argument, NULL, REQUESTS },
                 { "cold", no_argument, NULL, COLD },
+                { "moves", no_argument, NULL, MOVES },
                 { "counts", no_argument, NULL, COUNTS },
                 { "every-kind", no_argument, NULL, EVERY_KIND },
                 { "twice", no_argument, NULL, TWICE },
@@ -194,6 +198,9 @@ static void parse_arguments(int argc, char *argv[]) {
                         break;
                 case COLD:
                         arg_cold = true;
+                        break;
+                case MOVES:
+                        arg_moves = true;
                         break;
                 case COUNTS:
                         arg_counts = true;
@@ -266,6 +273,8 @@ static void write_replay(uint64_t seed, char *buf, size_t n) {
                 at += (size_t) snprintf(buf + at, n - at, " --focus %s", arg_focus->name);
         if (arg_cold)
                 at += (size_t) snprintf(buf + at, n - at, " --cold");
+        if (arg_moves)
+                at += (size_t) snprintf(buf + at, n - at, " --moves");
         if (arg_nodes > 0)
                 at += (size_t) snprintf(buf + at, n - at, " --nodes %u", arg_nodes);
         if (arg_fault_usec != default_fault_usec())
@@ -432,6 +441,7 @@ static void run_seed(uint64_t seed, struct sim_run_result *ret) {
                 .seed = seed,
                 .focus = arg_focus,
                 .has_bucket = arg_cold,
+                .has_moves = arg_moves,
                 .fault_usec = arg_fault_usec,
                 .requests_per_sec = arg_requests_per_sec,
                 .n_servers = arg_nodes,

@@ -19,6 +19,7 @@
 #include "tests/sim/actors/archivist.h"
 #include "tests/sim/actors/auditor.h"
 #include "tests/sim/checkers/check-cluster.h"
+#include "tests/sim/checkers/check-moves.h"
 #include "tests/sim/checkers/check-store.h"
 #include "tests/sim/actors/dispatcher.h"
 #include "tests/sim/actors/keyed.h"
@@ -26,6 +27,7 @@
 #include "tests/sim/actors/kafka-group.h"
 #include "tests/sim/actors/kafka.h"
 #include "tests/sim/actors/mirrors.h"
+#include "tests/sim/actors/mover.h"
 #include "tests/sim/actors/nemesis.h"
 #include "tests/sim/actors/operator.h"
 #include "tests/sim/actors/owners.h"
@@ -82,6 +84,8 @@ struct run {
         struct sim_mirrors *mirrors;       /* NULL if there are none */
         struct sim_timekeeper *timekeeper; /* NULL if there is none */
         struct sim_operator operator;
+        struct sim_mover mover;
+        struct sim_moves *moves;     /* NULL if no shard is split */
         struct sim_history *history; /* NULL: none is kept */
         size_t n_searches;           /* in it */
         unsigned n_given_up;
@@ -447,6 +451,8 @@ static void set_up(struct run *run, const struct sim_run_options *o) {
         run->parts = sim_focus_parts(o->focus, o->seed);
         if (o->has_bucket)
                 run->parts |= SIM_PART_ARCHIVIST | SIM_PART_CLEANER;
+        if (o->has_moves)
+                run->parts |= SIM_PART_MOVER;
         run->least_usec = o->least_usec;
         run->n_requests_least = o->n_requests;
         (void) sim_world_new(random_u64(&run->random), run->verdict->trace, &run->world);
@@ -490,6 +496,13 @@ static void set_up(struct run *run, const struct sim_run_options *o) {
                 (void) sim_cluster_check_new(
                         run->verdict, run->servers, run->n_servers, &run->check);
                 run->clients.check = run->check;
+        }
+
+        if (has(run, SIM_PART_MOVER) && !run->clients.may_find_damage) {
+                run->moves =
+                        sim_moves_new(run->verdict, run->servers, run->n_servers, run->loses_end);
+                run->mover = (struct sim_mover){ .all = &run->clients, .servers = run->servers };
+                random_init(&run->mover.random, o->seed);
         }
 
         run->n_senders = (unsigned) random_between(&run->random, 1, SIM_SENDERS_MAX);
@@ -549,6 +562,8 @@ static void tear_down(struct run *run) {
         sim_kafka_free(run->kafka);
         sim_kafka_group_free(run->kafka_group);
         sim_operator_kill(&run->operator);
+        sim_mover_kill(&run->mover);
+        sim_moves_free(run->moves);
         sim_cluster_check_free(run->check);
         for (unsigned i = 0; i < run->n_servers; i++)
                 sim_server_done(run->servers + i);
@@ -564,6 +579,23 @@ static void tear_down(struct run *run) {
 
 /* ---- Running ---- */
 
+/* During a split, the partition may exist only in a seed. */
+static uint64_t end_on_any_shard(const struct broker *b, uint64_t id) {
+        uint64_t end = 0;
+
+        for (size_t i = 0; i < b->n_shards; i++) {
+                const struct state *s = b->shards[i]->state;
+                _cleanup_(state_freep) struct state *child = NULL;
+                const struct partition *p;
+
+                if (moved_held(s, id) && seed_grow(s->moved.seed, &child) < 0)
+                        abort();
+                p = state_partition(child ?: s, id);
+                end = p ? MAX(end, p->next_offset) : end;
+        }
+        return end;
+}
+
 /* As the broker has it, of one of the topics of this run. */
 static uint64_t next_offset(void *userdata, unsigned topic, unsigned partition) {
         const struct broker *b = userdata;
@@ -572,12 +604,9 @@ static uint64_t next_offset(void *userdata, unsigned topic, unsigned partition) 
         sim_topic_name(name, topic);
         MAP_FOREACH(&broker_metadata(b)->state->topic_partitions, n) {
                 const struct topic_partition *tp = CONTAINER_OF(n, struct topic_partition, by_id);
-                const struct partition *p;
 
-                if (tp->number != partition || !streq(tp->topic->name, name))
-                        continue;
-                p = state_partition(broker_find_shard(b, 1)->state, tp->id);
-                return p ? p->next_offset : 0;
+                if (tp->number == partition && streq(tp->topic->name, name))
+                        return end_on_any_shard(b, tp->id);
         }
         return 0;
 }
@@ -633,6 +662,15 @@ static void look_at_workers(struct run *run) {
                 }
 }
 
+static void look_at_moves(struct run *run) {
+        const struct sim_process *stepped = sim_world_stepped(run->world);
+
+        for (unsigned i = 0; run->moves && i < run->n_servers; i++)
+                if ((!stepped || run->servers[i].process == stepped) &&
+                    sim_moves_look(run->moves, i) && run->has_nemesis)
+                        sim_nemesis_on_split_step(&run->nemesis, run->servers + i);
+}
+
 /* One event, or what is due at @until. Return: whether to go on. */
 static bool step(struct run *run, usec_t until) {
         usec_t next = until;
@@ -654,6 +692,7 @@ static bool step(struct run *run, usec_t until) {
                 sim_cluster_check_look(run->check, sim_world_stepped(run->world));
         if (run->archivist)
                 sim_archivist_look(run->archivist);
+        look_at_moves(run);
         look_at_loss(run);
         look_at_workers(run);
         sim_keyed_look(&run->keyed);
@@ -778,6 +817,10 @@ static bool operator_is_done(struct run *run) {
         return sim_operator_is_done(&run->operator);
 }
 
+static bool moves_are_done(struct run *run) {
+        return !run->moves || sim_moves_are_done(run->moves);
+}
+
 static bool servers_are_ready(struct run *run) {
         for (unsigned i = 0; i < run->n_servers; i++)
                 if (!run->servers[i].is_ready)
@@ -786,7 +829,8 @@ static bool servers_are_ready(struct run *run) {
 }
 
 static bool servers_are_settled(struct run *run) {
-        return servers_are_ready(run) && (!run->check || sim_cluster_check_is_settled(run->check));
+        return servers_are_ready(run) && moves_are_done(run) &&
+               (!run->check || sim_cluster_check_is_settled(run->check));
 }
 
 /* A bit that flipped shortly before the end is found only by the scrubber's next pass. */
@@ -1128,6 +1172,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         }
         if (run->n_servers > 1 && has(run, SIM_PART_OPERATOR))
                 sim_operator_start(&run->operator);
+        if (run->moves)
+                sim_mover_start(&run->mover);
         if (run->archivist)
                 sim_archivist_begin(run->archivist);
 
@@ -1143,6 +1189,7 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         for (unsigned i = 0; i < run->n_servers; i++)
                 sim_server_shift_wall(run->servers + i, -run->servers[i].wall_shift_ms);
         sim_trace(run->verdict->trace, "no more faults");
+        sim_mover_kill(&run->mover);
         if (run->archivist)
                 sim_archivist_calm(run->archivist);
         if (run->dispatcher)
@@ -1226,7 +1273,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         if (!run_until(run, operator_is_done, "the operator has put back what it took out"))
                 return;
         sim_operator_kill(&run->operator);
-        if (!run_until(run, servers_are_ready, "all brokers are ready"))
+        if (!run_until(run, servers_are_ready, "all brokers are ready") ||
+            !run_until(run, moves_are_done, "all splits have ended"))
                 return;
 
         end_servers(run);
@@ -1262,6 +1310,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                         sim_store_judge(run->servers[i].broker, run->verdict);
         if (run->check)
                 sim_cluster_check_judge(run->check);
+        if (run->moves)
+                sim_moves_judge(run->moves);
         if (!run->verdict->checker && has(run, SIM_PART_SCRUBBER) && !rot_and_heal(run))
                 return;
         if (!run->verdict->checker)

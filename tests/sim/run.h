@@ -21,6 +21,7 @@ struct sim_run_options {
         unsigned requests_per_sec;     /* that clients leave it at, on an average */
         unsigned n_servers;            /* 0: by the seed */
         bool has_bucket;               /* adds SIM_PART_ARCHIVIST */
+        bool has_moves;                /* adds SIM_PART_MOVER */
         bool is_hashed;                /* the trace */
         bool is_printed;               /* the trace */
         const char

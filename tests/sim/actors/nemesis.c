@@ -617,15 +617,17 @@ static bool act_on_server(struct sim_nemesis *n, struct sim_server *s, enum sim_
         assert(false);
 }
 
-static void act(struct sim_nemesis *n, enum sim_act a) {
-        struct sim_server *s = pick_server(n);
-
+static void hit(struct sim_nemesis *n, struct sim_server *s, enum sim_act a) {
         sim_trace(sim_world_trace(n->world), "nemesis: %s, %s", act_names[a], s->name);
         if (!act_on_server(n, s, a))
                 return;
 
         n->n_acts[a]++;
         n->acted_usec = sim_world_now(n->world);
+}
+
+static void act(struct sim_nemesis *n, enum sim_act a) {
+        hit(n, pick_server(n), a);
 }
 
 static bool takes_a_copy(const struct sim_nemesis *n, enum sim_act a) {
@@ -719,6 +721,37 @@ static void lie_in_wait(struct sim_nemesis *n, usec_t now) {
         }
 }
 
+void sim_nemesis_on_split_step(struct sim_nemesis *n, struct sim_server *s) {
+        /* A split has about six steps on each node, so it meets one or two faults. */
+        if (n->victim || n->waiting != _SIM_ACT_MAX ||
+            !random_chance(&n->random, 1, 4 * n->n_servers))
+                return;
+
+        n->victim = s;
+        n->victim_usec =
+                sim_world_now(n->world) +
+                (random_chance(&n->random, 1, 2) ? 0 : random_below(&n->random, AMBUSH_USEC));
+}
+
+static void ambush_split(struct sim_nemesis *n) {
+        /* A lone node meets only the first SINGLE_NODE_ACTS. */
+        static const enum sim_act acts[] = {
+                SIM_ACT_KILL,
+                SIM_ACT_POWER_CUT,
+                SIM_ACT_CRASH_IN_OPERATION,
+                SIM_ACT_CRASH_IN_OPERATION,
+                SIM_ACT_DISK_FULL,
+                SIM_ACT_POWER_CUT_ALL,
+                SIM_ACT_ISOLATE_PEERS,
+                SIM_ACT_CUT_PAIR,
+        };
+        enum { SINGLE_NODE_ACTS = 5 };
+        const size_t n_acts = n->n_servers > 1 ? ELEMENTSOF(acts) : SINGLE_NODE_ACTS;
+
+        sim_count(sim_world_trace(n->world), SIM_COUNT_MOVE_AMBUSHES);
+        hit(n, TAKE_PTR(n->victim), acts[random_below(&n->random, n_acts)]);
+}
+
 /* Most of the time something is to be wrong. */
 static bool is_behind(const struct sim_nemesis *n) {
         return !n->is_unhurried && 100 * n->faulty_usec < 85 * sim_world_now(n->world);
@@ -731,6 +764,8 @@ void sim_nemesis_settle(struct sim_nemesis *n) {
                 sim_nemesis_heal(n);
         note_faults(n, now);
         lie_in_wait(n, now);
+        if (n->victim && n->victim_usec <= now)
+                ambush_split(n);
         if (n->n_more_crashes > 0 && n->crashing->is_ready &&
             !sim_disk_will_crash(n->crashing->disk))
                 crash_again(n);
@@ -789,5 +824,7 @@ void sim_nemesis_settle(struct sim_nemesis *n) {
 }
 
 usec_t sim_nemesis_next_usec(const struct sim_nemesis *n) {
-        return MIN(n->ambush_usec, MIN(MAX(n->next_usec, n->rest_usec), n->heal_usec));
+        const usec_t ambush_usec = n->victim ? MIN(n->ambush_usec, n->victim_usec) : n->ambush_usec;
+
+        return MIN(ambush_usec, MIN(MAX(n->next_usec, n->rest_usec), n->heal_usec));
 }

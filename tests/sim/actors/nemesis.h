@@ -81,10 +81,12 @@ struct sim_nemesis {
         /* Crashes in log writes that are to follow, one after each start, of this one. */
         unsigned n_more_crashes;
         struct sim_server *crashing;
-        unsigned leaders_of_8;  /* so often it picks who leads */
-        unsigned ambushes_of_8; /* after so many elections it acts within AMBUSH_USEC */
-        uint64_t n_elections;   /* that it has seen */
-        usec_t ambush_usec;     /* USEC_INFINITY: it lies in wait */
+        unsigned leaders_of_8;     /* so often it picks who leads */
+        unsigned ambushes_of_8;    /* after so many elections it acts within AMBUSH_USEC */
+        uint64_t n_elections;      /* that it has seen */
+        usec_t ambush_usec;        /* USEC_INFINITY: it lies in wait */
+        struct sim_server *victim; /* of the next ambush on a split, or NULL */
+        usec_t victim_usec;
         unsigned n_acts
                 [_SIM_ACT_MAX]; /* that did something: those of the disk, once it comes to that
                                           (tests/sim/world/trace.h counts it) */
@@ -108,6 +110,8 @@ struct sim_nemesis {
 void sim_nemesis_init(struct sim_nemesis *n, uint64_t seed);
 /* Acts where something is due. */
 void sim_nemesis_settle(struct sim_nemesis *n);
+/* A split has just taken a step on @s. A fault may follow at once. */
+void sim_nemesis_on_split_step(struct sim_nemesis *n, struct sim_server *s);
 usec_t sim_nemesis_next_usec(const struct sim_nemesis *n);
 /* Ends all that lasts; what is broken for good stays so. */
 void sim_nemesis_heal(struct sim_nemesis *n);

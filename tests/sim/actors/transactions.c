@@ -125,15 +125,15 @@ static void restart_members(struct sim_transactions *x) {
 static bool group_is_done(const struct sim_transactions *x, unsigned partition) {
         for (unsigned i = 0; i < x->topics.all->n_servers; i++) {
                 const struct broker *b = x->servers[i].broker;
-                const struct shard *s =
-                        b ? broker_find_shard(b, x->topics.partitions[partition].shard) : NULL;
-                const struct group *g = s ? groups_find(&s->state->groups,
-                                                        x->topics.partitions[partition].id,
-                                                        MEMBER_GROUP)
-                                          : NULL;
 
-                if (g && g->first_offset >= x->offsets[partition])
-                        return true;
+                for (size_t k = 0; b && k < b->n_shards; k++) {
+                        const struct group *g = groups_find(&b->shards[k]->state->groups,
+                                                            x->topics.partitions[partition].id,
+                                                            MEMBER_GROUP);
+
+                        if (g && g->first_offset >= x->offsets[partition])
+                                return true;
+                }
         }
         return false;
 }

@@ -648,7 +648,7 @@ void sim_cluster_check_on_acknowledged(struct sim_cluster_check *c,
         for (unsigned i = 0; i < SHARDS_MAX; i++)
                 for (size_t k = 0; k < c->shards[i].n_ends; k++)
                         if (c->shards[i].ends[k].partition_id == id)
-                                end = c->shards[i].ends[k].offset;
+                                end = MAX(end, c->shards[i].ends[k].offset);
         if (id > 0 && end <= offset)
                 sim_violation(
                         c->verdict,

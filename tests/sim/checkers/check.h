@@ -35,6 +35,8 @@
  *                   a mirrored topic equals its source, and a promotion ends all mirroring (mirrors.h)
  *     isolated, atomic, copied, hanging
  *                   what transactions make visible (check-transactions.h)
+ *     moved, placed
+ *                   a partition continues on its new shard, and only there (check-moves.h)
  *     owners, fenced
  *                   what the members of an ordered group are told (owners.h)
  *     kafka         what a Kafka client is told besides messages (kafka.h)

@@ -44,6 +44,8 @@ enum sim_count {
         SIM_COUNT_EVENING_MOVES,
         SIM_COUNT_LEADER_MOVES,
         SIM_COUNT_REPLACEMENTS,
+        SIM_COUNT_SHARDS_SPLIT,
+        SIM_COUNT_MOVE_AMBUSHES,
         /* In consumer groups. */
         SIM_COUNT_REDELIVERIES,
         SIM_COUNT_DELAYED,   /* messages, when they were delivered */
