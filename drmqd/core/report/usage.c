@@ -83,7 +83,8 @@ int usage_fill(const struct shard *s, bool with_readers, Drmq__Proto__PartitionS
         if (!with_readers)
                 return 0;
 
-        status->has_readers = shard_knows_its_end(s);
+        status->has_readers =
+                shard_knows_its_end(s) && moved_to(s->state, status->partition_id) == 0;
         for (const struct group *g = p ? groups_first_of(&s->state->groups, p) : NULL; g && r >= 0;
              g = group_next_of(g))
                 r = add_reader(&l, g->name, g->first_offset, oldest_state(g));

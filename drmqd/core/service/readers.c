@@ -55,6 +55,9 @@ static void add_local(struct readers *r, const struct state *state) {
         for (size_t i = 0; i < r->n_ids; i++) {
                 const struct partition *p = state_partition(state, r->ids[i]);
 
+                /* Shard 0 will soon name the shard that has the partition's readers now. */
+                if (moved_to(state, r->ids[i]) != 0)
+                        r->error = -EAGAIN;
                 for (const struct group *g = p ? groups_first_of(&state->groups, p) : NULL; g;
                      g = group_next_of(g))
                         add_name(r, g->name);
