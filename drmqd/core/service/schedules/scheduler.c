@@ -169,6 +169,9 @@ static bool plan_examine(struct scheduler *sc,
         enum schedule_problem problem;
         bool is_throttled;
 
+        /* After a split, both shards have the progress of all schedules. */
+        if (x && broker_shard_number(sc->broker, x->partition_id) != sc->shard->number)
+                x = NULL;
         *item = (struct firing_item){ .kind = FIRING_FORGET, .id = p->id, .schedule = x };
         if (!x && !schedule_status_find(sc->shard->state, p->id)) {
                 plan_free(sc, p);
@@ -419,7 +422,9 @@ static void on_barrier(struct shard_read *read, int error) {
 static bool is_ready(struct scheduler *sc) {
         struct shard *metadata = broker_metadata(sc->broker);
 
-        if (!metadata->raft || !shard_knows_its_end(metadata))
+        /* Until shard 0 lists the child of a split, it is unknown which schedules are the child's. */
+        if (!metadata->raft || !shard_knows_its_end(metadata) ||
+            !cluster_shard(&metadata->state->cluster, sc->shard->number))
                 return false;
         if (!sc->is_current && !sc->awaits_barrier) { /* I2 */
                 sc->awaits_barrier = true;
