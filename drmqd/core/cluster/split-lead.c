@@ -188,6 +188,18 @@ static void release(struct split_work *w, const struct split *x, struct shard *s
                 log_step(s, moved_write_release, x->child);
 }
 
+bool split_release_orphan(const struct cluster *c, struct shard *s) {
+        const struct seed *seed = s->state->moved.seed;
+        const struct split *x = seed ? split_of_parent(c, s->number) : NULL;
+
+        if (!seed || !cluster_shard(c, seed->child) || (x && x->child == seed->child) ||
+            BUG(SPLIT_KEEPS_SEED))
+                return false;
+        if (shard_is_writable(s) && !s->is_stopping && list_is_empty(&s->unappended))
+                log_step(s, moved_write_release, seed->child);
+        return true;
+}
+
 enum split_obstacle split_lead(struct split_work *w, const struct split *x, struct shard *s) {
         const struct moved *m = &s->state->moved;
 

@@ -75,5 +75,8 @@ const struct split_report *split_next_report(const struct split_work *w,
         for (const struct split_report *r = split_next_report(w, NULL); r;                         \
              r = split_next_report(w, r))
 
+/* With a relaxed log.sync, a power failure can take SPLIT_OP_RELEASE after the split has ended. This logs it
+ * again. Returns whether @s has such a seed. */
+bool split_release_orphan(const struct cluster *c, struct shard *s);
 /* Takes the next step as the leader of the parent @s. Returns what it waits for. */
 enum split_obstacle split_lead(struct split_work *w, const struct split *x, struct shard *s);

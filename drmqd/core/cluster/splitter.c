@@ -376,7 +376,10 @@ void splitter_look(struct splitter *sp) {
         struct broker *b = sp->broker;
         const struct cluster *c = &broker_metadata_state(b)->cluster;
         usec_t pause_usec = SPLIT_POLL_USEC;
+        bool has_work = c->splits.n_nodes > 0;
 
+        for (size_t i = 0; i < b->n_shards; i++)
+                has_work |= split_release_orphan(c, b->shards[i]);
         LIST_FOREACH(&sp->works, w, struct split_work, link) {
                 const struct split *x = split_of_parent(c, w->parent);
 
@@ -390,7 +393,7 @@ void splitter_look(struct splitter *sp) {
 
                 pause_usec = MIN(pause_usec, usec);
         }
-        if (c->splits.n_nodes > 0) /* without memory, the next event looks again */
+        if (has_work) /* without memory, the next event looks again */
                 (void) io_timer_set(b->io, &sp->timer, usec_add(io_now(b->io), pause_usec));
 }
 
