@@ -632,7 +632,8 @@ static void look_at_loss(struct run *run) {
         s->has_lost_end = false;
         for (unsigned i = 0; i < run->n_readers; i++)
                 sim_reader_kill(run->readers + i);
-        sim_messages_on_power_lost(run->clients.messages, next_offset, s->broker, s->kept_usec);
+        sim_messages_on_power_lost(
+                run->clients.messages, next_offset, s->broker, s->kept_usec, !run->moves);
         sim_positions_on_power_lost(run->clients.positions);
         for (unsigned i = 0; i < run->n_senders; i++)
                 if (sim_sender_knows_more(run->senders + i))

@@ -37,7 +37,7 @@ struct history {
         uint64_t n_fired, n_missed;
 };
 
-enum stage { CREATE, LOOK_UP, ADD, RUN, PAUSE, SYNC, FETCH, COMPARE, DONE };
+enum stage { CREATE, LOOK_UP, ADD, RUN, PAUSE, SYNC, FETCH, LOOK_UP_AGAIN, COMPARE, DONE };
 
 struct sim_timekeeper {
         struct sim_clients *all;
@@ -167,6 +167,7 @@ static bool take_response(struct sim_timekeeper *k, const void *answer) {
 
         switch (k->stage) {
         case LOOK_UP:
+        case LOOK_UP_AGAIN:
                 if (metadata->n_topic != 1 || metadata->topic[0]->n_partition != 1)
                         return false;
                 k->partition_id = metadata->topic[0]->partition[0]->id;
@@ -185,6 +186,10 @@ static bool take_response(struct sim_timekeeper *k, const void *answer) {
         case FETCH:
                 return on_fetched(k, answer);
         case COMPARE:
+                if (((const Drmq__Proto__SchedulesResponse *) answer)->n_schedule == 0) {
+                        k->stage = LOOK_UP_AGAIN; /* the partition has moved */
+                        return false;
+                }
                 compare(k, answer);
                 return true;
         default:
@@ -298,7 +303,7 @@ static void on_timer(_unused_ struct io_timer *t, void *userdata) {
 
         if (k->stage == CREATE)
                 create(k);
-        else if (k->stage == LOOK_UP)
+        else if (k->stage == LOOK_UP || k->stage == LOOK_UP_AGAIN)
                 look_up(k);
         else if (k->stage == ADD)
                 change(k, DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_ADD);

@@ -370,7 +370,8 @@ void sim_messages_on_power_lost(struct sim_messages *m,
                                                         unsigned topic,
                                                         unsigned partition),
                                 void *userdata,
-                                usec_t before_usec) {
+                                usec_t before_usec,
+                                bool has_one_log) {
 
         usec_t first_usec = USEC_INFINITY; /* when the first that is lost was acknowledged */
 
@@ -409,7 +410,7 @@ void sim_messages_on_power_lost(struct sim_messages *m,
                 p->passed_offset = 0; /* what took it may be lost too */
         }
 
-        for (uint64_t i = 0; i < m->n; i++)
+        for (uint64_t i = 0; has_one_log && i < m->n; i++)
                 if (m->messages[i].outcome == ACKNOWLEDGED && m->messages[i].made_usec > first_usec)
                         sim_violation(m->verdict,
                                       "lost",

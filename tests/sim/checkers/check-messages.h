@@ -82,6 +82,7 @@ void sim_messages_on_refused(struct sim_messages *m, unsigned topic);
  * sim_messages_on_power_lost() - the broker is up again on what a power cut left
  * @next_offset: of a partition, as the broker has it now: what was there from here on is lost
  * @before_usec: what was acknowledged, or read, at or before this is there
+ * @has_one_log: all partitions are on one shard; otherwise each shard loses its own end
  *
  * What is lost is the end of the log: whatever was made when a message that is lost had been
  * acknowledged is lost too. From now on those places are free.
@@ -91,7 +92,8 @@ void sim_messages_on_power_lost(struct sim_messages *m,
                                                         unsigned topic,
                                                         unsigned partition),
                                 void *userdata,
-                                usec_t before_usec);
+                                usec_t before_usec,
+                                bool has_one_log);
 
 /* A reader that asked for what there is was given nothing of a partition up to @offset: so that must
  * be gone. */
