@@ -22,11 +22,25 @@
 
 /* Leading an idle shard counts as this load, or as half of the mean load if that is more. */
 #define IDLE_LOAD (UINT64_C(256) << 10)
+/* All partitions together count as this many bytes per node, in addition to their messages. */
+#define IDLE_BYTES (UINT64_C(4) << 20)
+
+/* In thousandths of the mean. A node's size or weight is even within a band around the mean. A move for size
+ * must leave its target below the source's former size by a margin for noise. */
+#define SIZE_BAND 120
+#define SIZE_MARGIN 50
+#define WEIGHT_BAND 150
+/* A chain of leadership transfers must reduce the sum of the squared deviations by this, again for noise. */
+#define CHAIN_GAIN (150 * 150)
+#define CHAIN_LENGTH_MAX 5u
+/* The search for chains looks at no more shards than this in one plan. */
+#define CHAIN_EFFORT 200000
 
 struct tally {
         unsigned n_replicas;
         uint64_t n_bytes;
         uint64_t free_bytes;
+        uint64_t size;
         uint64_t weight; /* of the shards that it leads */
 };
 
@@ -38,6 +52,9 @@ struct planner {
         size_t n_shards;
         struct balance_move *moves;
         size_t n_moves, n_moves_max;
+        struct balance_scale scale;
+        uint64_t mean_size, mean_weight;
+        int64_t effort; /* that is left */
 };
 
 /* The best move found so far. Costs are compared in order, and the first of equal moves wins. */
@@ -56,7 +73,8 @@ const char *balance_reason_name(enum balance_reason reason) {
                 [BALANCE_ROLE] = "role",           [BALANCE_RACK] = "rack",
                 [BALANCE_COUNT] = "replica-count", [BALANCE_DISK] = "disk",
                 [BALANCE_LOAD] = "load",           [BALANCE_RESTORE] = "missing-replica",
-                [BALANCE_OTHER] = "placement",
+                [BALANCE_OTHER] = "placement",     [BALANCE_SIZE] = "size",
+                [BALANCE_REQUEST] = "requested",
         };
 
         return names[reason];
@@ -155,16 +173,22 @@ static bool take(struct planner *p, const struct choice *c) {
                 from->n_replicas--;
                 from->n_bytes -= s->n_bytes;
                 from->free_bytes += s->n_bytes;
+                from->size -= balance_size(&p->scale, s);
+                to->size += balance_size(&p->scale, s);
                 to->n_replicas++;
                 to->n_bytes += s->n_bytes;
                 to->free_bytes -= MIN(to->free_bytes, s->n_bytes);
+        }
+        if (c->move.from == s->nodes[0]) {
+                from->weight -= balance_weight(&p->scale, s);
+                to->weight += balance_weight(&p->scale, s);
         }
         balance_apply(s, &c->move);
         p->moves[p->n_moves++] = c->move;
         return true;
 }
 
-static bool is_available(const struct balance_node *n) {
+bool balance_is_available(const struct balance_node *n) {
         return n->state == NODE_ACTIVE && n->health == BALANCE_UP && n->has_data_role;
 }
 
@@ -173,25 +197,48 @@ static bool can_take(const struct planner *p, const struct balance_shard *s, uin
         const struct balance_node *n = p->nodes + node;
         const struct tally *t = p->tallies + node;
 
-        return is_available(n) && !balance_is_wanted(s, node) &&
+        return balance_is_available(n) && !balance_is_wanted(s, node) &&
                t->n_replicas + 1 < DATADIR_SHARDS_MAX &&
                (n->disk_bytes == 0 || t->free_bytes >= s->n_bytes + balance_headroom(n));
 }
 
-/* I2, I3 */
-static bool is_healthy(const struct planner *p, const struct balance_shard *s) {
+bool balance_is_free(const struct balance_node *nodes, const struct balance_shard *s) {
         for (unsigned i = 0; i < s->n_nodes; i++)
-                if (p->nodes[s->nodes[i]].health != BALANCE_UP)
+                if (nodes[s->nodes[i]].health != BALANCE_UP)
                         return false;
-        return s->has_leader;
+        return s->has_leader && !s->is_assigned;
 }
 
-/* How the move would change balance_rack_pairs(). */
-static int rack_change(const struct planner *p, const struct balance_move *m) {
-        const struct balance_shard *s = p->shards + m->shard;
+static bool is_healthy(const struct planner *p, const struct balance_shard *s) {
+        return balance_is_free(p->nodes, s);
+}
 
-        return (int) rack_mates(p->nodes, s->nodes, s->n_nodes, m->from, m->to) -
-               (int) rack_mates(p->nodes, s->nodes, s->n_nodes, m->from, m->from);
+int balance_rack_change(const struct balance_node *nodes,
+                        const struct balance_shard *s,
+                        uint32_t from,
+                        uint32_t to) {
+        return (int) rack_mates(nodes, s->nodes, s->n_nodes, from, to) -
+               (int) rack_mates(nodes, s->nodes, s->n_nodes, from, from);
+}
+
+static int rack_change(const struct planner *p, const struct balance_move *m) {
+        return balance_rack_change(p->nodes, p->shards + m->shard, m->from, m->to);
+}
+
+/* The square of the distance from the band around @mean, in thousandths. */
+static int64_t excess(uint64_t value, uint64_t mean, int64_t band) {
+        const uint64_t distance = value > mean ? value - mean : mean - value;
+        const int64_t n = (int64_t) MIN((unsigned __int128) distance * 1000 / (mean ?: 1),
+                                        (unsigned __int128) 10000000) -
+                          band;
+
+        return n > 0 ? n * n : 0;
+}
+
+/* How much closer to the band two values get if @amount goes from the first to the second. */
+static int64_t gain(uint64_t from, uint64_t to, uint64_t amount, uint64_t mean, int64_t band) {
+        return excess(from, mean, band) + excess(to, mean, band) -
+               excess(from - amount, mean, band) - excess(to + amount, mean, band);
 }
 
 static int64_t count_change(const struct planner *p, const struct balance_move *m) {
@@ -305,7 +352,7 @@ static uint64_t lowest_disk_use(const struct planner *p) {
         uint64_t use = DISK_FULL;
 
         for (uint32_t i = 0; i < p->n_nodes; i++)
-                if (is_available(p->nodes + i) && p->nodes[i].disk_bytes > 0)
+                if (balance_is_available(p->nodes + i) && p->nodes[i].disk_bytes > 0)
                         use = MIN(use, disk_use(p, i));
         return use;
 }
@@ -324,9 +371,34 @@ static unsigned fewest_replicas(const struct planner *p) {
         unsigned n = DATADIR_SHARDS_MAX;
 
         for (size_t i = 0; i < p->n_nodes; i++)
-                if (is_available(p->nodes + i))
+                if (balance_is_available(p->nodes + i))
                         n = MIN(n, p->tallies[i].n_replicas);
         return n;
+}
+
+static int64_t size_gain(const struct planner *p, const struct balance_move *m, int64_t band) {
+        return gain(p->tallies[m->from].size,
+                    p->tallies[m->to].size,
+                    balance_size(&p->scale, p->shards + m->shard),
+                    p->mean_size,
+                    band);
+}
+
+/* The narrower band keeps the move clear of the point at which even_sizes() would undo it. */
+static bool spoils_sizes(const struct planner *p, const struct balance_move *m) {
+        return size_gain(p, m, SIZE_BAND) < 0 || size_gain(p, m, SIZE_BAND * 2 / 3) < 0;
+}
+
+static int64_t weight_gain(const struct planner *p, const struct balance_move *m, int64_t band) {
+        const struct balance_shard *s = p->shards + m->shard;
+
+        if (m->from != s->nodes[0] || p->mean_size == 0)
+                return 0;
+        return gain(p->tallies[m->from].weight,
+                    p->tallies[m->to].weight,
+                    balance_weight(&p->scale, s),
+                    p->mean_weight,
+                    band);
 }
 
 /* A target is compared with the emptiest disk as well as with the source. Otherwise a replica that
@@ -350,13 +422,54 @@ static bool even_counts(struct planner *p) {
                         for (m.to = 0; m.to < p->n_nodes; m.to++) {
                                 if (count_change(p, &m) > change || !can_take(p, s, m.to) ||
                                     rack_change(p, &m) > 0 || overfills(p, &m, FILL_GAP) ||
-                                    fills_above(p, &m, use_max))
+                                    fills_above(p, &m, use_max) || spoils_sizes(p, &m) ||
+                                    weight_gain(p, &m, WEIGHT_BAND) < 0 ||
+                                    weight_gain(p, &m, WEIGHT_BAND / 2) < 0)
                                         continue;
                                 change = count_change(p, &m);
                                 /* A follower is preferred, because its move needs no new leader. */
                                 consider(&c,
                                          &m,
                                          (struct cost){ { change, size_error(p, &m), k == 0 } });
+                        }
+                }
+        }
+        return take(p, &c);
+}
+
+static bool even_sizes(struct planner *p) {
+        struct balance_move m = { .reason = BALANCE_SIZE };
+        const uint64_t use_max = lowest_disk_use(p) + FILL_GAP;
+        uint64_t smallest = UINT64_MAX;
+        struct choice c = {};
+
+        for (size_t i = 0; i < p->n_nodes; i++)
+                if (balance_is_available(p->nodes + i))
+                        smallest = MIN(smallest, p->tallies[i].size);
+
+        for (m.shard = 0; m.shard < p->n_shards; m.shard++) {
+                const struct balance_shard *s = p->shards + m.shard;
+                const int64_t size = (int64_t) balance_size(&p->scale, s);
+                const int64_t least_gap = size + (int64_t) (p->mean_size / 1000 * SIZE_MARGIN);
+
+                if ((uint64_t) size <= p->mean_size / 100 || !is_healthy(p, s))
+                        continue;
+                for (unsigned k = s->is_pinned; k < s->n_nodes; k++) {
+                        const int64_t from = (int64_t) p->tallies[s->nodes[k]].size;
+
+                        m.from = s->nodes[k];
+                        if (from - (int64_t) smallest <= least_gap)
+                                continue;
+                        for (m.to = 0; m.to < p->n_nodes; m.to++) {
+                                const int64_t gap = from - (int64_t) p->tallies[m.to].size;
+
+                                if (gap > least_gap && size_gain(p, &m, SIZE_BAND) > 0 &&
+                                    can_take(p, s, m.to) && rack_change(p, &m) <= 0 &&
+                                    !overfills(p, &m, FILL_GAP) && !fills_above(p, &m, use_max))
+                                        consider(&c,
+                                                 &m,
+                                                 (struct cost){
+                                                         { -gap, -size_gain(p, &m, 0), k == 0 } });
                         }
                 }
         }
@@ -405,7 +518,7 @@ static bool even_disks(struct planner *p) {
 /* Rule 4 */
 
 bool balance_can_lead(const struct balance_node *n) {
-        return is_available(n) && (n->disk_bytes == 0 || n->free_bytes > n->reserve_bytes);
+        return balance_is_available(n) && (n->disk_bytes == 0 || n->free_bytes > n->reserve_bytes);
 }
 
 /* A leader that is briefly down keeps its shards, so that a restart does not reshuffle the others. */
@@ -413,33 +526,39 @@ static bool must_yield(const struct balance_node *n) {
         return n->health == BALANCE_DEAD || (n->health == BALANCE_UP && !balance_can_lead(n));
 }
 
-static uint64_t idle_weight(const struct planner *p) {
-        uint64_t sum = 0;
+struct balance_scale balance_scale(const struct balance_input *in) {
+        uint64_t load = 0, n = 0;
 
-        for (size_t i = 0; i < p->n_shards; i++)
-                sum += p->shards[i].load;
-        return MAX(IDLE_LOAD, p->n_shards > 0 ? sum / p->n_shards / 2 : 0);
+        for (size_t i = 0; i < in->n_shards; i++) {
+                load += in->shards[i].load;
+                n += in->shards[i].n_partitions ?: 1;
+        }
+        return (struct balance_scale){
+                .partition_bytes = IDLE_BYTES * in->n_nodes / (n ?: 1) + 1,
+                .partition_load = MAX(IDLE_LOAD * in->n_shards, load / 2) / (n ?: 1) ?: 1,
+        };
 }
 
-static void weigh_leaders(struct planner *p, uint64_t idle) {
+static void weigh_leaders(struct planner *p, const struct balance_scale *scale) {
         for (size_t i = 0; i < p->n_nodes; i++)
                 p->tallies[i].weight = 0;
         for (const struct balance_shard *s = p->shards; s < p->shards + p->n_shards; s++)
                 if (s->n_nodes > 0)
-                        p->tallies[s->nodes[0]].weight += idle + s->load;
+                        p->tallies[s->nodes[0]].weight += balance_weight(scale, s);
 }
 
 /* A transfer must leave the new leader below the old leader's former weight, by a margin for noise: half
- * an idle shard and a tenth of the measured load. */
-static bool even_leaders(struct planner *p, uint64_t idle, const uint64_t *loads) {
+ * of the shard's idle weight and a tenth of the measured load. */
+static bool even_leaders(struct planner *p, const uint64_t *loads) {
         struct balance_move m = { .reason = BALANCE_LOAD, .is_leadership = true };
         struct choice c = {};
 
         for (m.shard = 0; m.shard < p->n_shards; m.shard++) {
                 const struct balance_shard *s = p->shards + m.shard;
+                const uint64_t idle = balance_weight(&p->scale, s) - s->load;
                 bool is_forced;
 
-                if (s->n_nodes == 0 || s->is_pinned || !s->has_leader)
+                if (s->n_nodes == 0 || s->is_pinned || s->is_assigned || !s->has_leader)
                         continue;
                 m.from = s->nodes[0];
                 is_forced = must_yield(p->nodes + m.from);
@@ -463,28 +582,161 @@ static bool even_leaders(struct planner *p, uint64_t idle, const uint64_t *loads
         return take(p, &c);
 }
 
+/* No single transfer may help although several do: A passes a shard to B, and B passes another to C or to A. */
+struct chain {
+        struct balance_move moves[CHAIN_LENGTH_MAX];
+        unsigned n, n_max;
+};
+
+static void transfer(struct planner *p, size_t shard, uint32_t from, uint32_t to) {
+        struct balance_shard *s = p->shards + shard;
+
+        p->tallies[from].weight -= balance_weight(&p->scale, s);
+        p->tallies[to].weight += balance_weight(&p->scale, s);
+        balance_apply(s, &(struct balance_move){ .from = from, .to = to });
+}
+
+static int64_t weight_excess(const struct planner *p, uint32_t node, int64_t band) {
+        return excess(p->tallies[node].weight, p->mean_weight, band);
+}
+
+static bool
+may_chain(const struct planner *p, const struct chain *c, const struct balance_move *m) {
+        const struct balance_shard *s = p->shards + m->shard;
+
+        for (unsigned i = 0; i < c->n; i++)
+                if (c->moves[i].shard == m->shard)
+                        return false;
+        return !s->is_pinned && is_healthy(p, s) && balance_can_lead(p->nodes + m->from) &&
+               balance_can_lead(p->nodes + m->to);
+}
+
+/* The node of the chain that is furthest from the mean. */
+static uint32_t worst_of_chain(const struct planner *p, const struct chain *c) {
+        uint32_t worst = c->moves[c->n - 1].to;
+
+        for (unsigned i = 0; i < 2 * c->n; i++) {
+                const uint32_t node = i % 2 == 0 ? c->moves[i / 2].from : c->moves[i / 2].to;
+
+                if (weight_excess(p, node, 0) > weight_excess(p, worst, 0))
+                        worst = node;
+        }
+        return worst;
+}
+
+/* Tries each transfer that takes @node towards the mean. @sum and @band_sum are the gains so far. On success, the
+ * chain stays applied. */
+// NOLINTNEXTLINE(misc-no-recursion): at most CHAIN_LENGTH_MAX deep
+static bool
+extend_chain(struct planner *p, struct chain *c, uint32_t node, int64_t sum, int64_t band_sum) {
+        const bool is_heavy = p->tallies[node].weight > p->mean_weight;
+
+        p->effort -= (int64_t) p->n_shards;
+        for (size_t i = 0; i < p->n_shards && p->effort > 0; i++)
+                for (unsigned k = 1; k < p->shards[i].n_nodes; k++) {
+                        const struct balance_shard *s = p->shards + i;
+                        const struct balance_move m = { i,           s->nodes[0],
+                                                        s->nodes[k], BALANCE_LOAD,
+                                                        true,        true };
+                        int64_t next, band_next;
+
+                        if ((is_heavy ? m.from : m.to) != node || !may_chain(p, c, &m))
+                                continue;
+                        next = sum + weight_gain(p, &m, 0);
+                        band_next = band_sum + weight_gain(p, &m, WEIGHT_BAND);
+                        transfer(p, i, m.from, m.to);
+                        c->moves[c->n++] = m;
+                        if ((next >= CHAIN_GAIN && band_next > 0) ||
+                            (c->n < c->n_max &&
+                             extend_chain(p, c, worst_of_chain(p, c), next, band_next)))
+                                return true;
+                        c->n--;
+                        transfer(p, i, m.to, m.from);
+                }
+        return false;
+}
+
+static bool chain_leaders(struct planner *p) {
+        struct chain c = {};
+
+        for (c.n_max = 1; c.n_max <= CHAIN_LENGTH_MAX && p->n_moves + c.n_max <= p->n_moves_max;
+             c.n_max++)
+                for (uint32_t i = 0; i < p->n_nodes; i++)
+                        if (weight_excess(p, i, WEIGHT_BAND) > 0 && extend_chain(p, &c, i, 0, 0)) {
+                                memcpy(p->moves + p->n_moves, c.moves, c.n * sizeof(c.moves[0]));
+                                p->n_moves += c.n;
+                                return true;
+                        }
+        return false;
+}
+
+/* The last resort, because it copies data: a small shard's leader moves to a node that has no replica of it. */
+static bool copy_leader(struct planner *p) {
+        struct balance_move m = { .reason = BALANCE_LOAD };
+        const uint64_t use_max = lowest_disk_use(p) + FILL_GAP;
+        struct choice c = {};
+
+        for (m.shard = 0; m.shard < p->n_shards; m.shard++) {
+                const struct balance_shard *s = p->shards + m.shard;
+
+                m.from = s->nodes[0];
+                if (s->n_nodes == 0 || s->is_pinned ||
+                    p->tallies[m.from].weight <= p->mean_weight || !is_healthy(p, s))
+                        continue;
+                for (m.to = 0; m.to < p->n_nodes; m.to++)
+                        if (weight_gain(p, &m, WEIGHT_BAND) > 0 &&
+                            weight_gain(p, &m, 0) >= CHAIN_GAIN && !spoils_sizes(p, &m) &&
+                            can_take(p, s, m.to) && rack_change(p, &m) <= 0 &&
+                            !overfills(p, &m, FILL_GAP) && !fills_above(p, &m, use_max))
+                                consider(&c,
+                                         &m,
+                                         (struct cost){ { (int64_t) s->n_bytes,
+                                                          -weight_gain(p, &m, 0) } });
+        }
+        return take(p, &c);
+}
+
+static void find_means(struct planner *p) {
+        uint64_t size = 0, weight = 0, n = 0;
+
+        for (size_t i = 0; i < p->n_nodes; i++)
+                if (balance_is_available(p->nodes + i)) {
+                        size += p->tallies[i].size;
+                        weight += p->tallies[i].weight;
+                        n++;
+                }
+        p->mean_size = size / (n ?: 1);
+        p->mean_weight = weight / (n ?: 1);
+}
+
 static int plan_leaders(struct planner *p) {
         _cleanup_(mem_freep) uint64_t *loads = new0(uint64_t, p->n_nodes + 1);
-        const uint64_t idle = idle_weight(p);
 
         if (!loads)
                 return -ENOMEM;
         do {
-                weigh_leaders(p, /* idle= */ 0);
+                weigh_leaders(p, &(struct balance_scale){});
                 for (size_t i = 0; i < p->n_nodes; i++)
                         loads[i] = p->tallies[i].weight;
-                weigh_leaders(p, idle);
-        } while (even_leaders(p, idle, loads));
+                weigh_leaders(p, &p->scale);
+        } while (even_leaders(p, loads));
+
+        /* The mean size is 0 if there are no partitions, or if they have not been measured. */
+        while (p->mean_size > 0 && (chain_leaders(p) || copy_leader(p)))
+                ;
         return 0;
 }
 
 /* Counts unfinished moves as done. */
 static void tally_shard(struct planner *p, const struct balance_shard *s) {
+        if (s->n_nodes > 0)
+                p->tallies[s->nodes[0]].weight += balance_weight(&p->scale, s);
         for (unsigned k = 0; k < s->n_nodes; k++) {
                 struct tally *t = p->tallies + s->nodes[k];
 
                 t->n_replicas++;
                 t->n_bytes += s->n_bytes;
+                t->size += balance_size(&p->scale, s);
                 if (!holds(s, s->nodes[k]))
                         t->free_bytes -= MIN(t->free_bytes, s->n_bytes);
         }
@@ -506,6 +758,8 @@ int balance_plan(const struct balance_input *in, struct balance_move **ret, size
                 .n_shards = in->n_shards,
                 .moves = moves,
                 .n_moves_max = n_urgent_max,
+                .scale = balance_scale(in),
+                .effort = CHAIN_EFFORT,
         };
 
         if (!tallies || !shards || !moves)
@@ -523,7 +777,9 @@ int balance_plan(const struct balance_input *in, struct balance_move **ret, size
                 for (size_t i = 0; i < p.n_shards; i++)
                         while (spread_racks(&p, i))
                                 ;
-                while (even_counts(&p) || (in->disks_are_current && even_disks(&p)))
+                find_means(&p);
+                while (even_counts(&p) || even_sizes(&p) ||
+                       (in->disks_are_current && even_disks(&p)))
                         ;
                 if (plan_leaders(&p) < 0)
                         return -ENOMEM;

@@ -8,13 +8,14 @@
  * The rules, in order of priority:
  *   1. Move replicas off nodes that are dead, drain, leave or lack the data role.
  *   2. Spread each shard's replicas over the racks.
- *   3. Even out replica counts, then relieve disks that are much fuller than others.
- *   4. Even out the leaders by load.
+ *   3. Even out replica counts and sizes, then relieve disks that are much fuller than others.
+ *   4. Even out the leaders by load and by the number of partitions.
+ * If whole shards are too coarse for rules 3 and 4, spread.h chooses one to split.
  *
  *  I1  A replica moves only to an active data node that is up and has room for it.
  *  I2  A shard without a leader is left alone, because it cannot change its membership.
  *  I3  Rules 2 to 4 leave a shard alone while one of its replicas is down, never make its spread over the
- *      racks worse, and never move a pinned leader.
+ *      racks worse, and never move a pinned leader or a shard whose nodes were assigned.
  *  I4  If all moves are carried out and the function is run again, it soon returns none.
  *  I5  While more than a third of the nodes are unreachable, only drains and removals proceed.
  */
@@ -52,7 +53,16 @@ struct balance_shard {
         bool is_pinned;     /* to nodes[0] */
         bool is_rack_aware; /* a drain must not make its spread over the racks worse */
         uint64_t n_bytes;
-        uint64_t load; /* bytes written per second */
+        uint64_t load;    /* bytes written per second */
+        bool is_assigned; /* a client has chosen its nodes */
+        /* Both are 0 unless the partitions of all shards have been measured. */
+        uint64_t n_partitions, live_bytes;
+};
+
+/* The two quantities that are evened out: the size of a node's replicas, and the weight of the shards that it
+ * leads. Each partition adds a constant to both, so a small or idle cluster is evened out by partitions. */
+struct balance_scale {
+        uint64_t partition_bytes, partition_load;
 };
 
 struct balance_input {
@@ -71,9 +81,11 @@ enum balance_reason {
         BALANCE_ROLE,
         BALANCE_RACK,
         BALANCE_COUNT,
+        BALANCE_SIZE,
         BALANCE_DISK,
         BALANCE_LOAD,
-        BALANCE_RESTORE, /* only for moves that the balancer did not start, as is the next */
+        BALANCE_REQUEST, /* this and the next two: only for moves that are not from a plan */
+        BALANCE_RESTORE,
         BALANCE_OTHER,
         _BALANCE_REASON_MAX,
 };
@@ -83,6 +95,7 @@ struct balance_move {
         uint32_t from, to;
         enum balance_reason reason;
         bool is_leadership; /* only the leader changes, and no data moves */
+        bool is_chained;    /* it helps only together with the chained moves next to it */
 };
 
 const char *balance_reason_name(enum balance_reason reason);
@@ -95,10 +108,29 @@ static inline bool balance_is_requested(enum balance_reason reason) {
 bool balance_is_suspended(const struct balance_node *nodes, size_t n_nodes);
 /* The free space that a move must leave on the node's disk. */
 uint64_t balance_headroom(const struct balance_node *n);
+/* Whether the node is up, active and has the data role. */
+bool balance_is_available(const struct balance_node *n);
 bool balance_can_lead(const struct balance_node *n);
 bool balance_is_wanted(const struct balance_shard *s, uint32_t node);
 /* The number of pairs of replicas that share a rack. */
 unsigned balance_rack_pairs(const struct balance_node *nodes, const struct balance_shard *s);
+/* How a replica's move would change balance_rack_pairs(). */
+int balance_rack_change(const struct balance_node *nodes,
+                        const struct balance_shard *s,
+                        uint32_t from,
+                        uint32_t to);
+/* I2, I3: whether rules 2 to 4 may change the shard. */
+bool balance_is_free(const struct balance_node *nodes, const struct balance_shard *s);
+
+struct balance_scale balance_scale(const struct balance_input *in);
+static inline uint64_t balance_size(const struct balance_scale *k, const struct balance_shard *s) {
+        return s->live_bytes + s->n_partitions * k->partition_bytes;
+}
+static inline uint64_t balance_weight(const struct balance_scale *k,
+                                      const struct balance_shard *s) {
+        return s->load + (s->n_partitions ?: 1) * k->partition_load;
+}
+
 /* Applies a move to a list of nodes in the order of preference. */
 void balance_apply(struct balance_shard *s, const struct balance_move *m);
 
