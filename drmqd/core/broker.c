@@ -116,6 +116,7 @@ void broker_config_init(struct broker_config *c) {
                 .gossip_fanout = GOSSIP_FANOUT_DEFAULT,
                 .catch_up_bytes_per_second = CATCH_UP_RATE_DEFAULT,
                 .replace_after_usec = REPLACE_AFTER_USEC_DEFAULT,
+                .spread_after_usec = SPREAD_AFTER_USEC_DEFAULT,
                 .moves_per_node = MOVES_PER_NODE_DEFAULT,
                 .scrub_interval_usec = SCRUB_INTERVAL_USEC_DEFAULT,
                 .scrub_bytes_per_second = SCRUB_RATE_DEFAULT,

@@ -139,6 +139,8 @@ enum frame_type {
         FRAME_RESULT_GET = 90,
         FRAME_SPLIT = 92,
         FRAME_SPLIT_REPORT = 93, /* between nodes */
+        FRAME_REPLICAS = 94,
+        FRAME_REPLICAS_CHANGE = 95,
         _FRAME_TYPE_MAX,
 };
 

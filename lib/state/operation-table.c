@@ -172,6 +172,10 @@ static const struct operation_type admin_rows[] = {
         [ADMIN_MIRROR] = { FEATURE_LEVEL_MIRRORS, apply_mirror, .describe = text_of_mirror },
         [ADMIN_COLD] = { FEATURE_LEVEL_COLD, apply_cold, .describe = text_of_cold },
         [ADMIN_SPLIT] = { FEATURE_LEVEL_SPLITS, .family = &split_operations },
+        [ADMIN_TARGET] = { FEATURE_LEVEL_TARGETS, target_apply,
+                { ULEB(partition_id), U8(kind), ULEB(number), U8(flag), ULEB(index), LIST(OPERAND_ULEB) },
+                .text = "{kind|no|pending|restored|held|previous} target of {partition}: {flag||rack-aware }class {number}",
+                .describe = text_of_nodes, .changes_cluster = true },
 };
 const struct operation_table admin_operations = { admin_rows, ELEMENTSOF(admin_rows) };
 

@@ -191,6 +191,12 @@ int text_of_shards(struct operation_text *t, struct operation *op) {
         return 0;
 }
 
+int text_of_nodes(struct operation_text *t, struct operation *op) {
+        for (uint64_t i = 0; i < op->n; i++)
+                put(t, "%s%" PRIu64, i == 0 ? ", on nodes " : ",", byte_reader_uleb(&op->items));
+        return 0;
+}
+
 int text_of_policy(struct operation_text *t, struct operation *op) {
         struct policy p;
 

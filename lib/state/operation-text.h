@@ -33,4 +33,4 @@ operation_describe_fn text_of_shards, text_of_node, text_of_shard, text_of_setti
         text_of_schedule, text_of_schedule_status, text_of_mirror, text_of_mirrored, text_of_cold,
         text_of_outcome, text_of_change, text_of_pass, text_of_admit, text_of_metadata,
         text_of_extras, text_of_limits, text_of_failures, text_of_queue, text_of_transaction,
-        text_of_pending_offset, text_of_dependency;
+        text_of_pending_offset, text_of_dependency, text_of_nodes;

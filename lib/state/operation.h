@@ -101,7 +101,7 @@ operation_apply_fn state_apply_topic, state_apply_topic_delete, state_apply_drop
         state_apply_log_start, state_apply_call, state_apply_position;
 operation_apply_fn cluster_apply_node, cluster_apply_node_remove, cluster_apply_shard,
         cluster_apply_feature_level, cluster_apply_setting, placement_apply_labels,
-        placement_apply_class, balancing_apply;
+        placement_apply_class, balancing_apply, target_apply;
 operation_apply_fn split_apply_plan, split_apply_step, split_apply_tie, moved_apply_divide,
         moved_apply_decline, moved_apply_release;
 operation_apply_fn policies_enable, policy_apply_topic, policy_apply_partition, policy_apply_trim,

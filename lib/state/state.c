@@ -96,6 +96,7 @@ int state_new(struct state **ret) {
         policies_init(&s->policies);
         cold_init(&s->cold);
         access_init(&s->access);
+        targets_init(&s->targets);
         group_configs_init(&s->group_configs);
         schedules_init(&s->schedules);
         transactions_init(&s->transactions);
@@ -1184,6 +1185,7 @@ struct state *state_free(struct state *s) {
         policies_done(&s->policies);
         cold_done(&s->cold);
         access_done(&s->access);
+        targets_done(&s->targets);
         group_configs_done(&s->group_configs);
         schedules_done(&s->schedules);
         moved_done(&s->moved);

@@ -50,6 +50,7 @@
 #include "log/entry.h"
 #include "state/cluster/access.h"
 #include "state/cluster/cluster.h"
+#include "state/cluster/targets.h"
 #include "state/topics/cold.h"
 #include "state/groups/group-config.h"
 #include "state/groups/group.h"
@@ -104,6 +105,7 @@ enum admin_op {
         ADMIN_MIRROR = 25,
         ADMIN_COLD = 28,
         ADMIN_SPLIT = 29,
+        ADMIN_TARGET = 33,
 };
 
 struct topic {
@@ -208,6 +210,7 @@ struct state {
         struct map topics;
         struct map topic_partitions;
         uint32_t n_shard_partitions[SHARD_NUMBER_MAX + 1]; /* of topic_partitions, by shard */
+        struct map targets; /* state/cluster/targets.h */
 
         struct map partitions;
         struct map producers;

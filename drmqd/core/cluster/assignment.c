@@ -69,8 +69,7 @@ static unsigned room(const struct cluster *c, const struct replica_assignment *a
                        : 0;
 }
 
-static bool
-can_hold_shard(const struct cluster *c, const uint64_t *nodes, size_t n_nodes, char *ret_problem) {
+bool assignment_nodes_are_valid(const struct cluster *c, const uint64_t *nodes, size_t n_nodes, char *ret_problem) {
         for (size_t i = 0; i < n_nodes; i++) {
                 const struct cluster_node *n = cluster_node(c, nodes[i]);
 
@@ -112,7 +111,7 @@ bool assignment_is_possible(const struct cluster *c,
 
                 if (assignment_shard(c, a, i))
                         continue;
-                if (!can_hold_shard(c, nodes_of(a, i), a->n_replicas, ret_problem))
+                if (!assignment_nodes_are_valid(c, nodes_of(a, i), a->n_replicas, ret_problem))
                         return false;
                 while (k < n_missing && !are_same_nodes(missing[k], nodes_of(a, i), a->n_replicas))
                         k++;
@@ -139,7 +138,7 @@ const uint64_t *assignment_next_nodes(const struct cluster *c, const struct repl
                 if (!s)
                         return nodes_of(a, i);
                 if (!other_leader && s->nodes[0] != nodes_of(a, i)[0] &&
-                    can_hold_shard(c, nodes_of(a, i), a->n_replicas, problem))
+                    assignment_nodes_are_valid(c, nodes_of(a, i), a->n_replicas, problem))
                         other_leader = nodes_of(a, i);
         }
         return room(c, a) > 0 ? other_leader : NULL;

@@ -1,13 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* The balancer's state: balancer-poll.c collects it, balancer.c acts on it, balancer-status.c reports it. */
+/* The balancer's state: balancer-poll.c collects it, balancer.c acts on it, balancer-status.c reports it.
+ * balancer-spread.c and balancer-targets.c act on partitions. */
 
 #include "drmqd/core/cluster/balancer.h"
+#include "drmqd/core/cluster/split-plan.h"
+#include "drmqd/core/cluster/spread.h"
 #include "drmqd/core/node/core.h"
 
 #define BALANCER_POLL_USEC (500 * USEC_PER_MSEC)
 #define BALANCER_IDLE_POLL_USEC (5 * USEC_PER_SEC)
+/* Work that has made no progress for this long no longer holds up other work. */
+#define BALANCER_STALLED_USEC (60 * USEC_PER_SEC)
 
 struct node_record {
         struct map_node by_id;
@@ -18,7 +23,16 @@ struct node_record {
         bool is_dead;
         usec_t silent_usec;   /* since when nobody has heard it; valid if it is not up */
         usec_t reported_usec; /* 0: not since it came up or this node began to lead */
+        usec_t detailed_usec; /* when it last reported its partitions */
         uint64_t disk_bytes, free_bytes, reserve_bytes;
+};
+
+struct partition_record {
+        struct map_node by_id;
+        uint64_t id;
+        usec_t reported_usec, measured_usec;
+        uint64_t appended_bytes, load;
+        uint64_t peak_bytes; /* it decays slowly, so that a backlog that comes and goes moves nothing */
 };
 
 /* The latest report from a shard's leader. */
@@ -42,7 +56,24 @@ struct shard_record {
         struct started_move {
                 uint64_t from, to;
                 enum balance_reason reason;
+                bool is_leadership;
         } started[SHARD_REPLICAS_MAX];
+
+        /* Its partitions, as of the last spread_measure(). */
+        struct spread_unit sum, *units;
+        size_t n_units, n_units_allocated;
+        bool has_ties; /* otherwise each partition is a unit */
+        /* Its targets, as of the plan. */
+        struct shard_targets {
+                size_t n_pending;
+                uint64_t unmet_id; /* a partition for which the shard must change or split; 0: none */
+                bool is_any_met, is_held, was_tried;
+        } targets;
+        /* The last split that this node started. */
+        uint64_t split_child;
+        enum balance_reason split_reason;
+        char problem[SPLIT_PROBLEM_MAX]; /* why the last split or change could not start */
+        usec_t retry_usec;               /* until then, the balancer plans no split of its own */
 };
 
 struct running_move {
@@ -62,14 +93,24 @@ struct balancer_plan {
         size_t n_running;
         bool is_suspended;
         bool is_complete; /* every node that is up has reported */
+
+        struct spread_note *notes; /* of each shard */
+        bool is_splitting;
+        bool has_split, lacks_split; /* the latter if cluster.spread_after is off */
+        struct spread_step split;
+        bool *leaves;       /* for each unit of that shard */
+        uint64_t n_leaving; /* partitions */
+        size_t n_pending;   /* targets */
+        bool has_obsolete_targets;
 };
 
 struct balancer {
         struct broker *broker;
         usec_t replace_after_usec; /* 0: never */
         uint64_t moves_per_node;
+        usec_t spread_after_usec; /* 0: never */
 
-        struct map nodes, shards;
+        struct map nodes, shards, partitions;
         struct io_timer timer;
         uint64_t term; /* in which this node runs the balancer; 0: it does not */
         usec_t since_usec, polled_usec, moved_usec;
@@ -79,8 +120,25 @@ struct balancer {
         bool was_suspended;
         struct balancer_plan plan;
 
-        uint64_t proposed_shard;
-        struct started_move proposed;
+        size_t n_summed_shards; /* of the cluster, at summed_usec; 0: the sums must be renewed */
+        size_t n_summed_partitions;
+        usec_t summed_usec;
+        usec_t uneven_usec; /* since when the plans have had a split; 0: the last had none */
+        usec_t split_usec;  /* when this node last started one */
+
+        /* The last entry of balancer_next(): moves, or something else with an optional event. */
+        bool is_changing_class;
+        struct {
+                int level;
+                uint64_t shard;
+                const char *id;
+                char text[256];
+        } event;
+        size_t n_proposed;
+        struct proposed_move {
+                uint64_t shard;
+                struct started_move move;
+        } proposed[BALANCE_MOVES_MAX];
         uint64_t n_started[_BALANCE_REASON_MAX];
 };
 
@@ -93,6 +151,9 @@ void records_reset(struct balancer *x);
 struct node_record *node_record_get(struct balancer *x, uint64_t id);
 struct shard_record *shard_record_get(struct balancer *x, uint64_t number);
 const struct member_record *shard_record_member(const struct shard_record *s, uint64_t node_id);
+struct partition_record *partition_record_find(const struct balancer *x, uint64_t id);
+/* Removes the records of deleted partitions. */
+void partition_records_prune(struct balancer *x);
 void balancer_poll(struct balancer *x);
 
 /* balancer.c */
@@ -101,3 +162,22 @@ void balancer_poll(struct balancer *x);
 const struct balancer_plan *balancer_plan(struct balancer *x);
 /* Called after a report has been recorded. */
 void balancer_on_report(struct balancer *x);
+uint32_t balancer_node_index(const struct balancer_plan *p, uint64_t id);
+/* I2. @from may be BALANCE_NONE. */
+bool balancer_has_slot(struct balancer *x, uint32_t from, uint32_t to);
+/* I3 */
+bool balancer_is_at_rest(struct balancer *x, const struct balance_shard *s);
+/* Sets the event to log when the entry that is being written is committed. */
+void balancer_announce(struct balancer *x, uint64_t shard, int level, const char *id, const char *format, ...) _printf_(5, 6);
+
+/* balancer-spread.c. The first two are parts of making a plan, and return 0 or -ENOMEM. */
+int spread_measure(struct balancer *x);
+int spread_make_plan(struct balancer *x, const struct balance_input *in);
+/* Like balancer_next(). */
+bool spread_next(struct balancer *x, struct byte_writer *w);
+/* If it writes nothing, the parent's record has the problem. */
+void balancer_write_split(struct balancer *x, const struct split_order *order, enum balance_reason reason, struct byte_writer *w);
+
+/* balancer-targets.c */
+void targets_survey(struct balancer *x);
+bool targets_next(struct balancer *x, struct byte_writer *w);

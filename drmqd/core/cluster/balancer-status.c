@@ -1,20 +1,41 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The balancer's plan for clients and for the metrics. */
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "base/alloc.h"
+#include "base/text/parse.h"
 #include "drmqd/core/cluster/balancer-internal.h"
 #include "drmqd/core/cluster/cluster.h"
+#include "drmqd/core/cluster/splitter.h"
+#include "drmqd/core/cluster/target-plan.h"
+#include "drmqd/core/conn/principal.h"
 #include "drmqd/core/node/route.h"
+
+#define NOTE_TEXT_MAX (SPLIT_PROBLEM_MAX + TOPIC_NAME_MAX)
+
+struct note {
+        Drmq__Proto__BalanceNote m;
+        char text[NOTE_TEXT_MAX];
+};
 
 /* A response with the memory that it points to. */
 struct status {
         Drmq__Proto__BalanceResponse m;
         Drmq__Proto__BalanceNode *nodes;
         Drmq__Proto__BalanceMove *moves;
+        Drmq__Proto__BalanceSplit *splits;
+        struct note *notes;
+        bool is_uneven;
 };
 
 static void status_done(struct status *s) {
         mem_free(s->nodes);
         mem_free(s->moves);
+        mem_free(s->splits);
+        mem_free(s->notes);
+        mem_free((void *) s->m.split);
+        mem_free((void *) s->m.note);
         mem_free((void *) s->m.node);
         mem_free((void *) s->m.move);
         mem_free(s->m.pinned_shard);
@@ -77,6 +98,7 @@ static void add_shards(struct status *s, struct balancer *x) {
                         m->n_bytes += k->n_bytes;
                         m->n_leaders += m->node_id == leader;
                         m->load += m->node_id == leader ? k->load : 0;
+                        m->n_led_partitions += m->node_id == leader ? broker_metadata_state(x->broker)->n_shard_partitions[k->number] : 0;
                 }
                 if (k->is_pinned)
                         s->m.pinned_shard[s->m.n_pinned_shard++] = k->number;
@@ -100,6 +122,104 @@ add_move(struct status *s, const struct balancer_plan *p, const struct balance_m
         m->total_bytes = move->is_leadership ? 0 : p->shards[move->shard].n_bytes;
         s->m.move[s->m.n_move++] = m;
         return m;
+}
+
+static Drmq__Proto__BalanceSplit *add_split(struct status *s, uint64_t shard, uint64_t n_partitions, enum balance_reason reason) {
+        Drmq__Proto__BalanceSplit *m = s->splits + s->m.n_split;
+
+        drmq__proto__balance_split__init(m);
+        m->shard = shard;
+        m->n_partitions = n_partitions;
+        m->reason = (char *) balance_reason_name(reason);
+        m->stage = (char *) "planned";
+        return s->m.split[s->m.n_split++] = m;
+}
+
+static void add_splits(struct status *s, struct balancer *x) {
+        const struct balancer_plan *p = &x->plan;
+
+        MAP_FOREACH(&broker_metadata_state(x->broker)->cluster.splits, i) {
+                const struct split *split = CONTAINER_OF(i, struct split, by_parent);
+                const struct shard_record *record = shard_record_get(x, split->parent);
+                Drmq__Proto__BalanceSplit *m = add_split(s, split->parent, split->n_ids, record && record->split_child == split->child ? record->split_reason : BALANCE_OTHER);
+                struct split_progress progress;
+
+                split_progress(x->broker, split, &progress);
+                m->new_shard = split->child;
+                m->stage = (char *) split_stage_name(progress.stage);
+                m->total_bytes = progress.total_bytes;
+                m->done_bytes = progress.total_bytes - MIN(progress.left_bytes, progress.total_bytes);
+        }
+        if (p->has_split)
+                (void) add_split(s, p->shards[p->split.shard].number, p->n_leaving, p->split.reason);
+}
+
+/* Whether the shard's split, or the change that its partitions need, is held up. */
+static bool find_problem(struct balancer *x, const struct shard_record *record, char ret[static NOTE_TEXT_MAX]) {
+        const struct split *split = split_of_shard(&broker_metadata_state(x->broker)->cluster, record->number);
+        struct split_progress progress = {};
+        char node[32] = "";
+
+        ret[0] = '\0';
+        if (split)
+                split_progress(x->broker, split, &progress);
+        if (progress.node_id != 0)
+                (void) snprintf(node, sizeof(node), " (node %" PRIu64 ")", progress.node_id);
+        if (progress.obstacle != SPLIT_OBSTACLE_NONE)
+                (void) snprintf(ret, NOTE_TEXT_MAX, "The split waits because %s%s", split_obstacle_text(progress.obstacle), node);
+        else if (!split && record->targets.unmet_id != 0)
+                (void) snprintf(ret, NOTE_TEXT_MAX, "%s", record->problem);
+        return ret[0] != '\0';
+}
+
+/* Names the partition at fault, if the client may see it. */
+static void describe_unit(struct note *n, struct request *r, const struct spread_note *why) {
+        const struct topic_partition *p = state_topic_partition(broker_metadata_state(r->broker), why->unit->id);
+        const bool is_large = why->obstacle == SPREAD_TOO_LARGE;
+        char name[TOPIC_NAME_MAX + 32] = "A partition", amount[FORMAT_MAX];
+
+        if (p && conn_may(r->conn, RIGHT_DESCRIBE, RESOURCE_TOPIC, p->topic->name)) {
+                n->m.topic = p->topic->name;
+                n->m.partition = p->number;
+                (void) snprintf(name, sizeof(name), "Partition %" PRIu32 " of %s", p->number, p->topic->name);
+        }
+        n->m.kind = (char *) (is_large ? "too-large" : "too-busy");
+        (void) snprintf(n->text, sizeof(n->text), "%s%s is too %s to be evened out (%s%s)", name, why->unit->n_partitions > 1 ? ", with those that must stay with it," : "",
+                        is_large ? "large" : "busy", format_bytes(amount, is_large ? why->unit->live_bytes : why->unit->load), is_large ? "" : "/s");
+}
+
+static void set_note(struct note *n, const char *kind, const char *text) {
+        n->m.kind = (char *) kind;
+        (void) snprintf(n->text, sizeof(n->text), "%s", text);
+}
+
+static void add_notes(struct status *s, struct balancer *x, struct request *r) {
+        const struct balancer_plan *p = &x->plan;
+
+        for (size_t i = 0; i < p->n_shards; i++) {
+                const struct shard_record *record = shard_record_get(x, p->shards[i].number);
+                const enum spread_obstacle obstacle = p->has_split ? SPREAD_NO_OBSTACLE : p->notes[i].obstacle;
+                const bool is_unsplit = p->lacks_split && i == p->split.shard;
+                struct note *n = s->notes + s->m.n_note;
+
+                drmq__proto__balance_note__init(&n->m);
+                if (find_problem(x, record, n->text))
+                        n->m.kind = (char *) "waiting";
+                else if (record->targets.is_held)
+                        set_note(n, "assigned", "A client assigned its nodes. It stays there until a node is added, or until topics alter --replicas");
+                else if (is_unsplit || (obstacle == SPREAD_NO_ROOM && x->spread_after_usec == 0))
+                        set_note(n, "unsplit", "It is not split, because cluster.spread_after is off");
+                else if (obstacle == SPREAD_NO_ROOM)
+                        set_note(n, "unsplit", io_now(x->broker->io) < record->retry_usec && record->problem[0] ? record->problem : "It is not split, because there are already two shards per data node with its replica count");
+                else if (obstacle != SPREAD_NO_OBSTACLE)
+                        describe_unit(n, r, p->notes + i);
+                else
+                        continue;
+                s->is_uneven = s->is_uneven || is_unsplit || obstacle != SPREAD_NO_OBSTACLE;
+                n->m.shard = record->number;
+                n->m.text = n->text;
+                s->m.note[s->m.n_note++] = &n->m;
+        }
 }
 
 /* Whether every shard that can have a leader has reported, and has no member left to remove. */
@@ -136,14 +256,17 @@ static const char *state_name(const struct status *s, struct balancer *x) {
                 return "paused";
         if (x->plan.is_suspended)
                 return "suspended";
-        if (s->m.n_move > 0)
+        if (s->m.n_move > 0 || s->m.n_split > 0 || s->m.n_pending_partitions > 0)
                 return "moving";
         if (s->m.n_degraded_shard > 0)
                 return "degraded";
-        return is_quiet(x) ? "balanced" : "measuring";
+        if (!is_quiet(x))
+                return "measuring";
+        return s->is_uneven ? "uneven" : "balanced";
 }
 
-static int fill_status(struct status *s, struct balancer *x) {
+static int fill_status(struct status *s, struct balancer *x, struct request *r) {
+        const size_t n_splits = broker_metadata_state(x->broker)->cluster.splits.n_nodes + 1;
         const struct balancer_plan *p = balancer_plan(x);
 
         if (!p)
@@ -155,7 +278,11 @@ static int fill_status(struct status *s, struct balancer *x) {
         s->m.pinned_shard = new (uint64_t, p->n_shards + 1);
         s->m.crowded_shard = new (uint64_t, p->n_shards + 1);
         s->m.degraded_shard = new (uint64_t, p->n_shards + 1);
-        if (!s->nodes || !s->m.node || !s->moves || !s->m.move || !s->m.pinned_shard ||
+        s->splits = new (Drmq__Proto__BalanceSplit, n_splits);
+        s->m.split = new (Drmq__Proto__BalanceSplit *, n_splits);
+        s->notes = new (struct note, p->n_shards + 1);
+        s->m.note = new (Drmq__Proto__BalanceNote *, p->n_shards + 1);
+        if (!s->splits || !s->m.split || !s->notes || !s->m.note || !s->nodes || !s->m.node || !s->moves || !s->m.move || !s->m.pinned_shard ||
             !s->m.crowded_shard || !s->m.degraded_shard)
                 return -ENOMEM;
 
@@ -169,7 +296,10 @@ static int fill_status(struct status *s, struct balancer *x) {
         }
         for (size_t i = 0; i < p->n_moves; i++)
                 (void) add_move(s, p, p->moves + i);
+        add_splits(s, x);
+        add_notes(s, x, r);
 
+        s->m.n_pending_partitions = p->n_pending;
         s->m.node_id = datadir_identity(x->broker->datadir)->node_id;
         s->m.replace_after_usec = x->replace_after_usec;
         s->m.is_paused = broker_metadata_state(x->broker)->cluster.is_balancer_paused;
@@ -178,15 +308,15 @@ static int fill_status(struct status *s, struct balancer *x) {
         return 0;
 }
 
-void handle_balance(struct request *r) {
-        _cleanup_(status_done) struct status s = { .m = DRMQ__PROTO__BALANCE_RESPONSE__INIT };
+/* Fails the request unless this node runs the balancer. */
+static bool is_running(struct request *r) {
         struct broker *b = r->broker;
         struct balancer *x = b->balancer;
         enum drmq_error code = broker_refusal(b, broker_metadata(b));
 
         if (code != DRMQ_ERROR_NONE) {
                 request_fail_of(r, SHARD_METADATA, code, "%s", drmq_error_text(code));
-                return;
+                return false;
         }
         balancer_look(x);
         if (x->term == 0) {
@@ -194,22 +324,128 @@ void handle_balance(struct request *r) {
                              decide_level_error(b, FEATURE_LEVEL_BALANCER),
                              "%s",
                              BALANCER_LEVEL_TEXT);
-                return;
+                return false;
         }
 
         if (x->nodes.n_nodes < 2)
                 balancer_poll(x);
-        if (fill_status(&s, x) < 0)
+        return true;
+}
+
+void handle_balance(struct request *r) {
+        _cleanup_(status_done) struct status s = { .m = DRMQ__PROTO__BALANCE_RESPONSE__INIT };
+
+        if (!is_running(r))
+                return;
+        /* The plan must know of a topic that has just been created, or it would call the cluster balanced. */
+        r->broker->balancer->is_stale |= r->broker->balancer->n_summed_partitions != broker_metadata_state(r->broker)->topic_partitions.n_nodes;
+        if (fill_status(&s, r->broker->balancer, r) < 0)
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
         else
                 request_answer(r, &s.m, NULL, 0, NULL, 0);
+}
+
+/* The part of @n_bytes that the shard's new replicas have on average. */
+static uint64_t copied_part(const struct cluster_shard *s, const struct shard_record *record, uint64_t n_bytes) {
+        uint64_t done = 0;
+        unsigned n = 0;
+
+        for (unsigned i = 0; i < s->n_nodes; i++) {
+                const struct member_record *m = shard_record_member(record, s->nodes[i]);
+
+                n += !m || !m->is_voter;
+                done += m && !m->is_voter ? MIN(m->done_bytes, record->n_bytes) : 0;
+        }
+        return n > 0 ? (uint64_t) ((unsigned __int128) n_bytes * done / (n * record->n_bytes ?: 1)) : n_bytes;
+}
+
+static void add_partition(struct balancer *x, const struct topic_partition *p, Drmq__Proto__TopicReplicas *m) {
+        const struct state *metadata = broker_metadata_state(x->broker);
+        const struct cluster_shard *s = cluster_shard(&metadata->cluster, p->shard);
+        const struct shard_record *record = s ? shard_record_get(x, p->shard) : NULL;
+        const struct partition_record *measured = partition_record_find(x, p->id);
+        const struct target *t = target_pending(metadata, p->id);
+        const uint64_t n_bytes = measured ? measured->peak_bytes : 0;
+        char problem[NOTE_TEXT_MAX];
+        unsigned n_voters = 0;
+
+        if (!record)
+                return;
+        for (unsigned i = 0; i < record->n_members; i++)
+                n_voters += record->members[i].is_voter;
+        n_voters = n_voters ?: s->n_nodes;
+        m->min_replicas = MIN(m->min_replicas ?: n_voters, n_voters);
+        m->max_replicas = MAX(m->max_replicas, s->n_replicas);
+        m->replicas = MAX(m->replicas, (t ? replica_wish_count(&t->wish) : 0) ?: s->n_replicas);
+        m->is_rack_aware |= (t ? t->wish.class : s->class).is_rack_aware;
+        m->total_bytes += n_bytes;
+        if (!t) {
+                m->done_bytes += n_bytes;
+                return;
+        }
+
+        if (m->n_pending++ == 0)
+                m->step = (char *) "waiting";
+        if (split_of_shard(&metadata->cluster, p->shard))
+                m->step = (char *) "splitting";
+        else if (target_is_met(&metadata->cluster, s, &t->wish)) {
+                m->step = (char *) "copying";
+                m->done_bytes += copied_part(s, record, n_bytes);
+        }
+        if (!m->problem && find_problem(x, record, problem))
+                m->problem = mem_strdup(problem);
+}
+
+void handle_replicas(struct request *r) {
+        Drmq__Proto__ReplicasResponse m = DRMQ__PROTO__REPLICAS_RESPONSE__INIT;
+        _cleanup_(message_freep) Drmq__Proto__ReplicasRequest *q = NULL;
+        _cleanup_(mem_freep) Drmq__Proto__TopicReplicas *topics = NULL, **pointers = NULL;
+        struct balancer *x = r->broker->balancer;
+        size_t n_partitions = 0;
+
+        if (request_await_lead(r, handle_replicas) || !request_unpack(r, &drmq__proto__replicas_request__descriptor, (void **) &q) || !is_running(r))
+                return;
+        for (size_t i = 0; i < q->n_topic; i++) {
+                const struct topic *t = state_topic(broker_metadata_state(r->broker), q->topic[i]);
+
+                if (!t) {
+                        request_fail(r, DRMQ_ERROR_UNKNOWN_TOPIC, "Topic \"%.249s\" does not exist", q->topic[i]);
+                        return;
+                }
+                n_partitions += t->n_partitions;
+        }
+        if (n_partitions > TARGET_PARTITIONS_MAX) {
+                request_fail(r, DRMQ_ERROR_TOO_LARGE, "One request can name at most %u partitions", TARGET_PARTITIONS_MAX);
+                return;
+        }
+        topics = new (Drmq__Proto__TopicReplicas, q->n_topic + 1);
+        m.topic = pointers = new (Drmq__Proto__TopicReplicas *, q->n_topic + 1);
+        if (!topics || !pointers || !balancer_plan(x)) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+
+        for (; m.n_topic < q->n_topic; m.n_topic++) {
+                const struct topic *t = state_topic(broker_metadata_state(r->broker), q->topic[m.n_topic]);
+                Drmq__Proto__TopicReplicas *to = pointers[m.n_topic] = topics + m.n_topic;
+
+                drmq__proto__topic_replicas__init(to);
+                to->n_partitions = t->n_partitions;
+                to->step = (char *) "done";
+                to->problem = NULL;
+                for (uint32_t i = 0; i < t->n_partitions; i++)
+                        add_partition(x, t->partitions[i], to);
+        }
+        request_answer(r, &m, NULL, 0, NULL, 0);
+        for (size_t i = 0; i < m.n_topic; i++)
+                mem_free(topics[i].problem);
 }
 
 /* Reports the last plan and makes no new one, because a probe must be cheap. */
 void balancer_stats(const struct balancer *x, struct balancer_stats *ret) {
         const struct balancer_plan *p = &x->plan;
 
-        *ret = (struct balancer_stats){ .n_planned = p->n_moves, .n_running = p->n_running };
+        *ret = (struct balancer_stats){ .n_planned = p->n_moves + p->has_split, .n_running = p->n_running + p->is_splitting };
         memcpy(ret->n_started, x->n_started, sizeof(ret->n_started));
         for (size_t i = 0; i < p->n_nodes; i++)
                 ret->n_dead_nodes += p->nodes[i].health == BALANCE_DEAD;

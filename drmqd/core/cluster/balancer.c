@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Turns the records into a plan, and chooses the moves to start. The invariants are those of balancer.h. */
 #include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
 
 #include "base/alloc.h"
 #include "base/messages.h"
@@ -18,8 +20,6 @@
 /* A new leader of shard 0 measures for this long before it moves leaders. Old replicas are deleted, and
  * disk reports are right again, this long after a move. */
 #define MEASURE_USEC (10 * USEC_PER_SEC)
-/* I2 */
-#define STALLED_USEC (60 * USEC_PER_SEC)
 
 static const struct cluster *cluster_of(const struct balancer *x) {
         return &broker_metadata_state(x->broker)->cluster;
@@ -40,10 +40,12 @@ static void plan_done(struct balancer_plan *p) {
         mem_free(p->shards);
         mem_free(p->moves);
         mem_free(p->running);
+        mem_free(p->notes);
+        mem_free(p->leaves);
         *p = (struct balancer_plan){};
 }
 
-static uint32_t node_index(const struct balancer_plan *p, uint64_t id) {
+uint32_t balancer_node_index(const struct balancer_plan *p, uint64_t id) {
         size_t low = 0, high = p->n_nodes;
 
         while (low < high) {
@@ -128,7 +130,7 @@ static int add_shard(struct balancer *x, const struct cluster_shard *c) {
 
         if (!record)
                 return -ENOMEM;
-        leader = node_index(p, record->leader);
+        leader = balancer_node_index(p, record->leader);
         *s = (struct balance_shard){
                 .number = c->number,
                 .has_leader = cluster_shard_is_made(c) && leader != BALANCE_NONE &&
@@ -137,15 +139,19 @@ static int add_shard(struct balancer *x, const struct cluster_shard *c) {
                 .is_pinned = c->is_pinned,
                 .is_rack_aware = c->class.is_rack_aware,
                 .n_bytes = record->n_bytes,
-                .load = record->load,
+                /* The load of partitions is right at once after a split. */
+                .load = x->n_summed_shards > 0 ? record->sum.load : record->load,
+                .is_assigned = record->targets.is_held || record->targets.n_pending > 0,
+                .n_partitions = record->sum.n_partitions,
+                .live_bytes = record->sum.live_bytes,
         };
         for (; s->n_nodes < c->n_nodes; s->n_nodes++) {
-                s->nodes[s->n_nodes] = node_index(p, c->nodes[s->n_nodes]);
+                s->nodes[s->n_nodes] = balancer_node_index(p, c->nodes[s->n_nodes]);
                 if (s->nodes[s->n_nodes] == BALANCE_NONE)
                         return 0; /* plan_placement() is about to correct this */
         }
         for (unsigned i = 0; i < record->n_members && s->n_holders < SHARD_REPLICAS_MAX; i++) {
-                const uint32_t node = node_index(p, record->members[i].node_id);
+                const uint32_t node = balancer_node_index(p, record->members[i].node_id);
 
                 if (record->members[i].is_voter && node != BALANCE_NONE)
                         s->holders[s->n_holders++] = node;
@@ -177,7 +183,7 @@ static void explain(const struct balancer_plan *p,
         unsigned at = 0;
 
         while (started < end &&
-               (started->to != p->nodes[m->to].id || started->reason == BALANCE_LOAD))
+               (started->to != p->nodes[m->to].id || started->is_leadership))
                 started++;
         while (at + 1 < leaving->n_nodes && started < end &&
                p->nodes[leaving->nodes[at]].id != started->from)
@@ -190,7 +196,7 @@ static void explain(const struct balancer_plan *p,
         m->reason =
                 m->from != BALANCE_NONE && started < end && p->nodes[m->from].id == started->from
                         ? started->reason
-                        : guess_reason(p, m->from);
+                        : record->targets.n_pending > 0 ? BALANCE_REQUEST : guess_reason(p, m->from);
 }
 
 static void add_running(struct balancer *x, size_t shard) {
@@ -227,7 +233,7 @@ static void add_running(struct balancer *x, size_t shard) {
                  balance_can_lead(p->nodes + s->nodes[0]))
                 p->running[p->n_running++].move = (struct balance_move){
                         .shard = shard,
-                        .from = node_index(p, record->leader),
+                        .from = balancer_node_index(p, record->leader),
                         .to = s->nodes[0],
                         .reason = record->started[0].to == p->nodes[s->nodes[0]].id
                                           ? record->started[0].reason
@@ -239,12 +245,14 @@ static void add_running(struct balancer *x, size_t shard) {
 static int make_plan(struct balancer *x) {
         const struct cluster *c = cluster_of(x);
         struct balancer_plan *p = &x->plan;
+        struct balance_input in;
 
         p->nodes = new (struct balance_node, c->nodes.n_nodes + 1);
         p->shards = new (struct balance_shard, c->shards.n_nodes + 1);
         p->running = new0(struct running_move, c->shards.n_nodes * SHARD_REPLICAS_MAX + 1);
-        if (!p->nodes || !p->shards || !p->running || add_nodes(x) < 0)
+        if (!p->nodes || !p->shards || !p->running || add_nodes(x) < 0 || spread_measure(x) < 0)
                 return -ENOMEM;
+        targets_survey(x);
         MAP_FOREACH(&c->shards, i) {
                 const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);
 
@@ -255,16 +263,14 @@ static int make_plan(struct balancer *x) {
                 add_running(x, i);
 
         p->is_suspended = balance_is_suspended(p->nodes, p->n_nodes);
-        return balance_plan(
-                &(struct balance_input){
-                        .nodes = p->nodes,
-                        .n_nodes = p->n_nodes,
-                        .shards = p->shards,
-                        .n_shards = p->n_shards,
-                        .disks_are_current = !is_recent(x, x->moved_usec, MEASURE_USEC),
-                },
-                &p->moves,
-                &p->n_moves);
+        in = (struct balance_input){
+                .nodes = p->nodes,
+                .n_nodes = p->n_nodes,
+                .shards = p->shards,
+                .n_shards = p->n_shards,
+                .disks_are_current = !is_recent(x, x->moved_usec, MEASURE_USEC),
+        };
+        return balance_plan(&in, &p->moves, &p->n_moves) ?: spread_make_plan(x, &in);
 }
 
 const struct balancer_plan *balancer_plan(struct balancer *x) {
@@ -284,8 +290,7 @@ const struct balancer_plan *balancer_plan(struct balancer *x) {
 
 /* Starting moves */
 
-/* I2 */
-static bool has_slot(struct balancer *x, const struct balance_move *m) {
+bool balancer_has_slot(struct balancer *x, uint32_t from, uint32_t to) {
         const struct balancer_plan *p = &x->plan;
         uint64_t n_in = 0, n_out = 0;
 
@@ -293,16 +298,15 @@ static bool has_slot(struct balancer *x, const struct balance_move *m) {
                 const struct shard_record *s = shard_record_get(x, p->shards[r->move.shard].number);
 
                 if (r->move.is_leadership || p->nodes[r->move.to].health != BALANCE_UP ||
-                    !is_recent(x, s->progress_usec, STALLED_USEC))
+                    !is_recent(x, s->progress_usec, BALANCER_STALLED_USEC))
                         continue;
-                n_in += r->move.to == m->to;
-                n_out += r->move.from == m->from && p->nodes[m->from].health == BALANCE_UP;
+                n_in += r->move.to == to;
+                n_out += from != BALANCE_NONE && r->move.from == from && p->nodes[from].health == BALANCE_UP;
         }
         return n_in < x->moves_per_node && n_out < x->moves_per_node;
 }
 
-/* I3 */
-static bool is_at_rest(struct balancer *x, const struct balance_shard *s) {
+bool balancer_is_at_rest(struct balancer *x, const struct balance_shard *s) {
         const struct shard_record *record = shard_record_get(x, s->number);
 
         for (unsigned i = 0; i < s->n_holders; i++)
@@ -317,15 +321,21 @@ static bool may_start(struct balancer *x, const struct balance_move *m) {
 
         if (cluster_of(x)->is_balancer_paused && !balance_is_requested(m->reason))
                 return false;
-        if (m->reason >= BALANCE_RACK && !is_at_rest(x, s))
+        if (m->reason >= BALANCE_RACK && !balancer_is_at_rest(x, s))
                 return false;
+        if (!m->is_leadership && split_of_shard(cluster_of(x), s->number))
+                return false;
+        if ((x->plan.has_split || x->plan.is_splitting) && m->reason > BALANCE_RACK && m->reason != BALANCE_DISK && (!m->is_leadership || m->is_chained))
+                return false; /* I5 */
         if (m->is_leadership)
                 return !is_recent(x, x->since_usec, MEASURE_USEC);
-        return m->reason == BALANCE_CANCEL || has_slot(x, m);
+        return m->reason == BALANCE_CANCEL || balancer_has_slot(x, m->from, m->to);
 }
 
-/* Whether the move depends on no earlier move of its shard. */
+/* Whether the move depends on no earlier move of its shard. A copy for load is the last resort, and waits for all. */
 static bool is_independent(const struct balancer_plan *p, const struct balance_move *m) {
+        if (m->reason == BALANCE_LOAD && !m->is_leadership)
+                return m == p->moves;
         for (const struct balance_move *before = p->moves; before < m; before++)
                 if (before->shard == m->shard && !balance_is_requested(m->reason))
                         return false;
@@ -337,48 +347,89 @@ static void write_move(struct balancer *x, const struct balance_move *m, struct 
         struct balance_shard s = p->shards[m->shard];
         struct cluster_shard next = *cluster_shard(cluster_of(x), s.number);
 
-        balance_apply(&s, m);
+        for (const struct balance_move *k = m->is_chained ? p->moves : m; k <= m; k++)
+                if (k->shard == m->shard)
+                        balance_apply(&s, k);
         for (unsigned i = 0; i < s.n_nodes; i++)
                 next.nodes[i] = p->nodes[s.nodes[i]].id;
         cluster_write_shard(w, &next);
 
-        x->proposed_shard = s.number;
-        x->proposed = (struct started_move){ p->nodes[m->from].id, p->nodes[m->to].id, m->reason };
+        x->proposed[x->n_proposed++] = (struct proposed_move){ s.number, { p->nodes[m->from].id, p->nodes[m->to].id, m->reason, m->is_leadership } };
+}
+
+/* A chain goes into one entry, because the next plan would undo a part of it. */
+static bool write_chain(struct balancer *x, struct byte_writer *w) {
+        const struct balancer_plan *p = &x->plan;
+        size_t n = 0;
+
+        for (; n < p->n_moves && p->moves[n].is_chained; n++)
+                if (!may_start(x, p->moves + n))
+                        return false;
+        for (size_t i = 0; i < n; i++)
+                write_move(x, p->moves + i, w);
+        return n > 0;
 }
 
 bool balancer_next(struct balancer *x, struct byte_writer *w) {
         const struct balancer_plan *p = balancer_plan(x);
 
-        for (size_t i = 0; p && i < p->n_moves; i++)
+        x->n_proposed = 0;
+        x->event.id = NULL;
+        x->is_changing_class = false;
+        if (!p)
+                return false;
+        for (size_t i = 0; i < p->n_moves && !p->moves[i].is_chained; i++)
                 if (may_start(x, p->moves + i) && is_independent(p, p->moves + i)) {
                         write_move(x, p->moves + i, w);
                         return true;
                 }
-        return false;
+        return write_chain(x, w) || targets_next(x, w) || spread_next(x, w);
 }
 
-void balancer_on_committed(struct balancer *x) {
-        const struct started_move *m = &x->proposed;
-        struct shard_record *s = x->term > 0 ? shard_record_get(x, x->proposed_shard) : NULL;
+void balancer_announce(struct balancer *x, uint64_t shard, int level, const char *id, const char *format, ...) {
+        va_list ap;
+
+        x->event.shard = shard;
+        x->event.level = level;
+        x->event.id = id;
+        va_start(ap, format);
+        (void) vsnprintf(x->event.text, sizeof(x->event.text), format, ap);
+        va_end(ap);
+}
+
+bool balancer_is_changing_class(const struct balancer *x) {
+        return x && x->is_changing_class && x->broker->is_deciding;
+}
+
+static void note_move(struct balancer *x, uint64_t shard, const struct started_move *m) {
+        struct shard_record *s = x->term > 0 ? shard_record_get(x, shard) : NULL;
 
         if (s) {
                 memmove(s->started + 1, s->started, sizeof(s->started) - sizeof(s->started[0]));
                 s->started[0] = *m;
                 s->progress_usec = now_of(x);
         }
-        x->is_stale = true;
         x->n_started[m->reason]++;
         trace(x->broker->tracer,
               LOG_NOTICE,
               DRMQ_MESSAGE_BALANCER_MOVE,
-              FIELDS(FIELD_SHARD(x->proposed_shard)),
+              FIELDS(FIELD_SHARD(shard)),
               "Moving %s of shard %" PRIu64 " from node %" PRIu64 " to node %" PRIu64
               " (reason: %s)",
-              m->reason == BALANCE_LOAD ? "the leadership" : "a replica",
-              x->proposed_shard,
+              m->is_leadership ? "the leadership" : "a replica",
+              shard,
               m->from,
               m->to,
               balance_reason_name(m->reason));
+}
+
+void balancer_on_committed(struct balancer *x) {
+        x->is_stale = true;
+        x->is_changing_class = false;
+        for (size_t i = 0; i < x->n_proposed; i++)
+                note_move(x, x->proposed[i].shard, &x->proposed[i].move);
+        if (x->event.id)
+                trace(x->broker->tracer, x->event.level, x->event.id, FIELDS(FIELD_SHARD(x->event.shard)), "%s", x->event.text);
 }
 
 bool balancer_will_evacuate(struct balancer *x, uint64_t shard) {
@@ -406,18 +457,18 @@ void balancer_choose_voters(struct balancer *x,
         if (!p)
                 return;
         for (; current.n_nodes < *n; current.n_nodes++) {
-                current.nodes[current.n_nodes] = node_index(p, ids[current.n_nodes]);
+                current.nodes[current.n_nodes] = balancer_node_index(p, ids[current.n_nodes]);
                 if (current.nodes[current.n_nodes] == BALANCE_NONE)
                         return; /* a voter is about to get a new disk */
         }
         for (unsigned i = 0; i < m->n && current.n_holders < SHARD_REPLICAS_MAX; i++)
                 if (m->members[i].flags & RAFT_VOTER)
-                        current.holders[current.n_holders++] = node_index(p, m->members[i].node_id);
+                        current.holders[current.n_holders++] = balancer_node_index(p, m->members[i].node_id);
 
         *n = balance_voters(p->nodes,
                             p->n_nodes,
                             &current,
-                            node_index(p, metadata->node_id),
+                            balancer_node_index(p, metadata->node_id),
                             /* may_swap= */ !p->is_suspended && !cluster_of(x)->is_balancer_paused,
                             voters);
         for (unsigned i = 0; i < *n; i++)
@@ -490,7 +541,7 @@ static void find_dead_nodes(struct balancer *x, bool is_suspended) {
 
 static void set_timer(struct balancer *x) {
         const struct balancer_plan *p = &x->plan;
-        const bool is_busy = now_of(x) < x->eager_usec || p->n_running > 0 ||
+        const bool is_busy = now_of(x) < x->eager_usec || p->n_running > 0 || p->n_pending > 0 || p->is_splitting || (p->has_split && !cluster_of(x)->is_balancer_paused) ||
                              (p->n_moves > 0 && (!cluster_of(x)->is_balancer_paused ||
                                                  balance_is_requested(p->moves[0].reason)));
         usec_t due = x->polled_usec + (is_busy ? BALANCER_POLL_USEC : BALANCER_IDLE_POLL_USEC);
@@ -504,7 +555,7 @@ static void set_timer(struct balancer *x) {
                         due = MIN(due, MAX(dead_usec, x->polled_usec + BALANCER_POLL_USEC));
         }
         /* A single node has nothing to balance, and is polled only for its status. */
-        if (x->term == 0 || x->nodes.n_nodes < 2)
+        if (x->term == 0 || (x->nodes.n_nodes < 2 && !targets_are_used(broker_metadata_state(x->broker))))
                 io_timer_cancel(x->broker->io, &x->timer);
         else
                 (void) io_timer_set(x->broker->io, &x->timer, MAX(due, now_of(x)));
@@ -522,7 +573,7 @@ void balancer_look(struct balancer *x) {
                 records_reset(x);
                 plan_done(&x->plan);
                 x->term = term;
-                x->since_usec = x->moved_usec = now_of(x);
+                x->since_usec = x->moved_usec = x->split_usec = now_of(x);
                 note_change(x);
                 if (term > 0)
                         balancer_poll(x);
@@ -564,6 +615,8 @@ static void on_timer(struct io_timer *t, void *userdata) {
 void balancer_set_config(struct balancer *x, const struct broker_config *config) {
         x->replace_after_usec = config->replace_after_usec;
         x->moves_per_node = config->moves_per_node;
+        x->spread_after_usec = config->spread_after_usec;
+        x->is_stale = true;
         if (x->broker->drive)
                 drive_touch(x->broker->drive);
 }

@@ -46,6 +46,7 @@ void handle_join(struct request *r);
 void handle_config_change(struct request *r);
 void handle_access_change(struct request *r);
 void handle_balance_change(struct request *r);
+void handle_replicas_change(struct request *r);
 /* The error for a request that needs a feature level which the cluster does not use yet: a retriable one
  * if the cluster is about to. */
 enum drmq_error decide_level_error(const struct broker *b, uint64_t level);

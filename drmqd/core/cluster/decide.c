@@ -28,6 +28,7 @@
 #include "drmqd/core/cluster/drive.h"
 #include "drmqd/core/cluster/plan.h"
 #include "drmqd/core/cluster/splitter.h"
+#include "drmqd/core/cluster/target-plan.h"
 #include "drmqd/core/cluster/users.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/core.h"
@@ -1058,6 +1059,16 @@ static enum drmq_error judge_balance_change(struct decision *d, struct byte_writ
                       pauses ? "paused" : "resumed");
 }
 
+static enum drmq_error judge_replicas_change(struct decision *d, struct byte_writer *w) {
+        char problem[TARGET_PROBLEM_MAX];
+        enum drmq_error code;
+
+        if (cluster_of(d)->feature_level < FEATURE_LEVEL_TARGETS)
+                return refuse(d, decide_level_error(d->broker, FEATURE_LEVEL_TARGETS), "The replicas of a topic cannot be changed until every node runs this version (see drmqctl nodes)");
+        code = target_plan_request(broker_metadata_state(d->broker), d->message, w, problem);
+        return code != DRMQ_ERROR_NONE ? refuse(d, code, "%s", problem) : code;
+}
+
 /* ---- What follows by itself ---- */
 
 static void write_legacy(struct broker *b, struct byte_writer *w) {
@@ -1219,6 +1230,8 @@ static uint64_t decision_call(const struct decision *d) {
                 return ((const Drmq__Proto__ConfigChangeRequest *) d->message)->call;
         case FRAME_BALANCE_CHANGE:
                 return ((const Drmq__Proto__BalanceChangeRequest *) d->message)->call;
+        case FRAME_REPLICAS_CHANGE:
+                return ((const Drmq__Proto__ReplicasChangeRequest *) d->message)->call;
         case FRAME_SHARD_CHANGE:
                 return ((const Drmq__Proto__ShardChangeRequest *) d->message)->call;
         case FRAME_SPLIT:
@@ -1282,6 +1295,7 @@ static void answer(struct decision *d) {
         Drmq__Proto__ConfigChangeResponse set = DRMQ__PROTO__CONFIG_CHANGE_RESPONSE__INIT;
         Drmq__Proto__ShardChangeResponse altered = DRMQ__PROTO__SHARD_CHANGE_RESPONSE__INIT;
         Drmq__Proto__BalanceChangeResponse balanced = DRMQ__PROTO__BALANCE_CHANGE_RESPONSE__INIT;
+        Drmq__Proto__ReplicasChangeResponse targeted = DRMQ__PROTO__REPLICAS_CHANGE_RESPONSE__INIT;
 
         if (!d->request)
                 return;
@@ -1302,6 +1316,8 @@ static void answer(struct decision *d) {
                 request_answer(TAKE_PTR(d->request), &altered, NULL, 0, NULL, 0);
         else if (d->type == FRAME_BALANCE_CHANGE)
                 request_answer(TAKE_PTR(d->request), &balanced, NULL, 0, NULL, 0);
+        else if (d->type == FRAME_REPLICAS_CHANGE)
+                request_answer(TAKE_PTR(d->request), &targeted, NULL, 0, NULL, 0);
         else
                 request_answer(TAKE_PTR(d->request), &changed, NULL, 0, NULL, 0);
 }
@@ -1367,6 +1383,8 @@ static void decision_go(struct decision *d) {
                 code = judge_balance_change(d, &w);
         else if (d->type == FRAME_SPLIT)
                 code = judge_split(d, &w);
+        else if (d->type == FRAME_REPLICAS_CHANGE)
+                code = judge_replicas_change(d, &w);
         else if (!shard_class_is_default(d->class))
                 add_class_shard(d, &w);
         else
@@ -1527,6 +1545,11 @@ void handle_split(struct request *r) {
 void handle_balance_change(struct request *r) {
         if (!request_await_lead(r, handle_balance_change))
                 handle(r, &drmq__proto__balance_change_request__descriptor);
+}
+
+void handle_replicas_change(struct request *r) {
+        if (!request_await_lead(r, handle_replicas_change))
+                handle(r, &drmq__proto__replicas_change_request__descriptor);
 }
 
 void handle_config_change(struct request *r) {

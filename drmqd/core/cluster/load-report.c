@@ -55,23 +55,48 @@ static void fill_shard(const struct broker *b, const struct shard *s, struct sha
         }
 }
 
+/* Messages that are only in the bucket are not copied, and fill no disk. */
+static uint64_t local_bytes(const struct state *state, const struct partition *p) {
+        const uint64_t below = partition_bytes_below(p, MAX(p->cold.local_offset, p->first_offset));
+        const uint64_t live = partition_live_bytes(state, p);
+
+        return p->cold.local_offset > 0 ? MIN(live, p->n_bytes - MIN(below, p->n_bytes)) : live;
+}
+
+static int fill_partitions(const struct state *state, Drmq__Proto__ShardLoad *m) {
+        m->partition = new (uint64_t, 3 * state->partitions.n_nodes + 1);
+        if (!m->partition)
+                return -ENOMEM;
+        MAP_FOREACH(&state->partitions, i) {
+                const struct partition *p = CONTAINER_OF(i, struct partition, by_id);
+
+                m->partition[m->n_partition++] = p->id;
+                m->partition[m->n_partition++] = local_bytes(state, p);
+                m->partition[m->n_partition++] = p->n_bytes;
+        }
+        return 0;
+}
+
 Drmq__Proto__LoadResponse *load_report_free(Drmq__Proto__LoadResponse *m) {
         if (!m)
                 return NULL;
 
-        for (size_t i = 0; i < m->n_shard; i++)
+        for (size_t i = 0; i < m->n_shard; i++) {
+                mem_free(m->shard[i]->partition);
                 mem_free(CONTAINER_OF(m->shard[i], struct shard_load, m));
+        }
         mem_free((void *) m->shard);
         return mem_free(m);
 }
 
-int load_report_new(struct broker *b, Drmq__Proto__LoadResponse **ret) {
+int load_report_new(struct broker *b, bool with_partitions, Drmq__Proto__LoadResponse **ret) {
         _cleanup_(load_report_freep) Drmq__Proto__LoadResponse *m =
                 new0(Drmq__Proto__LoadResponse, 1);
 
         if (!m)
                 return -ENOMEM;
         drmq__proto__load_response__init(m);
+        m->has_partitions = with_partitions;
         m->shard = new (Drmq__Proto__ShardLoad *, b->n_shards + 1);
         if (!m->shard)
                 return -ENOMEM;
@@ -92,6 +117,8 @@ int load_report_new(struct broker *b, Drmq__Proto__LoadResponse **ret) {
                         return -ENOMEM;
                 fill_shard(b, s, l);
                 m->shard[m->n_shard++] = &l->m;
+                if (with_partitions && fill_partitions(s->state, &l->m) < 0)
+                        return -ENOMEM;
         }
 
         *ret = TAKE_PTR(m);
@@ -100,10 +127,13 @@ int load_report_new(struct broker *b, Drmq__Proto__LoadResponse **ret) {
 
 void handle_load(struct request *r) {
         _cleanup_(load_report_freep) Drmq__Proto__LoadResponse *m = NULL;
+        _cleanup_(message_freep) Drmq__Proto__LoadRequest *q = NULL;
 
+        if (!request_unpack(r, &drmq__proto__load_request__descriptor, (void **) &q))
+                return;
         if (r->broker->stage != BROKER_SERVING)
                 request_fail(r, DRMQ_ERROR_STOPPING, "The node is starting or stopping");
-        else if (load_report_new(r->broker, &m) < 0)
+        else if (load_report_new(r->broker, q->with_partitions, &m) < 0)
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
         else
                 request_answer(r, m, NULL, 0, NULL, 0);

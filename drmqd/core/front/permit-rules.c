@@ -261,6 +261,23 @@ void check_topic_alter(struct check *k, const void *message) {
         need_redrive(k, q->name, q->setting, q->n_setting);
 }
 
+void check_replicas(struct check *k, const void *message) {
+        const Drmq__Proto__ReplicasRequest *q = message;
+
+        for (size_t i = 0; i < q->n_topic; i++)
+                need(k, RIGHT_DESCRIBE, RESOURCE_TOPIC, q->topic[i]);
+}
+
+/* As in Kafka, choosing nodes is a right on the cluster. */
+void check_replicas_change(struct check *k, const void *message) {
+        const Drmq__Proto__ReplicasChangeRequest *q = message;
+
+        if (q->n_partition > 0 && (k->conn->principal.key_expires_ms != 0 || !grants_cluster_right(&k->grants, ROLE_ADMIN, RIGHT_ALTER)))
+                deny_operation(k, "assign partitions to nodes of the cluster");
+        for (size_t i = 0; i < q->n_topic; i++)
+                need(k, RIGHT_ALTER, RESOURCE_TOPIC, q->topic[i]);
+}
+
 void check_topic_delete(struct check *k, const void *message) {
         const Drmq__Proto__TopicDeleteRequest *q = message;
 
@@ -684,6 +701,19 @@ void describe_topic_alter(const struct broker *b, const void *message, char *des
         (void) b;
         describe_topics(
                 "alter", ((const Drmq__Proto__TopicAlterRequest *) message)->name, 1, dest, n);
+}
+
+void describe_replicas_change(const struct broker *b, const void *message, char *dest, size_t n) {
+        const Drmq__Proto__ReplicasChangeRequest *q = message;
+        char verb[64] = "change the rack rule of";
+
+        (void) b;
+        if (q->replicas > 0)
+                (void) snprintf(verb, sizeof(verb), "set %" PRIu32 " replica(s) for", q->replicas);
+        if (q->n_topic > 0)
+                describe_topics(verb, q->topic[0], q->n_topic + q->n_partition, dest, n);
+        else if (q->n_partition > 0)
+                describe_topics("reassign a partition of", q->partition[0]->topic, q->n_partition, dest, n);
 }
 
 void describe_topic_delete(const struct broker *b, const void *message, char *dest, size_t n) {

@@ -67,6 +67,15 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .what = "alter topics", .role = ROLE_USER, .is_change = true,
                 .descriptor = MESSAGE(topic_alter), .check = check_topic_alter,
                 .describe = describe_topic_alter },
+        [FRAME_REPLICAS] = {
+                .name = "replicas", .client = handle_replicas,
+                .what = "describe the replicas of topics", .role = ROLE_USER,
+                .descriptor = MESSAGE(replicas), .check = check_replicas },
+        [FRAME_REPLICAS_CHANGE] = {
+                .name = "replicas_change", .client = handle_replicas_change, .is_forwarded = true,
+                .what = "change the replicas of topics", .role = ROLE_USER, .is_change = true,
+                .descriptor = MESSAGE(replicas_change), .check = check_replicas_change,
+                .describe = describe_replicas_change },
         [FRAME_TOPIC_DELETE] = {
                 .name = "topic_delete", .client = handle_topic_delete, .peer = handle_topic_delete,
                 .what = "delete topics", .role = ROLE_USER, .is_change = true,

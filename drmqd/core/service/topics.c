@@ -20,6 +20,7 @@
 #include "base/text/topic-names.h"
 #include "base/text/plural.h"
 #include "drmqd/core/cluster/assignment.h"
+#include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/plan.h"
 #include "drmqd/core/conn/reserve.h"
@@ -491,7 +492,10 @@ static bool change_allows_class(struct change *c, struct shard_class k) {
 
 static struct shard_class topic_class(const struct state *state, const struct topic *t) {
         const struct cluster_shard *s = cluster_shard(&state->cluster, t->partitions[0]->shard);
+        const struct target *target = target_pending(state, t->partitions[0]->id);
 
+        if (target)
+                return target->wish.class;
         return s ? s->class : (struct shard_class) {};
 }
 
@@ -1342,7 +1346,8 @@ static void change_wait(struct change *c) {
  * must be discarded; @c is then waiting or has been freed. */
 static bool change_needs_shards(struct change *c) {
         const bool is_late = io_now(c->broker->io) >= c->deadline_usec;
-        bool waits = c->lacks_metadata && !is_late, lacks_shard = c->assigned.lacks_shard;
+        bool waits = (c->lacks_metadata || balancer_is_changing_class(c->broker->balancer)) && !is_late;
+        const bool lacks_shard = c->assigned.lacks_shard;
 
         c->n_cluster_changes = count_cluster_changes(c->broker);
         if (c->assigned.next_nodes && !is_late) {
