@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* A node's report to the balancer: its disk, and the size, traffic members and partitions of the shards that it leads. */
+/* A node's report to the balancer: its disk, and the size, traffic, members and partitions of the shards that it leads. */
 
 #include "drmqd/core/conn/request.h"
 

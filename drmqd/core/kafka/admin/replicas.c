@@ -307,7 +307,8 @@ static int handle_elect(struct kafka_call *call) {
         return kafka_refresh_then(call, elect);
 }
 
-/* ListPartitionReassignments: the shards whose voters are not yet the nodes of their placement. */
+/* ListPartitionReassignments: the partitions that have a target, and those of the shards whose voters are not yet
+ * the nodes of their placement. */
 
 KAFKA_SCHEMA_OF(moves_request,
                 report,
@@ -334,26 +335,33 @@ static bool is_voter(const Drmq__Proto__ShardView *v, uint64_t node_id) {
         return false;
 }
 
-static int describe_move(struct kafka_call *call, uint64_t shard, struct row *ret) {
+/* @wish: NULL for the shard's placement. */
+static int describe_move(struct kafka_call *call, uint64_t shard, const struct replica_wish *wish, struct row *ret) {
         const struct report *q = call->body;
         const struct cluster_shard *s =
                 cluster_shard(&broker_metadata_state(call->broker)->cluster, shard);
         const Drmq__Proto__ShardView *v =
                 kafka_shard_view(q->reply, shard) ?: kafka_remote_shard_view(call, shard);
+        struct cluster_shard assigned = {};
 
+        if (wish && wish->n_nodes > 0) {
+                assigned.n_nodes = wish->n_nodes;
+                memcpy(assigned.nodes, wish->nodes, sizeof(assigned.nodes));
+                s = &assigned;
+        }
         ret->replicas = kafka_new(call, int32_t, SHARD_REPLICAS_MAX + (v ? v->n_member : 0));
         ret->adding = kafka_new(call, int32_t, SHARD_REPLICAS_MAX);
         if (!ret->replicas || !ret->adding)
                 return -ENOMEM;
-        if (!s || !v)
+        if (!s)
                 return 0;
         for (unsigned i = 0; i < s->n_nodes; i++) {
                 ret->replicas[ret->n_replicas++] = (int32_t) s->nodes[i];
-                if (!is_voter(v, s->nodes[i]))
+                if (v && !is_voter(v, s->nodes[i]))
                         ret->adding[ret->n_adding++] = (int32_t) s->nodes[i];
         }
         ret->removing = ret->replicas + ret->n_replicas;
-        for (size_t i = 0; i < v->n_member; i++)
+        for (size_t i = 0; v && i < v->n_member; i++)
                 if (!cluster_shard_has(s, v->member[i]->node_id))
                         ret->removing[ret->n_removing++] = (int32_t) v->member[i]->node_id;
         ret->n_replicas += ret->n_removing;
@@ -368,10 +376,16 @@ static int respond_moves(struct kafka_call *call) {
                 return -ENOMEM;
         FOREACH_ROW(q, p) {
                 const int32_t index = p->index;
+                const struct target *t = target_pending(broker_metadata_state(call->broker), p->id);
 
+                if (t) {
+                        if (describe_move(call, p->shard, &t->wish, p) < 0)
+                                return -ENOMEM;
+                        continue;
+                }
                 if (p->id != 0 && by_shard[p->shard])
                         *p = *by_shard[p->shard];
-                else if (p->id != 0 && describe_move(call, p->shard, by_shard[p->shard] = p) < 0)
+                else if (p->id != 0 && describe_move(call, p->shard, /* wish= */ NULL, by_shard[p->shard] = p) < 0)
                         return -ENOMEM;
                 p->index = index;
                 p->is_hidden = p->n_adding + p->n_removing == 0;
