@@ -944,10 +944,25 @@ struct drmq_balance_move {
         bool is_leadership; /* only the leader changes */
         bool is_running;    /* false: planned */
 };
+struct drmq_balance_split {
+        uint64_t shard;
+        uint64_t new_shard;    /* 0: the split has not started */
+        uint64_t n_partitions; /* that go to the new shard */
+        const char *reason;
+        const char *stage;                /* "planned", "preparing", "dividing" or "cleaning" */
+        uint64_t done_bytes, total_bytes; /* of the stage */
+};
+struct drmq_balance_note {
+        uint64_t shard;
+        const char *kind; /* "too-large", "too-busy", "unsplit", "waiting" or "assigned" */
+        const char *text;
+        const char *topic; /* NULL: the note names no partition */
+        uint32_t partition;
+};
 struct drmq_balance_info {
         uint64_t node_id; /* that runs the balancer */
-        const char
-                *state; /* "balanced", "measuring", "moving", "degraded", "suspended" or "paused" */
+        /* "balanced", "uneven", "measuring", "moving", "degraded", "suspended" or "paused" */
+        const char *state;
         uint64_t replace_after_usec; /* 0: never */
         const struct drmq_balance_node *nodes;
         size_t n_nodes;
@@ -957,12 +972,38 @@ struct drmq_balance_info {
         size_t n_pinned_shards, n_crowded_shards, n_degraded_shards;
         uint32_t replica_spread; /* the largest difference in replicas between comparable nodes */
         bool is_paused;
+        const uint64_t *n_led_partitions; /* for each of the nodes */
+        const struct drmq_balance_split *splits;
+        size_t n_splits;
+        const struct drmq_balance_note *notes;
+        size_t n_notes;
+        uint64_t n_pending_partitions; /* whose replicas are being changed on request */
 };
 int drmq_balance(drmq_client *c, const struct drmq_balance_info **ret);
 int drmq_balance_pause(drmq_client *c);
 int drmq_balance_resume(drmq_client *c);
 /* Lets the balancer choose the shard's leader again, after drmq_leader_transfer() to a given node. */
 int drmq_leader_unpin(drmq_client *c, uint64_t shard);
+
+/* The replicas of topics: drmq_balance(3). */
+struct drmq_topic_replicas {
+        uint32_t n_replicas;                 /* that the topic is to have */
+        uint32_t min_replicas, max_replicas; /* of its partitions at present */
+        uint32_t n_partitions, n_pending;
+        uint64_t done_bytes, total_bytes;
+        const char *step;    /* "done", "waiting", "splitting" or "copying" */
+        const char *problem; /* why the change is held up, or NULL */
+        bool is_rack_aware;
+};
+enum {
+        DRMQ_REPLICAS_RACK_AWARE = 1 << 0,
+        DRMQ_REPLICAS_NOT_RACK_AWARE = 1 << 1,
+        DRMQ_REPLICAS_MAY_LOWER = 1 << 2,
+};
+/* @ret gets an array of @n. */
+int drmq_topics_replicas(drmq_client *c, const char *const *names, size_t n, const struct drmq_topic_replicas **ret);
+/* Starts the change for all topics or for none. @n_replicas: 0 keeps the number. */
+int drmq_topics_set_replicas(drmq_client *c, const char *const *names, size_t n, uint32_t n_replicas, unsigned flags);
 
 struct drmq_offset_info {
         uint32_t partition;

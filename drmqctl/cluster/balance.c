@@ -29,6 +29,7 @@ static struct output *node_rows(const struct drmq_balance_info *info) {
                 { NULL, "roles", OUTPUT_TEXT },
                 { NULL, "disk_bytes", OUTPUT_BYTES },
                 { NULL, "nearly_full", OUTPUT_YES_NO },
+                { "LED PARTITIONS", "led_partitions", OUTPUT_NUMBER },
         };
         struct output *o;
 
@@ -49,6 +50,7 @@ static struct output *node_rows(const struct drmq_balance_info *info) {
                 output_text(o, n->roles);
                 output_known(o, n->disk_bytes, n->disk_bytes > 0);
                 output_number(o, n->is_nearly_full);
+                output_number(o, info->n_led_partitions[n - info->nodes]);
         }
         return o;
 }
@@ -78,13 +80,44 @@ static struct output *move_rows(const struct drmq_balance_info *info) {
         return o;
 }
 
+static struct output *split_rows(const struct drmq_balance_info *info) {
+        static const struct output_column columns[] = {
+                { "SHARD", "shard", OUTPUT_NUMBER },
+                { "NEW SHARD", "new_shard", OUTPUT_NUMBER },
+                { "PARTITIONS", "partitions", OUTPUT_NUMBER },
+                { "REASON", "reason", OUTPUT_TEXT },
+                { "STAGE", "stage", OUTPUT_TEXT },
+                { "DONE", "done_bytes", OUTPUT_BYTES },
+                { "SIZE", "total_bytes", OUTPUT_BYTES },
+        };
+        struct output *o;
+
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return NULL;
+        for (const struct drmq_balance_split *s = info->splits; s < info->splits + info->n_splits; s++) {
+                output_number(o, s->shard);
+                output_known(o, s->new_shard, s->new_shard > 0);
+                output_number(o, s->n_partitions);
+                output_text(o, s->reason);
+                output_text(o, s->stage);
+                output_number(o, s->done_bytes);
+                output_number(o, s->total_bytes);
+        }
+        return o;
+}
+
+static void add_note(struct output *o, const struct drmq_balance_note *n) {
+        output_number(o, n->shard);
+        output_text(o, n->kind);
+        output_text(o, n->text);
+        output_text(o, n->topic);
+        output_known(o, n->partition, n->topic);
+}
+
 static void
 add_notes(struct output *o, const uint64_t *shards, size_t n, const char *kind, const char *text) {
-        for (size_t i = 0; i < n; i++) {
-                output_number(o, shards[i]);
-                output_text(o, kind);
-                output_text(o, text);
-        }
+        for (size_t i = 0; i < n; i++)
+                add_note(o, &(struct drmq_balance_note){ .shard = shards[i], .kind = kind, .text = text });
 }
 
 static struct output *note_rows(const struct drmq_balance_info *info) {
@@ -92,6 +125,8 @@ static struct output *note_rows(const struct drmq_balance_info *info) {
                 { "SHARD", "shard", OUTPUT_NUMBER },
                 { NULL, "kind", OUTPUT_TEXT },
                 { "NOTE", "text", OUTPUT_TEXT },
+                { NULL, "topic", OUTPUT_TEXT },
+                { NULL, "partition", OUTPUT_NUMBER },
         };
         struct output *o;
 
@@ -112,12 +147,16 @@ static struct output *note_rows(const struct drmq_balance_info *info) {
                   info->n_pinned_shards,
                   "pinned",
                   "the leader is pinned (see transfer-leader --auto)");
+        for (size_t i = 0; i < info->n_notes; i++)
+                add_note(o, info->notes + i);
         return o;
 }
 
 static void log_obstacles(const struct drmq_balance_info *info) {
         if (info->is_paused)
                 log_notice("Balancing is paused. To resume it, run: drmqctl balance resume");
+        if (info->n_pending_partitions > 0)
+                log_notice("The replicas of %" PRIu64 " partition(s) are being changed on request", info->n_pending_partitions);
         if (streq(info->state, "suspended"))
                 log_notice(
                         "Balancing is suspended because more than a third of the nodes are unreachable");
@@ -137,6 +176,8 @@ static int balance_show(_unused_ char **args, _unused_ size_t n_args, void *user
                 { "Nodes", "nodes", OUTPUT_LIST },
                 { "Moves", "moves", OUTPUT_LIST },
                 { "Notes", "notes", OUTPUT_LIST },
+                { "Splits", "splits", OUTPUT_LIST },
+                { NULL, "pending_partitions", OUTPUT_NUMBER },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct drmq_balance_info *info;
@@ -156,6 +197,8 @@ static int balance_show(_unused_ char **args, _unused_ size_t n_args, void *user
         output_list(o, node_rows(info));
         output_list(o, move_rows(info));
         output_list(o, note_rows(info));
+        output_list(o, split_rows(info));
+        output_number(o, info->n_pending_partitions);
         r = view_show(v, o);
         if (v->form != OUTPUT_JSON)
                 log_obstacles(info);
@@ -191,10 +234,10 @@ const struct verb balance_verbs[] = {
           .example = "balance --json" },
         { "balance pause",
           "",
-          "stop starting moves and replacing dead nodes",
+          "stop starting moves and splits, and replacing dead nodes",
           balance_pause,
           .example = "balance pause",
-          .details = "Running moves finish. Drains and removals of nodes still proceed." },
+          .details = "Running moves finish. Drains, removals of nodes and requested changes of replicas still proceed." },
         { "balance resume", "", "end a pause", balance_resume, .example = "balance resume" },
         {},
 };

@@ -19,6 +19,7 @@
 #include "cli/setting-option.h"
 #include "cli/topic-list.h"
 #include "cli/where.h"
+#include "drmqctl/topics/replica-change.h"
 #include "drmqctl/topics/replica-sets.h"
 #include "drmqctl/topics/transactions.h"
 #include "drmqctl/topics/topic-settings.h"
@@ -28,6 +29,7 @@ static bool arg_if_not_exists, arg_is_rack_aware, arg_has_partition;
 static const char *arg_before, *arg_with;
 static uint32_t arg_n_partitions, arg_n_replicas, arg_partition;
 static struct topic_settings arg_settings;
+static struct replica_change arg_change;
 
 /* Names in one request. */
 #define CREATE_MAX 1000u
@@ -481,12 +483,8 @@ static int topics_create(char **args, size_t n_args, void *userdata) {
                 r = create_arguments(v, args, n_args, &t);
         }
 
-        if (t.n_done > 0 && arg_n_replicas == 1)
-                log_warning(
-                        "With 1 replica, a partition stops if its node fails, and its messages are lost with that node's disk. 3 replicas survive the failure of one node.");
-        else if (t.n_done > 0 && arg_n_replicas == 2)
-                log_warning(
-                        "With 2 replicas, a partition stops if one of them fails, because a write needs a majority. 3 replicas survive the failure of one node.");
+        if (t.n_done > 0)
+                warn_of_few_replicas(arg_n_replicas);
         if (r < 0 && t.error == 0)
                 tally_add(&t, r);
         return tally_status(&t, "created");
@@ -518,34 +516,57 @@ static void warn_of_moved_keys(drmq_client *c, const char *topic) {
                             drmq_client_error(c));
 }
 
-static int topics_alter(char **args, size_t n_args, void *userdata) {
-        const struct view *v = userdata;
+static int alter_one(const struct view *v, const char *name) {
         const struct drmq_topic_info *t;
         bool grows;
         int r;
 
-        (void) n_args;
+        grows = arg_n_partitions > 0 && (drmq_topic_describe(v->client, name, &t) < 0 ||
+                                         t->n_partitions < arg_n_partitions);
+        r = drmq_topic_alter(
+                v->client, name, arg_n_partitions, arg_settings.items, arg_settings.n);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot alter %s", name);
+        if (grows && topic_is_compacted(v->client, name) > 0)
+                log_warning(
+                        "Topic %s is compacted, and most keys now map to another partition. Their old values stay: neither a new value nor a tombstone replaces them. To delete one, send a tombstone to its old partition with drmq-send --partition",
+                        name);
+        if (grows)
+                warn_of_moved_keys(v->client, name);
+        return 0;
+}
+
+static int topics_alter(char **args, size_t n_args, void *userdata) {
+        const char *const *names = (const char *const *) args;
+        const bool alters = arg_n_partitions > 0 || arg_settings.n > 0;
+        const struct view *v = userdata;
+        struct tally t = { 0 };
+        unsigned flags;
+        int r;
 
         if (settings_conflict(/* is_new= */ false))
                 return EXIT_USAGE;
-        if (arg_n_partitions == 0 && arg_settings.n == 0) {
+        if (!alters && !replica_change_is_set(&arg_change) && !arg_change.waits) {
                 log_error(
-                        "'topics alter' needs --partitions, or a setting such as --retention; see drmqctl --help");
+                        "'topics alter' needs --partitions, --replicas, or a setting such as --retention; see drmqctl --help");
                 return EXIT_USAGE;
         }
-        grows = arg_n_partitions > 0 && (drmq_topic_describe(v->client, args[0], &t) < 0 ||
-                                         t->n_partitions < arg_n_partitions);
-        r = drmq_topic_alter(
-                v->client, args[0], arg_n_partitions, arg_settings.items, arg_settings.n);
-        if (r < 0)
-                return connect_error(v->client, r, "Cannot alter %s", args[0]);
-        if (grows && topic_is_compacted(v->client, args[0]) > 0)
-                log_warning(
-                        "Topic %s is compacted, and most keys now map to another partition. Their old values stay: neither a new value nor a tombstone replaces them. To delete one, send a tombstone to its old partition with drmq-send --partition",
-                        args[0]);
-        if (grows)
-                warn_of_moved_keys(v->client, args[0]);
-        return EXIT_DONE;
+        r = replica_change_confirm(v, &arg_change, names, n_args, &flags);
+        if (r != 0)
+                return r;
+
+        /* New partitions come first, so that they get the new replicas too. */
+        for (size_t i = 0; alters && i < n_args; i++)
+                tally_add(&t, alter_one(v, names[i]));
+        if (t.error != 0 && replica_change_is_set(&arg_change))
+                log_error("No replicas were changed");
+        if (t.error != 0)
+                return tally_status(&t, "altered");
+        r = replica_change_run(v, &arg_change, names, n_args, flags);
+        if (r == 0 || !alters)
+                return r;
+        log_error("The other changes were made");
+        return EXIT_PARTLY;
 }
 
 static int topics_purge(char **args, size_t n_args, void *userdata) {
@@ -667,6 +688,11 @@ static const struct verb_option alter_options[] = {
           .u32 = &arg_n_partitions,
           .min = 1,
           .max = VIEW_PARTITIONS_MAX },
+        { "replicas", "N", "number of replicas", .u32 = &arg_change.n_replicas, .min = 1, .max = VIEW_REPLICAS_MAX },
+        { "rack-aware", NULL, "put each replica in another rack", .flag = &arg_change.is_rack_aware, .excludes = "no-rack-aware" },
+        { "no-rack-aware", NULL, "let replicas share a rack if necessary", .flag = &arg_change.is_not_rack_aware },
+        { "wait", NULL, "wait until the replicas have changed", .flag = &arg_change.waits },
+        OPTION_YES,
         {},
 };
 
@@ -699,13 +725,13 @@ const struct verb topics_verbs[] = {
           .example = "topics describe orders",
           .completes = "TOPIC" },
         { "topics alter",
-          "NAME",
-          "change the settings of a topic, or add partitions",
+          "NAME...",
+          "change the settings or replicas of topics, or add partitions",
           topics_alter,
           .example = "topics alter orders --partitions 16",
           .details = "The value 'default' removes a setting. --partitions cannot be less than the "
-                     "current number; afterwards, a key may map to a different partition.",
-          .completes = "TOPIC",
+                     "current number; afterwards, a key may map to a different partition. Lowering --replicas asks for confirmation on a terminal, and otherwise needs --yes.",
+          .completes = "TOPIC...",
           .options = alter_options,
           .option_at = setting_option_at },
         { "topics purge",
