@@ -64,6 +64,8 @@ export const getTopic = (topic: string, signal: AbortSignal) => request<Topic>("
 export const getUsage = (topic: string, signal: AbortSignal) => request<Usage>("GET", `${topicPath(topic)}/usage`, { signal });
 export const listTopics = async (signal: AbortSignal) => (await request<Responses["listTopicUsage"]>("GET", "admin/topic-usage", { signal })).topics;
 export const changeSettings = (topic: string, body: Settings) => request("PATCH", `${topicPath(topic)}/settings`, { body });
+export const getReplicas = (topic: string, signal: AbortSignal) => request<Schemas["TopicReplicas"]>("GET", `${topicPath(topic)}/replicas`, { signal });
+export const changeReplicas = (topic: string, body: Requests["changeReplicas"]) => request("PUT", `${topicPath(topic)}/replicas`, { body });
 export const purgeTopic = (topic: string) => request<Responses["purgeTopic"]>("POST", `${topicPath(topic)}/purge`);
 export const createTopic = (topic: string, body: Requests["createTopic"]) => request("POST", topicPath(topic), { body });
 export const deleteTopic = (topic: string) => request("DELETE", topicPath(topic));
@@ -109,6 +111,7 @@ export const getHistory = (topic: string | undefined, signal: AbortSignal) =>
 
 export type BalanceNode = Balance["nodes"][number];
 export type Move = Balance["moves"][number];
+export type Split = Balance["splits"][number];
 export type Balance = Schemas["Balance"];
 
 export const getBalance = (signal: AbortSignal) => request<Balance>("GET", "admin/balance", { signal });

@@ -5,7 +5,7 @@ import { Bar } from "../components/Bar";
 import { Table } from "../components/Table";
 import { bytes, UNKNOWN } from "../format";
 
-const REASONS: Record<string, string> = {
+export const REASONS: Record<string, string> = {
   drain: "The node is being drained",
   "node-removal": "The node is being removed",
   "target-down": "The target of a move is down",
@@ -13,6 +13,8 @@ const REASONS: Record<string, string> = {
   role: "The node has no data role",
   rack: "Spread over the racks",
   "replica-count": "Even out replicas",
+  size: "Even out sizes",
+  requested: "Other replicas were requested",
   disk: "Even out disk use",
   load: "Even out leaders by load",
   "missing-replica": "A replica is missing",

@@ -54,7 +54,7 @@ export function FormDialog({ title, action, confirmName, onSubmit, onClose, chil
           <button type="button" className="button" onClick={() => dialog.current?.close()}>
             Cancel
           </button>
-          <button className={`button ${confirmName === undefined ? "primary" : "danger"}`} disabled={isBusy || typed !== (confirmName ?? "")}>
+          <button className={`button ${confirmName === undefined ? "primary" : "danger"}`} disabled={isBusy || (confirmName !== undefined && typed !== confirmName)}>
             {action}
           </button>
         </div>

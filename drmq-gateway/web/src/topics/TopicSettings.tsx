@@ -8,6 +8,7 @@ import { Icon } from "../components/Icon";
 import { bytes, count, dateTime, duration, plural } from "../format";
 import { link, usePoll } from "../hooks";
 import { useDenial } from "../permissions";
+import { ReplicasCard } from "./ReplicasCard";
 import { CLEANUPS, listSettings, valueOf, type Setting } from "./settings";
 import { SettingsDialog } from "./SettingsDialog";
 
@@ -74,13 +75,12 @@ export function TopicSettings({ topic, usage, onChange }: Props) {
                 </dd>
               </>
             )}
-            <dt>Replicas</dt>
-            <dd>{topic.replication_factor}</dd>
             <dt>Created</dt>
             <dd>{dateTime(topic.created)}</dd>
           </dl>
         </div>
       </Card>
+      <ReplicasCard name={name} />
       <Card title="Delete data" hint={denial ?? "This cannot be undone."}>
         <div className="card-body">
           <div className="choice">
