@@ -1001,9 +1001,13 @@ enum {
         DRMQ_REPLICAS_MAY_LOWER = 1 << 2,
 };
 /* @ret gets an array of @n. */
-int drmq_topics_replicas(drmq_client *c, const char *const *names, size_t n, const struct drmq_topic_replicas **ret);
+int drmq_topics_replicas(drmq_client *c,
+                         const char *const *names,
+                         size_t n,
+                         const struct drmq_topic_replicas **ret);
 /* Starts the change for all topics or for none. @n_replicas: 0 keeps the number. */
-int drmq_topics_set_replicas(drmq_client *c, const char *const *names, size_t n, uint32_t n_replicas, unsigned flags);
+int drmq_topics_set_replicas(
+        drmq_client *c, const char *const *names, size_t n, uint32_t n_replicas, unsigned flags);
 
 struct drmq_offset_info {
         uint32_t partition;

@@ -129,7 +129,8 @@ int balance_load(drmq_client *c, json_t **ret) {
         nodes = json_array();
         moves = json_array();
         for (size_t i = 0; i < info->n_nodes; i++)
-                (void) json_array_append_new(nodes, node_json(info->nodes + i, info->n_led_partitions[i]));
+                (void) json_array_append_new(nodes,
+                                             node_json(info->nodes + i, info->n_led_partitions[i]));
         for (size_t i = 0; i < info->n_moves; i++)
                 (void) json_array_append_new(moves, move_json(info->moves + i));
         *ret = info_json(info, nodes, moves);
@@ -150,14 +151,16 @@ static int get_replicas(struct http_request *q, drmq_client *c) {
         return r < 0 ? r : http_reply_json(q, 200, replicas_json(q->topic, t));
 }
 
-static int change_replicas(struct http_request *q, drmq_client *c, const char *const *names, size_t n) {
+static int
+change_replicas(struct http_request *q, drmq_client *c, const char *const *names, size_t n) {
         bool is_rack_aware = false, may_lower = false;
         const struct drmq_topic_replicas *topics;
         uint64_t n_replicas = 0;
         unsigned flags = 0;
         int r;
 
-        if (http_json_uint(q, "replication_factor", 1, INT32_MAX, &n_replicas) < 0 || http_json_bool(q, "allow_lowering", &may_lower) < 0)
+        if (http_json_uint(q, "replication_factor", 1, INT32_MAX, &n_replicas) < 0 ||
+            http_json_bool(q, "allow_lowering", &may_lower) < 0)
                 return -EINVAL;
         r = http_json_bool(q, "rack_awareness", &is_rack_aware);
         if (r < 0)
@@ -174,8 +177,17 @@ static int change_replicas(struct http_request *q, drmq_client *c, const char *c
                 return r;
         for (size_t i = 0; i < n && n_replicas > 0 && !may_lower; i++)
                 if (topics[i].max_replicas > n_replicas)
-                        return http_fail(q, 409, "Topic \"%s\" has %u replicas. Lowering that deletes copies of its messages; confirm it with \"allow_lowering\": true.", names[i], topics[i].max_replicas);
-        r = drmq_topics_set_replicas(c, names, n, (uint32_t) n_replicas, flags | (may_lower ? DRMQ_REPLICAS_MAY_LOWER : 0));
+                        return http_fail(
+                                q,
+                                409,
+                                "Topic \"%s\" has %u replicas. Lowering that deletes copies of its messages; confirm it with \"allow_lowering\": true.",
+                                names[i],
+                                topics[i].max_replicas);
+        r = drmq_topics_set_replicas(c,
+                                     names,
+                                     n,
+                                     (uint32_t) n_replicas,
+                                     flags | (may_lower ? DRMQ_REPLICAS_MAY_LOWER : 0));
         return r < 0 ? r : http_reply_empty(q, 202);
 }
 
@@ -194,7 +206,8 @@ static int post_replicas(struct http_request *q, drmq_client *c) {
         names = new (const char *, json_array_size(list) + 1);
         if (!names)
                 return -ENOMEM;
-        while ((names[n] = json_string_value(json_array_get(list, n))) && strlen(names[n]) == json_string_length(json_array_get(list, n)))
+        while ((names[n] = json_string_value(json_array_get(list, n))) &&
+               strlen(names[n]) == json_string_length(json_array_get(list, n)))
                 n++;
         if (n == 0 || n < json_array_size(list))
                 return http_fail(q, 400, "The field \"topics\" must be a list of topic names.");

@@ -94,7 +94,8 @@ static struct output *split_rows(const struct drmq_balance_info *info) {
 
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
                 return NULL;
-        for (const struct drmq_balance_split *s = info->splits; s < info->splits + info->n_splits; s++) {
+        for (const struct drmq_balance_split *s = info->splits; s < info->splits + info->n_splits;
+             s++) {
                 output_number(o, s->shard);
                 output_known(o, s->new_shard, s->new_shard > 0);
                 output_number(o, s->n_partitions);
@@ -117,15 +118,15 @@ static void add_note(struct output *o, const struct drmq_balance_note *n) {
 static void
 add_notes(struct output *o, const uint64_t *shards, size_t n, const char *kind, const char *text) {
         for (size_t i = 0; i < n; i++)
-                add_note(o, &(struct drmq_balance_note){ .shard = shards[i], .kind = kind, .text = text });
+                add_note(o,
+                         &(struct drmq_balance_note){
+                                 .shard = shards[i], .kind = kind, .text = text });
 }
 
 static struct output *note_rows(const struct drmq_balance_info *info) {
         static const struct output_column columns[] = {
-                { "SHARD", "shard", OUTPUT_NUMBER },
-                { NULL, "kind", OUTPUT_TEXT },
-                { "NOTE", "text", OUTPUT_TEXT },
-                { NULL, "topic", OUTPUT_TEXT },
+                { "SHARD", "shard", OUTPUT_NUMBER },  { NULL, "kind", OUTPUT_TEXT },
+                { "NOTE", "text", OUTPUT_TEXT },      { NULL, "topic", OUTPUT_TEXT },
                 { NULL, "partition", OUTPUT_NUMBER },
         };
         struct output *o;
@@ -156,7 +157,8 @@ static void log_obstacles(const struct drmq_balance_info *info) {
         if (info->is_paused)
                 log_notice("Balancing is paused. To resume it, run: drmqctl balance resume");
         if (info->n_pending_partitions > 0)
-                log_notice("The replicas of %" PRIu64 " partition(s) are being changed on request", info->n_pending_partitions);
+                log_notice("The replicas of %" PRIu64 " partition(s) are being changed on request",
+                           info->n_pending_partitions);
         if (streq(info->state, "suspended"))
                 log_notice(
                         "Balancing is suspended because more than a third of the nodes are unreachable");
@@ -237,7 +239,8 @@ const struct verb balance_verbs[] = {
           "stop starting moves and splits, and replacing dead nodes",
           balance_pause,
           .example = "balance pause",
-          .details = "Running moves finish. Drains, removals of nodes and requested changes of replicas still proceed." },
+          .details =
+                  "Running moves finish. Drains, removals of nodes and requested changes of replicas still proceed." },
         { "balance resume", "", "end a pause", balance_resume, .example = "balance resume" },
         {},
 };

@@ -25,13 +25,18 @@ void warn_of_few_replicas(uint32_t n_replicas) {
                         "With 2 replicas, a partition stops if one of them fails, because a write needs a majority. 3 replicas survive the failure of one node.");
 }
 
-int replica_change_confirm(const struct view *v, const struct replica_change *c, const char *const *names, size_t n, unsigned *ret_flags) {
+int replica_change_confirm(const struct view *v,
+                           const struct replica_change *c,
+                           const char *const *names,
+                           size_t n,
+                           unsigned *ret_flags) {
         const struct drmq_topic_replicas *topics;
         size_t n_lowered = 0, first = 0;
         char others[64] = "";
         int r;
 
-        *ret_flags = (c->is_rack_aware ? DRMQ_REPLICAS_RACK_AWARE : 0) | (c->is_not_rack_aware ? DRMQ_REPLICAS_NOT_RACK_AWARE : 0);
+        *ret_flags = (c->is_rack_aware ? DRMQ_REPLICAS_RACK_AWARE : 0) |
+                     (c->is_not_rack_aware ? DRMQ_REPLICAS_NOT_RACK_AWARE : 0);
         if (c->n_replicas == 0)
                 return 0;
         r = drmq_topics_replicas(v->client, names, n, &topics);
@@ -46,18 +51,26 @@ int replica_change_confirm(const struct view *v, const struct replica_change *c,
         if (n_lowered > 1)
                 (void) snprintf(others, sizeof(others), ", and those of %zu more", n_lowered - 1);
         *ret_flags |= DRMQ_REPLICAS_MAY_LOWER;
-        return view_confirm("Lower the replicas of %s from %" PRIu32 " to %" PRIu32 "%s?", names[first], topics[first].max_replicas, c->n_replicas, others);
+        return view_confirm("Lower the replicas of %s from %" PRIu32 " to %" PRIu32 "%s?",
+                            names[first],
+                            topics[first].max_replicas,
+                            c->n_replicas,
+                            others);
 }
 
 /* Returns the topic that is still being changed and best explains the wait, or NULL. */
-static const struct drmq_topic_replicas *add_up(const struct drmq_topic_replicas *topics, size_t n, struct progress *p, struct progress_state *ret) {
+static const struct drmq_topic_replicas *add_up(const struct drmq_topic_replicas *topics,
+                                                size_t n,
+                                                struct progress *p,
+                                                struct progress_state *ret) {
         const struct drmq_topic_replicas *pending = NULL;
 
         *ret = (struct progress_state){};
         p->total = 0;
         for (const struct drmq_topic_replicas *t = topics; t < topics + n; t++) {
                 ret->n += t->n_partitions - t->n_pending;
-                ret->done += t->done_bytes + (uint64_t) (t->n_partitions - t->n_pending) * PARTITION_BYTES;
+                ret->done += t->done_bytes +
+                             (uint64_t) (t->n_partitions - t->n_pending) * PARTITION_BYTES;
                 ret->n_bytes += t->done_bytes;
                 p->total += t->total_bytes + (uint64_t) t->n_partitions * PARTITION_BYTES;
                 if (t->n_pending > 0 && (!pending || (t->problem && !pending->problem)))
@@ -68,16 +81,24 @@ static const struct drmq_topic_replicas *add_up(const struct drmq_topic_replicas
 }
 
 /* Another client may have replaced the change. */
-static int check_result(const struct replica_change *c, const char *const *names, const struct drmq_topic_replicas *topics, size_t n) {
+static int check_result(const struct replica_change *c,
+                        const char *const *names,
+                        const struct drmq_topic_replicas *topics,
+                        size_t n) {
         for (size_t i = 0; i < n; i++)
-                if ((c->n_replicas > 0 && topics[i].n_replicas != c->n_replicas) || (topics[i].is_rack_aware ? c->is_not_rack_aware : c->is_rack_aware)) {
-                        log_error("The change of %s was cancelled or replaced by another request", names[i]);
+                if ((c->n_replicas > 0 && topics[i].n_replicas != c->n_replicas) ||
+                    (topics[i].is_rack_aware ? c->is_not_rack_aware : c->is_rack_aware)) {
+                        log_error("The change of %s was cancelled or replaced by another request",
+                                  names[i]);
                         return EXIT_FAILED;
                 }
         return EXIT_DONE;
 }
 
-static int wait_for_replicas(const struct view *v, const struct replica_change *c, const char *const *names, size_t n) {
+static int wait_for_replicas(const struct view *v,
+                             const struct replica_change *c,
+                             const char *const *names,
+                             size_t n) {
         const struct drmq_topic_replicas *topics, *pending;
         usec_t unhindered_usec = now_monotonic_usec();
         struct progress_state state;
@@ -86,7 +107,8 @@ static int wait_for_replicas(const struct view *v, const struct replica_change *
         int r = 0;
 
         progress_init(&p, PROGRESS_ALWAYS, "partitions", /* total= */ 0);
-        while (interrupt_count() == 0 && (r = drmq_topics_replicas(v->client, names, n, &topics)) >= 0) {
+        while (interrupt_count() == 0 &&
+               (r = drmq_topics_replicas(v->client, names, n, &topics)) >= 0) {
                 pending = add_up(topics, n, &p, &state);
                 if (!pending) {
                         progress_finish(&p, &state);
@@ -94,21 +116,30 @@ static int wait_for_replicas(const struct view *v, const struct replica_change *
                 }
                 if (!pending->problem)
                         unhindered_usec = now_monotonic_usec();
-                else if (now_monotonic_usec() >= unhindered_usec + PROBLEM_USEC && strncmp(reported, pending->problem, sizeof(reported) - 1) != 0) {
+                else if (now_monotonic_usec() >= unhindered_usec + PROBLEM_USEC &&
+                         strncmp(reported, pending->problem, sizeof(reported) - 1) != 0) {
                         (void) snprintf(reported, sizeof(reported), "%s", pending->problem);
                         progress_clear(&p);
-                        log_warning("The change of %s is held up: %s", names[pending - topics], reported);
+                        log_warning("The change of %s is held up: %s",
+                                    names[pending - topics],
+                                    reported);
                 }
                 progress_update(&p, &state);
                 (void) interrupt_wait(-EBADF, -EBADF, POLL_USEC);
         }
         progress_clear(&p);
         if (interrupt_count() > 0)
-                return log_error_errno(-ECANCELED, "Interrupted; the change continues in the cluster");
-        return connect_error(v->client, r, "Cannot follow the change, which continues in the cluster");
+                return log_error_errno(-ECANCELED,
+                                       "Interrupted; the change continues in the cluster");
+        return connect_error(
+                v->client, r, "Cannot follow the change, which continues in the cluster");
 }
 
-int replica_change_run(const struct view *v, const struct replica_change *c, const char *const *names, size_t n, unsigned flags) {
+int replica_change_run(const struct view *v,
+                       const struct replica_change *c,
+                       const char *const *names,
+                       size_t n,
+                       unsigned flags) {
         if (replica_change_is_set(c)) {
                 const int r = drmq_topics_set_replicas(v->client, names, n, c->n_replicas, flags);
 
@@ -116,7 +147,10 @@ int replica_change_run(const struct view *v, const struct replica_change *c, con
                         return connect_error(v->client, r, "Cannot change the replicas");
                 warn_of_few_replicas(c->n_replicas);
                 if (!c->waits)
-                        log_info("The change has begun. To follow it, run: drmqctl topics alter %s%s --wait", names[0], n > 1 ? " ..." : "");
+                        log_info(
+                                "The change has begun. To follow it, run: drmqctl topics alter %s%s --wait",
+                                names[0],
+                                n > 1 ? " ..." : "");
         }
         return c->waits ? wait_for_replicas(v, c, names, n) : EXIT_DONE;
 }

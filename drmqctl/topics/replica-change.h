@@ -16,8 +16,16 @@ static inline bool replica_change_is_set(const struct replica_change *c) {
 
 /* Both return 0, an exit status or a negative errno; failures are logged. */
 /* Returns in @ret_flags what to pass to replica_change_run(). It asks before it allows fewer replicas. */
-int replica_change_confirm(const struct view *v, const struct replica_change *c, const char *const *names, size_t n, unsigned *ret_flags);
-int replica_change_run(const struct view *v, const struct replica_change *c, const char *const *names, size_t n, unsigned flags);
+int replica_change_confirm(const struct view *v,
+                           const struct replica_change *c,
+                           const char *const *names,
+                           size_t n,
+                           unsigned *ret_flags);
+int replica_change_run(const struct view *v,
+                       const struct replica_change *c,
+                       const char *const *names,
+                       size_t n,
+                       unsigned flags);
 
 /* Warns if a topic with this many replicas does not survive the failure of a node. */
 void warn_of_few_replicas(uint32_t n_replicas);

@@ -523,8 +523,7 @@ static int alter_one(const struct view *v, const char *name) {
 
         grows = arg_n_partitions > 0 && (drmq_topic_describe(v->client, name, &t) < 0 ||
                                          t->n_partitions < arg_n_partitions);
-        r = drmq_topic_alter(
-                v->client, name, arg_n_partitions, arg_settings.items, arg_settings.n);
+        r = drmq_topic_alter(v->client, name, arg_n_partitions, arg_settings.items, arg_settings.n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot alter %s", name);
         if (grows && topic_is_compacted(v->client, name) > 0)
@@ -688,9 +687,21 @@ static const struct verb_option alter_options[] = {
           .u32 = &arg_n_partitions,
           .min = 1,
           .max = VIEW_PARTITIONS_MAX },
-        { "replicas", "N", "number of replicas", .u32 = &arg_change.n_replicas, .min = 1, .max = VIEW_REPLICAS_MAX },
-        { "rack-aware", NULL, "put each replica in another rack", .flag = &arg_change.is_rack_aware, .excludes = "no-rack-aware" },
-        { "no-rack-aware", NULL, "let replicas share a rack if necessary", .flag = &arg_change.is_not_rack_aware },
+        { "replicas",
+          "N",
+          "number of replicas",
+          .u32 = &arg_change.n_replicas,
+          .min = 1,
+          .max = VIEW_REPLICAS_MAX },
+        { "rack-aware",
+          NULL,
+          "put each replica in another rack",
+          .flag = &arg_change.is_rack_aware,
+          .excludes = "no-rack-aware" },
+        { "no-rack-aware",
+          NULL,
+          "let replicas share a rack if necessary",
+          .flag = &arg_change.is_not_rack_aware },
         { "wait", NULL, "wait until the replicas have changed", .flag = &arg_change.waits },
         OPTION_YES,
         {},
@@ -729,8 +740,9 @@ const struct verb topics_verbs[] = {
           "change the settings or replicas of topics, or add partitions",
           topics_alter,
           .example = "topics alter orders --partitions 16",
-          .details = "The value 'default' removes a setting. --partitions cannot be less than the "
-                     "current number; afterwards, a key may map to a different partition. Lowering --replicas asks for confirmation on a terminal, and otherwise needs --yes.",
+          .details =
+                  "The value 'default' removes a setting. --partitions cannot be less than the "
+                  "current number; afterwards, a key may map to a different partition. Lowering --replicas asks for confirmation on a terminal, and otherwise needs --yes.",
           .completes = "TOPIC...",
           .options = alter_options,
           .option_at = setting_option_at },

@@ -70,7 +70,8 @@ static const struct drmq_balance_move *keep_moves(drmq_client *c,
 }
 
 /* Returns false if there is no memory. */
-static bool keep_spread(drmq_client *c, const Drmq__Proto__BalanceResponse *a, struct drmq_balance_info *info) {
+static bool
+keep_spread(drmq_client *c, const Drmq__Proto__BalanceResponse *a, struct drmq_balance_info *info) {
         struct drmq_balance_split *splits = client_keep(c, (a->n_split + 1) * sizeof(*splits));
         struct drmq_balance_note *notes = client_keep(c, (a->n_note + 1) * sizeof(*notes));
         uint64_t *led = client_keep(c, (a->n_node + 1) * sizeof(*led));
@@ -143,7 +144,8 @@ static int on_answer(int r, const ProtobufCMessage *answer, void *userdata) {
                 .is_paused = a->is_paused,
         };
         return info->state && info->nodes && info->moves && info->pinned_shards &&
-                               info->crowded_shards && info->degraded_shards && keep_spread(c, a, info)
+                               info->crowded_shards && info->degraded_shards &&
+                               keep_spread(c, a, info)
                        ? 0
                        : client_no_memory(c);
 }
@@ -253,11 +255,16 @@ static bool are_names(const char *const *names, size_t n) {
 
 static int explain_replicas(drmq_client *c, int r) {
         if (r == -EOPNOTSUPP)
-                client_say(c, "the replicas of a topic cannot be changed until every node runs this version (see drmqctl nodes)");
+                client_say(
+                        c,
+                        "the replicas of a topic cannot be changed until every node runs this version (see drmqctl nodes)");
         return r;
 }
 
-_public_ int drmq_topics_replicas(drmq_client *c, const char *const *names, size_t n, const struct drmq_topic_replicas **ret) {
+_public_ int drmq_topics_replicas(drmq_client *c,
+                                  const char *const *names,
+                                  size_t n,
+                                  const struct drmq_topic_replicas **ret) {
         Drmq__Proto__ReplicasRequest m = DRMQ__PROTO__REPLICAS_REQUEST__INIT;
         struct asking x = { .client = c, .n_topics = n };
         int r;
@@ -269,7 +276,13 @@ _public_ int drmq_topics_replicas(drmq_client *c, const char *const *names, size
         client_forget(c);
         m.topic = (char **) names;
         m.n_topic = n;
-        r = client_call_to(c, ROSTER_SHARD_METADATA, FRAME_REPLICAS, &m, &drmq__proto__replicas_response__descriptor, on_replicas, &x);
+        r = client_call_to(c,
+                           ROSTER_SHARD_METADATA,
+                           FRAME_REPLICAS,
+                           &m,
+                           &drmq__proto__replicas_response__descriptor,
+                           on_replicas,
+                           &x);
         if (r < 0)
                 return explain_replicas(c, r);
 
@@ -277,13 +290,15 @@ _public_ int drmq_topics_replicas(drmq_client *c, const char *const *names, size
         return 0;
 }
 
-_public_ int drmq_topics_set_replicas(drmq_client *c, const char *const *names, size_t n, uint32_t n_replicas, unsigned flags) {
+_public_ int drmq_topics_set_replicas(
+        drmq_client *c, const char *const *names, size_t n, uint32_t n_replicas, unsigned flags) {
         const unsigned racks = DRMQ_REPLICAS_RACK_AWARE | DRMQ_REPLICAS_NOT_RACK_AWARE;
         Drmq__Proto__ReplicasChangeRequest m = DRMQ__PROTO__REPLICAS_CHANGE_REQUEST__INIT;
 
         assert_return(c, -EINVAL);
         assert_return(are_names(names, n), -EINVAL);
-        assert_return((flags & ~(racks | DRMQ_REPLICAS_MAY_LOWER)) == 0 && (flags & racks) != racks, -EINVAL);
+        assert_return((flags & ~(racks | DRMQ_REPLICAS_MAY_LOWER)) == 0 && (flags & racks) != racks,
+                      -EINVAL);
 
         client_forget(c);
         m.topic = (char **) names;
@@ -293,5 +308,12 @@ _public_ int drmq_topics_set_replicas(drmq_client *c, const char *const *names, 
         m.is_rack_aware = (flags & DRMQ_REPLICAS_RACK_AWARE) != 0;
         m.may_lower = (flags & DRMQ_REPLICAS_MAY_LOWER) != 0;
         m.call = client_new_call(c);
-        return explain_replicas(c, client_call_to(c, ROSTER_SHARD_METADATA, FRAME_REPLICAS_CHANGE, &m, &drmq__proto__replicas_change_response__descriptor, /* on_answer= */ NULL, /* userdata= */ NULL));
+        return explain_replicas(c,
+                                client_call_to(c,
+                                               ROSTER_SHARD_METADATA,
+                                               FRAME_REPLICAS_CHANGE,
+                                               &m,
+                                               &drmq__proto__replicas_change_response__descriptor,
+                                               /* on_answer= */ NULL,
+                                               /* userdata= */ NULL));
 }

@@ -210,7 +210,7 @@ struct state {
         struct map topics;
         struct map topic_partitions;
         uint32_t n_shard_partitions[SHARD_NUMBER_MAX + 1]; /* of topic_partitions, by shard */
-        struct map targets; /* state/cluster/targets.h */
+        struct map targets;                                /* state/cluster/targets.h */
 
         struct map partitions;
         struct map producers;

@@ -69,7 +69,10 @@ static unsigned room(const struct cluster *c, const struct replica_assignment *a
                        : 0;
 }
 
-bool assignment_nodes_are_valid(const struct cluster *c, const uint64_t *nodes, size_t n_nodes, char *ret_problem) {
+bool assignment_nodes_are_valid(const struct cluster *c,
+                                const uint64_t *nodes,
+                                size_t n_nodes,
+                                char *ret_problem) {
         for (size_t i = 0; i < n_nodes; i++) {
                 const struct cluster_node *n = cluster_node(c, nodes[i]);
 

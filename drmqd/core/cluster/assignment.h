@@ -31,7 +31,10 @@ bool assignment_is_possible(const struct cluster *c,
                             const struct replica_assignment *a,
                             char ret_problem[static ASSIGNMENT_PROBLEM_MAX]);
 /* The same for the nodes of one partition: they must be distinct, active data nodes. */
-bool assignment_nodes_are_valid(const struct cluster *c, const uint64_t *nodes, size_t n_nodes, char *ret_problem);
+bool assignment_nodes_are_valid(const struct cluster *c,
+                                const uint64_t *nodes,
+                                size_t n_nodes,
+                                char *ret_problem);
 /* The shard with the nodes of partition @i, if possible also with its leader; NULL if there is none. */
 const struct cluster_shard *
 assignment_shard(const struct cluster *c, const struct replica_assignment *a, size_t i);

@@ -32,7 +32,8 @@ struct partition_record {
         uint64_t id;
         usec_t reported_usec, measured_usec;
         uint64_t appended_bytes, load;
-        uint64_t peak_bytes; /* it decays slowly, so that a backlog that comes and goes moves nothing */
+        uint64_t
+                peak_bytes; /* it decays slowly, so that a backlog that comes and goes moves nothing */
 };
 
 /* The latest report from a shard's leader. */
@@ -66,7 +67,8 @@ struct shard_record {
         /* Its targets, as of the plan. */
         struct shard_targets {
                 size_t n_pending;
-                uint64_t unmet_id; /* a partition for which the shard must change or split; 0: none */
+                uint64_t
+                        unmet_id; /* a partition for which the shard must change or split; 0: none */
                 bool is_any_met, is_held, was_tried;
         } targets;
         /* The last split that this node started. */
@@ -168,7 +170,9 @@ bool balancer_has_slot(struct balancer *x, uint32_t from, uint32_t to);
 /* I3 */
 bool balancer_is_at_rest(struct balancer *x, const struct balance_shard *s);
 /* Sets the event to log when the entry that is being written is committed. */
-void balancer_announce(struct balancer *x, uint64_t shard, int level, const char *id, const char *format, ...) _printf_(5, 6);
+void balancer_announce(
+        struct balancer *x, uint64_t shard, int level, const char *id, const char *format, ...)
+        _printf_(5, 6);
 
 /* balancer-spread.c. The first two are parts of making a plan, and return 0 or -ENOMEM. */
 int spread_measure(struct balancer *x);
@@ -176,7 +180,10 @@ int spread_make_plan(struct balancer *x, const struct balance_input *in);
 /* Like balancer_next(). */
 bool spread_next(struct balancer *x, struct byte_writer *w);
 /* If it writes nothing, the parent's record has the problem. */
-void balancer_write_split(struct balancer *x, const struct split_order *order, enum balance_reason reason, struct byte_writer *w);
+void balancer_write_split(struct balancer *x,
+                          const struct split_order *order,
+                          enum balance_reason reason,
+                          struct byte_writer *w);
 
 /* balancer-targets.c */
 void targets_survey(struct balancer *x);

@@ -129,19 +129,29 @@ static void measure_load(uint64_t *average, usec_t *measured_usec, uint64_t n_by
         *measured_usec = kept_usec + usec;
 }
 
-static void note_partition(struct balancer *x, uint64_t id, uint64_t n_bytes, uint64_t appended_bytes) {
+static void
+note_partition(struct balancer *x, uint64_t id, uint64_t n_bytes, uint64_t appended_bytes) {
         struct partition_record *p = partition_record_find(x, id);
         const usec_t now = io_now(x->broker->io);
 
         if (!p) {
-                p = state_topic_partition(broker_metadata_state(x->broker), id) ? new0(struct partition_record, 1) : NULL;
+                p = state_topic_partition(broker_metadata_state(x->broker), id)
+                            ? new0(struct partition_record, 1)
+                            : NULL;
                 if (!p)
                         return;
-                *p = (struct partition_record){ .id = id, .reported_usec = now, .appended_bytes = appended_bytes };
+                *p = (struct partition_record){ .id = id,
+                                                .reported_usec = now,
+                                                .appended_bytes = appended_bytes };
                 (void) map_insert(&x->partitions, &id, &p->by_id, NULL);
         }
-        measure_load(&p->load, &p->measured_usec, appended_bytes - MIN(appended_bytes, p->appended_bytes), now - p->reported_usec);
-        p->peak_bytes = MAX(MIN(n_bytes, REPORTED_BYTES_MAX), (uint64_t) ((unsigned __int128) p->peak_bytes * PEAK_USEC / (PEAK_USEC + now - p->reported_usec)));
+        measure_load(&p->load,
+                     &p->measured_usec,
+                     appended_bytes - MIN(appended_bytes, p->appended_bytes),
+                     now - p->reported_usec);
+        p->peak_bytes = MAX(MIN(n_bytes, REPORTED_BYTES_MAX),
+                            (uint64_t) ((unsigned __int128) p->peak_bytes * PEAK_USEC /
+                                        (PEAK_USEC + now - p->reported_usec)));
         p->appended_bytes = appended_bytes;
         p->reported_usec = now;
 }
@@ -183,7 +193,10 @@ static void note_shard(struct balancer *x, uint64_t leader, const Drmq__Proto__S
                 return;
 
         if (s->leader == leader && s->term == m->term && m->written_bytes >= s->written_bytes)
-                measure_load(&s->load, &s->measured_usec, m->written_bytes - s->written_bytes, now - s->reported_usec);
+                measure_load(&s->load,
+                             &s->measured_usec,
+                             m->written_bytes - s->written_bytes,
+                             now - s->reported_usec);
         s->reported_usec = now;
         s->leader = leader;
         s->term = m->term;
@@ -242,7 +255,9 @@ void balancer_poll(struct balancer *x) {
         MAP_FOREACH(&x->nodes, i) {
                 struct node_record *n = CONTAINER_OF(i, struct node_record, by_id);
 
-                q.with_partitions = metadata->cluster.feature_level >= FEATURE_LEVEL_SPLITS && (n->reported_usec == 0 || x->polled_usec >= n->detailed_usec + detail_usec);
+                q.with_partitions =
+                        metadata->cluster.feature_level >= FEATURE_LEVEL_SPLITS &&
+                        (n->reported_usec == 0 || x->polled_usec >= n->detailed_usec + detail_usec);
                 if (n->id == datadir_identity(b->datadir)->node_id) {
                         if (load_report_new(b, q.with_partitions, &own) >= 0)
                                 note_report(n, own);

@@ -24,7 +24,8 @@ int spread_measure(struct balancer *x) {
 
         /* Partitions change their shard only when a shard is added. */
         if (m->cluster.feature_level < FEATURE_LEVEL_SPLITS ||
-            (x->n_summed_shards == m->cluster.shards.n_nodes && now < x->summed_usec + m->topic_partitions.n_nodes * SUM_USEC_PER_PARTITION))
+            (x->n_summed_shards == m->cluster.shards.n_nodes &&
+             now < x->summed_usec + m->topic_partitions.n_nodes * SUM_USEC_PER_PARTITION))
                 return 0;
 
         x->n_summed_shards = 0;
@@ -58,7 +59,8 @@ int spread_measure(struct balancer *x) {
 static int find_ties(struct balancer *x, struct shard_record *s) {
         _cleanup_(split_units_done) struct split_units u = {};
 
-        if (split_units_find(broker_metadata_state(x->broker), s->number, &u) < 0 || !grow(s->units, s->n_units_allocated, u.n))
+        if (split_units_find(broker_metadata_state(x->broker), s->number, &u) < 0 ||
+            !grow(s->units, s->n_units_allocated, u.n))
                 return -ENOMEM;
         for (size_t i = 0; i < u.n; i++) {
                 s->units[i] = unit_of(x, u.ids[i]);
@@ -76,7 +78,8 @@ static int find_ties(struct balancer *x, struct shard_record *s) {
         return 0;
 }
 
-static struct spread_source source_of(struct balancer *x, uint64_t number, unsigned room[static CLASSES_MAX]) {
+static struct spread_source
+source_of(struct balancer *x, uint64_t number, unsigned room[static CLASSES_MAX]) {
         const struct cluster *c = &broker_metadata_state(x->broker)->cluster;
         const struct shard_record *s = shard_record_get(x, number);
         const struct shard_class k = cluster_shard(c, number)->class;
@@ -85,7 +88,10 @@ static struct spread_source source_of(struct balancer *x, uint64_t number, unsig
                 return (struct spread_source){};
         if (room[class_index(k)] == 0)
                 room[class_index(k)] = 1 + class_room(c, k);
-        return (struct spread_source){ s->units, s->n_units, room[class_index(k)] > 1 && io_now(x->broker->io) >= s->retry_usec };
+        return (struct spread_source){ s->units,
+                                       s->n_units,
+                                       room[class_index(k)] > 1 &&
+                                               io_now(x->broker->io) >= s->retry_usec };
 }
 
 /* Whether a split is running that is not held up. */
@@ -94,14 +100,16 @@ static bool is_splitting(const struct balancer *x) {
                 struct split_progress progress;
 
                 split_progress(x->broker, CONTAINER_OF(i, struct split, by_parent), &progress);
-                if (progress.obstacle == SPLIT_OBSTACLE_NONE || io_now(x->broker->io) < x->split_usec + BALANCER_STALLED_USEC)
+                if (progress.obstacle == SPLIT_OBSTACLE_NONE ||
+                    io_now(x->broker->io) < x->split_usec + BALANCER_STALLED_USEC)
                         return true;
         }
         return false;
 }
 
 static int find_split(struct balancer *x, const struct balance_input *in) {
-        _cleanup_(mem_freep) struct spread_source *sources = new (struct spread_source, in->n_shards + 1);
+        _cleanup_(mem_freep) struct spread_source *sources =
+                new (struct spread_source, in->n_shards + 1);
         struct balancer_plan *p = &x->plan;
         unsigned room[CLASSES_MAX] = {};
         struct shard_record *s;
@@ -149,11 +157,15 @@ int spread_make_plan(struct balancer *x, const struct balance_input *in) {
         return 0;
 }
 
-void balancer_write_split(struct balancer *x, const struct split_order *order, enum balance_reason reason, struct byte_writer *w) {
+void balancer_write_split(struct balancer *x,
+                          const struct split_order *order,
+                          enum balance_reason reason,
+                          struct byte_writer *w) {
         struct shard_record *s = shard_record_get(x, order->parent);
         uint64_t child;
 
-        if (split_plan(broker_metadata_state(x->broker), order, w, &child, s->problem) != DRMQ_ERROR_NONE) {
+        if (split_plan(broker_metadata_state(x->broker), order, w, &child, s->problem) !=
+            DRMQ_ERROR_NONE) {
                 s->retry_usec = io_now(x->broker->io) + BALANCER_STALLED_USEC;
                 return;
         }
@@ -161,7 +173,15 @@ void balancer_write_split(struct balancer *x, const struct split_order *order, e
         s->split_reason = reason;
         s->split_child = child;
         x->split_usec = io_now(x->broker->io);
-        balancer_announce(x, order->parent, LOG_NOTICE, DRMQ_MESSAGE_BALANCER_MOVE, "Moving partitions of shard %" PRIu64 " to the new shard %" PRIu64 " (reason: %s)", order->parent, child, balance_reason_name(reason));
+        balancer_announce(x,
+                          order->parent,
+                          LOG_NOTICE,
+                          DRMQ_MESSAGE_BALANCER_MOVE,
+                          "Moving partitions of shard %" PRIu64 " to the new shard %" PRIu64
+                          " (reason: %s)",
+                          order->parent,
+                          child,
+                          balance_reason_name(reason));
 }
 
 /* A split that has not begun gives way to a replica that must move. One of the balancer's own also yields to a pause. */
@@ -172,10 +192,13 @@ static bool write_cancellation(struct balancer *x, struct byte_writer *w) {
         MAP_FOREACH(&c->splits, i) {
                 const struct split *split = CONTAINER_OF(i, struct split, by_parent);
                 const struct shard_record *s = shard_record_get(x, split->parent);
-                bool yields = c->is_balancer_paused && s && s->split_child == split->child && s->split_reason != BALANCE_REQUEST;
+                bool yields = c->is_balancer_paused && s && s->split_child == split->child &&
+                              s->split_reason != BALANCE_REQUEST;
 
                 for (size_t k = 0; k < p->n_moves && p->moves[k].reason < BALANCE_RACK; k++)
-                        yields = yields || (p->shards[p->moves[k].shard].number == split->parent && (!c->is_balancer_paused || balance_is_requested(p->moves[k].reason)));
+                        yields = yields || (p->shards[p->moves[k].shard].number == split->parent &&
+                                            (!c->is_balancer_paused ||
+                                             balance_is_requested(p->moves[k].reason)));
                 if (yields && split->phase == SPLIT_PLANNED) {
                         split_write_step(w, SPLIT_OP_CANCEL, split->parent);
                         return true;
@@ -193,16 +216,22 @@ bool spread_next(struct balancer *x, struct byte_writer *w) {
         if (write_cancellation(x, w))
                 return true;
         if (!p->has_split || broker_metadata_state(x->broker)->cluster.is_balancer_paused ||
-            io_now(x->broker->io) < usec_add(x->uneven_usec, x->spread_after_usec) || !balancer_is_at_rest(x, p->shards + p->split.shard))
+            io_now(x->broker->io) < usec_add(x->uneven_usec, x->spread_after_usec) ||
+            !balancer_is_at_rest(x, p->shards + p->split.shard))
                 return false;
 
         s = shard_record_get(x, p->shards[p->split.shard].number);
         ids = new (uint64_t, s->n_units);
         for (size_t i = 0; ids && i < s->n_units; i++)
-                if (p->leaves[i] && state_topic_partition(broker_metadata_state(x->broker), s->units[i].id))
+                if (p->leaves[i] &&
+                    state_topic_partition(broker_metadata_state(x->broker), s->units[i].id))
                         ids[n++] = s->units[i].id;
         if (n > 0)
-                balancer_write_split(x, &(struct split_order){ .parent = s->number, .ids = ids, .n_ids = n }, p->split.reason, w);
+                balancer_write_split(
+                        x,
+                        &(struct split_order){ .parent = s->number, .ids = ids, .n_ids = n },
+                        p->split.reason,
+                        w);
         x->is_stale = true;
         return w->size > 0;
 }

@@ -98,7 +98,10 @@ static void add_shards(struct status *s, struct balancer *x) {
                         m->n_bytes += k->n_bytes;
                         m->n_leaders += m->node_id == leader;
                         m->load += m->node_id == leader ? k->load : 0;
-                        m->n_led_partitions += m->node_id == leader ? broker_metadata_state(x->broker)->n_shard_partitions[k->number] : 0;
+                        m->n_led_partitions += m->node_id == leader
+                                                       ? broker_metadata_state(x->broker)
+                                                                 ->n_shard_partitions[k->number]
+                                                       : 0;
                 }
                 if (k->is_pinned)
                         s->m.pinned_shard[s->m.n_pinned_shard++] = k->number;
@@ -124,7 +127,8 @@ add_move(struct status *s, const struct balancer_plan *p, const struct balance_m
         return m;
 }
 
-static Drmq__Proto__BalanceSplit *add_split(struct status *s, uint64_t shard, uint64_t n_partitions, enum balance_reason reason) {
+static Drmq__Proto__BalanceSplit *
+add_split(struct status *s, uint64_t shard, uint64_t n_partitions, enum balance_reason reason) {
         Drmq__Proto__BalanceSplit *m = s->splits + s->m.n_split;
 
         drmq__proto__balance_split__init(m);
@@ -141,22 +145,32 @@ static void add_splits(struct status *s, struct balancer *x) {
         MAP_FOREACH(&broker_metadata_state(x->broker)->cluster.splits, i) {
                 const struct split *split = CONTAINER_OF(i, struct split, by_parent);
                 const struct shard_record *record = shard_record_get(x, split->parent);
-                Drmq__Proto__BalanceSplit *m = add_split(s, split->parent, split->n_ids, record && record->split_child == split->child ? record->split_reason : BALANCE_OTHER);
+                Drmq__Proto__BalanceSplit *m = add_split(
+                        s,
+                        split->parent,
+                        split->n_ids,
+                        record && record->split_child == split->child ? record->split_reason
+                                                                      : BALANCE_OTHER);
                 struct split_progress progress;
 
                 split_progress(x->broker, split, &progress);
                 m->new_shard = split->child;
                 m->stage = (char *) split_stage_name(progress.stage);
                 m->total_bytes = progress.total_bytes;
-                m->done_bytes = progress.total_bytes - MIN(progress.left_bytes, progress.total_bytes);
+                m->done_bytes =
+                        progress.total_bytes - MIN(progress.left_bytes, progress.total_bytes);
         }
         if (p->has_split)
-                (void) add_split(s, p->shards[p->split.shard].number, p->n_leaving, p->split.reason);
+                (void) add_split(
+                        s, p->shards[p->split.shard].number, p->n_leaving, p->split.reason);
 }
 
 /* Whether the shard's split, or the change that its partitions need, is held up. */
-static bool find_problem(struct balancer *x, const struct shard_record *record, char ret[static NOTE_TEXT_MAX]) {
-        const struct split *split = split_of_shard(&broker_metadata_state(x->broker)->cluster, record->number);
+static bool find_problem(struct balancer *x,
+                         const struct shard_record *record,
+                         char ret[static NOTE_TEXT_MAX]) {
+        const struct split *split =
+                split_of_shard(&broker_metadata_state(x->broker)->cluster, record->number);
         struct split_progress progress = {};
         char node[32] = "";
 
@@ -166,7 +180,11 @@ static bool find_problem(struct balancer *x, const struct shard_record *record, 
         if (progress.node_id != 0)
                 (void) snprintf(node, sizeof(node), " (node %" PRIu64 ")", progress.node_id);
         if (progress.obstacle != SPLIT_OBSTACLE_NONE)
-                (void) snprintf(ret, NOTE_TEXT_MAX, "The split waits because %s%s", split_obstacle_text(progress.obstacle), node);
+                (void) snprintf(ret,
+                                NOTE_TEXT_MAX,
+                                "The split waits because %s%s",
+                                split_obstacle_text(progress.obstacle),
+                                node);
         else if (!split && record->targets.unmet_id != 0)
                 (void) snprintf(ret, NOTE_TEXT_MAX, "%s", record->problem);
         return ret[0] != '\0';
@@ -174,18 +192,29 @@ static bool find_problem(struct balancer *x, const struct shard_record *record, 
 
 /* Names the partition at fault, if the client may see it. */
 static void describe_unit(struct note *n, struct request *r, const struct spread_note *why) {
-        const struct topic_partition *p = state_topic_partition(broker_metadata_state(r->broker), why->unit->id);
+        const struct topic_partition *p =
+                state_topic_partition(broker_metadata_state(r->broker), why->unit->id);
         const bool is_large = why->obstacle == SPREAD_TOO_LARGE;
         char name[TOPIC_NAME_MAX + 32] = "A partition", amount[FORMAT_MAX];
 
         if (p && conn_may(r->conn, RIGHT_DESCRIBE, RESOURCE_TOPIC, p->topic->name)) {
                 n->m.topic = p->topic->name;
                 n->m.partition = p->number;
-                (void) snprintf(name, sizeof(name), "Partition %" PRIu32 " of %s", p->number, p->topic->name);
+                (void) snprintf(name,
+                                sizeof(name),
+                                "Partition %" PRIu32 " of %s",
+                                p->number,
+                                p->topic->name);
         }
         n->m.kind = (char *) (is_large ? "too-large" : "too-busy");
-        (void) snprintf(n->text, sizeof(n->text), "%s%s is too %s to be evened out (%s%s)", name, why->unit->n_partitions > 1 ? ", with those that must stay with it," : "",
-                        is_large ? "large" : "busy", format_bytes(amount, is_large ? why->unit->live_bytes : why->unit->load), is_large ? "" : "/s");
+        (void) snprintf(n->text,
+                        sizeof(n->text),
+                        "%s%s is too %s to be evened out (%s%s)",
+                        name,
+                        why->unit->n_partitions > 1 ? ", with those that must stay with it," : "",
+                        is_large ? "large" : "busy",
+                        format_bytes(amount, is_large ? why->unit->live_bytes : why->unit->load),
+                        is_large ? "" : "/s");
 }
 
 static void set_note(struct note *n, const char *kind, const char *text) {
@@ -198,7 +227,8 @@ static void add_notes(struct status *s, struct balancer *x, struct request *r) {
 
         for (size_t i = 0; i < p->n_shards; i++) {
                 const struct shard_record *record = shard_record_get(x, p->shards[i].number);
-                const enum spread_obstacle obstacle = p->has_split ? SPREAD_NO_OBSTACLE : p->notes[i].obstacle;
+                const enum spread_obstacle obstacle =
+                        p->has_split ? SPREAD_NO_OBSTACLE : p->notes[i].obstacle;
                 const bool is_unsplit = p->lacks_split && i == p->split.shard;
                 struct note *n = s->notes + s->m.n_note;
 
@@ -206,11 +236,21 @@ static void add_notes(struct status *s, struct balancer *x, struct request *r) {
                 if (find_problem(x, record, n->text))
                         n->m.kind = (char *) "waiting";
                 else if (record->targets.is_held)
-                        set_note(n, "assigned", "A client assigned its nodes. It stays there until a node is added, or until topics alter --replicas");
+                        set_note(
+                                n,
+                                "assigned",
+                                "A client assigned its nodes. It stays there until a node is added, or until topics alter --replicas");
                 else if (is_unsplit || (obstacle == SPREAD_NO_ROOM && x->spread_after_usec == 0))
-                        set_note(n, "unsplit", "It is not split, because cluster.spread_after is off");
+                        set_note(n,
+                                 "unsplit",
+                                 "It is not split, because cluster.spread_after is off");
                 else if (obstacle == SPREAD_NO_ROOM)
-                        set_note(n, "unsplit", io_now(x->broker->io) < record->retry_usec && record->problem[0] ? record->problem : "It is not split, because there are already two shards per data node with its replica count");
+                        set_note(
+                                n,
+                                "unsplit",
+                                io_now(x->broker->io) < record->retry_usec && record->problem[0]
+                                        ? record->problem
+                                        : "It is not split, because there are already two shards per data node with its replica count");
                 else if (obstacle != SPREAD_NO_OBSTACLE)
                         describe_unit(n, r, p->notes + i);
                 else
@@ -282,8 +322,9 @@ static int fill_status(struct status *s, struct balancer *x, struct request *r) 
         s->m.split = new (Drmq__Proto__BalanceSplit *, n_splits);
         s->notes = new (struct note, p->n_shards + 1);
         s->m.note = new (Drmq__Proto__BalanceNote *, p->n_shards + 1);
-        if (!s->splits || !s->m.split || !s->notes || !s->m.note || !s->nodes || !s->m.node || !s->moves || !s->m.move || !s->m.pinned_shard ||
-            !s->m.crowded_shard || !s->m.degraded_shard)
+        if (!s->splits || !s->m.split || !s->notes || !s->m.note || !s->nodes || !s->m.node ||
+            !s->moves || !s->m.move || !s->m.pinned_shard || !s->m.crowded_shard ||
+            !s->m.degraded_shard)
                 return -ENOMEM;
 
         add_nodes(s, x);
@@ -338,7 +379,8 @@ void handle_balance(struct request *r) {
         if (!is_running(r))
                 return;
         /* The plan must know of a topic that has just been created, or it would call the cluster balanced. */
-        r->broker->balancer->is_stale |= r->broker->balancer->n_summed_partitions != broker_metadata_state(r->broker)->topic_partitions.n_nodes;
+        r->broker->balancer->is_stale |= r->broker->balancer->n_summed_partitions !=
+                                         broker_metadata_state(r->broker)->topic_partitions.n_nodes;
         if (fill_status(&s, r->broker->balancer, r) < 0)
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
         else
@@ -346,7 +388,8 @@ void handle_balance(struct request *r) {
 }
 
 /* The part of @n_bytes that the shard's new replicas have on average. */
-static uint64_t copied_part(const struct cluster_shard *s, const struct shard_record *record, uint64_t n_bytes) {
+static uint64_t
+copied_part(const struct cluster_shard *s, const struct shard_record *record, uint64_t n_bytes) {
         uint64_t done = 0;
         unsigned n = 0;
 
@@ -356,10 +399,12 @@ static uint64_t copied_part(const struct cluster_shard *s, const struct shard_re
                 n += !m || !m->is_voter;
                 done += m && !m->is_voter ? MIN(m->done_bytes, record->n_bytes) : 0;
         }
-        return n > 0 ? (uint64_t) ((unsigned __int128) n_bytes * done / (n * record->n_bytes ?: 1)) : n_bytes;
+        return n > 0 ? (uint64_t) ((unsigned __int128) n_bytes * done / (n * record->n_bytes ?: 1))
+                     : n_bytes;
 }
 
-static void add_partition(struct balancer *x, const struct topic_partition *p, Drmq__Proto__TopicReplicas *m) {
+static void
+add_partition(struct balancer *x, const struct topic_partition *p, Drmq__Proto__TopicReplicas *m) {
         const struct state *metadata = broker_metadata_state(x->broker);
         const struct cluster_shard *s = cluster_shard(&metadata->cluster, p->shard);
         const struct shard_record *record = s ? shard_record_get(x, p->shard) : NULL;
@@ -403,19 +448,27 @@ void handle_replicas(struct request *r) {
         struct balancer *x = r->broker->balancer;
         size_t n_partitions = 0;
 
-        if (request_await_lead(r, handle_replicas) || !request_unpack(r, &drmq__proto__replicas_request__descriptor, (void **) &q) || !is_running(r))
+        if (request_await_lead(r, handle_replicas) ||
+            !request_unpack(r, &drmq__proto__replicas_request__descriptor, (void **) &q) ||
+            !is_running(r))
                 return;
         for (size_t i = 0; i < q->n_topic; i++) {
                 const struct topic *t = state_topic(broker_metadata_state(r->broker), q->topic[i]);
 
                 if (!t) {
-                        request_fail(r, DRMQ_ERROR_UNKNOWN_TOPIC, "Topic \"%.249s\" does not exist", q->topic[i]);
+                        request_fail(r,
+                                     DRMQ_ERROR_UNKNOWN_TOPIC,
+                                     "Topic \"%.249s\" does not exist",
+                                     q->topic[i]);
                         return;
                 }
                 n_partitions += t->n_partitions;
         }
         if (n_partitions > TARGET_PARTITIONS_MAX) {
-                request_fail(r, DRMQ_ERROR_TOO_LARGE, "One request can name at most %u partitions", TARGET_PARTITIONS_MAX);
+                request_fail(r,
+                             DRMQ_ERROR_TOO_LARGE,
+                             "One request can name at most %u partitions",
+                             TARGET_PARTITIONS_MAX);
                 return;
         }
         topics = new (Drmq__Proto__TopicReplicas, q->n_topic + 1);
@@ -426,7 +479,8 @@ void handle_replicas(struct request *r) {
         }
 
         for (; m.n_topic < q->n_topic; m.n_topic++) {
-                const struct topic *t = state_topic(broker_metadata_state(r->broker), q->topic[m.n_topic]);
+                const struct topic *t =
+                        state_topic(broker_metadata_state(r->broker), q->topic[m.n_topic]);
                 Drmq__Proto__TopicReplicas *to = pointers[m.n_topic] = topics + m.n_topic;
 
                 drmq__proto__topic_replicas__init(to);
@@ -445,7 +499,8 @@ void handle_replicas(struct request *r) {
 void balancer_stats(const struct balancer *x, struct balancer_stats *ret) {
         const struct balancer_plan *p = &x->plan;
 
-        *ret = (struct balancer_stats){ .n_planned = p->n_moves + p->has_split, .n_running = p->n_running + p->is_splitting };
+        *ret = (struct balancer_stats){ .n_planned = p->n_moves + p->has_split,
+                                        .n_running = p->n_running + p->is_splitting };
         memcpy(ret->n_started, x->n_started, sizeof(ret->n_started));
         for (size_t i = 0; i < p->n_nodes; i++)
                 ret->n_dead_nodes += p->nodes[i].health == BALANCE_DEAD;

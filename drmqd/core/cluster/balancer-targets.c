@@ -20,7 +20,8 @@ static const struct cluster_shard *shard_of(const struct state *m, const struct 
 static bool is_obsolete(const struct state *m, const struct target *t) {
         const struct cluster_shard *s = shard_of(m, t);
 
-        return !s || (t->kind == TARGET_HELD && (t->n_cluster_nodes != m->cluster.nodes.n_nodes || !target_is_met(&m->cluster, s, &t->wish)));
+        return !s || (t->kind == TARGET_HELD && (t->n_cluster_nodes != m->cluster.nodes.n_nodes ||
+                                                 !target_is_met(&m->cluster, s, &t->wish)));
 }
 
 void targets_survey(struct balancer *x) {
@@ -31,7 +32,8 @@ void targets_survey(struct balancer *x) {
         MAP_FOREACH(&m->targets, i) {
                 const struct target *t = CONTAINER_OF(i, struct target, by_id);
                 const struct cluster_shard *s = shard_of(m, t);
-                struct shard_record *record = is_obsolete(m, t) ? NULL : shard_record_get(x, s->number);
+                struct shard_record *record =
+                        is_obsolete(m, t) ? NULL : shard_record_get(x, s->number);
 
                 if (!record)
                         x->plan.has_obsolete_targets = true;
@@ -48,12 +50,19 @@ void targets_survey(struct balancer *x) {
         }
 }
 
-static void write_finished(const struct state *m, const struct cluster_shard *s, struct byte_writer *w) {
+static void
+write_finished(const struct state *m, const struct cluster_shard *s, struct byte_writer *w) {
         MAP_FOREACH(&m->targets, i) {
                 const struct target *t = CONTAINER_OF(i, struct target, by_id);
 
-                if (t->kind != TARGET_HELD && shard_of(m, t) == s && target_is_met(&m->cluster, s, &t->wish))
-                        target_write(w, &m->cluster, t->partition_id, t->kind == TARGET_PENDING && t->wish.n_nodes > 0 ? TARGET_HELD : TARGET_NONE, &t->wish);
+                if (t->kind != TARGET_HELD && shard_of(m, t) == s &&
+                    target_is_met(&m->cluster, s, &t->wish))
+                        target_write(w,
+                                     &m->cluster,
+                                     t->partition_id,
+                                     t->kind == TARGET_PENDING && t->wish.n_nodes > 0 ? TARGET_HELD
+                                                                                      : TARGET_NONE,
+                                     &t->wish);
         }
 }
 
@@ -70,7 +79,10 @@ static uint64_t find_lost_node(struct balancer *x, const struct replica_wish *wi
 }
 
 /* Whether the nodes that gain a replica can take it now. If not, the shard's record says why. */
-static bool can_copy(struct balancer *x, struct shard_record *record, const struct cluster_shard *s, const struct cluster_shard *next) {
+static bool can_copy(struct balancer *x,
+                     struct shard_record *record,
+                     const struct cluster_shard *s,
+                     const struct cluster_shard *next) {
         for (unsigned i = 0; i < next->n_nodes; i++) {
                 const uint32_t at = balancer_node_index(&x->plan, next->nodes[i]);
                 const struct balance_node *n = at != BALANCE_NONE ? x->plan.nodes + at : NULL;
@@ -86,13 +98,20 @@ static bool can_copy(struct balancer *x, struct shard_record *record, const stru
                         continue;
                 else
                         return false;
-                (void) snprintf(record->problem, sizeof(record->problem), "Node %" PRIu64 " %s", next->nodes[i], why);
+                (void) snprintf(record->problem,
+                                sizeof(record->problem),
+                                "Node %" PRIu64 " %s",
+                                next->nodes[i],
+                                why);
                 return false;
         }
         return true;
 }
 
-static void write_change(struct balancer *x, const struct cluster_shard *s, const struct replica_wish *wish, struct byte_writer *w) {
+static void write_change(struct balancer *x,
+                         const struct cluster_shard *s,
+                         const struct replica_wish *wish,
+                         struct byte_writer *w) {
         const struct cluster *c = &broker_metadata_state(x->broker)->cluster;
         struct shard_record *record = shard_record_get(x, s->number);
         uint64_t up[CLUSTER_NODES_MAX];
@@ -100,21 +119,35 @@ static void write_change(struct balancer *x, const struct cluster_shard *s, cons
         size_t n_up = 0;
 
         for (const struct balance_node *n = x->plan.nodes; n < x->plan.nodes + x->plan.n_nodes; n++)
-                if (n->health < BALANCE_DOWN && (n->disk_bytes == 0 || cluster_shard_has(s, n->id) || n->free_bytes >= record->n_bytes + balance_headroom(n)))
+                if (n->health < BALANCE_DOWN &&
+                    (n->disk_bytes == 0 || cluster_shard_has(s, n->id) ||
+                     n->free_bytes >= record->n_bytes + balance_headroom(n)))
                         up[n_up++] = n->id;
         target_place(c, s, wish, up, n_up, &next);
 
-        if (shard_class_equal(s->class, next.class) && s->n_nodes == next.n_nodes && memcmp(s->nodes, next.nodes, s->n_nodes * sizeof(s->nodes[0])) == 0)
-                (void) snprintf(record->problem, sizeof(record->problem), "The cluster has too few data nodes or racks");
+        if (shard_class_equal(s->class, next.class) && s->n_nodes == next.n_nodes &&
+            memcmp(s->nodes, next.nodes, s->n_nodes * sizeof(s->nodes[0])) == 0)
+                (void) snprintf(record->problem,
+                                sizeof(record->problem),
+                                "The cluster has too few data nodes or racks");
         else if (!can_copy(x, record, s, &next))
                 return;
         else if (!decide_is_up(x->broker, &next))
-                (void) snprintf(record->problem, sizeof(record->problem), "Too few of the new replicas are up for a quorum");
+                (void) snprintf(record->problem,
+                                sizeof(record->problem),
+                                "Too few of the new replicas are up for a quorum");
         else if (!x->broker->topics_are_changing) { /* a new topic might count on the old class */
                 cluster_write_shard(w, &next);
                 placement_write_class(w, next.number, next.class);
                 x->is_changing_class = !shard_class_equal(s->class, next.class);
-                balancer_announce(x, s->number, LOG_NOTICE, DRMQ_MESSAGE_SHARD_CHANGED, "Shard %" PRIu64 " gets the %u replica(s) that were requested for its partitions", next.number, next.n_replicas);
+                balancer_announce(x,
+                                  s->number,
+                                  LOG_NOTICE,
+                                  DRMQ_MESSAGE_SHARD_CHANGED,
+                                  "Shard %" PRIu64
+                                  " gets the %u replica(s) that were requested for its partitions",
+                                  next.number,
+                                  next.n_replicas);
         }
 }
 
@@ -141,7 +174,10 @@ static int covers_shard(const struct state *m, uint64_t shard, const uint64_t *i
 }
 
 /* The next step for the partitions of @s that have the same wish as @first. */
-static void write_step(struct balancer *x, const struct cluster_shard *s, const struct target *first, struct byte_writer *w) {
+static void write_step(struct balancer *x,
+                       const struct cluster_shard *s,
+                       const struct target *first,
+                       struct byte_writer *w) {
         const struct state *m = broker_metadata_state(x->broker);
         struct shard_record *record = shard_record_get(x, s->number);
         _cleanup_(mem_freep) uint64_t *ids = new (uint64_t, record->targets.n_pending);
@@ -155,13 +191,27 @@ static void write_step(struct balancer *x, const struct cluster_shard *s, const 
         MAP_FOREACH(&m->targets, i) {
                 const struct target *t = CONTAINER_OF(i, struct target, by_id);
 
-                if (t->kind != TARGET_HELD && n < record->targets.n_pending && replica_wish_equal(&t->wish, &first->wish) && shard_of(m, t) == s)
+                if (t->kind != TARGET_HELD && n < record->targets.n_pending &&
+                    replica_wish_equal(&t->wish, &first->wish) && shard_of(m, t) == s)
                         ids[n++] = t->partition_id;
         }
         if (lost != 0) {
                 for (size_t i = 0; i < n; i++)
-                        target_write(w, &m->cluster, ids[i], first->kind, &(struct replica_wish){ .class = first->wish.class });
-                balancer_announce(x, s->number, LOG_WARNING, DRMQ_MESSAGE_BALANCER_CHANGED, "%zu partition(s) of shard %" PRIu64 " were assigned to node %" PRIu64 ", which can no longer take them: the balancer chooses their nodes instead", n, s->number, lost);
+                        target_write(w,
+                                     &m->cluster,
+                                     ids[i],
+                                     first->kind,
+                                     &(struct replica_wish){ .class = first->wish.class });
+                balancer_announce(
+                        x,
+                        s->number,
+                        LOG_WARNING,
+                        DRMQ_MESSAGE_BALANCER_CHANGED,
+                        "%zu partition(s) of shard %" PRIu64 " were assigned to node %" PRIu64
+                        ", which can no longer take them: the balancer chooses their nodes instead",
+                        n,
+                        s->number,
+                        lost);
                 return;
         }
 
@@ -182,15 +232,21 @@ bool targets_next(struct balancer *x, struct byte_writer *w) {
                         const struct target *t = CONTAINER_OF(i, struct target, by_id);
 
                         if (is_obsolete(m, t))
-                                target_write(w, &m->cluster, t->partition_id, TARGET_NONE, /* wish= */ NULL);
+                                target_write(w,
+                                             &m->cluster,
+                                             t->partition_id,
+                                             TARGET_NONE,
+                                             /* wish= */ NULL);
                 }
 
-        for (const struct balance_shard *k = p->shards; w->size == 0 && k < p->shards + p->n_shards; k++) {
+        for (const struct balance_shard *k = p->shards; w->size == 0 && k < p->shards + p->n_shards;
+             k++) {
                 const struct cluster_shard *s = cluster_shard(&m->cluster, k->number);
                 struct shard_record *record = shard_record_get(x, k->number);
                 const struct target *unmet = target_pending(m, record->targets.unmet_id);
 
-                if (record->targets.n_pending == 0 || !k->has_leader || split_of_shard(&m->cluster, k->number))
+                if (record->targets.n_pending == 0 || !k->has_leader ||
+                    split_of_shard(&m->cluster, k->number))
                         continue;
                 if (record->targets.is_any_met && balancer_is_at_rest(x, k))
                         write_finished(m, s, w);

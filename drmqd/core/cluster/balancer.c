@@ -182,8 +182,7 @@ static void explain(const struct balancer_plan *p,
         const struct started_move *end = started + ELEMENTSOF(record->started);
         unsigned at = 0;
 
-        while (started < end &&
-               (started->to != p->nodes[m->to].id || started->is_leadership))
+        while (started < end && (started->to != p->nodes[m->to].id || started->is_leadership))
                 started++;
         while (at + 1 < leaving->n_nodes && started < end &&
                p->nodes[leaving->nodes[at]].id != started->from)
@@ -196,7 +195,8 @@ static void explain(const struct balancer_plan *p,
         m->reason =
                 m->from != BALANCE_NONE && started < end && p->nodes[m->from].id == started->from
                         ? started->reason
-                        : record->targets.n_pending > 0 ? BALANCE_REQUEST : guess_reason(p, m->from);
+                : record->targets.n_pending > 0 ? BALANCE_REQUEST
+                                                : guess_reason(p, m->from);
 }
 
 static void add_running(struct balancer *x, size_t shard) {
@@ -301,7 +301,8 @@ bool balancer_has_slot(struct balancer *x, uint32_t from, uint32_t to) {
                     !is_recent(x, s->progress_usec, BALANCER_STALLED_USEC))
                         continue;
                 n_in += r->move.to == to;
-                n_out += from != BALANCE_NONE && r->move.from == from && p->nodes[from].health == BALANCE_UP;
+                n_out += from != BALANCE_NONE && r->move.from == from &&
+                         p->nodes[from].health == BALANCE_UP;
         }
         return n_in < x->moves_per_node && n_out < x->moves_per_node;
 }
@@ -325,7 +326,8 @@ static bool may_start(struct balancer *x, const struct balance_move *m) {
                 return false;
         if (!m->is_leadership && split_of_shard(cluster_of(x), s->number))
                 return false;
-        if ((x->plan.has_split || x->plan.is_splitting) && m->reason > BALANCE_RACK && m->reason != BALANCE_DISK && (!m->is_leadership || m->is_chained))
+        if ((x->plan.has_split || x->plan.is_splitting) && m->reason > BALANCE_RACK &&
+            m->reason != BALANCE_DISK && (!m->is_leadership || m->is_chained))
                 return false; /* I5 */
         if (m->is_leadership)
                 return !is_recent(x, x->since_usec, MEASURE_USEC);
@@ -354,7 +356,9 @@ static void write_move(struct balancer *x, const struct balance_move *m, struct 
                 next.nodes[i] = p->nodes[s.nodes[i]].id;
         cluster_write_shard(w, &next);
 
-        x->proposed[x->n_proposed++] = (struct proposed_move){ s.number, { p->nodes[m->from].id, p->nodes[m->to].id, m->reason, m->is_leadership } };
+        x->proposed[x->n_proposed++] = (struct proposed_move){
+                s.number, { p->nodes[m->from].id, p->nodes[m->to].id, m->reason, m->is_leadership }
+        };
 }
 
 /* A chain goes into one entry, because the next plan would undo a part of it. */
@@ -386,7 +390,8 @@ bool balancer_next(struct balancer *x, struct byte_writer *w) {
         return write_chain(x, w) || targets_next(x, w) || spread_next(x, w);
 }
 
-void balancer_announce(struct balancer *x, uint64_t shard, int level, const char *id, const char *format, ...) {
+void balancer_announce(
+        struct balancer *x, uint64_t shard, int level, const char *id, const char *format, ...) {
         va_list ap;
 
         x->event.shard = shard;
@@ -429,7 +434,12 @@ void balancer_on_committed(struct balancer *x) {
         for (size_t i = 0; i < x->n_proposed; i++)
                 note_move(x, x->proposed[i].shard, &x->proposed[i].move);
         if (x->event.id)
-                trace(x->broker->tracer, x->event.level, x->event.id, FIELDS(FIELD_SHARD(x->event.shard)), "%s", x->event.text);
+                trace(x->broker->tracer,
+                      x->event.level,
+                      x->event.id,
+                      FIELDS(FIELD_SHARD(x->event.shard)),
+                      "%s",
+                      x->event.text);
 }
 
 bool balancer_will_evacuate(struct balancer *x, uint64_t shard) {
@@ -463,7 +473,8 @@ void balancer_choose_voters(struct balancer *x,
         }
         for (unsigned i = 0; i < m->n && current.n_holders < SHARD_REPLICAS_MAX; i++)
                 if (m->members[i].flags & RAFT_VOTER)
-                        current.holders[current.n_holders++] = balancer_node_index(p, m->members[i].node_id);
+                        current.holders[current.n_holders++] =
+                                balancer_node_index(p, m->members[i].node_id);
 
         *n = balance_voters(p->nodes,
                             p->n_nodes,
@@ -541,9 +552,11 @@ static void find_dead_nodes(struct balancer *x, bool is_suspended) {
 
 static void set_timer(struct balancer *x) {
         const struct balancer_plan *p = &x->plan;
-        const bool is_busy = now_of(x) < x->eager_usec || p->n_running > 0 || p->n_pending > 0 || p->is_splitting || (p->has_split && !cluster_of(x)->is_balancer_paused) ||
-                             (p->n_moves > 0 && (!cluster_of(x)->is_balancer_paused ||
-                                                 balance_is_requested(p->moves[0].reason)));
+        const bool is_busy =
+                now_of(x) < x->eager_usec || p->n_running > 0 || p->n_pending > 0 ||
+                p->is_splitting || (p->has_split && !cluster_of(x)->is_balancer_paused) ||
+                (p->n_moves > 0 &&
+                 (!cluster_of(x)->is_balancer_paused || balance_is_requested(p->moves[0].reason)));
         usec_t due = x->polled_usec + (is_busy ? BALANCER_POLL_USEC : BALANCER_IDLE_POLL_USEC);
 
         MAP_FOREACH(&x->nodes, i) {
@@ -555,7 +568,8 @@ static void set_timer(struct balancer *x) {
                         due = MIN(due, MAX(dead_usec, x->polled_usec + BALANCER_POLL_USEC));
         }
         /* A single node has nothing to balance, and is polled only for its status. */
-        if (x->term == 0 || (x->nodes.n_nodes < 2 && !targets_are_used(broker_metadata_state(x->broker))))
+        if (x->term == 0 ||
+            (x->nodes.n_nodes < 2 && !targets_are_used(broker_metadata_state(x->broker))))
                 io_timer_cancel(x->broker->io, &x->timer);
         else
                 (void) io_timer_set(x->broker->io, &x->timer, MAX(due, now_of(x)));

@@ -1064,7 +1064,10 @@ static enum drmq_error judge_replicas_change(struct decision *d, struct byte_wri
         enum drmq_error code;
 
         if (cluster_of(d)->feature_level < FEATURE_LEVEL_TARGETS)
-                return refuse(d, decide_level_error(d->broker, FEATURE_LEVEL_TARGETS), "The replicas of a topic cannot be changed until every node runs this version (see drmqctl nodes)");
+                return refuse(
+                        d,
+                        decide_level_error(d->broker, FEATURE_LEVEL_TARGETS),
+                        "The replicas of a topic cannot be changed until every node runs this version (see drmqctl nodes)");
         code = target_plan_request(broker_metadata_state(d->broker), d->message, w, problem);
         return code != DRMQ_ERROR_NONE ? refuse(d, code, "%s", problem) : code;
 }

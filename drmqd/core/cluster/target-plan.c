@@ -15,7 +15,8 @@
 /* Each order of nodes needs a shard, so assignments could otherwise use up all that a node can hold. */
 #define ASSIGNED_SHARDS_MAX (DATADIR_SHARDS_MAX / 2)
 
-#define REJECT(d, code, ...) ((void) snprintf((d)->problem, TARGET_PROBLEM_MAX, __VA_ARGS__), DRMQ_ERROR_##code)
+#define REJECT(d, code, ...)                                                                       \
+        ((void) snprintf((d)->problem, TARGET_PROBLEM_MAX, __VA_ARGS__), DRMQ_ERROR_##code)
 
 struct item {
         const struct topic_partition *partition;
@@ -57,7 +58,9 @@ static struct replica_wish wish_of_shard(const struct cluster_shard *s) {
         return w;
 }
 
-bool target_is_met(const struct cluster *c, const struct cluster_shard *s, const struct replica_wish *wish) {
+bool target_is_met(const struct cluster *c,
+                   const struct cluster_shard *s,
+                   const struct replica_wish *wish) {
         const struct replica_wish now = wish_of_shard(s);
 
         if (wish->n_nodes > 0)
@@ -67,7 +70,9 @@ bool target_is_met(const struct cluster *c, const struct cluster_shard *s, const
                (!s->class.is_rack_aware || has_distinct_racks(c, s));
 }
 
-bool target_may_change_shard(const struct state *metadata, const struct cluster_shard *s, const struct replica_wish *wish) {
+bool target_may_change_shard(const struct state *metadata,
+                             const struct cluster_shard *s,
+                             const struct replica_wish *wish) {
         if (!shard_class_is_default(s->class) || shard_class_is_default(wish->class))
                 return true;
         for (unsigned i = 0; i < TRANSACTION_SLOTS; i++)
@@ -77,7 +82,8 @@ bool target_may_change_shard(const struct state *metadata, const struct cluster_
 }
 
 /* Followers go first, so that the leader stays if it can. */
-static void separate_racks(const struct cluster *c, struct cluster_shard *s, const uint64_t *up, size_t n_up) {
+static void
+separate_racks(const struct cluster *c, struct cluster_shard *s, const uint64_t *up, size_t n_up) {
         for (unsigned i = s->n_nodes; i-- > 0;) {
                 struct cluster_shard rest = *s;
                 uint64_t other;
@@ -91,7 +97,12 @@ static void separate_racks(const struct cluster *c, struct cluster_shard *s, con
         }
 }
 
-void target_place(const struct cluster *c, const struct cluster_shard *s, const struct replica_wish *wish, const uint64_t *up, size_t n_up, struct cluster_shard *ret) {
+void target_place(const struct cluster *c,
+                  const struct cluster_shard *s,
+                  const struct replica_wish *wish,
+                  const uint64_t *up,
+                  size_t n_up,
+                  struct cluster_shard *ret) {
         const struct cluster_shard *first = cluster_shard(c, SHARD_FIRST) ?: s;
         bool is_up[SHARD_REPLICAS_MAX] = {};
         struct cluster_shard next = *s;
@@ -114,24 +125,35 @@ void target_place(const struct cluster *c, const struct cluster_shard *s, const 
                 separate_racks(c, ret, up, n_up);
 }
 
-struct split_order target_split_order(const struct cluster_shard *s, const struct replica_wish *wish, const uint64_t *ids, size_t n) {
+struct split_order target_split_order(const struct cluster_shard *s,
+                                      const struct replica_wish *wish,
+                                      const uint64_t *ids,
+                                      size_t n) {
         /* With a lower count, the end of the split could drop a replica that an assignment keeps. */
         return (struct split_order){
                 .parent = s->number,
                 .ids = ids,
                 .n_ids = n,
-                .has_class = !shard_class_is_default(wish->class) && (wish->n_nodes == 0 || wish->n_nodes > s->n_nodes),
+                .has_class = !shard_class_is_default(wish->class) &&
+                             (wish->n_nodes == 0 || wish->n_nodes > s->n_nodes),
                 .class = wish->class,
         };
 }
 
 /* ---- From a request to targets ---- */
 
-bool target_nodes_are_valid(const struct cluster *c, const struct cluster_shard *s, const uint64_t *nodes, size_t n, char ret_problem[static TARGET_PROBLEM_MAX]) {
+bool target_nodes_are_valid(const struct cluster *c,
+                            const struct cluster_shard *s,
+                            const uint64_t *nodes,
+                            size_t n,
+                            char ret_problem[static TARGET_PROBLEM_MAX]) {
         struct cluster_shard next = { .n_nodes = (unsigned) n };
 
         if (n == 0 || n > SHARD_REPLICAS_MAX) {
-                (void) snprintf(ret_problem, TARGET_PROBLEM_MAX, "A partition must have 1 to %u replicas", SHARD_REPLICAS_MAX);
+                (void) snprintf(ret_problem,
+                                TARGET_PROBLEM_MAX,
+                                "A partition must have 1 to %u replicas",
+                                SHARD_REPLICAS_MAX);
                 return false;
         }
         if (!assignment_nodes_are_valid(c, nodes, n, ret_problem))
@@ -139,7 +161,10 @@ bool target_nodes_are_valid(const struct cluster *c, const struct cluster_shard 
         memcpy(next.nodes, nodes, n * sizeof(nodes[0]));
         if (!s->class.is_rack_aware || has_distinct_racks(c, &next))
                 return true;
-        (void) snprintf(ret_problem, TARGET_PROBLEM_MAX, "The topic is rack-aware, so each replica needs a rack of its own. Choose other nodes, or run: drmqctl topics alter TOPIC --no-rack-aware");
+        (void) snprintf(
+                ret_problem,
+                TARGET_PROBLEM_MAX,
+                "The topic is rack-aware, so each replica needs a rack of its own. Choose other nodes, or run: drmqctl topics alter TOPIC --no-rack-aware");
         return false;
 }
 
@@ -148,16 +173,26 @@ static enum drmq_error add_item(struct draft *d, struct item item) {
         const unsigned n = replica_wish_count(&item.wish);
 
         if (item.kind == TARGET_PENDING && n > 0 && n < s->n_replicas && !d->request->may_lower)
-                return REJECT(d, INVALID_ARGUMENT, "Topic %s has %u replicas. Lowering that to %u deletes copies of its messages, and must be confirmed", item.partition->topic->name, s->n_replicas, n);
+                return REJECT(
+                        d,
+                        INVALID_ARGUMENT,
+                        "Topic %s has %u replicas. Lowering that to %u deletes copies of its messages, and must be confirmed",
+                        item.partition->topic->name,
+                        s->n_replicas,
+                        n);
         if (d->n_items == TARGET_PARTITIONS_MAX)
-                return REJECT(d, TOO_LARGE, "One request can change at most %u partitions", TARGET_PARTITIONS_MAX);
+                return REJECT(d,
+                              TOO_LARGE,
+                              "One request can change at most %u partitions",
+                              TARGET_PARTITIONS_MAX);
         if (!grow(d->items, d->n_allocated, d->n_items + 1))
                 return REJECT(d, NO_MEMORY, "The node is out of memory");
         d->items[d->n_items++] = item;
         return DRMQ_ERROR_NONE;
 }
 
-static enum drmq_error add_by_count(struct draft *d, const struct topic_partition *p, const struct cluster_shard *s) {
+static enum drmq_error
+add_by_count(struct draft *d, const struct topic_partition *p, const struct cluster_shard *s) {
         const Drmq__Proto__ReplicasChangeRequest *q = d->request;
         const struct target *t = target_pending(d->metadata, p->id);
         struct shard_class k = t ? t->wish.class : s->class;
@@ -166,21 +201,30 @@ static enum drmq_error add_by_count(struct draft *d, const struct topic_partitio
         k.n_replicas = q->replicas ?: k.n_replicas ?: s->n_replicas;
         k.is_rack_aware = q->sets_rack_rule ? q->is_rack_aware : k.is_rack_aware;
         if (!d->is_possible[class_index(k)] && !class_is_possible(d->cluster, k, problem))
-                return REJECT(d, UNPLACEABLE, "Topic %s cannot have these replicas: %s", p->topic->name, problem);
+                return REJECT(d,
+                              UNPLACEABLE,
+                              "Topic %s cannot have these replicas: %s",
+                              p->topic->name,
+                              problem);
         d->is_possible[class_index(k)] = true;
 
         /* A default shard that has the count, and is not going to grow, is as good as a new one. */
-        if (!t && shard_class_is_default(s->class) && !k.is_rack_aware && k.n_replicas == s->n_nodes && k.n_replicas >= PLAN_GROWN_REPLICAS)
+        if (!t && shard_class_is_default(s->class) && !k.is_rack_aware &&
+            k.n_replicas == s->n_nodes && k.n_replicas >= PLAN_GROWN_REPLICAS)
                 k = s->class;
         return add_item(d, (struct item){ p, TARGET_PENDING, { .class = k } });
 }
 
-static enum drmq_error add_by_nodes(struct draft *d, const struct topic_partition *p, const struct cluster_shard *s, const Drmq__Proto__PartitionReplicas *a) {
+static enum drmq_error add_by_nodes(struct draft *d,
+                                    const struct topic_partition *p,
+                                    const struct cluster_shard *s,
+                                    const Drmq__Proto__PartitionReplicas *a) {
         const struct target *t = target_pending(d->metadata, p->id);
         struct replica_wish wish = { .class = s->class, .n_nodes = (unsigned) a->n_node_id };
 
         if (a->cancel)
-                return t ? add_item(d, (struct item){ p, TARGET_UNDOING, t->previous }) : DRMQ_ERROR_NONE;
+                return t ? add_item(d, (struct item){ p, TARGET_UNDOING, t->previous })
+                         : DRMQ_ERROR_NONE;
         if (!target_nodes_are_valid(d->cluster, s, a->node_id, a->n_node_id, d->problem))
                 return DRMQ_ERROR_INVALID_ARGUMENT;
         if (wish.n_nodes != s->n_replicas)
@@ -190,31 +234,45 @@ static enum drmq_error add_by_nodes(struct draft *d, const struct topic_partitio
 }
 
 /* Adds the partition that @a names, or all of the topic if @a is NULL. */
-static enum drmq_error add_topic(struct draft *d, const char *name, const Drmq__Proto__PartitionReplicas *a) {
+static enum drmq_error
+add_topic(struct draft *d, const char *name, const Drmq__Proto__PartitionReplicas *a) {
         const struct topic *t = state_topic(d->metadata, name);
         enum drmq_error code = DRMQ_ERROR_NONE;
 
         if (!t)
                 return REJECT(d, UNKNOWN_TOPIC, "Topic \"%.249s\" does not exist", name);
         if (a && a->partition >= t->n_partitions)
-                return REJECT(d, UNKNOWN_PARTITION, "Topic %s has no partition %" PRIu32, name, a->partition);
-        for (uint32_t i = a ? a->partition : 0; code == DRMQ_ERROR_NONE && i < (a ? a->partition + 1 : t->n_partitions); i++) {
+                return REJECT(d,
+                              UNKNOWN_PARTITION,
+                              "Topic %s has no partition %" PRIu32,
+                              name,
+                              a->partition);
+        for (uint32_t i = a ? a->partition : 0;
+             code == DRMQ_ERROR_NONE && i < (a ? a->partition + 1 : t->n_partitions);
+             i++) {
                 const struct cluster_shard *s = cluster_shard(d->cluster, t->partitions[i]->shard);
 
                 if (!s)
-                        return REJECT(d, INVALID_ARGUMENT, "The shard of partition %" PRIu32 " of %s does not exist", i, name);
-                code = a ? add_by_nodes(d, t->partitions[i], s, a) : add_by_count(d, t->partitions[i], s);
+                        return REJECT(d,
+                                      INVALID_ARGUMENT,
+                                      "The shard of partition %" PRIu32 " of %s does not exist",
+                                      i,
+                                      name);
+                code = a ? add_by_nodes(d, t->partitions[i], s, a)
+                         : add_by_count(d, t->partitions[i], s);
         }
         return code;
 }
 
 static int item_compare(const void *a, const void *b) {
-        const struct topic_partition *x = ((const struct item *) a)->partition, *y = ((const struct item *) b)->partition;
+        const struct topic_partition *x = ((const struct item *) a)->partition,
+                                     *y = ((const struct item *) b)->partition;
 
         return CMP(x->shard, y->shard) ?: CMP(x->id, y->id);
 }
 
-static void write_item(struct draft *d, const struct cluster_shard *s, uint64_t id, const struct item *item) {
+static void
+write_item(struct draft *d, const struct cluster_shard *s, uint64_t id, const struct item *item) {
         const struct replica_wish now = wish_of_shard(s);
         const bool is_pending = target_pending(d->metadata, id);
 
@@ -229,7 +287,10 @@ static void write_item(struct draft *d, const struct cluster_shard *s, uint64_t 
 }
 
 /* I2. @named has the item of each partition of @u that the request names, and gets those of the others. */
-static enum drmq_error write_units(struct draft *d, const struct cluster_shard *s, const struct split_units *u, const struct item **named) {
+static enum drmq_error write_units(struct draft *d,
+                                   const struct cluster_shard *s,
+                                   const struct split_units *u,
+                                   const struct item **named) {
         _cleanup_(mem_freep) const struct item **of_unit = new0(const struct item *, u->n + 1);
 
         if (!of_unit)
@@ -245,9 +306,19 @@ static enum drmq_error write_units(struct draft *d, const struct cluster_shard *
                 if (!item)
                         continue;
                 if (named[i] ? !replica_wish_equal(&named[i]->wish, &item->wish)
-                             : strncmp(name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0 && !result_topic_origin(name) &&
-                                       (target_pending(d->metadata, p->id) || !target_is_met(d->cluster, s, &item->wish)))
-                        return REJECT(d, INVALID_ARGUMENT, "Partition %" PRIu32 " of %s must stay on one shard with partition %" PRIu32 " of %s. Give both the same replicas in one request", item->partition->number, item->partition->topic->name, p->number, name);
+                             : strncmp(name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0 &&
+                                       !result_topic_origin(name) &&
+                                       (target_pending(d->metadata, p->id) ||
+                                        !target_is_met(d->cluster, s, &item->wish)))
+                        return REJECT(d,
+                                      INVALID_ARGUMENT,
+                                      "Partition %" PRIu32
+                                      " of %s must stay on one shard with partition %" PRIu32
+                                      " of %s. Give both the same replicas in one request",
+                                      item->partition->number,
+                                      item->partition->topic->name,
+                                      p->number,
+                                      name);
                 named[i] = item;
                 write_item(d, s, p->id, item);
         }
@@ -255,7 +326,10 @@ static enum drmq_error write_units(struct draft *d, const struct cluster_shard *
 }
 
 /* Counts the splits that the shard needs, and checks that each is possible. @named is used up. */
-static enum drmq_error check_splits(struct draft *d, const struct cluster_shard *s, const struct split_units *u, const struct item **named) {
+static enum drmq_error check_splits(struct draft *d,
+                                    const struct cluster_shard *s,
+                                    const struct split_units *u,
+                                    const struct item **named) {
         _cleanup_(mem_freep) uint64_t *ids = new (uint64_t, u->n + 1);
         size_t n_left = u->n;
 
@@ -302,7 +376,10 @@ static enum drmq_error plan_shard_items(struct draft *d, const struct item *item
                 while (u.ids[k] != items[i].partition->id)
                         k++;
                 if (named[k])
-                        return REJECT(d, INVALID_ARGUMENT, "Topic %s is named twice", items[i].partition->topic->name);
+                        return REJECT(d,
+                                      INVALID_ARGUMENT,
+                                      "Topic %s is named twice",
+                                      items[i].partition->topic->name);
                 named[k] = items + i;
         }
         return write_units(d, s, &u, named) ?: check_splits(d, s, &u, named);
@@ -310,7 +387,8 @@ static enum drmq_error plan_shard_items(struct draft *d, const struct item *item
 
 /* A new shard begins on the nodes of its parent. */
 static enum drmq_error check_limits(struct draft *d) {
-        const unsigned limit = d->request->n_partition > 0 ? ASSIGNED_SHARDS_MAX : DATADIR_SHARDS_MAX;
+        const unsigned limit =
+                d->request->n_partition > 0 ? ASSIGNED_SHARDS_MAX : DATADIR_SHARDS_MAX;
         uint64_t n_new = 0;
         bool fits;
 
@@ -322,7 +400,8 @@ static enum drmq_error check_limits(struct draft *d) {
                 uint64_t n = 0, n_added = 0;
 
                 MAP_FOREACH(&d->cluster->shards, k) {
-                        const struct cluster_shard *s = CONTAINER_OF(k, struct cluster_shard, by_number);
+                        const struct cluster_shard *s =
+                                CONTAINER_OF(k, struct cluster_shard, by_number);
 
                         n += cluster_shard_has(s, id);
                         n_added += cluster_shard_has(s, id) ? d->n_children[s->number] : 0;
@@ -330,7 +409,13 @@ static enum drmq_error check_limits(struct draft *d) {
                 fits = fits && (n_added == 0 || n + n_added < limit);
         }
         return fits ? DRMQ_ERROR_NONE
-                    : REJECT(d, TOO_MANY, "The change needs %" PRIu64 " new shards, but is limited to %u shards on a node and %u in the cluster. Give more partitions the same replicas", n_new, limit, SHARD_NUMBER_MAX);
+                    : REJECT(d,
+                             TOO_MANY,
+                             "The change needs %" PRIu64
+                             " new shards, but is limited to %u shards on a node and %u in the cluster. Give more partitions the same replicas",
+                             n_new,
+                             limit,
+                             SHARD_NUMBER_MAX);
 }
 
 static enum drmq_error plan_request(struct draft *d) {
@@ -338,9 +423,14 @@ static enum drmq_error plan_request(struct draft *d) {
         enum drmq_error code = DRMQ_ERROR_NONE;
 
         if (q->replicas > SHARD_REPLICAS_MAX)
-                return REJECT(d, INVALID_ARGUMENT, "A topic must have 1 to %u replicas", SHARD_REPLICAS_MAX);
+                return REJECT(d,
+                              INVALID_ARGUMENT,
+                              "A topic must have 1 to %u replicas",
+                              SHARD_REPLICAS_MAX);
         if (q->n_partition == 0 && (q->n_topic == 0 || (q->replicas == 0 && !q->sets_rack_rule)))
-                return REJECT(d, INVALID_ARGUMENT, "Name a topic, and its number of replicas or its rack rule");
+                return REJECT(d,
+                              INVALID_ARGUMENT,
+                              "Name a topic, and its number of replicas or its rack rule");
         for (size_t i = 0; code == DRMQ_ERROR_NONE && i < q->n_topic; i++)
                 code = add_topic(d, q->topic[i], /* a= */ NULL);
         for (size_t i = 0; code == DRMQ_ERROR_NONE && i < q->n_partition; i++)
@@ -350,14 +440,18 @@ static enum drmq_error plan_request(struct draft *d) {
 
         qsort(d->items, d->n_items, sizeof(d->items[0]), item_compare);
         for (size_t i = 0, end = 0; code == DRMQ_ERROR_NONE && i < d->n_items; i = end) {
-                while (end < d->n_items && d->items[end].partition->shard == d->items[i].partition->shard)
+                while (end < d->n_items &&
+                       d->items[end].partition->shard == d->items[i].partition->shard)
                         end++;
                 code = plan_shard_items(d, d->items + i, end - i);
         }
         return code ?: check_limits(d);
 }
 
-enum drmq_error target_plan_request(const struct state *metadata, const Drmq__Proto__ReplicasChangeRequest *q, struct byte_writer *w, char ret_problem[static TARGET_PROBLEM_MAX]) {
+enum drmq_error target_plan_request(const struct state *metadata,
+                                    const Drmq__Proto__ReplicasChangeRequest *q,
+                                    struct byte_writer *w,
+                                    char ret_problem[static TARGET_PROBLEM_MAX]) {
         struct draft d = { metadata, &metadata->cluster, q, w };
         enum drmq_error code;
 

@@ -31,9 +31,13 @@ bool target_nodes_are_valid(const struct cluster *c,
                             char ret_problem[static TARGET_PROBLEM_MAX]);
 
 /* Whether the shard's class and placement are as wished. Its replicas may still be moving. */
-bool target_is_met(const struct cluster *c, const struct cluster_shard *s, const struct replica_wish *wish);
+bool target_is_met(const struct cluster *c,
+                   const struct cluster_shard *s,
+                   const struct replica_wish *wish);
 /* False for the default shards that hold more than partitions: the first, and the homes of transactions. */
-bool target_may_change_shard(const struct state *metadata, const struct cluster_shard *s, const struct replica_wish *wish);
+bool target_may_change_shard(const struct state *metadata,
+                             const struct cluster_shard *s,
+                             const struct replica_wish *wish);
 /* The closest that @s can get to @wish. @up: the nodes that are up. */
 void target_place(const struct cluster *c,
                   const struct cluster_shard *s,
@@ -42,4 +46,7 @@ void target_place(const struct cluster *c,
                   size_t n_up,
                   struct cluster_shard *ret);
 /* The split that gives @ids a shard of their own for @wish. */
-struct split_order target_split_order(const struct cluster_shard *s, const struct replica_wish *wish, const uint64_t *ids, size_t n);
+struct split_order target_split_order(const struct cluster_shard *s,
+                                      const struct replica_wish *wish,
+                                      const uint64_t *ids,
+                                      size_t n);

@@ -272,7 +272,8 @@ void check_replicas(struct check *k, const void *message) {
 void check_replicas_change(struct check *k, const void *message) {
         const Drmq__Proto__ReplicasChangeRequest *q = message;
 
-        if (q->n_partition > 0 && (k->conn->principal.key_expires_ms != 0 || !grants_cluster_right(&k->grants, ROLE_ADMIN, RIGHT_ALTER)))
+        if (q->n_partition > 0 && (k->conn->principal.key_expires_ms != 0 ||
+                                   !grants_cluster_right(&k->grants, ROLE_ADMIN, RIGHT_ALTER)))
                 deny_operation(k, "assign partitions to nodes of the cluster");
         for (size_t i = 0; i < q->n_topic; i++)
                 need(k, RIGHT_ALTER, RESOURCE_TOPIC, q->topic[i]);
@@ -713,7 +714,8 @@ void describe_replicas_change(const struct broker *b, const void *message, char 
         if (q->n_topic > 0)
                 describe_topics(verb, q->topic[0], q->n_topic + q->n_partition, dest, n);
         else if (q->n_partition > 0)
-                describe_topics("reassign a partition of", q->partition[0]->topic, q->n_partition, dest, n);
+                describe_topics(
+                        "reassign a partition of", q->partition[0]->topic, q->n_partition, dest, n);
 }
 
 void describe_topic_delete(const struct broker *b, const void *message, char *dest, size_t n) {

@@ -168,7 +168,7 @@ struct broker_config {
                 catch_up_bytes_per_second; /* files, to who is sent them (core/repair/ship.h); 0: no limit */
         usec_t replace_after_usec; /* this and the next: cluster/balancer.h; 0: never */
         uint64_t moves_per_node;
-        usec_t spread_after_usec; /* 0: the balancer splits shards only on request */
+        usec_t spread_after_usec;   /* 0: the balancer splits shards only on request */
         uint64_t peer_window_bytes; /* appends to a follower that it has not answered */
         uint32_t
                 peer_whole_bytes; /* an append that is longer travels in parts (core/peer/peer.h) */

@@ -1346,7 +1346,8 @@ static void change_wait(struct change *c) {
  * must be discarded; @c is then waiting or has been freed. */
 static bool change_needs_shards(struct change *c) {
         const bool is_late = io_now(c->broker->io) >= c->deadline_usec;
-        bool waits = (c->lacks_metadata || balancer_is_changing_class(c->broker->balancer)) && !is_late;
+        bool waits =
+                (c->lacks_metadata || balancer_is_changing_class(c->broker->balancer)) && !is_late;
         const bool lacks_shard = c->assigned.lacks_shard;
 
         c->n_cluster_changes = count_cluster_changes(c->broker);

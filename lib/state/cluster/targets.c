@@ -36,7 +36,11 @@ bool replica_wish_equal(const struct replica_wish *a, const struct replica_wish 
                memcmp(a->nodes, b->nodes, a->n_nodes * sizeof(a->nodes[0])) == 0;
 }
 
-static void put(struct byte_writer *w, uint64_t id, enum target_kind kind, const struct replica_wish *wish, uint64_t n_cluster_nodes) {
+static void put(struct byte_writer *w,
+                uint64_t id,
+                enum target_kind kind,
+                const struct replica_wish *wish,
+                uint64_t n_cluster_nodes) {
         byte_writer_uleb(w, id);
         byte_writer_u8(w, (uint8_t) kind);
         byte_writer_uleb(w, wish->class.n_replicas);
@@ -47,16 +51,22 @@ static void put(struct byte_writer *w, uint64_t id, enum target_kind kind, const
                 byte_writer_uleb(w, wish->nodes[i]);
 }
 
-void target_write(struct byte_writer *w, const struct cluster *c, uint64_t partition_id, enum target_kind kind, const struct replica_wish *wish) {
+void target_write(struct byte_writer *w,
+                  const struct cluster *c,
+                  uint64_t partition_id,
+                  enum target_kind kind,
+                  const struct replica_wish *wish) {
         byte_writer_u8(w, ADMIN_TARGET);
         put(w, partition_id, kind, wish ?: &(struct replica_wish){}, c->nodes.n_nodes);
 }
 
 static int read_wish(struct operation *op, struct replica_wish *ret) {
-        if (op->number > SHARD_REPLICAS_MAX || op->flag > (op->number > 0) || op->n > SHARD_REPLICAS_MAX)
+        if (op->number > SHARD_REPLICAS_MAX || op->flag > (op->number > 0) ||
+            op->n > SHARD_REPLICAS_MAX)
                 return -EBADMSG;
 
-        *ret = (struct replica_wish){ .class = { (unsigned) op->number, op->flag != 0 }, .n_nodes = (unsigned) op->n };
+        *ret = (struct replica_wish){ .class = { (unsigned) op->number, op->flag != 0 },
+                                      .n_nodes = (unsigned) op->n };
         for (unsigned i = 0; i < ret->n_nodes; i++) {
                 ret->nodes[i] = byte_reader_uleb(&op->items);
                 for (unsigned k = 0; k < i; k++)

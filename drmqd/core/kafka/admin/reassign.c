@@ -49,19 +49,27 @@ KAFKA_SCHEMA_OF(response,
                 KAFKA_STRUCTS(topics, results))
 
 /* Below FEATURE_LEVEL_TARGETS, the order of the nodes is ignored. */
-static bool is_unchanged(const struct cluster *c, const struct cluster_shard *s, const Drmq__Proto__PartitionReplicas *m) {
+static bool is_unchanged(const struct cluster *c,
+                         const struct cluster_shard *s,
+                         const Drmq__Proto__PartitionReplicas *m) {
         for (size_t i = 0; i < m->n_node_id && m->n_node_id == s->n_nodes; i++)
-                if (c->feature_level >= FEATURE_LEVEL_TARGETS ? m->node_id[i] != s->nodes[i] : !cluster_shard_has(s, m->node_id[i]))
+                if (c->feature_level >= FEATURE_LEVEL_TARGETS
+                            ? m->node_id[i] != s->nodes[i]
+                            : !cluster_shard_has(s, m->node_id[i]))
                         return false;
         return m->n_node_id == s->n_nodes;
 }
 
 /* Fails the item, or fills in @m. Returns whether that changes anything. */
-static bool translate(struct kafka_call *call, const struct topic *t, struct assigned *p, Drmq__Proto__PartitionReplicas *m) {
+static bool translate(struct kafka_call *call,
+                      const struct topic *t,
+                      struct assigned *p,
+                      Drmq__Proto__PartitionReplicas *m) {
         const struct state *metadata = broker_metadata_state(call->broker);
         const struct reassignment *q = call->body;
         const uint64_t id = kafka_partition_id(t, p->index);
-        const struct cluster_shard *s = id != 0 ? cluster_shard(&metadata->cluster, t->partitions[p->index]->shard) : NULL;
+        const struct cluster_shard *s =
+                id != 0 ? cluster_shard(&metadata->cluster, t->partitions[p->index]->shard) : NULL;
         const struct target *pending = target_pending(metadata, id);
         char problem[TARGET_PROBLEM_MAX];
 
@@ -73,13 +81,21 @@ static bool translate(struct kafka_call *call, const struct topic *t, struct ass
         if (!s)
                 p->item.error = KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
         else if (m->cancel && !pending)
-                kafka_item_fail(call, &p->item, KAFKA_NO_REASSIGNMENT_IN_PROGRESS, "No change was requested. To stop the balancer, run drmqctl balance pause");
+                kafka_item_fail(
+                        call,
+                        &p->item,
+                        KAFKA_NO_REASSIGNMENT_IN_PROGRESS,
+                        "No change was requested. To stop the balancer, run drmqctl balance pause");
         else if (m->cancel)
                 return true;
         else if (!target_nodes_are_valid(&metadata->cluster, s, m->node_id, p->n_nodes, problem))
                 kafka_item_fail(call, &p->item, KAFKA_INVALID_REPLICA_ASSIGNMENT, "%s", problem);
-        else if (call->header.version > 0 && !q->may_change_factor && p->n_nodes != ((pending ? replica_wish_count(&pending->wish) : 0) ?: s->n_nodes))
-                kafka_item_fail(call, &p->item, KAFKA_INVALID_REPLICATION_FACTOR, "The request does not allow the number of replicas to change");
+        else if (call->header.version > 0 && !q->may_change_factor &&
+                 p->n_nodes != ((pending ? replica_wish_count(&pending->wish) : 0) ?: s->n_nodes))
+                kafka_item_fail(call,
+                                &p->item,
+                                KAFKA_INVALID_REPLICATION_FACTOR,
+                                "The request does not allow the number of replicas to change");
         else
                 return pending || !is_unchanged(&metadata->cluster, s, m);
         return false;
@@ -91,7 +107,8 @@ static int respond(struct kafka_call *call) {
         for (const struct targets *t = q->topics; t < q->topics + q->n_topics; t++)
                 for (struct assigned *p = t->all; p < t->all + t->n_all; p++) {
                         p->item.reply = q->reply;
-                        kafka_item_finish(call, &p->item, /* e= */ NULL, KAFKA_INVALID_REPLICA_ASSIGNMENT);
+                        kafka_item_finish(
+                                call, &p->item, /* e= */ NULL, KAFKA_INVALID_REPLICA_ASSIGNMENT);
                 }
         return kafka_respond(call, q);
 }
@@ -117,7 +134,8 @@ static int reassign(struct kafka_call *call) {
 
         for (const struct targets *t = q->topics; t < q->topics + q->n_topics; t++)
                 for (struct assigned *p = t->all; p < t->all + t->n_all; p++) {
-                        Drmq__Proto__PartitionReplicas *one = kafka_new(call, Drmq__Proto__PartitionReplicas, 1);
+                        Drmq__Proto__PartitionReplicas *one =
+                                kafka_new(call, Drmq__Proto__PartitionReplicas, 1);
                         uint64_t *nodes = kafka_new(call, uint64_t, SHARD_REPLICAS_MAX);
 
                         if (!one || !nodes)
@@ -125,7 +143,8 @@ static int reassign(struct kafka_call *call) {
                         drmq__proto__partition_replicas__init(one);
                         one->topic = (char *) t->name;
                         one->node_id = nodes;
-                        changes |= translate(call, kafka_find_topic(call, t->name, /* id= */ NULL), p, one);
+                        changes |= translate(
+                                call, kafka_find_topic(call, t->name, /* id= */ NULL), p, one);
                         if (p->item.error == KAFKA_NONE)
                                 m.partition[m.n_partition++] = one;
                 }
@@ -134,7 +153,10 @@ static int reassign(struct kafka_call *call) {
 
         /* Kafka's tools have no confirmation. */
         m.may_lower = true;
-        q->reply = kafka_ask_controller(call, FRAME_REPLICAS_CHANGE, &m, &drmq__proto__replicas_change_response__descriptor);
+        q->reply = kafka_ask_controller(call,
+                                        FRAME_REPLICAS_CHANGE,
+                                        &m,
+                                        &drmq__proto__replicas_change_response__descriptor);
         return kafka_then(call, respond, KAFKA_CHANGE_USEC);
 }
 

@@ -336,7 +336,10 @@ static bool is_voter(const Drmq__Proto__ShardView *v, uint64_t node_id) {
 }
 
 /* @wish: NULL for the shard's placement. */
-static int describe_move(struct kafka_call *call, uint64_t shard, const struct replica_wish *wish, struct row *ret) {
+static int describe_move(struct kafka_call *call,
+                         uint64_t shard,
+                         const struct replica_wish *wish,
+                         struct row *ret) {
         const struct report *q = call->body;
         const struct cluster_shard *s =
                 cluster_shard(&broker_metadata_state(call->broker)->cluster, shard);
@@ -385,7 +388,9 @@ static int respond_moves(struct kafka_call *call) {
                 }
                 if (p->id != 0 && by_shard[p->shard])
                         *p = *by_shard[p->shard];
-                else if (p->id != 0 && describe_move(call, p->shard, /* wish= */ NULL, by_shard[p->shard] = p) < 0)
+                else if (p->id != 0 &&
+                         describe_move(call, p->shard, /* wish= */ NULL, by_shard[p->shard] = p) <
+                                 0)
                         return -ENOMEM;
                 p->index = index;
                 p->is_hidden = p->n_adding + p->n_removing == 0;
