@@ -452,7 +452,9 @@ enum drmq_error target_plan_request(const struct state *metadata,
                                     const Drmq__Proto__ReplicasChangeRequest *q,
                                     struct byte_writer *w,
                                     char ret_problem[static TARGET_PROBLEM_MAX]) {
-        struct draft d = { metadata, &metadata->cluster, q, w };
+        struct draft d = {
+                .metadata = metadata, .cluster = &metadata->cluster, .request = q, .writer = w
+        };
         enum drmq_error code;
 
         d.problem = ret_problem;

@@ -1348,7 +1348,7 @@ static bool change_needs_shards(struct change *c) {
         const bool is_late = io_now(c->broker->io) >= c->deadline_usec;
         bool waits =
                 (c->lacks_metadata || balancer_is_changing_class(c->broker->balancer)) && !is_late;
-        const bool lacks_shard = c->assigned.lacks_shard;
+        bool lacks_shard = c->assigned.lacks_shard;
 
         c->n_cluster_changes = count_cluster_changes(c->broker);
         if (c->assigned.next_nodes && !is_late) {
