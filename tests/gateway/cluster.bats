@@ -25,6 +25,34 @@ produce() { # FIRST LAST
         replies 200
 }
 
+@test "the replicas of topics are raised, and lowered if that is confirmed" {
+        cluster_start 3
+        start_gateway --timeout 30s
+        drmqctl topics create orders other --replicas 1
+        produce 1 10
+        http PUT /topics/orders/replicas -d '{}'
+        problem 400 replication_factor
+        http PUT /topics/orders/replicas -d '{"replication_factor":4}'
+        problem 422 'has 3'
+        http POST /admin/topic-replicas -d '{"topics":["orders",1],"replication_factor":3}'
+        problem 400 'topic names'
+        http POST /admin/topic-replicas -d '{"topics":["orders","missing"],"replication_factor":3}'
+        problem 404 missing
+        gets /topics/orders/replicas '.replication_factor == 1 and .step == "done"'
+
+        http POST /admin/topic-replicas -d '{"topics":["orders","other"],"replication_factor":3}'
+        replies 202
+        for topic in orders other; do
+                patience=90 wait_until gets "/topics/$topic/replicas" '.min_replicas == 3 and .step == "done"'
+        done
+        http PUT /topics/orders/replicas -d '{"replication_factor":2}'
+        problem 409 allow_lowering
+        http PUT /topics/orders/replicas -d '{"replication_factor":2,"allow_lowering":true}'
+        replies 202
+        patience=90 wait_until gets /topics/orders/replicas '.max_replicas == 2 and .step == "done"'
+        gets /admin/balance '.pending_partitions == 0 and (.nodes | map(.led_partitions) | add) == 2'
+}
+
 @test "a killed leader loses no message, and the status follows it" {
         cluster_start 3
         start_gateway --timeout 30s

@@ -30,9 +30,6 @@ group_wire.APIS.update({
                     "configs", CONFIG + ["synonyms:[b", "type:b", "doc:S"])])]),
     "extend": (37, 3, [("topics", ["name:S", "count:i", ("assigned", ["nodes:[i"])]), "timeout:i", "validate:b"],
                ["throttle:i", ("topics", ["name:S", "error:h", "message:S"])]),
-    "reassign": (45, 0, ["timeout:i", ("topics", ["name:S", ("partitions", ["index:i", "nodes:[i"])])],
-                 ["throttle:i", "error:h", "message:S",
-                  ("topics", ["name:S", ("partitions", ["index:i", "error:h", "message:S"])])]),
     "alter": (44, 1, [("resources", ["type:b", "name:S", ("configs", ["name:S", "operation:b", "value:S"])]),
                       "validate:b"], ALTERED),
     "cluster": (60, 1, ["operations:b", "type:b"],
@@ -206,10 +203,6 @@ def assignments() -> None:
     assert extend("default", 3, [3, 1, 2]) == (0, None)
     for error, message in extend("default", 4, [1, 2]), extend("pairs", 4, [1]):
         assert error == 39 and "drmqctl shards" in message, message
-
-    same, other = c.ask("reassign", topics=[dict(name="pairs", partitions=[
-        dict(index=0, nodes=[2, 1]), dict(index=1, nodes=[1, 3])])]).topics[0].partitions
-    assert (same.error, other.error) == (0, 39) and "drmqctl node drain" in other.message
 
 
 def probe(*factors: str) -> None:

@@ -85,6 +85,9 @@ http_status() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_cod
         denied billing 'User billing may not .* group "other"' drmq-recv orders -g other -n 1
         denied billing 'User billing may not manage topic "orders"' drmqctl topics delete orders --yes
         denied billing 'User billing may not manage topic "orders-2"' drmqctl topics create orders-2 --partitions 9
+        denied billing 'User billing may not .* topic "orders"' drmqctl topics alter orders --replicas 1
+        drmqctl topics alter secrets --replicas 1 --wait
+        log_has 'requested to set 1 replica\(s\) for topic "secrets"'
         denied billing 'User billing may not .* backups' drmq-snapshot create --to "$BATS_TEST_TMPDIR/backup.tar.zst"
         denied billing "User billing may not change the cluster's users" drmqctl acl allow billing all --topic '*'
         log_has 'Denied: user billing \(127\.0\.0\.1:[0-9]+\) may not manage topic "orders"'

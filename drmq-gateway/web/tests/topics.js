@@ -82,5 +82,13 @@ await scenario("topics", async (page) => {
   await button(dialog, "Create").click();
   await page.getByRole("link", { name: "Partitions" }).click();
   await shows(region(page, "Partitions"), /2 of 2/);
+
+  await page.getByRole("link", { name: "Settings" }).click();
+  await button(page, "Change replicas").click();
+  await dialog.getByRole("spinbutton", { name: /^Replicas/ }).fill("1");
+  assert.ok(await button(dialog, "Change").isDisabled());
+  await dialog.getByRole("spinbutton", { name: /^Replicas/ }).fill("3");
+  await button(dialog, "Change").click();
+  await shows(region(page, "Replicas"), /Replicas\s+3\s+Racks/);
   await shell("drmqctl topics delete pair --yes");
 });

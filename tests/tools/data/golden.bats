@@ -268,6 +268,17 @@ serves_store() { # NODE
         jq -e '.paused and [.notes[] | [.shard, .kind]] == [[1, "pinned"]]' <<<"$output"
 }
 
+@test "a directory with an unfinished change of replicas is read, and the change finishes" {
+        mkdir "$(drmqd_dir targets)"
+        tar -C "$(drmqd_dir targets)" -xzf "$golden/targets/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir targets)/data" --shard 0 | grep -q 'pending target of .*rack-aware class 1'
+        start_drmqd_as targets --set node.rack=east
+        run timeout 60 drmqctl -b "unix:$(drmqd_dir targets)/socket" topics alter orders --wait
+        stop_drmqd targets
+        [ "$status" -eq 0 ]
+        drmqctl log dump "$(drmqd_dir targets)/data" --shard 0 | grep -q 'no target of'
+}
+
 @test "the settings and limits of a group are read, salvaged, and restored from a backup" {
         mkdir "$(drmqd_dir limits)" "$(drmqd_dir salvaged-limits)" "$(drmqd_dir restored-limits)"
         tar -C "$(drmqd_dir limits)" -xzf "$golden/group-limits/stopped.tar.gz"

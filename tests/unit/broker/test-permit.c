@@ -138,6 +138,10 @@ static const struct operation operations[] = {
         { &native, FRAME_TOPIC_CREATE, ROLE_USER, M, 0,
           REQUEST(TopicCreate, topic_create, ONE(topic, NewTopic, new_topic, .name = "t", .partitions = 2)) },
         { &native, FRAME_TOPIC_ALTER, ROLE_USER, M, 0, REQUEST(TopicAlter, topic_alter, .name = "t") },
+        { &native, FRAME_REPLICAS, ROLE_USER, D, 0, REQUEST(Replicas, replicas, NAMED(topic)) },
+        { &native, FRAME_REPLICAS_CHANGE, ROLE_USER, M, 0, REQUEST(ReplicasChange, replicas_change, NAMED(topic)) },
+        { &native, FRAME_REPLICAS_CHANGE, ROLE_ADMIN, 0, 0,
+          REQUEST(ReplicasChange, replicas_change, ONE(partition, PartitionReplicas, partition_replicas, .topic = "t")) },
         { &native, FRAME_TOPIC_DELETE, ROLE_USER, M, 0, REQUEST(TopicDelete, topic_delete, NAMED(name)) },
         { &native, FRAME_PURGE, ROLE_USER, M, 0, REQUEST(Purge, purge, PARTITION) },
 

@@ -1,0 +1,27 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# AlterPartitionReassignments and ListPartitionReassignments against three nodes.
+
+load ../lib/drmq
+load ../lib/cluster
+load kafka
+
+setup() {
+        cluster_setup
+        cluster_start 3
+        export KAFKA=$DRMQ_BROKERS
+}
+teardown() { cluster_teardown; }
+
+@test "partitions move to exactly the nodes that a reassignment names" {
+        py_case reassign exact_nodes
+}
+
+@test "a reassignment is listed until it is cancelled" {
+        cluster_kill 3
+        cluster_ask
+        cluster_until 60 eval 'drmqctl balance --json | jq -e ".nodes[2].state == \"down\""'
+        drmqctl topics create single --replicas 1
+        KAFKA=$DRMQ_BROKERS py_case reassign cancellation
+}
