@@ -38,7 +38,7 @@ void split_progress(const struct broker *b, const struct split *x, struct split_
                         ret->stage = SPLIT_STAGE_DIVIDING;
                 if (r->obstacle > ret->obstacle) {
                         ret->obstacle = r->obstacle;
-                        ret->node_id = r->obstacle >= SPLIT_OBSTACLE_DAMAGE ? r->node_id : 0;
+                        ret->node_id = r->obstacle >= SPLIT_OBSTACLE_STALLED ? r->node_id : 0;
                 }
         }
         if (!has_leader && ret->obstacle == SPLIT_OBSTACLE_NONE &&

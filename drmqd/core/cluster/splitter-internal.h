@@ -50,6 +50,7 @@ struct split_work {
         unsigned n_flushes;
         bool has_flushed_rest;
         int child_error;
+        usec_t progress_usec; /* when it last made progress, or had nothing to do */
         usec_t campaign_usec; /* not before */
         usec_t obstacle_usec; /* since when @own has had an obstacle; 0: it has none */
         enum split_obstacle local_obstacle;

@@ -23,6 +23,8 @@
 #define SPARE_SEGMENTS 2u
 /* An obstacle that usually passes by itself is reported after this time. */
 #define PATIENCE_USEC USEC_PER_MINUTE
+/* The cleaners of all shards share a thread, so one of them can be idle for a while. */
+#define STALL_USEC (5 * USEC_PER_MINUTE)
 
 /* ---- Reports ---- */
 
@@ -59,7 +61,7 @@ static struct split_work *work_get(struct splitter *sp, const struct split *x) {
         w->splitter = sp;
         w->id = x->id;
         w->parent = x->parent;
-        w->begun_usec = io_now(sp->broker->io);
+        w->begun_usec = w->progress_usec = io_now(sp->broker->io);
         for (size_t i = 0; i < ELEMENTSOF(w->calls); i++)
                 w->calls[i] = (struct split_call){ .call.on_done = on_sent, .work = w };
         list_append(&sp->works, &w->link);
@@ -309,6 +311,7 @@ const char *split_obstacle_text(enum split_obstacle obstacle) {
                 [SPLIT_OBSTACLE_NO_LEADER] = "the shard has no leader",
                 [SPLIT_OBSTACLE_MEMBERS] = "the shard's replicas are changing or do not respond",
                 [SPLIT_OBSTACLE_TRANSACTION] = "a transaction is open on its partitions",
+                [SPLIT_OBSTACLE_STALLED] = "a replica makes no progress",
                 [SPLIT_OBSTACLE_DAMAGE] = "a replica is corrupt",
                 [SPLIT_OBSTACLE_DISK_FULL] = "a disk is too full",
         };
@@ -320,7 +323,7 @@ static void set_local_obstacle(struct split_work *w, enum split_obstacle obstacl
         const usec_t now = io_now(w->splitter->broker->io);
 
         w->obstacle_usec = obstacle == SPLIT_OBSTACLE_NONE ? 0 : w->obstacle_usec ?: now;
-        if (obstacle < SPLIT_OBSTACLE_DAMAGE && now < usec_add(w->obstacle_usec, PATIENCE_USEC))
+        if (obstacle < SPLIT_OBSTACLE_STALLED && now < usec_add(w->obstacle_usec, PATIENCE_USEC))
                 obstacle = SPLIT_OBSTACLE_NONE;
         if (obstacle != SPLIT_OBSTACLE_NONE && obstacle != w->local_obstacle)
                 trace(w->splitter->broker->tracer,
@@ -331,6 +334,19 @@ static void set_local_obstacle(struct split_work *w, enum split_obstacle obstacl
                       w->parent,
                       split_obstacle_text(obstacle));
         w->local_obstacle = obstacle;
+}
+
+/* Covers the causes that have no obstacle of their own. */
+static void note_stall(struct split_work *w, const struct split *x, struct split_report *r) {
+        const usec_t now = io_now(w->splitter->broker->io);
+        const bool has_work = r->has_seed     ? !r->has_child
+                              : r->is_divided ? !r->is_clean
+                                              : x->phase == SPLIT_PLANNED && !r->is_prepared;
+
+        if (!has_work || r->left_bytes < w->own.left_bytes)
+                w->progress_usec = now;
+        else if (now >= usec_add(w->progress_usec, r->has_seed ? PATIENCE_USEC / 2 : STALL_USEC))
+                r->obstacle = r->obstacle ?: SPLIT_OBSTACLE_STALLED;
 }
 
 /* Returns when to look again. */
@@ -349,8 +365,9 @@ static usec_t look_at(struct split_work *w, const struct split *x) {
         if (child)
                 note_child(child, &r);
         else if (r.has_seed && w->child_error < 0)
-                r.obstacle = obstacle_of_error(w->child_error);
+                r.obstacle = obstacle_of_error(w->child_error) ?: SPLIT_OBSTACLE_STALLED;
         r.is_clean = r.left_bytes == 0;
+        note_stall(w, x, &r);
 
         note_report(w, &r);
         if (r.leads_parent)
@@ -407,6 +424,14 @@ static struct split_work *work_of_parent(const struct splitter *sp, uint64_t par
 void splitter_on_child(struct splitter *sp, uint64_t parent, int error) {
         struct split_work *w = work_of_parent(sp, parent);
 
+        if (w && error < 0 && error != w->child_error)
+                trace(sp->broker->tracer,
+                      LOG_WARNING,
+                      DRMQ_MESSAGE_SPLIT_POSTPONED,
+                      FIELDS(FIELD_SHARD(parent), FIELD_ERROR(error)),
+                      "Cannot create the shard that is split from shard %" PRIu64 ": %s",
+                      parent,
+                      cleaner_error_text(error));
         if (w)
                 w->child_error = error;
 }

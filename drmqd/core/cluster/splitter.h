@@ -37,6 +37,7 @@ enum split_obstacle {
         SPLIT_OBSTACLE_NO_LEADER,
         SPLIT_OBSTACLE_MEMBERS,
         SPLIT_OBSTACLE_TRANSACTION,
+        SPLIT_OBSTACLE_STALLED, /* this one and those below are of a single replica */
         SPLIT_OBSTACLE_DAMAGE,
         SPLIT_OBSTACLE_DISK_FULL,
         _SPLIT_OBSTACLE_MAX,

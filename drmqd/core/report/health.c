@@ -194,17 +194,24 @@ static void check_placement(const struct broker *b, struct problem_list *l) {
 
 static void check_splits(const struct broker *b, struct problem_list *l) {
         MAP_FOREACH(&broker_metadata_state(b)->cluster.splits, i) {
-                const uint64_t parent = CONTAINER_OF(i, struct split, by_parent)->parent;
-                const enum split_obstacle obstacle = splitter_local_obstacle(b->splitter, parent);
+                const struct split *x = CONTAINER_OF(i, struct split, by_parent);
+                const enum split_obstacle obstacle =
+                        splitter_local_obstacle(b->splitter, x->parent);
+                const struct shard *parent = broker_find_shard(b, x->parent);
 
-                if (obstacle != SPLIT_OBSTACLE_NONE)
-                        problem_add(l,
-                                    PROBLEM_SPLIT_POSTPONED,
-                                    b->shard_config.node_id,
-                                    parent,
-                                    "the split of shard %" PRIu64 " is postponed because %s",
-                                    parent,
-                                    split_obstacle_text(obstacle));
+                if (obstacle == SPLIT_OBSTACLE_NONE)
+                        continue;
+                problem_add(l,
+                            PROBLEM_SPLIT_POSTPONED,
+                            b->shard_config.node_id,
+                            x->parent,
+                            "the split of shard %" PRIu64 " is postponed because %s",
+                            x->parent,
+                            split_obstacle_text(obstacle));
+                /* The partitions have left the parent, and no other check knows the child yet. */
+                if (parent && parent->state->moved.seed && x->phase != SPLIT_PLACED &&
+                    !broker_find_shard(b, x->child))
+                        problem_add_no_leader(l, x->child);
         }
 }
 

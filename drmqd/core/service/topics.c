@@ -1207,6 +1207,11 @@ static void change_drop_partitions(struct change *c) {
                 struct shard *s = c->broker->shards[i];
                 size_t n = 0;
 
+                /* A split may have moved the partitions since the request, or left forwards for them. */
+                if (moved_is_used(s->state) && shard_is_writable(s)) {
+                        (void) reconcile_shard(c->broker, s); /* or the next start */
+                        continue;
+                }
                 for (size_t k = 0; k < c->n_dropped; k++)
                         if (c->dropped[k].shard == s->number)
                                 ids[n++] = c->dropped[k].id;
