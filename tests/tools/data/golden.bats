@@ -438,6 +438,24 @@ is_after() { [ "$(date +%s%3N)" -gt "$1" ]; }
         jq -e '.messages == 3 and .partitions[0].pinned_state == "skipped"' <<<"$output"
 }
 
+@test "a directory in the middle of a split is read, and the split continues" {
+        local dir socket
+
+        dir=$(drmqd_dir split) socket=unix:$(drmqd_dir split)/socket
+        mkdir "$dir"
+        tar -C "$dir" -xzf "$golden/splits/stopped.tar.gz"
+        run drmqctl log dump "$dir/data" --shard 0
+        [[ $output == *'keep twin with'*'plan to split 1 partition(s) of shard 1'*'are on their new shard'*'has ended'* ]]
+        run drmqctl log dump "$dir/data" --shard 1
+        [[ $output == *'split 2 partition(s) off to shard 3'* ]]
+        start_drmqd_as split
+        is_placed() { drmqctl -b "$socket" topics describe twin --json | jq -e '.partitions[0].shard == 3'; }
+        wait_until is_placed
+        run_timeout drmq-recv -b "$socket" first second -e
+        stop_drmqd split
+        diff <(seq 200) <(sort -n <<<"$output")
+}
+
 @test "the parked messages of a key are read and salvaged" {
         local node
 
