@@ -6,7 +6,7 @@
 load ../lib/drmq
 load kafka
 
-@test "a backup, a salvage, the bucket and a standby keep exactly the kinds of state that the table lists" {
+@test "a backup, a salvage, the bucket, a standby and a move keep exactly the kinds of state that the table lists" {
         cd "$BATS_TEST_TMPDIR"
         py_case kept_state main
 }
