@@ -206,7 +206,8 @@ overwrite() {
 @test "a split that has no space" {
         cluster_start 1
         drmq-send orders x
-        drmqctl config set log.reserve 1000T
+        touch full
+        LD_PRELOAD=$(preload bad-disk) restart 1
         drmqctl shards split 1 orders
         everywhere split-postponed 'split of shard 1 is postponed because a disk is too full'
 }

@@ -288,3 +288,28 @@ TEST(random_operations_keep_the_limit_and_leave_no_room_unused) {
                 }
         }
 }
+
+TEST(a_split_divides_the_limits) {
+        _cleanup_(state_freep) struct state *child = NULL;
+        _cleanup_(log_done) struct log l;
+        const struct group_rules *a, *b;
+
+        log_init(&l, (struct group_rules){ .concurrency = 10, .rate = 100, .period_ms = 1000 }, 0);
+        moved_write_divide(
+                &l.body, /* split_id= */ 1, /* parent= */ 1, /* child= */ 2, (uint64_t[]){ 4 }, 1);
+        apply_entry(&l,
+                    (struct entry){ .kind = ENTRY_ADMIN,
+                                    .body = l.body.data,
+                                    .body_bytes = (uint32_t) l.body.size });
+        byte_writer_done(&l.body);
+        ASSERT_OK(seed_grow(l.state->moved.seed, &child));
+        ASSERT_NULL(group(&l, 4));
+        ASSERT_NULL(groups_find(&child->groups, 1, "g"));
+
+        a = group_rules_of(group(&l, 1));
+        b = group_rules_of(groups_find(&child->groups, 4, "g"));
+        ASSERT_EQ(a->concurrency, 7);
+        ASSERT_EQ(b->concurrency, 3);
+        ASSERT_EQ(a->total_weight, b->total_weight);
+        ASSERT_EQ(a->weight + b->weight, a->total_weight);
+}
