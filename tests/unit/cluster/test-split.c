@@ -338,6 +338,11 @@ static void split_without_a_replica(void) {
         await_end(&x);
         run(&x, 5);
         sim_server_start(absent);
+        for (unsigned i = 0; !replica(absent, CHILD); i++) {
+                ASSERT_LT(i, 100000);
+                cluster_fixture_run(&x.f, STEP_USEC);
+        }
+        ASSERT_FALSE(shard_is_alone(replica(absent, CHILD)));
         finish(&x);
 }
 
