@@ -46,8 +46,8 @@ struct split_work {
         struct split_report own;
         unsigned n_changes; /* of @own */
         struct split_call calls[2];
-        uint64_t flush_index;
-        unsigned n_flushes;
+        uint64_t flush_index, flush_bytes; /* the log at the start of the current flush */
+        bool is_steady;
         bool has_flushed_rest;
         int child_error;
         usec_t progress_usec; /* when it last made progress, or had nothing to do */

@@ -15,10 +15,9 @@
 #define CALL_USEC (2 * USEC_PER_SEC)
 /* The other replicas may not have the child yet, so the first requests for votes can be lost. */
 #define CAMPAIGN_USEC (20 * USEC_PER_MSEC)
-/* The pause of a split includes reading the Raft log, so a replica flushes it down to this part of a segment. */
-#define TAIL_FRACTION 4u
-/* Under load the log may never get that short. After this many flushes it is as short as it gets. */
-#define FLUSHES_ENOUGH 2u
+/* The pause of a split includes copying the Raft log, so a replica flushes it down to this size, or a quarter of
+ * a segment. */
+#define TAIL_BYTES (UINT64_C(4) << 20)
 /* Until both cleaners have rewritten a pack, it takes space twice. They are about this many segments apart. */
 #define SPARE_SEGMENTS 2u
 /* An obstacle that usually passes by itself is reported after this time. */
@@ -209,7 +208,7 @@ static bool lacks_space(const struct broker *b, const struct shard *s, uint64_t 
 static void prepare(struct split_work *w, struct shard *s, struct split_report *r) {
         const struct broker *b = w->splitter->broker;
         const uint64_t n_bytes = unpacked_bytes(s);
-        const bool is_short = n_bytes <= b->shard_config.segment_bytes / TAIL_FRACTION;
+        const bool is_short = n_bytes <= MIN(b->shard_config.segment_bytes / 4, TAIL_BYTES);
 
         if (shard_is_damaged(s) || shard_log_store(s->log)->is_lost)
                 r->obstacle = SPLIT_OBSTACLE_DAMAGE;
@@ -218,16 +217,19 @@ static void prepare(struct split_work *w, struct shard *s, struct split_report *
 
         if (w->flush_index > 0 && shard_log_store(s->log)->last_index >= w->flush_index) {
                 w->flush_index = 0;
-                w->n_flushes++;
+                /* Under load the log may never get short. It is enough that flushes have stopped gaining. */
+                w->is_steady |= n_bytes >= w->flush_bytes / 4 * 3;
         }
         if (!is_short && r->obstacle == SPLIT_OBSTACLE_NONE) {
-                w->flush_index = w->flush_index ?: s->state->index;
+                if (w->flush_index == 0) {
+                        w->flush_index = s->state->index;
+                        w->flush_bytes = n_bytes;
+                }
                 cleaner_flush_to(s->cleaner, w->flush_index, /* is_urgent= */ true);
                 if (!s->state->policies.is_enabled && shard_is_writable(s))
                         cleaner_log_entry(s->cleaner);
         }
-        r->is_prepared =
-                r->obstacle == SPLIT_OBSTACLE_NONE && (is_short || w->n_flushes >= FLUSHES_ENOUGH);
+        r->is_prepared = r->obstacle == SPLIT_OBSTACLE_NONE && (is_short || w->is_steady);
         r->left_bytes = is_short ? 0 : n_bytes;
 }
 

@@ -38,9 +38,12 @@ static bool has_come(struct cleaner *c, usec_t usec) {
 }
 
 static void poll_soon(struct cleaner *c) {
-        cleaner_wake(c,
-                     usec_add(now_usec(c),
-                              c->status.is_cleaning ? CLEANER_POLL_FAST_USEC : CLEANER_POLL_USEC));
+        const bool is_awaited = c->status.is_cleaning ||
+                                (c->status.error == 0 &&
+                                 c->urgent_index > shard_log_store(c->shard->log)->last_index);
+
+        cleaner_wake(
+                c, usec_add(now_usec(c), is_awaited ? CLEANER_POLL_FAST_USEC : CLEANER_POLL_USEC));
 }
 
 /* A failure ends a request, which then reports it. Returns when to try again. */
