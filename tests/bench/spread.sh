@@ -135,7 +135,7 @@ measure_topics() {
         new_cluster topics
         mapfile -t names < <(seq -f 'small-%.0f' "$topics")
         drmqctl topics create "${names[@]}" staying-{1..12} --replicas 1 2>/dev/null
-        printf '{"topic":"%s","value":"x"}\n' "${names[@]}" | drmq-send --json
+        printf '{"topic":"%s","value":"x"}\n' "${names[@]}" | drmq-send small-1 --json
         before=$(count_shards)
         figure "$topics topics from 1 to 3 replicas" - "$(seconds drmqctl topics alter "${names[@]}" --replicas 3 --wait 2>/dev/null)" s
         figure "new shards for $topics topics" "<=6" $(($(count_shards) - before))

@@ -175,8 +175,9 @@ TEST(any_cluster_reaches_a_fixed_point_by_permitted_moves) {
                 for (size_t i = 0; i < ELEMENTSOF(n_seen); i++)
                         n_seen[i] += x->n_moves[i];
         }
+        /* Moves for size need measured partitions; see test-spread.c. */
         for (unsigned i = 0; i <= BALANCE_LOAD; i++)
-                ASSERT_EQ(n_seen[i] > 0, i != BALANCE_CANCEL);
+                ASSERT_EQ(n_seen[i] > 0, i != BALANCE_CANCEL && i != BALANCE_SIZE);
 }
 
 TEST(a_join_copies_as_few_replicas_as_possible) {
