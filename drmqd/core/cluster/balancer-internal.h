@@ -45,6 +45,7 @@ struct shard_record {
         uint64_t n_bytes, written_bytes;
         uint64_t load;
         usec_t measured_usec; /* the time that the load is averaged over */
+        usec_t busy_usec;     /* the last report whose own rate was not far below that average */
         bool is_changing;
         unsigned n_members;
         struct member_record {

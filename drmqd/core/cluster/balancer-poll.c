@@ -197,6 +197,10 @@ static void note_shard(struct balancer *x, uint64_t leader, const Drmq__Proto__S
                              &s->measured_usec,
                              m->written_bytes - s->written_bytes,
                              now - s->reported_usec);
+        if (s->leader != leader || s->term != m->term ||
+            (m->written_bytes - s->written_bytes) * 4 >=
+                    (unsigned __int128) s->load * (now - s->reported_usec) / USEC_PER_SEC)
+                s->busy_usec = now;
         s->reported_usec = now;
         s->leader = leader;
         s->term = m->term;

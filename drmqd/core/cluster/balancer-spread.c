@@ -11,6 +11,8 @@
 
 /* The sums are renewed no more often than this, for each partition of the cluster. */
 #define SUM_USEC_PER_PARTITION 100u
+/* A burst has ended if the rate has been far below the average for this long. */
+#define IDLE_USEC (3 * USEC_PER_SEC)
 
 static struct spread_unit unit_of(const struct balancer *x, uint64_t id) {
         const struct partition_record *r = partition_record_find(x, id);
@@ -88,10 +90,12 @@ source_of(struct balancer *x, uint64_t number, unsigned room[static CLASSES_MAX]
                 return (struct spread_source){};
         if (room[class_index(k)] == 0)
                 room[class_index(k)] = 1 + class_room(c, k);
-        return (struct spread_source){ s->units,
-                                       s->n_units,
-                                       room[class_index(k)] > 1 &&
-                                               io_now(x->broker->io) >= s->retry_usec };
+        return (struct spread_source){
+                .units = s->units,
+                .n_units = s->n_units,
+                .has_room = room[class_index(k)] > 1 && io_now(x->broker->io) >= s->retry_usec,
+                .is_idle = s->reported_usec >= s->busy_usec + IDLE_USEC,
+        };
 }
 
 /* Whether a split is running that is not held up. */

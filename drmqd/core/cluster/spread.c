@@ -9,7 +9,6 @@
 #define SPLIT_LOAD_MIN (UINT64_C(1) << 20)
 /* Smaller differences between nodes are not worth a note. */
 #define NOTE_BYTES_MIN (UINT64_C(16) << 20)
-#define NOTE_LOAD_MIN (UINT64_C(256) << 10)
 
 /* A node's figures once the moves are done. The first two include the constants of struct balance_scale. */
 enum figure { SIZE, WEIGHT, BYTES, LOAD, FIGURES };
@@ -164,8 +163,10 @@ static int try_split(const struct survey *v,
         const uint64_t gap = source->n_units > 1 ? find_gap(v, s, f) : 0;
         int64_t amount;
 
-        if (gap == 0 || (f == WEIGHT && (s->is_pinned || (s->n_nodes >= v->n_available && /* I2 */
-                                                          find_gap(v, s, LOAD) < SPLIT_LOAD_MIN))))
+        if (gap == 0 ||
+            (f == WEIGHT &&
+             (s->is_pinned || (s->n_nodes >= v->n_available && /* I2 */
+                               (source->is_idle || find_gap(v, s, LOAD) < SPLIT_LOAD_MIN)))))
                 return 0;
         *ret = (struct spread_step){ shard,
                                      f == SIZE ? BALANCE_SIZE : BALANCE_LOAD,
@@ -186,7 +187,8 @@ static struct spread_note explain(const struct survey *v,
                 const uint64_t gap = find_gap(v, s, f);
                 const struct spread_unit *top = source->units;
 
-                if (source->n_units == 0 || gap < (f == BYTES ? NOTE_BYTES_MIN : NOTE_LOAD_MIN))
+                if (source->n_units == 0 || gap < (f == BYTES ? NOTE_BYTES_MIN : SPLIT_LOAD_MIN) ||
+                    (f == LOAD && source->is_idle))
                         continue;
                 for (const struct spread_unit *u = top; u < source->units + source->n_units; u++)
                         if (unit_figure(&v->scale, u, f) > unit_figure(&v->scale, top, f))

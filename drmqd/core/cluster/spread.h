@@ -6,7 +6,7 @@
  * partitions that leave it. These functions are pure.
  *
  *  I1  A shard is split only if a node is a fifth off the mean, and a part of the shard could move to even it out.
- *  I2  A shard that has a replica on every node is split only for a substantial load.
+ *  I2  A shard that has a replica on every node is split only for a substantial load that lasts.
  *  I3  Shards are never merged, so a split must take a tenth of a node's share, and the class must have room.
  */
 
@@ -23,6 +23,7 @@ struct spread_source {
         const struct spread_unit *units;
         size_t n_units;
         bool has_room; /* I3 */
+        bool is_idle;  /* I2: its load is that of a burst that has ended */
 };
 
 struct spread_step {

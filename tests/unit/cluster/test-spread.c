@@ -185,6 +185,10 @@ TEST(a_shard_on_all_nodes_is_split_only_for_load) {
         ASSERT_NULL(only_note(x));
 
         x = start(1, 24, 1000, MIB, 5);
+        x->sources[0].is_idle = true;
+        ASSERT_EQ(settle(x), 0);
+        ASSERT_NULL(only_note(x));
+        x->sources[0].is_idle = false;
         (void) settle(x);
         ASSERT_EQ(x->in.n_shards, 3);
         ASSERT_EQ(unevenness(x, /* of_leaders= */ true), 0);
