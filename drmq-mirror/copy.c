@@ -280,8 +280,8 @@ static void on_appended(
                 text = "invalid response from the node";
         }
         if (r < 0 && c->code != DRMQ_ERROR_NONE) {
-                /* The main loop handles a deleted topic. */
-                if (c->code != DRMQ_ERROR_UNKNOWN_PARTITION)
+                /* The main loop handles a deleted topic, and a split of the shard. */
+                if (c->code != DRMQ_ERROR_UNKNOWN_PARTITION && c->code != DRMQ_ERROR_ACROSS_SHARDS)
                         lane_reject(l, text);
                 l->mirror->needs_refresh = true;
                 lane_complete(l, /* results= */ NULL);
@@ -301,12 +301,24 @@ static void on_appended(
                 lane_retry(l);
 }
 
+static bool has_moved_partition(const struct lane *l, const struct chunk *c) {
+        for (size_t i = 0; i < c->n; i++)
+                if (c->pairs[i]->target && native_of(c->pairs[i]->target)->shard != l->shard)
+                        return true;
+        return false;
+}
+
 static void lane_send(struct lane *l) {
         Drmq__Proto__MirrorAppendRequest q = DRMQ__PROTO__MIRROR_APPEND_REQUEST__INIT;
         const struct chunk *c = list_first(&l->chunks, struct chunk, link);
 
         if (!c || call_is_pending(&l->call))
                 return;
+        /* Its partitions start again from the target's offsets, each in the lane of its present shard. */
+        if (has_moved_partition(l, c)) {
+                lane_complete(l, /* results= */ NULL);
+                return;
+        }
         q.is_start = c->is_start;
         l->call.sent_body = c->body;
         if (call_start_with(&l->call,

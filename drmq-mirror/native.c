@@ -404,6 +404,16 @@ static struct native_shard *shard_get(struct native *n, uint64_t number) {
         return added;
 }
 
+/* The caller wakes all shards afterwards, so that their next fetches list their partitions again. */
+static void follow_split(struct source *s, struct native_partition *p, struct native_shard *to) {
+        if (p->shard == to->number || native_partition_find(s, p->id) != p)
+                return;
+        p->shard = to->number;
+        p->asked_offset = -1;
+        list_remove(&p->link);
+        list_append(&to->partitions, &p->link);
+}
+
 static int take_topic(struct source *s, const Drmq__Proto__Topic *m) {
         char id[SOURCE_ID_MAX], buffer[DEAD_LETTER_NAME_SIZE];
         const char *name = restore_rename(s, m->name, buffer);
@@ -420,8 +430,10 @@ static int take_topic(struct source *s, const Drmq__Proto__Topic *m) {
 
                 if (!shard)
                         return -ENOMEM;
-                if (p->id != 0)
+                if (p->id != 0) {
+                        follow_split(s, p, shard);
                         continue;
+                }
                 p->id = m->partition[i]->id;
                 p->shard = shard->number;
                 p->asked_offset = -1;

@@ -149,3 +149,25 @@ next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
                 stop_drmqd old
         done
 }
+
+@test "a running mirror follows splits of the source and of the target" {
+        shard_of() { "$1" drmqctl topics describe "$topic" --json | jq ".partitions[$2].shard"; }
+        has_moved() { [ "$(shard_of "$1" "$2")" != "$3" ]; }
+        has_all() { cmp -s <(a drmq-recv "$topic" -e | sort) <(b drmq-recv "$topic" -e | sort); }
+        send_both() { for p in 0 1; do seq -f "$1-$p-%.0f" 100 | a drmq-send "$topic" --partition "$p"; done; }
+
+        a drmqctl topics create "$topic" --partitions 2
+        send_both first
+        follow
+        for side in a b; do
+                patience=30 wait_until has_all
+                shard=$(shard_of "$side" 1)
+                "$side" drmqctl shards split "$shard" "$topic:1"
+                send_both "during-$side"
+                patience=60 wait_until has_moved "$side" 1 "$shard"
+                send_both "after-$side"
+        done
+        patience=60 wait_until has_all
+        [ "$(b drmq-recv "$topic" -e | wc -l)" = 1000 ]
+        run ! grep 'rejects' log
+}
