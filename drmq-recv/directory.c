@@ -13,6 +13,8 @@
  * I5: a partition is held at its last stable offset, while the others of its shard go on. When that offset
  *     has moved, the shard is read again from there, and batches that were handled before are passed over.
  * I6: wanted messages that are only in the bucket are reported, and fail the run.
+ * I7: a partition that a split has moved is no longer read in the parent. The child has all of it, and is read from
+ *     where the parent was left.
  */
 
 #include "drmq-recv/directory.h"
@@ -109,7 +111,7 @@ static struct source *find_source(const struct directory *d, const struct log *l
         struct map_node *n = map_find(&d->sources, &id);
         struct source *s = n ? CONTAINER_OF(n, struct source, by_id) : NULL;
 
-        return s && s->shard == l->number ? s : NULL;
+        return s && s->shard == l->number && !(l->state && moved_to(l->state, id) != 0) ? s : NULL;
 }
 
 /* ---- What is deleted (I4) ---- */
@@ -582,6 +584,8 @@ static int take_item(struct directory *d,
         struct entry_slice slice;
         struct entry e;
 
+        if (!s) /* I7 */
+                return 1;
         pass_to(d, l, s, store, item->row.base_offset);
         if (!item->batch) {
                 tell_stored_loss(d,
@@ -615,7 +619,7 @@ leave_store(struct directory *d, struct log *l, const struct store *store, uint6
                 MAP_FOREACH(&d->sources, n) {
                         struct source *s = CONTAINER_OF(n, struct source, by_id);
 
-                        if (s->shard == l->number)
+                        if (find_source(d, l, s->id))
                                 pass_to(d, l, s, store, store_next_offset(store, s->id));
                 }
 
@@ -634,6 +638,7 @@ static int drain_store(struct directory *d, struct log *l, uint64_t limit_index)
         _cleanup_(store_walk_freep) struct store_walk *walk = NULL;
         struct reading reading = { .directory = d, .log = l };
         struct store_item item;
+        uint64_t sequence = 0;
         int r;
 
         r = store_walk_new(d->io,
@@ -647,6 +652,10 @@ static int drain_store(struct directory *d, struct log *l, uint64_t limit_index)
                            },
                            &walk);
         while (r >= 0 && (r = store_walk_next(walk, &item)) > 0) {
+                /* I7. The cleaner may have removed batches because their partition has moved. */
+                if (store_walk_store(walk)->sequence != sequence && (r = update_state(d, l)) < 0)
+                        return r;
+                sequence = store_walk_store(walk)->sequence;
                 r = interrupt_count() > 0 ? 0 : take_item(d, l, store_walk_store(walk), &item);
                 if (r > 0)
                         r = check_output(d);
@@ -656,6 +665,9 @@ static int drain_store(struct directory *d, struct log *l, uint64_t limit_index)
         if (r < 0)
                 return log_error_errno(r, "Cannot read the packs in %s: %m", l->dir);
 
+        if (store_walk_store(walk)->sequence != sequence && l->state &&
+            (r = update_state(d, l)) < 0)
+                return r;
         leave_store(d, l, store_walk_store(walk), limit_index);
         return 1;
 }
@@ -798,6 +810,38 @@ static int look_for_absent(struct directory *d) {
         MAP_FOREACH(&d->sources, n)
                 if (!has_log(d, CONTAINER_OF(n, struct source, by_id)->shard))
                         return open_new_logs(d);
+        return 0;
+}
+
+/* I7. Gives the sources that have left a shard to its children. Return: 0; negative errno, logged. */
+static int follow_moves(struct directory *d, size_t at) {
+        MAP_FOREACH(&d->sources, n) {
+                struct source *s = CONTAINER_OF(n, struct source, by_id);
+                const struct log *l = d->logs + at;
+                const uint64_t child =
+                        s->shard == l->number && l->state ? moved_to(l->state, s->id) : 0;
+
+                if (child == 0)
+                        continue;
+                if (!has_log(d, child) && open_new_logs(d) < 0)
+                        return -EIO;
+                if (!has_log(d, child) && d->config->exit_at_end)
+                        log_error(
+                                "%s/%" PRIu32 " has moved to shard %" PRIu64
+                                ", of which %s has no replica. If the node stopped during the split, start it, or use drmqctl log salvage",
+                                s->topic,
+                                s->number,
+                                child,
+                                d->config->dir);
+                s->shard = child;
+                s->from_offset = MAX(s->from_offset, s->first_end);
+                s->next_offset = s->handled_offset ?: UNKNOWN;
+                s->held_index = 0;
+                s->bad_path = mem_free(s->bad_path);
+                for (size_t i = 0; i < d->n_logs; i++)
+                        if (d->logs[i].number == child)
+                                d->logs[i].stored_index = 1;
+        }
         return 0;
 }
 
@@ -1020,8 +1064,9 @@ static int begin(struct directory *d, struct log *l) {
 
 static int begin_all(struct directory *d) {
         for (size_t i = 0; i < d->n_logs; i++) {
-                int r = begin(d, &d->logs[i]);
+                int r = has_sources(d, d->logs + i) ? update_state(d, d->logs + i) : 0;
 
+                r = r ?: follow_moves(d, i) ?: begin(d, d->logs + i);
                 if (r != 0)
                         return r;
         }
@@ -1107,6 +1152,9 @@ static int read_all(struct directory *d) {
                 for (size_t i = 0; i < d->n_logs; i++) {
                         r = drain(d, &d->logs[i]);
                         if (r <= 0)
+                                return r;
+                        r = follow_moves(d, i);
+                        if (r < 0)
                                 return r;
                 }
                 if (d->n > n)
