@@ -33,6 +33,7 @@ struct catalog {
         const struct cold_marker *marker;
         uint64_t shard;
         struct io_bucket_error *error;
+        bool is_before_splits; /* the caller's cluster cannot log links to shared objects */
 
         struct catalog_version
                 versions[CATALOG_VERSIONS_MAX]; /* the current one first; the rest is zeroed */
@@ -66,7 +67,8 @@ int catalog_prune(struct catalog *c, const struct catalog_version *current, bool
 /* ---- Comparing a loaded catalog with another state of the shard (compare.c) ---- */
 
 /* Writes the operations that point @s to the present place of the messages whose objects were rewritten. Messages that
- * were deleted, or that belong to another history, keep their missing object.
+ * were deleted, or that belong to another history, keep their missing object. Partitions that have moved are looked up in
+ * the catalogs of the shard's children.
  * Return: 0; IO_BUCKET_FAILED; -ENOMEM. */
 int catalog_resolve(struct catalog *c, const struct state *s, struct byte_writer *w);
 /* Whether the catalog is a later state of the same history as @s, as far as their contents show.

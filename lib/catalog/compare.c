@@ -34,7 +34,7 @@ static int load_rows(struct catalog *c, const struct cold_object *o) {
                                        c->error->cause == IO_BUCKET_WRONG_SIZE
                                ? 0
                                : r;
-        r = pack_decode_rows(bytes, n, c->shard, o->info.id, &info, &c->rows);
+        r = pack_decode_rows(bytes, n, o->name.shard ?: c->shard, o->info.id, &info, &c->rows);
         if (r >= 0 && info.n_rows != o->info.n_rows)
                 c->rows = mem_free(c->rows);
         return r == -ENOMEM ? r : c->rows != NULL;
@@ -80,7 +80,7 @@ compare_batch(struct catalog *c, const struct partition *p, uint64_t end, int64_
 /* ---- Resolving ---- */
 
 /* Whether the object has been deleted, or is about to be. */
-static int is_gone(struct catalog *c, const struct cold_object *o) {
+static int is_gone(struct catalog *c, const struct cold_object *o, uint64_t shard) {
         char key[COLD_KEY_MAX];
         uint64_t size;
 
@@ -88,8 +88,7 @@ static int is_gone(struct catalog *c, const struct cold_object *o) {
                 return 0;
         if (cold_garbage(c->state, o->name.id))
                 return 1;
-        if (io_bucket_size(c->bucket, cold_object_key(key, &o->name, c->shard), &size, c->error) >=
-            0)
+        if (io_bucket_size(c->bucket, cold_object_key(key, &o->name, shard), &size, c->error) >= 0)
                 return 0;
         return c->error->cause == IO_BUCKET_NO_KEY ? 1 : IO_BUCKET_FAILED;
 }
@@ -136,6 +135,7 @@ static void widen(struct cold_object *link,
 
 static int resolve_extent(struct catalog *c,
                           const struct state *s,
+                          uint64_t shard,
                           const struct cold_extent *own,
                           struct cold *links) {
         const struct partition *p = state_partition(c->state, own->partition_id);
@@ -161,29 +161,65 @@ static int resolve_extent(struct catalog *c,
 
                 if (!link)
                         return -ENOMEM;
+                if (c->shard != shard && link->name.shard == 0)
+                        link->name.shard = c->shard;
                 widen(link, theirs, own, MAX(first, own->first_offset));
         }
         return 0;
 }
 
-int catalog_resolve(struct catalog *c, const struct state *s, struct byte_writer *w) {
-        _cleanup_(cold_done) struct cold links = { 0 };
+/* Resolves the extents of @s, a state of @shard, that the shard of @c or one of its descendants has now. */
+static int
+resolve_in(struct catalog *c, const struct state *s, uint64_t shard, struct cold *links) {
+        bool is_child[SHARD_NUMBER_MAX + 1] = { 0 };
+        int r = 0;
 
-        cold_init(&links);
         MAP_FOREACH(&s->cold.objects, n) {
                 const struct cold_object *o = CONTAINER_OF(n, struct cold_object, by_id);
-                int r = is_gone(c, o);
+                const int gone = is_gone(c, o, shard);
 
-                if (r == 0)
-                        continue;
-                for (uint32_t i = 0; r >= 0 && i < o->info.n_extents; i++)
-                        if (cold_extent_is_live(s, o->extents + i))
-                                r = resolve_extent(c, s, o->extents + i, &links);
+                r = MIN(gone, 0);
+                for (const struct cold_extent *e = o->extents;
+                     r >= 0 && e < o->extents + o->info.n_extents;
+                     e++) {
+                        if (!cold_extent_is_live(s, e))
+                                continue;
+                        is_child[moved_to(c->state, e->partition_id)] = true;
+                        r = gone > 0 ? resolve_extent(c, s, shard, e, links) : 0;
+                }
                 if (r < 0)
                         return r;
         }
-        MAP_FOREACH(&links.objects, n)
-                cold_write_link(w, CONTAINER_OF(n, struct cold_object, by_id));
+        for (uint64_t i = c->shard + 1; r >= 0 && i <= SHARD_NUMBER_MAX; i++) {
+                _cleanup_(catalog_done) struct catalog child = {
+                        .bucket = c->bucket, .marker = c->marker, .shard = i, .error = c->error
+                };
+
+                r = is_child[i] ? catalog_load(&child) : 0;
+                if (r > 0)
+                        r = resolve_in(&child, s, shard, links);
+        }
+        return r;
+}
+
+int catalog_resolve(struct catalog *c, const struct state *s, struct byte_writer *w) {
+        _cleanup_(cold_done) struct cold links = { 0 };
+        int r;
+
+        cold_init(&links);
+        r = resolve_in(c, s, c->shard, &links);
+        if (r < 0)
+                return r;
+        MAP_FOREACH(&links.objects, n) {
+                const struct cold_object *o = CONTAINER_OF(n, struct cold_object, by_id);
+
+                if (o->name.shard != 0 && c->is_before_splits)
+                        return io_bucket_fail(c->error,
+                                              IO_BUCKET_LOCAL,
+                                              "the bucket needs feature level %u",
+                                              FEATURE_LEVEL_SPLITS);
+                cold_write_link(w, o);
+        }
         return byte_writer_result(w);
 }
 
@@ -193,6 +229,8 @@ int catalog_has_batch(struct catalog *c, const struct state *s, const struct pac
         const struct partition *p = state_partition(s, row->partition_id);
         int r;
 
+        if (moved_to(s, row->partition_id) != 0) /* the child uploads it again */
+                return 1;
         if (!p || row->next_offset > p->next_offset || row->append_time_ms > p->last_append_ms)
                 return 0;
         r = compare_batch(c, p, row->next_offset, row->append_time_ms);

@@ -68,6 +68,7 @@ static const struct section sections[] = {
         { 62, splits_are_used, splits_encode, splits_decode },
         { 63, moved_is_used, moved_encode, moved_decode },
         { 64, ties_are_used, ties_encode, ties_decode },
+        { 65, cold_shared_is_used, cold_shared_encode, cold_shared_decode },
         { 66, targets_are_used, targets_encode, targets_decode },
         { 0 },
 };

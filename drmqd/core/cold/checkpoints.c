@@ -23,10 +23,14 @@ void run_with_claims(struct tiering *t, int (*run)(struct tiering *t), tiering_s
                                      .shard = t->shard->number,
                                      .error = &t->error,
                                      .own = t->shard->state->cold.claim };
-        t->catalog = (struct catalog){ .bucket = t->broker->io->bucket,
-                                       .marker = &t->marker,
-                                       .shard = t->shard->number,
-                                       .error = &t->error };
+        t->catalog =
+                (struct catalog){ .bucket = t->broker->io->bucket,
+                                  .marker = &t->marker,
+                                  .shard = t->shard->number,
+                                  .error = &t->error,
+                                  .is_before_splits =
+                                          broker_metadata_state(t->broker)->cluster.feature_level <
+                                          FEATURE_LEVEL_SPLITS };
         tiering_run(t, IO_LANE_UPLOAD, run, then);
 }
 
@@ -244,6 +248,8 @@ static int check_run(struct tiering *t) {
                 return IO_BUCKET_FAILED;
         if (r < 0)
                 t->denial = error;
+        else if (shared_check_child(t) < 0)
+                return IO_BUCKET_FAILED;
         else if (claims_check(&t->claims) < 0) {
                 t->denial = t->error;
                 return t->claims.state >= CLAIM_FOREIGN ? 0 : IO_BUCKET_FAILED;
@@ -278,6 +284,8 @@ static void on_checked(struct tiering *t, int r) {
                 tiering_end(t, r);
         else if (!has_generations(t) && t->catalog.versions[0].generation > 0)
                 tiering_fail(t, "the bucket needs feature level %u", FEATURE_LEVEL_CATALOG);
+        else if (t->awaited_child != 0) /* I9 */
+                tiering_pause(t, tiering_config(t).tick_usec, tiering_end);
         else
                 log_claim(t);
 }
@@ -304,7 +312,10 @@ bool checkpoint_upload_begin(struct tiering *t) {
                 return false;
 
         /* The checks come first, so that no checkpoint is written in vain during an outage. */
+        if (t->notes.has_followed && t->notes.checked_findings != count_findings(t))
+                t->notes.known.key[0] = '\0'; /* the catalog of a child may have changed */
         t->notes.checked_findings = count_findings(t);
+        t->awaited_child = shared_newest_child(t->shard->state);
         run_with_claims(t, check_run, on_checked);
         return true;
 }

@@ -154,6 +154,9 @@ struct tiering {
         size_t n_names, n_done;
         bool is_missing; /* names[n_done] is not in the bucket */
         int64_t space_cutoff_ms;
+        bool may_be_shared;                  /* I8: all of them */
+        bool is_asked[SHARD_NUMBER_MAX + 1]; /* the shards that may need them */
+        uint64_t awaited_child;              /* I9; 0: none */
 
         uint64_t index; /* of the checkpoint, or the end of the store when the pass began */
         bool keeps_previous;
@@ -205,6 +208,17 @@ enum space tiering_space(const struct tiering *t);
 uint64_t tiering_object_bytes(const struct tiering *t);
 /* The estimated size of the live messages of a partition from @from up to @to. */
 uint64_t partition_bytes_between(const struct partition *p, uint64_t from, uint64_t to);
+
+/* ---- shared.c ---- */
+
+/* I8. Sets t->is_asked, for the job that calls shared_filter(). */
+void shared_prepare(struct tiering *t);
+/* Removes the objects from t->names that another shard may need. Blocks. Return: 0; IO_BUCKET_FAILED; -ENOMEM. */
+int shared_filter(struct tiering *t);
+/* I9. Returns the child whose catalog must exist, or 0. */
+uint64_t shared_newest_child(const struct state *s);
+/* Clears t->awaited_child if it has a catalog. Blocks. Return: 0; IO_BUCKET_FAILED. */
+int shared_check_child(struct tiering *t);
 
 /* ---- transfer.c ---- */
 

@@ -541,27 +541,47 @@ struct loss {
         struct waiter waiter;
         struct request *request;
         struct shard *shard;
+        char key[COLD_KEY_MAX];
 };
-
-static void on_loss_logged(struct waiter *w, int error) {
-        _cleanup_(mem_freep) struct loss *l = CONTAINER_OF(w, struct loss, waiter);
-        const Drmq__Proto__ColdResponse response = DRMQ__PROTO__COLD_RESPONSE__INIT;
-        const enum drmq_error code = error < 0 ? broker_outcome(l->shard, error) : DRMQ_ERROR_NONE;
-
-        if (code != DRMQ_ERROR_NONE)
-                request_fail_of(l->request, l->shard->number, code, "%s", drmq_error_text(code));
-        else
-                request_answer(l->request, &response, NULL, 0, NULL, 0);
-}
 
 static const struct cold_object *find_object(const struct shard *s, const char *key) {
         const struct cold_object *o = NULL;
         char expected[COLD_KEY_MAX];
         uint64_t term, id;
 
-        if (cold_object_name_parse(strrchr(key, '/') + 1, &term, &id))
+        if (strchr(key, '/') && cold_object_name_parse(strrchr(key, '/') + 1, &term, &id))
                 o = cold_object(s->state, id);
         return o && streq(key, cold_object_key(expected, &o->name, s->number)) ? o : NULL;
+}
+
+/* After a split, several shards may list an object. Returns one of this node that does, or 0.
+ * @is_lost: whether it has declared the object lost */
+static uint64_t find_lister(const struct broker *b, const char *key, bool is_lost) {
+        for (size_t i = 0; i < b->n_shards; i++) {
+                const struct cold_object *o = find_object(b->shards[i], key);
+
+                if (o && o->is_lost == is_lost)
+                        return b->shards[i]->number;
+        }
+        return 0;
+}
+
+static void on_loss_logged(struct waiter *w, int error) {
+        _cleanup_(mem_freep) struct loss *l = CONTAINER_OF(w, struct loss, waiter);
+        const Drmq__Proto__ColdResponse response = DRMQ__PROTO__COLD_RESPONSE__INIT;
+        const enum drmq_error code = error < 0 ? broker_outcome(l->shard, error) : DRMQ_ERROR_NONE;
+        const uint64_t next =
+                error < 0 ? 0 : find_lister(l->request->broker, l->key, /* is_lost= */ false);
+
+        if (code != DRMQ_ERROR_NONE)
+                request_fail_of(l->request, l->shard->number, code, "%s", drmq_error_text(code));
+        else if (next != 0) /* the client repeats its request there */
+                request_fail_of(l->request,
+                                next,
+                                DRMQ_ERROR_NOT_LEADER,
+                                "Another shard lists the object too");
+        else
+                request_answer(l->request, &response, NULL, 0, NULL, 0);
 }
 
 static void accept_loss(struct request *r, const char *key) {
@@ -575,6 +595,7 @@ static void accept_loss(struct request *r, const char *key) {
 
         for (const char *c = key + strcspn(key, "/"); c[0] && c[1] >= '0' && c[1] <= '9'; c++)
                 number = number * 10 + (uint64_t) (c[1] - '0');
+        number = find_lister(r->broker, key, /* is_lost= */ false) ?: find_lister(r->broker, key, /* is_lost= */ true) ?: number;
         s = number > 0 ? broker_find_shard(r->broker, number) : NULL;
         if (number > 0 && cluster_shard(&broker_metadata_state(r->broker)->cluster, number))
                 refusal = s ? broker_refusal(r->broker, s) : DRMQ_ERROR_NOT_LEADER;
@@ -593,6 +614,7 @@ static void accept_loss(struct request *r, const char *key) {
                 return;
         }
         *l = (struct loss){ .request = r, .shard = s };
+        cold_object_key(l->key, &o->name, s->number);
         shard_propose(
                 s, TAKE_PTR(p), shard_append_time_ms(s), &TAKE_PTR(l)->waiter, on_loss_logged);
 }

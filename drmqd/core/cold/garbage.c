@@ -9,6 +9,8 @@
  * intervals that begin with this and grow. */
 #define SWEEP_TICKS_MIN 10u
 #define SWEEP_GROWTH 4u
+/* Garbage that another shard needs is examined again after up to 2^this ticks. */
+#define SHARED_DOUBLINGS_MAX 6u
 
 /* ---- Deleting ---- */
 
@@ -17,6 +19,8 @@ static int delete_run(struct tiering *t) {
 
         if (r >= 0 && t->catalog.versions[0].generation != t->version.generation)
                 return -ESTALE; /* I4 */
+        if (r >= 0 && t->may_be_shared)
+                r = shared_filter(t);
 
         while (r >= 0 && t->n_done < t->n_names) {
                 char key[COLD_KEY_MAX];
@@ -39,6 +43,10 @@ static void on_deleted(struct tiering *t, int r) {
                 tiering_end(t, -ECANCELED);
                 return;
         }
+        if (r < 0 && r != IO_BUCKET_FAILED) {
+                tiering_end(t, r);
+                return;
+        }
         for (size_t i = 0; i < t->n_done; i++)
                 cold_write_forget(&t->ops, t->names[i].id);
         tiering_log(t, on_forgotten);
@@ -57,6 +65,24 @@ static void age_garbage(struct tiering *t) {
         notes->aging_usec = tiering_now(t);
 }
 
+/* Adds garbage to the batch, if it is of the same kind. An orphan may be shared if this shard has lost state. */
+static void take_garbage(struct tiering *t, struct cold_garbage *g) {
+        const bool may_be_shared =
+                g->name.shard != 0 ||
+                (g->last_partition == UINT64_MAX &&
+                 broker_metadata_state(t->broker)->cluster.feature_level >= FEATURE_LEVEL_SPLITS);
+
+        if (t->n_names == TIERING_BATCH_MAX ||
+            (t->n_names > 0 && may_be_shared != t->may_be_shared))
+                return;
+        t->may_be_shared = may_be_shared;
+        t->names[t->n_names++] = g->name;
+        if (may_be_shared)
+                g->retry_usec =
+                        usec_add(tiering_now(t), tiering_config(t).tick_usec << g->n_attempts);
+        g->n_attempts = MIN(g->n_attempts + 1, SHARED_DOUBLINGS_MAX);
+}
+
 bool delete_begin(struct tiering *t) {
         const int64_t now_ms = shard_now_ms(t->shard);
         struct tiering_notes *notes = &t->notes;
@@ -66,26 +92,34 @@ bool delete_begin(struct tiering *t) {
         t->version = notes->known;
         t->n_names = t->n_done = 0;
         MAP_FOREACH(&t->shard->state->cold.garbage, n) {
-                const struct cold_garbage *g = CONTAINER_OF(n, struct cold_garbage, by_id);
+                struct cold_garbage *g = CONTAINER_OF(n, struct cold_garbage, by_id);
 
                 if (g->due_ms == 0 && notes->erase_usec == 0)
                         notes->erase_usec = tiering_now(t);
+                if (g->name.shard != 0) /* other shards may wait for the catalog */
+                        notes->wanted_index = MAX(notes->wanted_index, g->index);
                 if (g->due_ms > now_ms && g->index > notes->aged_index)
                         continue;
                 if (g->index > notes->checkpoint_index) { /* I4 */
                         notes->wanted_index = MAX(notes->wanted_index, g->index);
                         is_waiting = true;
-                } else if (t->n_names < TIERING_BATCH_MAX)
-                        t->names[t->n_names++] = g->name;
+                } else if (tiering_now(t) < g->retry_usec)
+                        is_waiting = true;
+                else
+                        take_garbage(t, g);
         }
         if (notes->erase_usec > 0 && !tiering_is_erasing(t))
                 notes->erase_usec = 0;
 
-        if (t->n_names > 0)
-                run_with_claims(t, delete_run, on_deleted);
-        else if (!is_waiting)
-                tiering_flushed(t, CHORE_DELETE);
-        return t->n_names > 0;
+        if (t->n_names == 0) {
+                if (!is_waiting)
+                        tiering_flushed(t, CHORE_DELETE);
+                return false;
+        }
+        if (t->may_be_shared)
+                shared_prepare(t);
+        run_with_claims(t, delete_run, on_deleted);
+        return true;
 }
 
 /* ---- Sweeping ---- */
@@ -120,7 +154,7 @@ static void write_orphans(struct tiering *t) {
                 s->cold.erased_ms > 0 && now_ms - s->cold.erased_ms < due_ms - now_ms;
         char prefix[COLD_KEY_MAX];
         const size_t n = strlen(cold_prefix(prefix, t->marker.ids[t->marker_at], t->shard->number));
-        struct cold_name name;
+        struct cold_name name = { 0 };
 
         memcpy(name.cluster_id, t->marker.ids[t->marker_at], sizeof(name.cluster_id));
         for (size_t i = 0; i < t->page.n_objects; i++) {
@@ -181,6 +215,7 @@ bool sweep_begin(struct tiering *t) {
                 return false;
 
         t->marker_at = t->n_names = t->n_done = 0;
+        t->may_be_shared = false;
         t->version = t->notes.known;
         run_with_claims(t, list_run, on_page);
         return true;

@@ -112,7 +112,7 @@ static void report_topic(struct draft *d, const struct broker *b, const struct t
         uint64_t local = 0, cold = 0, pending = 0;
 
         for (uint32_t i = 0; i < t->n_partitions; i++) {
-                const struct shard *s = broker_find_shard(b, t->partitions[i]->shard);
+                const struct shard *s = broker_find_shard(b, broker_shard_of(b, t->partitions[i]));
                 const struct partition *p =
                         s && shard_is_writable(s) ? state_partition(s->state, t->partitions[i]->id)
                                                   : NULL;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Walks the catalog in short slices. It drops the objects without live messages, and chooses those to
- * rewrite: for erasure, for repair, for their dead space, or to merge their extents. */
+ * rewrite: for erasure, for repair, because they are shared, for their dead space, or to merge their extents. */
 #include "drmqd/core/cold/chores.h"
 
 #include "drmqd/core/cold/sample.h"
@@ -58,7 +58,7 @@ static bool examine(struct tiering *t, struct cold_object *o) {
             tiering_now(t) < t->notes.failures[CHORE_REWRITE].retry_usec)
                 return false;
         /* The rest of a sparse object often dies soon too. */
-        return must_erase || has_local ||
+        return must_erase || has_local || o->name.shard != 0 ||
                (o->sparse_usec > 0 && !o->is_lost &&
                 tiering_now(t) >= usec_add(o->sparse_usec, tiering_config(t).grace_usec));
 }

@@ -33,6 +33,14 @@ static bool is_known(const struct state *s, uint64_t id, bool is_own) {
         return cold_object(s, id) || (g && !(is_own && g->last_partition == UINT64_MAX));
 }
 
+/* After a split, a shard may list objects under the prefix of another. */
+static bool is_known_here(const struct broker *b, uint64_t id, bool is_own) {
+        for (size_t i = 0; i < b->n_shards; i++)
+                if (is_known(b->shards[i]->state, id, is_own))
+                        return true;
+        return false;
+}
+
 int takeover_count(struct takeover *t,
                    const struct broker *b,
                    const struct io_bucket_page *page,
@@ -51,7 +59,7 @@ int takeover_count(struct takeover *t,
                 if (!name || !cold_object_name_parse(name, &term, &id))
                         continue;
                 s = broker_find_shard(b, number);
-                if (s && is_known(s->state, id, is_own))
+                if (is_known_here(b, id, is_own))
                         continue;
                 if (!s && cluster_shard(&broker_metadata_state(b)->cluster, number))
                         t->absent_shard = number;

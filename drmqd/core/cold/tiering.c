@@ -307,9 +307,7 @@ static void await_settings(struct tiering *t, int r) {
         }
         MAP_FOREACH(&metadata->topic_partitions, n) {
                 const struct topic_partition *tp = CONTAINER_OF(n, struct topic_partition, by_id);
-                const struct partition *p = tp->shard == t->shard->number
-                                                    ? state_partition(t->shard->state, tp->id)
-                                                    : NULL;
+                const struct partition *p = state_partition(t->shard->state, tp->id);
 
                 if (p && partition_is_tiered(p) != policy_is_tiered(&tp->topic->policy.policy)) {
                         tiering_pause(t, tiering_config(t).tick_usec / 10, await_settings);
@@ -350,6 +348,11 @@ static void begin_flush(struct tiering *t) {
         memset(t->notes.failures, 0, sizeof(t->notes.failures));
         MAP_FOREACH(&t->shard->state->cold.objects, n)
                 CONTAINER_OF(n, struct cold_object, by_id)->retry_usec = 0;
+        MAP_FOREACH(&t->shard->state->cold.garbage, n) {
+                struct cold_garbage *g = CONTAINER_OF(n, struct cold_garbage, by_id);
+
+                g->retry_usec = g->n_attempts = 0;
+        }
 }
 
 /* ---- Scheduling ---- */

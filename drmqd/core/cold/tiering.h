@@ -25,6 +25,8 @@
  *  I5  A node stages one object at a time, which bounds its memory and its disk space.
  *  I6  Nothing is deleted, and no checkpoint is uploaded, after a second writer has been found (claim.h).
  *  I7  Another writer's catalog is superseded only after this shard has linked the objects that it needs from it.
+ *  I8  A shared object or an orphan is deleted only if the catalogs of the other shards show that none needs it.
+ *  I9  A parent publishes a catalog without its seed only after its child has published one.
  */
 
 #include "drmqd/core/node/core.h"

@@ -30,7 +30,7 @@ cold_prefix(char key[static COLD_KEY_MAX], const uint8_t cluster_id[static 16], 
 }
 
 char *cold_object_key(char key[static COLD_KEY_MAX], const struct cold_name *name, uint64_t shard) {
-        const size_t n = strlen(cold_prefix(key, name->cluster_id, shard));
+        const size_t n = strlen(cold_prefix(key, name->cluster_id, name->shard ?: shard));
 
         (void) snprintf(key + n,
                         COLD_KEY_MAX - n,
@@ -139,6 +139,7 @@ static void name_decode(struct byte_reader *b, struct cold_name *ret) {
                 ret->cluster_id[i] = byte_reader_u8(b);
         ret->term = byte_reader_uleb(b);
         ret->id = byte_reader_le64(b);
+        ret->shard = 0;
 }
 
 static void object_encode(const struct cold_object *o, struct byte_writer *w) {
@@ -297,8 +298,10 @@ void cold_write_advance(struct byte_writer *w, uint64_t number, uint64_t token) 
 }
 
 void cold_write_link(struct byte_writer *w, const struct cold_object *o) {
-        write_op(w, COLD_OP_LINK);
+        write_op(w, o->name.shard != 0 ? COLD_OP_LINK_SHARED : COLD_OP_LINK);
         object_encode(o, w);
+        if (o->name.shard != 0)
+                byte_writer_uleb(w, o->name.shard);
 }
 
 void cold_operation_done(struct cold_operation *op) {
@@ -342,8 +345,21 @@ static int replace_decode(struct byte_reader *b, struct cold_operation *op) {
         return byte_reader_result(b);
 }
 
+static int link_shared_decode(struct byte_reader *b, struct cold_operation *op) {
+        const int r = object_decode(b, op->objects);
+
+        if (r < 0)
+                return r;
+        op->kind = COLD_OP_LINK;
+        op->n_objects = 1;
+        op->objects[0]->name.shard = read_bounded(b, 1, SHARD_NUMBER_MAX);
+        return byte_reader_result(b);
+}
+
 int cold_operation_decode(struct byte_reader *b, struct cold_operation *op) {
         op->kind = byte_reader_u8(b);
+        if (op->kind == COLD_OP_LINK_SHARED)
+                return link_shared_decode(b, op);
 
         switch (op->kind) {
         case COLD_OP_ADD:

@@ -18,7 +18,7 @@ void cold_init(struct cold *c) {
         map_init(&c->garbage, garbage_compare);
 }
 
-static void garbage_free(struct cold *c, struct cold_garbage *g) {
+void cold_remove_garbage(struct cold *c, struct cold_garbage *g) {
         c->garbage_bytes -= g->n_bytes;
         c->n_changes++;
         map_remove(&c->garbage, &g->by_id);
@@ -31,7 +31,7 @@ void cold_done(struct cold *c) {
                 mem_free(CONTAINER_OF(n, struct cold_object, by_id));
         }
         MAP_FOREACH(&c->garbage, n)
-                garbage_free(c, CONTAINER_OF(n, struct cold_garbage, by_id));
+                cold_remove_garbage(c, CONTAINER_OF(n, struct cold_garbage, by_id));
 }
 
 /* ---- Queries ---- */
@@ -121,6 +121,8 @@ bool cold_extent_is_live(const struct state *s, const struct cold_extent *e) {
 bool cold_extent_must_erase(const struct state *s, const struct cold_extent *e) {
         const struct partition *p = partition_of(s, e);
 
+        if (e->has_moved)
+                return false;
         return !p || e->is_partial || e->first_offset + e->n_first <= p->policy.purge_offset;
 }
 
@@ -161,17 +163,14 @@ void cold_on_purge(struct state *s, const struct partition *p) {
 
         s->cold.erased_ms = MAX(s->time_ms, INT64_C(1));
         s->cold.n_changes++;
+        if (p->cold.is_leaving) /* I7. Orphans still go at once, because no other shard would erase them. */
+                return;
         MAP_FOREACH(&s->cold.garbage, n) {
                 struct cold_garbage *g = CONTAINER_OF(n, struct cold_garbage, by_id);
 
                 if (g->first_partition <= p->id && p->id <= g->last_partition)
                         g->due_ms = 0;
         }
-}
-
-void cold_on_split(struct state *s, _unused_ const struct seed *seed, bool is_child) {
-        if (is_child)
-                s->cold.claim = (struct cold_claim){};
 }
 
 void cold_on_partition_gone(struct state *s, struct partition *p) {
@@ -248,6 +247,16 @@ int cold_insert_garbage(struct state *s, const struct cold_garbage *g) {
         return 0;
 }
 
+void cold_remove(struct state *s, struct cold_object *o) {
+        for (struct cold_extent *e = o->extents; e < o->extents + o->info.n_extents; e++)
+                if (partition_of(s, e))
+                        unlink_extent(partition_of(s, e), e);
+        s->cold.n_extents -= o->info.n_extents;
+        s->cold.object_bytes -= pack_file_bytes(&o->info);
+        map_remove(&s->cold.objects, &o->by_id);
+        mem_free(o);
+}
+
 /* Moves a listed object to the garbage. Return: 0; -ENOMEM. */
 static int discard(struct state *s, struct cold_object *o, int64_t due_ms) {
         struct cold_garbage g = {
@@ -259,18 +268,10 @@ static int discard(struct state *s, struct cold_object *o, int64_t due_ms) {
                 .last_partition = o->extents[o->info.n_extents - 1].partition_id,
         };
 
-        for (struct cold_extent *e = o->extents; e < o->extents + o->info.n_extents; e++) {
-                struct partition *p = partition_of(s, e);
-
+        for (struct cold_extent *e = o->extents; e < o->extents + o->info.n_extents; e++)
                 if (cold_extent_must_erase(s, e))
                         g.due_ms = 0; /* I6 */
-                if (p)
-                        unlink_extent(p, e);
-        }
-        s->cold.n_extents -= o->info.n_extents;
-        s->cold.object_bytes -= g.n_bytes;
-        map_remove(&s->cold.objects, &o->by_id);
-        mem_free(o);
+        cold_remove(s, o);
         return cold_insert_garbage(s, &g);
 }
 
@@ -385,7 +386,7 @@ static int apply_link(struct state *s, struct cold_operation *op) {
         if (listed && discard(s, listed, /* due_ms= */ 0) < 0)
                 return -ENOMEM;
         if (cold_garbage(s, o->name.id))
-                garbage_free(&s->cold, cold_garbage(s, o->name.id));
+                cold_remove_garbage(&s->cold, cold_garbage(s, o->name.id));
         for (const struct cold_extent *e = o->extents; e < end; e++)
                 if (partition_of(s, e))
                         make_room(partition_of(s, e), e);
@@ -457,7 +458,7 @@ int cold_apply(struct state *s, struct byte_reader *b) {
                 return apply_orphan(s, &op);
         case COLD_OP_FORGET:
                 if (cold_garbage(s, op.id))
-                        garbage_free(&s->cold, cold_garbage(s, op.id));
+                        cold_remove_garbage(&s->cold, cold_garbage(s, op.id));
                 return 0;
         case COLD_OP_LOSE:
                 if (cold_object(s, op.id))

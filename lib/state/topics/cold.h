@@ -23,6 +23,8 @@
  *  I5  Only garbage is deleted from the bucket. A listed object becomes garbage when it has no live message,
  *      or when its replacement is listed.
  *  I6  A purge or a dropped partition makes all garbage due that may hold its messages.
+ *  I7  After a split, both shards list the objects that hold partitions of the child, under their old keys. Each
+ *      replaces them with objects of its own. A partition that moves makes no garbage due.
  *
  * An operation whose condition does not hold has no effect. ADMIN_COLD is followed by a kind, u8 (enum
  * cold_op); drmq-log(5) specifies the rest.
@@ -59,12 +61,15 @@ enum cold_op {
         COLD_OP_LINK = 10,
         COLD_OP_ADVANCE = 11,
 };
+/* COLD_OP_LINK of a shared object, which is decoded as that. It needs FEATURE_LEVEL_SPLITS. */
+#define COLD_OP_LINK_SHARED 12u
 
 /* With the shard's number, this makes the key of an object. */
 struct cold_name {
         uint8_t cluster_id[16];
         uint64_t term;
-        uint64_t id; /* of the pack */
+        uint64_t id;    /* of the pack */
+        uint64_t shard; /* I7: the shard that wrote a shared object; 0: it is not shared */
 };
 
 struct cold_extent {
@@ -79,6 +84,7 @@ struct cold_extent {
         uint32_t n_first;      /* offsets in the first row, capped at UINT32_MAX */
         bool has_lost;         /* a row is a lost range */
         bool is_abandoned;     /* its partition has been dropped, or does not use it */
+        bool has_moved;        /* it is abandoned because another shard has its partition (I7) */
         bool is_partial;       /* it also has rows outside its offsets, which are not served */
 };
 
@@ -104,6 +110,10 @@ struct cold_garbage {
         uint64_t index; /* of the entry that made it garbage; older checkpoints may list it */
         int64_t due_ms; /* 0: it may hold purged messages */
         uint64_t first_partition, last_partition; /* bounds of the partition ids in it */
+
+        /* The leader's notes about garbage that other shards may need. Not stored. */
+        usec_t retry_usec;
+        unsigned n_attempts;
 };
 
 /* Part of struct partition. */
@@ -113,6 +123,7 @@ struct partition_cold {
         int64_t waiting_ms;           /* see partition_waiting_ms() */
         struct cold_extent **extents; /* I3; the first ones may be below the first offset */
         size_t n_extents, n_allocated;
+        bool is_leaving; /* a split is about to drop the partition */
 };
 
 /* A shard logs a random token before each checkpoint that it uploads, and stores it in the bucket. Two copies of
@@ -253,6 +264,9 @@ void cold_on_split(struct state *s, const struct seed *seed, bool is_child);
 int cold_insert(struct state *s, struct cold_object *o);
 /* Copies @g, whose id is unused. Return: 0; -ENOMEM. */
 int cold_insert_garbage(struct state *s, const struct cold_garbage *g);
+/* These free their argument. The object does not become garbage. */
+void cold_remove(struct state *s, struct cold_object *o);
+void cold_remove_garbage(struct cold *c, struct cold_garbage *g);
 
 /* The checkpoint sections, which drmq-log(5) describes. */
 bool cold_is_used(const struct state *s);
@@ -261,3 +275,6 @@ int cold_decode(struct state *s, struct byte_reader *b);
 bool cold_claim_is_used(const struct state *s);
 void cold_claim_encode(const struct state *s, struct byte_writer *w);
 int cold_claim_decode(struct state *s, struct byte_reader *b);
+bool cold_shared_is_used(const struct state *s);
+void cold_shared_encode(const struct state *s, struct byte_writer *w);
+int cold_shared_decode(struct state *s, struct byte_reader *b);

@@ -64,9 +64,14 @@ static const struct shard *current(const struct sim_cold_check *c, uint64_t shar
 static bool is_listed(const struct sim_cold_check *c, const char *key) {
         uint64_t shard, term, id;
         const char *name = split_key(key, &shard);
-        const struct shard *s = name ? current(c, shard) : NULL;
 
-        return s && cold_object_name_parse(name, &term, &id) && cold_object(s->state, id);
+        if (!name || !cold_object_name_parse(name, &term, &id))
+                return false;
+        /* The descendants of its writer may share it. */
+        for (; shard < SHARDS_MAX; shard++)
+                if (current(c, shard) && cold_object(current(c, shard)->state, id))
+                        return true;
+        return false;
 }
 
 static void on_delete(void *userdata, const char *key) {

@@ -987,3 +987,105 @@ TEST(a_full_disk_recovers_by_evicting) {
         start(&n);
         pass_through(&n);
 }
+
+/* ---- Splits ---- */
+
+static struct shard *child_of(struct node *n, uint64_t number) {
+        return broker_find_shard(n->f.broker, number);
+}
+
+static void check_unshared(void *userdata, const char *key) {
+        struct node *n = userdata;
+        uint64_t term, id;
+
+        if (!strchr(key, '/') || !cold_object_name_parse(strrchr(key, '/') + 1, &term, &id))
+                return;
+        for (size_t i = 0; i < n->f.broker->n_shards; i++) {
+                const struct state *s = n->f.broker->shards[i]->state;
+
+                ASSERT_NULL(cold_object(s, id));
+                ASSERT_TRUE(!s->moved.seed || child_of(n, s->moved.seed->child));
+        }
+}
+
+static void split(struct node *n, uint64_t shard, uint64_t *ids, size_t n_ids) {
+        Drmq__Proto__SplitRequest q = DRMQ__PROTO__SPLIT_REQUEST__INIT;
+
+        sim_bucket_on_delete(n->bucket, check_unshared, n);
+        q.shard = shard;
+        q.partition_id = ids;
+        q.n_partition_id = n_ids;
+        call(n, FRAME_SPLIT, &q);
+        for (unsigned i = 0; split_of_shard(&broker_metadata_state(n->f.broker)->cluster, shard);
+             i++) {
+                ASSERT_LT(i, 3000);
+                broker_fixture_run(&n->f, 50 * USEC_PER_MSEC);
+        }
+}
+
+static void assert_readable(struct node *n, uint64_t id, uint64_t count) {
+        for (uint64_t offset = 0; offset < count; offset++) {
+                _cleanup_(broker_reply_freep) struct broker_reply *r = broker_client_wait(
+                        &n->c, broker_client_send_fetch(&n->c, id, offset, 5000, 1));
+                struct batch_view v;
+
+                ASSERT_OK(batch_view_init(r->frame.body.data, r->frame.body.size, &v));
+                ASSERT_EQ(v.base_offset, offset);
+                ASSERT_EQ(v.n_records, 1);
+        }
+}
+
+/* The parent keeps nothing, and its grace period ends long before its descendants have rewritten everything. */
+TEST(objects_stay_until_every_shard_of_a_split_has_replaced_them) {
+        struct node n;
+        uint64_t ids[2];
+
+        prepare(&n);
+        n.f.config.tiering.grace_usec = 100 * USEC_PER_MSEC;
+        start(&n);
+        ids[0] = tiered(&n, "a", 1, HOUR_MS);
+        ids[1] = tiered(&n, "b", 1, HOUR_MS);
+        for (unsigned i = 0; i < 20; i++) {
+                produce(&n, ids[0], 'A', 5);
+                produce(&n, ids[1], 'B', 5);
+                flush(&n);
+        }
+        split(&n, 1, ids, 2);
+        split(&n, 2, ids + 1, 1);
+        cut_power(&n);
+        run(&n, 120);
+
+        ASSERT_EQ(count_keys(&n, "/1/0"), 0);
+        ASSERT_EQ(count_keys(&n, ".pack"), 40);
+        for (uint64_t i = 1; i <= 3; i++)
+                ASSERT_FALSE(cold_shared_is_used(child_of(&n, i)->state));
+        assert_readable(&n, ids[0], 100);
+        assert_readable(&n, ids[1], 100);
+        end(&n);
+}
+
+TEST(a_move_keeps_the_grace_period_but_a_deletion_in_the_child_ends_it) {
+        Drmq__Proto__TopicDeleteRequest q = DRMQ__PROTO__TOPIC_DELETE_REQUEST__INIT;
+        struct node n;
+        uint64_t stays, moves;
+
+        begin(&n);
+        stays = tiered(&n, "stays", 1, HOUR_MS);
+        moves = tiered(&n, "moves", 1, HOUR_MS);
+        produce(&n, stays, 'S', 5);
+        produce(&n, moves, 'M', 5);
+        flush(&n);
+        split(&n, 1, &moves, 1);
+        run(&n, 30);
+        ASSERT_EQ(count_keys(&n, ".pack"), 3);
+        ASSERT_FALSE(status_of(&n).is_erasing);
+
+        cut_power(&n);
+        q.name = (char *[]){ (char *) "moves" };
+        q.n_name = 1;
+        call(&n, FRAME_TOPIC_DELETE, &q);
+        run(&n, 20);
+        ASSERT_FALSE(bucket_has(&n, 'M'));
+        assert_readable(&n, stays, 5);
+        end(&n);
+}
