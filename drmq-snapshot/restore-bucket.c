@@ -5,6 +5,7 @@
  *
  *  I1  Each shard gets the newer of the two states, and the messages of both (offline/rebuild.h).
  *  I2  The result is a new cluster, which starts closed, because a revocation may be among the lost changes.
+ *  I3  Shard 0 may not know the child of a split yet, and the archive may be older than the split.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -22,6 +23,7 @@
 #include "drmq-snapshot/metadata.h"
 #include "drmq-snapshot/restore.h"
 #include "io/io-posix.h"
+#include "offline/placing.h"
 #include "offline/rebuild.h"
 #include "offline/recover.h"
 #include "offline/staging.h"
@@ -36,17 +38,23 @@ struct restore {
         struct state *metadata;
         uint64_t shards[SHARD_NUMBER_MAX + 1]; /* that were restored; ascending */
         size_t n_shards;
+        bool is_named[SHARD_NUMBER_MAX + 1];      /* by shard 0, or by its parent (I3) */
+        struct seed *seeds[SHARD_NUMBER_MAX + 1]; /* by child, from its parent's catalog */
+        char metadata_key[COLD_KEY_MAX];          /* of the catalog of shard 0 */
         struct missing_shards missing;
         struct cold_objects objects;
         struct output *shard_rows, *lost_rows;
         uint64_t n_lost;   /* messages */
         int64_t oldest_ms; /* of the times at which the data shards' checkpoints were written */
+        uint64_t n_anew;   /* partitions whose shard is missing */
         bool has_fallen_back;
         bool has_leftovers;
         struct transaction_sums transactions;
 };
 
 static void restore_done(struct restore *d) {
+        for (size_t i = 0; i < ELEMENTSOF(d->seeds); i++)
+                seed_free(d->seeds[i]);
         output_free(d->shard_rows);
         output_free(d->lost_rows);
         cold_objects_done(&d->objects);
@@ -76,6 +84,15 @@ static void report_lost(void *userdata, const struct partition *p, uint64_t firs
 static int choose(struct restore *d, struct catalog *c, const struct state *backup) {
         int r = catalog_load(c);
 
+        if (c->shard == 0)
+                memcpy(d->metadata_key, c->versions[0].key, sizeof(d->metadata_key));
+        if (r == 0 && d->seeds[c->shard])
+                r = seed_grow(d->seeds[c->shard], &c->state) ?: 1;
+        /* A shard that nothing names counts only as a child in the same history. */
+        if (r >= 0 && !d->is_named[c->shard] &&
+            (r == 0 || c->state->moved.origin == 0 ||
+             strncmp(c->versions[0].key, d->metadata_key, strcspn(d->metadata_key, "/") + 1) != 0))
+                return 0;
         if (r >= 0 && c->may_be_stale) {
                 log_error("The last saved state of shard %" PRIu64
                           " is corrupt or cannot be identified, so an older one may be restored",
@@ -116,6 +133,51 @@ rebuild(struct restore *d, const char *dir, const struct catalog *c, const struc
         return r < 0 ? log_error_errno(r, "Cannot write %s: %m", dir) : 0;
 }
 
+/* I3. Gives the children of a shard the messages that its backup has of them. @saved may be NULL. */
+static int
+divide_backup(struct restore *d, uint64_t shard, struct state *backup, const struct state *saved) {
+        _cleanup_(mem_freep) uint64_t *ids = new (uint64_t, backup->partitions.n_nodes + 1);
+        const char *path = staging_path(d->staging);
+        int r = ids ? 0 : -ENOMEM;
+
+        if (r >= 0 && backup->moved.seed)
+                r = placing_write_child(d->io, path, backup->moved.seed);
+        for (uint64_t child = shard + 1; r >= 0 && saved && child <= SHARD_NUMBER_MAX; child++) {
+                _cleanup_(seed_freep) struct seed *seed = NULL;
+                struct byte_writer w = { 0 };
+                size_t n = 0;
+
+                for (size_t i = 0; d->is_named[child] && i < saved->moved.n_forwards; i++) {
+                        const struct forward *f = saved->moved.forwards + i;
+
+                        if (f->shard == child && state_partition(backup, f->partition_id))
+                                ids[n++] = f->partition_id;
+                }
+                if (n == 0)
+                        continue;
+                policy_write_enable(&w); /* the child's store needs it */
+                r = rebuild_amend(backup, &w) ?: seed_new(backup, shard, child, ids, n, &seed) ?: placing_write_child(d->io, path, seed);
+        }
+        return r;
+}
+
+/* I3 */
+static int
+note_children(struct restore *d, uint64_t shard, struct state *backup, const struct state *saved) {
+        const struct moved *m = &(saved ?: backup)->moved;
+        int r = 0;
+
+        for (size_t i = 0; i < m->n_forwards; i++)
+                d->is_named[m->forwards[i].shard] = true;
+        if (saved && m->seed && !d->seeds[m->seed->child]) {
+                d->seeds[m->seed->child] = seed_copy(m->seed);
+                r = d->seeds[m->seed->child] ? 0 : -ENOMEM;
+        }
+        if (r >= 0 && backup)
+                r = divide_backup(d, shard, backup, saved);
+        return r < 0 ? log_error_errno(r, "Cannot divide shard %" PRIu64 ": %m", shard) : 0;
+}
+
 /* Return: 1; 0 neither the bucket nor an archive has it; a negative errno, logged. */
 static int restore_shard(struct restore *d, uint64_t shard) {
         _cleanup_(mem_freep) char *dir = datadir_path_of_shard(staging_path(d->staging), shard);
@@ -136,7 +198,8 @@ static int restore_shard(struct restore *d, uint64_t shard) {
                 return log_error_errno(r, "Cannot read %s: %m", dir);
         r = choose(d, &c, s);
         if (r > 0 || (r == 0 && s)) {
-                const int k = leftovers_report(&c, r > 0 ? c.state : s);
+                const int k = note_children(d, shard, s, r > 0 ? c.state : NULL)
+                                      ?: leftovers_report(&c, r > 0 ? c.state : s);
 
                 if (k < 0)
                         return k;
@@ -146,7 +209,7 @@ static int restore_shard(struct restore *d, uint64_t shard) {
                 r = rebuild(d, dir, &c, s);
                 state_free(s);
                 s = TAKE_PTR(c.state);
-                saved_ms = c.saved_ms;
+                saved_ms = c.saved_ms ?: d->oldest_ms; /* a seed has no time */
         }
         if (r < 0 || !s)
                 return r;
@@ -173,18 +236,24 @@ static bool has_shard(const void *userdata, uint64_t number) {
 }
 
 static int restore_shards(struct restore *d) {
-        int r = restore_shard(d, 0);
+        int r;
 
+        d->is_named[0] = true;
+        r = restore_shard(d, 0);
         if (r == 0)
                 return log_error_errno(-ENODATA,
                                        "%s has no saved state of shard 0, so nothing was restored",
                                        d->bucket->url);
         if (r < 0)
                 return r;
-        MAP_FOREACH(&d->metadata->cluster.shards, i) {
-                const uint64_t number = CONTAINER_OF(i, struct cluster_shard, by_number)->number;
+        MAP_FOREACH(&d->metadata->cluster.shards, i)
+                d->is_named[CONTAINER_OF(i, struct cluster_shard, by_number)->number] = true;
+        for (uint64_t number = 1; number <= SHARD_NUMBER_MAX; number++) {
+                /* I3. A child gets the next free number. */
+                const bool may_exist =
+                        d->is_named[number] || d->is_named[number - 1] || has_shard(d, number - 1);
 
-                r = number == 0 ? 0 : restore_shard(d, number);
+                r = may_exist ? restore_shard(d, number) : 0;
                 if (r < 0)
                         return r;
         }
@@ -210,7 +279,6 @@ static uint64_t first_node_id(const struct cluster *c) {
 static int finish(struct restore *d, struct node_identity *id) {
         _cleanup_(mem_freep) char *origin = NULL;
         char cluster[FORMAT_MAX];
-        uint64_t n_anew;
 
         node_identity_init(id, d->io, first_node_id(&d->metadata->cluster));
         origin = mem_asprintf("restored from %s\ncluster %s\n",
@@ -227,7 +295,7 @@ static int finish(struct restore *d, struct node_identity *id) {
                                        .origin = origin,
                                        .origin_bytes = strlen(origin),
                                },
-                               &n_anew,
+                               &d->n_anew,
                                &d->transactions);
 }
 
@@ -265,6 +333,11 @@ static int warn_of_losses(const struct restore *d, const struct tool *t) {
                 log_error("The bucket has no saved state of shard %" PRIu64
                           ", so its partitions start again at offset 0",
                           d->missing.numbers[i]);
+        if (d->n_anew > 0 && d->missing.n == 0)
+                log_error(
+                        "%" PRIu64
+                        " partition(s) have moved to a shard that has no saved state, so they start again at offset 0",
+                        d->n_anew);
         if (d->n_lost > 0)
                 log_warning(
                         "%" PRIu64
@@ -280,7 +353,7 @@ static int warn_of_losses(const struct restore *d, const struct tool *t) {
         if (review_of(d->metadata) != REVIEW_NONE)
                 log_warning("%s. " REVIEW_ADVICE, review_describe(review_of(d->metadata)));
         cold_log_takeover_advice(d->marker.ids[0]);
-        return restore_reports_split(t, &d->transactions) || d->missing.n > 0 ||
+        return restore_reports_split(t, &d->transactions) || d->missing.n > 0 || d->n_anew > 0 ||
                                d->objects.n_missing > 0 || d->has_fallen_back || d->has_leftovers ||
                                d->n_lost > 0
                        ? EXIT_PARTLY

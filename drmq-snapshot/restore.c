@@ -31,6 +31,7 @@
 #include "log/datadir.h"
 #include "log/hardstate.h"
 #include "log/recovery.h"
+#include "offline/placing.h"
 #include "offline/recover.h"
 #include "offline/staging.h"
 #include "offline/transactions.h"
@@ -327,9 +328,14 @@ int restore_publish(struct io *io,
                     struct transaction_sums *ret_transactions) {
         const char *dir = staging_path(staging);
         _cleanup_(mem_freep) char *incoming = mem_asprintf("%s/incoming", dir);
+        uint64_t shards[SHARD_NUMBER_MAX + 1];
+        size_t n_shards = node->n_shards;
         int r;
 
+        memcpy(shards, node->shards, n_shards * sizeof(*shards));
         r = incoming ? write_origin(io, dir, node) : -ENOMEM;
+        if (r >= 0)
+                r = placing_settle_directory(io, dir, /* datadir= */ NULL, shards, &n_shards, warn);
         if (r >= 0)
                 r = io_mkdir(io, incoming);
         if (r >= 0)
@@ -339,11 +345,11 @@ int restore_publish(struct io *io,
                                      dir,
                                      node->identity,
                                      /* address= */ NULL,
-                                     node->shards,
-                                     node->n_shards,
+                                     shards,
+                                     n_shards,
                                      ret_n_anew);
         if (r >= 0)
-                r = datadir_make_node(io, dir, node->identity, node->shards, node->n_shards);
+                r = datadir_make_node(io, dir, node->identity, shards, n_shards);
         if (r >= 0)
                 r = offline_transactions_end(io, dir, warn, ret_transactions);
         if (r >= 0)
@@ -462,9 +468,15 @@ static void check_metadata(struct restore *d) {
         const size_t n_topics = state ? shortfall_count_replicated_topics(state) : 0;
 
         missing_shards_find(state, has_shard, d, &d->missing);
-        for (size_t i = 0; i < d->missing.n; i++)
-                log_warning("No archive has shard %" PRIu64 ", so it was restored empty",
-                            d->missing.numbers[i]);
+        for (size_t i = 0; i < d->missing.n; i++) {
+                _cleanup_(mem_freep) char *dir =
+                        datadir_path_of_shard(staging_target(d->staging), d->missing.numbers[i]);
+                const bool is_made = dir && access(dir, F_OK) >= 0; /* from its parent */
+
+                log_warning("No archive has shard %" PRIu64 "%s",
+                            d->missing.numbers[i],
+                            is_made ? "" : ", so it was restored empty");
+        }
         if (state && state->cold.is_used)
                 cold_log_takeover_advice(d->first->cluster_id);
         if (n_topics > 0)

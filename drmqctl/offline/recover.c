@@ -84,6 +84,10 @@ static int use_bucket(struct io *io, struct recover *rec) {
         return MIN(r, 0);
 }
 
+static void warn(const char *text) {
+        log_warning("%s", text);
+}
+
 /* What is there, and what may be missing. */
 static int tell(const struct view *v, const struct recover *rec) {
         static const struct output_column columns[] = {
@@ -386,7 +390,7 @@ static int node_recover(char **args, size_t n_args, void *userdata) {
         r = use_bucket(io, rec);
         if (r != 0)
                 goto finish;
-        r = recover_run(rec, &id);
+        r = recover_run(rec, warn, &id);
         if (r < 0)
                 r = log_error_errno(r,
                                     "Cannot write to %s: %m; it is safe to run the command again",

@@ -142,6 +142,8 @@ int rebuild_shard(const struct rebuild *d, const char *dir) {
 
         if (has_messages) /* a store needs it */
                 policy_write_enable(&w);
+        if (d->state->moved.seed) /* its messages are not here */
+                moved_write_release(&w, d->state->moved.seed->child);
         r = rebuild_amend(d->state, &w);
         MAP_FOREACH(&d->state->partitions, i)
                 if (r >= 0)

@@ -12,6 +12,7 @@
 #include "log/hardstate.h"
 #include "log/recovery.h"
 #include "offline/accept-loss.h"
+#include "offline/placing.h"
 #include "offline/rebuild.h"
 #include "offline/walk.h"
 #include "raft/membership.h"
@@ -493,24 +494,49 @@ static int fill_shard(const char *dir, void *rebuild) {
         return rebuild_shard(rebuild, dir);
 }
 
+int recover_replace_shard(struct io *io,
+                          struct datadir *d,
+                          const struct datadir_shard *shard,
+                          uint64_t term) {
+        _cleanup_(mem_freep) char *removed = NULL;
+        int k = 0;
+
+        if (datadir_has_shard(d, shard->number))
+                k = datadir_remove_shard(d, shard->number, term, &removed)
+                            ?: datadir_delete(io, removed);
+        return k ?: datadir_create_shard(d, shard);
+}
+
 int recover_rebuild(struct recover *r,
                     const struct catalog *c,
                     void (*on_lost)(void *metadata, const struct partition *p, uint64_t first)) {
         struct rebuild d = { r->io, c->shard, c->state, /* backup= */ NULL, on_lost, r->metadata };
-        _cleanup_(mem_freep) char *removed = NULL;
-        int k = 0;
 
-        if (datadir_has_shard(r->dir, c->shard))
-                k = datadir_remove_shard(r->dir, c->shard, c->state->term, &removed)
-                            ?: datadir_delete(r->io, removed);
-        return k
-                       ?: datadir_create_shard(r->dir,
-                                               &(struct datadir_shard){ .number = c->shard,
-                                                                        .fill = fill_shard,
-                                                                        .userdata = &d });
+        return recover_replace_shard(
+                r->io,
+                r->dir,
+                &(struct datadir_shard){ .number = c->shard, .fill = fill_shard, .userdata = &d },
+                c->state->term);
 }
 
-int recover_run(struct recover *r, struct node_identity *ret) {
+static int settle_splits(struct recover *r, void (*warn)(const char *text)) {
+        uint64_t shards[SHARD_NUMBER_MAX + 1];
+        struct state *metadata;
+        size_t n;
+        const uint64_t *listed = datadir_shards(r->dir, &n);
+        int k;
+
+        memcpy(shards, listed, n * sizeof(*shards));
+        k = placing_settle_directory(r->io, r->path, r->dir, shards, &n, warn)
+                    ?: recover_load_state(r->io, r->path, 0, &metadata);
+        if (k != 0)
+                return k;
+        state_free(r->metadata);
+        r->metadata = metadata;
+        return 0;
+}
+
+int recover_run(struct recover *r, void (*warn)(const char *text), struct node_identity *ret) {
         struct node_identity id;
         const uint64_t *shards;
         size_t n;
@@ -519,6 +545,9 @@ int recover_run(struct recover *r, struct node_identity *ret) {
         assert(r);
         assert(ret);
 
+        k = settle_splits(r, warn);
+        if (k < 0)
+                return k;
         node_identity_init(&id, r->io, datadir_identity(r->dir)->node_id);
         shards = datadir_shards(r->dir, &n);
         k = make_own(r->io,

@@ -80,8 +80,13 @@ struct partition;
 int recover_rebuild(struct recover *r,
                     const struct catalog *c,
                     void (*on_lost)(void *metadata, const struct partition *p, uint64_t first));
-/* Carries it out. Return: 0, and who it is now; -EIO, -ENOSPC, …: it may be begun again. */
-int recover_run(struct recover *r, struct node_identity *ret);
+/* Creates a shard in place of the empty replica that @d may have. @term: as for datadir_remove_shard(). */
+int recover_replace_shard(struct io *io,
+                          struct datadir *d,
+                          const struct datadir_shard *shard,
+                          uint64_t term);
+/* Carries it out, and ends all splits (placing.h). @warn may be NULL. Return: 0, and who it is now; -EIO, -ENOSPC, …: it may be begun again. */
+int recover_run(struct recover *r, void (*warn)(const char *text), struct node_identity *ret);
 /* The node stays who it is, in its cluster, and goes on alone with this one shard, of which it has a replica, and
  * that has_lost: else two could lead it. Others get it from there: no replica that is left has more, and none knows a
  * term above @others_term. Return: 0; as recover_run(). */

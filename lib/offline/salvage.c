@@ -21,6 +21,7 @@
 #include "offline/offline-log.h"
 #include "offline/recover.h"
 #include "offline/overlay.h"
+#include "offline/placing.h"
 #include "offline/salvage-cold.h"
 #include "offline/salvage-log.h"
 #include "offline/store-walk.h"
@@ -50,7 +51,8 @@ struct salvage {
         uint64_t feature_level;
         bool has_lost_metadata; /* entries of shard 0 are, or may be, missing */
         struct unapplied unapplied[DATADIR_SHARDS_MAX]; /* in the order of the data shards */
-        size_t at; /* the data shard that is being loaded or copied */
+        uint64_t parents[DATADIR_SHARDS_MAX]; /* of those that are made from a seed; otherwise 0 */
+        size_t at;                            /* the data shard that is being loaded or copied */
 };
 
 /* ---- What is missing ---- */
@@ -220,6 +222,14 @@ static int course_end(struct course *c, uint64_t last) {
 
 /* ---- Topics ---- */
 
+/* The packs of a child may still have messages of the partitions that its parent has kept. */
+static bool is_parents(const struct state *topics, uint64_t shard, uint64_t id) {
+        const struct topic_partition *tp = state_topic_partition(topics, id);
+        const struct split *x = split_of_shard(&topics->cluster, shard);
+
+        return tp && tp->shard < shard && !(x && x->child == shard && split_has_partition(x, id));
+}
+
 /* If no checkpoint covers the store, only the store knows some of the partitions. */
 static int
 add_stored_partitions(const struct course *c, const struct state *topics, struct state *state) {
@@ -234,6 +244,8 @@ add_stored_partitions(const struct course *c, const struct state *topics, struct
         for (size_t i = 0; i < store->n_partitions; i++) {
                 const uint64_t id = store->partitions[i].id;
 
+                if (topics && store->is_lost && is_parents(topics, c->number, id))
+                        continue;
                 /* Shard 0 may still know that the topic was deleted. */
                 if (!topics || id >= topics->next_partition_id || state_topic_partition(topics, id))
                         store->partitions[n++] = store->partitions[i];
@@ -485,6 +497,8 @@ static int append_settings(struct writer_log *l, const struct topic *t) {
         }
         topic_draft_init(&d, t);
         topic_draft_write(&w, t->name, /* t= */ NULL, &d);
+        if (t->with_id != 0)
+                split_write_tie(&w, t->name, t->with_id);
         if (t->mirror)
                 mirror_write(&w, t->name, t->partitions[0]->id, /* old= */ NULL, t->mirror);
         return w.size > 0 || w.failed ? writer_log_append_admin(l, &w, t->created_ms) : 0;
@@ -1288,7 +1302,7 @@ static int salvage_messages(struct salvage *s, uint64_t number, const struct sta
 
         r = writer_log_open(s->io, s->dir, number, &l);
         if (r >= 0)
-                r = course_begin(&c, s, number, /* from_newest= */ false);
+                r = course_begin(&c, s, s->parents[s->at] ?: number, /* from_newest= */ false);
         if (r == -ENOENT && messages->index == 0)
                 return writer_log_finish(&l);
         if (r == -ENOENT) /* only its catalog is left */
@@ -1385,6 +1399,47 @@ static int load_absent(struct salvage *s,
         return 0;
 }
 
+/* Makes the missing children from the seeds, with the files of their parents, and then ends all splits. */
+static int settle_splits(struct salvage *s,
+                         struct state *topics,
+                         uint64_t *numbers,
+                         struct state **messages,
+                         size_t *n) {
+        struct placing p = { .states = { topics }, .warn = s->events->on_warning };
+        int r = 0;
+
+        for (size_t i = 0; i < *n; i++)
+                if (numbers[i] <= SHARD_NUMBER_MAX)
+                        p.states[numbers[i]] = messages[i];
+        for (size_t i = 0; r >= 0 && i < *n; i++) {
+                const struct seed *seed =
+                        numbers[i] <= SHARD_NUMBER_MAX ? placing_needed_seed(&p, numbers[i]) : NULL;
+                size_t at = 0;
+
+                if (!seed)
+                        continue;
+                while (at < *n && numbers[at] != seed->child)
+                        at++;
+                if (at + 1 >= DATADIR_SHARDS_MAX)
+                        return -EMFILE;
+                *n += at == *n;
+                numbers[at] = seed->child;
+                s->parents[at] = numbers[i];
+                messages[at] = state_free(messages[at]);
+                r = seed_grow(seed, messages + at);
+                p.states[seed->child] = messages[at];
+                for (size_t k = 0; r >= 0 && k < s->unapplied[i].n; k++)
+                        r = unapplied_add(s->unapplied + at,
+                                          s->unapplied[i].ranges[k].first,
+                                          s->unapplied[i].ranges[k].end);
+                if (cluster_shard(&topics->cluster, seed->child) && s->events->on_warning)
+                        s->events->on_warning(
+                                "A shard is missing, and was made from its parent as it was at their split. It lacks any later messages");
+                s->sums.n_lost_places += cluster_shard(&topics->cluster, seed->child) != NULL;
+        }
+        return r < 0 ? r : placing_settle(&p);
+}
+
 static int salvage_shards(struct salvage *s, const struct datadir_info *info) {
         _cleanup_(state_freep) struct state *topics = NULL;
         struct state *messages[DATADIR_SHARDS_MAX] = {};
@@ -1409,13 +1464,16 @@ static int salvage_shards(struct salvage *s, const struct datadir_info *info) {
         if (r >= 0)
                 r = load_absent(s, topics, numbers, messages, &n);
         if (r >= 0)
+                r = settle_splits(s, topics, numbers, messages, &n);
+        if (r >= 0)
                 r = offline_transactions_end_states(
                         topics, numbers, messages, n, s->events->on_warning, &s->sums.transactions);
         if (r >= 0)
                 r = salvage_topics(s, topics, numbers, messages, n);
         for (size_t i = 0; i < n; i++) {
                 s->at = i;
-                s->sums.misses_cold |= topics && topics->cold.is_used && messages[i]->index == 0;
+                s->sums.misses_cold |=
+                        topics && topics->cold.is_used && messages[i] && messages[i]->index == 0;
                 if (r >= 0)
                         r = salvage_messages(s, numbers[i], messages[i]);
                 state_free(messages[i]);

@@ -118,6 +118,11 @@ static const struct operation_type split_rows[] = {
         [SPLIT_OP_DECLINE] = { FEATURE_LEVEL_SPLITS, moved_apply_decline, { ULEB(id) }, .text = "decline split {id}" },
         [SPLIT_OP_RELEASE] = { FEATURE_LEVEL_SPLITS, moved_apply_release, { ULEB(number) },
                 .text = "drop the messages that have moved to shard {number}" },
+        [SPLIT_OP_ASSIGN] = { FEATURE_LEVEL_SPLITS, split_apply_assign, { ULEB(id), ULEB(shard) }, .changes_cluster = true,
+                .text = "partition {id} is on shard {shard}" },
+        [SPLIT_OP_YIELD] = { FEATURE_LEVEL_SPLITS, moved_apply_yield,
+                { ULEB(id), ULEB(shard), ULEB(number), LIST(OPERAND_ULEB) },
+                .text = "end any split, and leave {n} partition(s) to shard {number}" },
 };
 const struct operation_table split_operations = { split_rows, ELEMENTSOF(split_rows) };
 

@@ -697,6 +697,28 @@ static bool is_being_made(const struct broker *b, uint64_t number) {
         return s && !cluster_shard_is_made(s);
 }
 
+static bool has_shard(const struct snapshot_making *m, uint64_t number) {
+        for (size_t i = 0; i < m->n_shards; i++)
+                if (m->shards[i].number == number)
+                        return true;
+        return false;
+}
+
+/* Whether a split has moved partitions to a shard that is here, or soon will be, and that the snapshot lacks. */
+static bool making_lacks_child(const struct snapshot_making *m) {
+        const struct broker *b = m->snapshots->broker;
+
+        for (size_t i = 0; i < b->n_shards; i++) {
+                const struct shard *s = b->shards[i];
+                const struct moved *moved = &s->state->moved;
+
+                if ((moved->origin != 0 && !has_shard(m, s->number)) ||
+                    (moved->seed && !has_shard(m, moved->seed->child)))
+                        return true;
+        }
+        return false;
+}
+
 /* Whether one that had nothing has begun since. What is known of that is up to date in the end: the shard that says
  * it is the last. */
 static bool making_is_overtaken(const struct snapshot_making *m) {
@@ -736,7 +758,7 @@ static void on_read(struct shard_read *read, int error) {
         m->has_all = error >= 0;
         if (!m->has_all)
                 making_end(m, error == -EIO ? error : -ESTALE);
-        else if (making_is_overtaken(m))
+        else if (making_is_overtaken(m) || making_lacks_child(m))
                 making_end(m, -ENODATA);
         else
                 making_go_on(m);

@@ -583,7 +583,7 @@ static void write_create(struct change *c,
         if (with && !result_topic_origin(name) &&
             strncmp(name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0 &&
             broker_metadata_state(c->broker)->cluster.feature_level >= FEATURE_LEVEL_SPLITS)
-                split_write_tie(w, name, with);
+                split_write_tie(w, name, with->partitions[0]->id);
         *next_id += n_partitions;
 }
 

@@ -95,10 +95,16 @@ void split_write_step(struct byte_writer *w, enum split_op op, uint64_t parent) 
         byte_writer_uleb(w, parent);
 }
 
-void split_write_tie(struct byte_writer *w, const char *name, const struct topic *with) {
+void split_write_assign(struct byte_writer *w, uint64_t partition_id, uint64_t shard) {
+        write_code(w, SPLIT_OP_ASSIGN);
+        byte_writer_uleb(w, partition_id);
+        byte_writer_uleb(w, shard);
+}
+
+void split_write_tie(struct byte_writer *w, const char *name, uint64_t with_id) {
         write_code(w, SPLIT_OP_TIE);
         byte_writer_string(w, name);
-        byte_writer_uleb(w, with->partitions[0]->id);
+        byte_writer_uleb(w, with_id);
 }
 
 static int split_read(struct operation *op, struct split **ret) {
@@ -148,18 +154,31 @@ int split_apply_plan(struct state *s, struct operation *op) {
         return 0;
 }
 
+static void assign(struct state *s, struct topic_partition *tp, uint64_t shard) {
+        s->n_shard_partitions[tp->shard]--;
+        s->n_shard_partitions[shard]++;
+        tp->shard = shard;
+        /* That shard's leader may have missed a change of the settings. */
+        policies_on_topic(s, tp->topic, /* is_new= */ false);
+}
+
+int split_apply_assign(struct state *s, struct operation *op) {
+        struct topic_partition *tp = state_topic_partition(s, op->id);
+
+        if (op->shard == 0 || op->shard > SHARD_NUMBER_MAX)
+                return -EBADMSG;
+        if (tp)
+                assign(s, tp, op->shard);
+        return 0;
+}
+
 static void place(struct state *s, struct split *x) {
         x->phase = SPLIT_PLACED;
         for (size_t i = 0; i < x->n_ids; i++) {
                 struct topic_partition *tp = state_topic_partition(s, x->ids[i]);
 
-                if (!tp || tp->shard != x->parent)
-                        continue;
-                s->n_shard_partitions[x->parent]--;
-                s->n_shard_partitions[x->child]++;
-                tp->shard = x->child;
-                /* The child's leader may have missed a change of the settings. */
-                policies_on_topic(s, tp->topic, /* is_new= */ false);
+                if (tp && tp->shard == x->parent)
+                        assign(s, tp, x->child);
         }
 }
 

@@ -19,8 +19,6 @@
 
 #define FEATURE_LEVEL_SPLITS 10u
 
-struct topic;
-
 enum split_op {
         /* In shard 0. */
         SPLIT_OP_PLAN = 1,
@@ -32,6 +30,9 @@ enum split_op {
         SPLIT_OP_DIVIDE = 6,
         SPLIT_OP_DECLINE = 7,
         SPLIT_OP_RELEASE = 8,
+        /* Only offline tools log these (offline/placing.h): the first in shard 0, the second in a data shard. */
+        SPLIT_OP_ASSIGN = 9,
+        SPLIT_OP_YIELD = 10,
 };
 
 /* These numbers are stored. */
@@ -68,8 +69,10 @@ void split_write_plan(struct byte_writer *w,
                       size_t n);
 /* @op: SPLIT_OP_CANCEL, SPLIT_OP_PLACE or SPLIT_OP_END. The child must exist before SPLIT_OP_PLACE. */
 void split_write_step(struct byte_writer *w, enum split_op op, uint64_t parent);
-/* Records that the topic @name was created with another. */
-void split_write_tie(struct byte_writer *w, const char *name, const struct topic *with);
+/* Records that the partition is on @shard. */
+void split_write_assign(struct byte_writer *w, uint64_t partition_id, uint64_t shard);
+/* Records that the topic @name was created with the topic whose first partition is @with_id. */
+void split_write_tie(struct byte_writer *w, const char *name, uint64_t with_id);
 
 /* ---- For the rest of lib/state ---- */
 

@@ -145,18 +145,37 @@ static void write_op(struct byte_writer *w, enum split_op op, uint64_t number) {
         byte_writer_uleb(w, number);
 }
 
+static void write_move(struct byte_writer *w,
+                       enum split_op op,
+                       uint64_t split_id,
+                       uint64_t parent,
+                       uint64_t child,
+                       const uint64_t *ids,
+                       size_t n) {
+        write_op(w, op, split_id);
+        byte_writer_uleb(w, parent);
+        byte_writer_uleb(w, child);
+        byte_writer_uleb(w, n);
+        for (size_t i = 0; i < n; i++)
+                byte_writer_uleb(w, ids[i]);
+}
+
 void moved_write_divide(struct byte_writer *w,
                         uint64_t split_id,
                         uint64_t parent,
                         uint64_t child,
                         const uint64_t *ids,
                         size_t n) {
-        write_op(w, SPLIT_OP_DIVIDE, split_id);
-        byte_writer_uleb(w, parent);
-        byte_writer_uleb(w, child);
-        byte_writer_uleb(w, n);
-        for (size_t i = 0; i < n; i++)
-                byte_writer_uleb(w, ids[i]);
+        write_move(w, SPLIT_OP_DIVIDE, split_id, parent, child, ids, n);
+}
+
+void moved_write_yield(struct byte_writer *w,
+                       uint64_t split_id,
+                       uint64_t shard,
+                       uint64_t to,
+                       const uint64_t *ids,
+                       size_t n) {
+        write_move(w, SPLIT_OP_YIELD, split_id, shard, to, ids, n);
 }
 
 void moved_write_decline(struct byte_writer *w, uint64_t split_id) {
@@ -187,31 +206,55 @@ static int add_forwards(struct moved *m, const struct seed *seed) {
         return 0;
 }
 
-static int divide(struct state *s, struct operation *op, const uint64_t *ids) {
-        _cleanup_(seed_freep) struct seed *seed = mem_alloc0(seed_size(op->n));
-        struct byte_writer w = {};
-        int r;
+/* Returns a seed without a state, or NULL without memory. */
+static struct seed *seed_describe(
+        const struct state *s, uint64_t parent, uint64_t child, const uint64_t *ids, size_t n) {
+        struct seed *seed = mem_alloc0(seed_size(n));
 
         if (!seed)
-                return -ENOMEM;
-        seed->parent = op->shard;
-        seed->child = op->number;
+                return NULL;
+        seed->parent = parent;
+        seed->child = child;
         seed->index = s->index;
         seed->term = s->term;
         seed->time_ms = s->time_ms;
-        for (size_t i = 0; i < op->n; i++) {
+        for (size_t i = 0; i < n; i++) {
                 const struct partition *p = state_partition(s, ids[i]);
 
                 seed->held[seed->n_held++] =
                         (struct held_partition){ ids[i], p ? p->first_offset : 0 };
         }
+        return seed;
+}
+
+int seed_new(const struct state *s,
+             uint64_t parent,
+             uint64_t child,
+             const uint64_t *ids,
+             size_t n,
+             struct seed **ret) {
+        _cleanup_(seed_freep) struct seed *seed = seed_describe(s, parent, child, ids, n);
+        struct byte_writer w = {};
+        int r;
+
+        if (!seed)
+                return -ENOMEM;
+        r = state_encode(s, &w);
+        seed->state = w.data;
+        seed->state_bytes = w.size;
+        if (r >= 0)
+                *ret = TAKE_PTR(seed);
+        return r;
+}
+
+static int divide(struct state *s, struct operation *op, const uint64_t *ids) {
+        _cleanup_(seed_freep) struct seed *seed = NULL;
+        int r;
 
         (void) policies_enable(s, op); /* both shards need their cleaners */
         s->moved.split_id = op->id;
         s->moved.has_declined = false;
-        r = state_encode(s, &w);
-        seed->state = w.data;
-        seed->state_bytes = w.size;
+        r = seed_new(s, op->shard, op->number, ids, op->n, &seed);
         if (r >= 0)
                 r = add_forwards(&s->moved, seed);
         if (r < 0)
@@ -219,6 +262,33 @@ static int divide(struct state *s, struct operation *op, const uint64_t *ids) {
 
         take_side(s, seed, /* is_child= */ false);
         s->moved.seed = TAKE_PTR(seed);
+        return 0;
+}
+
+int moved_apply_yield(struct state *s, struct operation *op) {
+        _cleanup_(mem_freep) uint64_t *ids = new (uint64_t, op->n + 1);
+        _cleanup_(seed_freep) struct seed *seed = NULL;
+
+        if (!ids)
+                return -ENOMEM;
+        if (op->id == 0 || op->shard == 0 || op->shard > SHARD_NUMBER_MAX ||
+            op->number > SHARD_NUMBER_MAX || (op->n > 0 && op->number == 0))
+                return -EBADMSG;
+        for (size_t i = 0; i < op->n; i++) {
+                ids[i] = byte_reader_uleb(&op->items);
+                if (ids[i] <= (i > 0 ? ids[i - 1] : PARTITION_OUTCOMES) || moved_to(s, ids[i]) != 0)
+                        return -EBADMSG;
+        }
+        seed = seed_describe(s, op->shard, op->number, ids, op->n);
+        if (!seed || add_forwards(&s->moved, seed) < 0)
+                return -ENOMEM;
+
+        (void) policies_enable(s, op);
+        take_side(s, seed, /* is_child= */ false);
+        s->moved.seed = seed_free(s->moved.seed);
+        s->moved.split_id = op->id;
+        s->policies.n_deletions++;
+        s->policies.n_erasures++;
         return 0;
 }
 

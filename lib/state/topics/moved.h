@@ -78,6 +78,20 @@ void moved_write_divide(struct byte_writer *w,
                         size_t n);
 void moved_write_decline(struct byte_writer *w, uint64_t split_id);
 void moved_write_release(struct byte_writer *w, uint64_t child);
+/* Drops the seed, and gives up partitions that the shard @to has already. @split_id replaces moved.split_id. */
+void moved_write_yield(struct byte_writer *w,
+                       uint64_t split_id,
+                       uint64_t shard,
+                       uint64_t to,
+                       const uint64_t *ids,
+                       size_t n);
+/* Makes a seed of @s as it is now, without changing it. Return: 0; -ENOMEM. */
+int seed_new(const struct state *s,
+             uint64_t parent,
+             uint64_t child,
+             const uint64_t *ids,
+             size_t n,
+             struct seed **ret);
 
 /* ---- For the rest of lib/state ---- */
 

@@ -58,7 +58,7 @@ static int recover_it(struct sim_disk *disk, struct node_identity *ret) {
         _cleanup_(mem_freep) char *what = NULL;
         int r = recover_new(sim_disk_io(disk), DIR, accepts, &rec, &what);
 
-        return r < 0 ? r : recover_run(rec, ret);
+        return r < 0 ? r : recover_run(rec, NULL, ret);
 }
 
 TEST(what_there_is_and_what_may_be_missing_is_told) {
@@ -180,7 +180,7 @@ TEST(an_intent_under_way_is_carried_out_first) {
         shards = recover_shards(rec, &n);
         ASSERT_EQ(n, 2);
         ASSERT_EQ(shards[1].last_index, 2);
-        ASSERT_OK(recover_run(rec, &after));
+        ASSERT_OK(recover_run(rec, NULL, &after));
         rec = recover_free(rec);
         assert_alone(disk, &after);
 }
@@ -215,7 +215,7 @@ TEST(a_damaged_end_is_accepted_on_the_way) {
         mem_free(what);
         ASSERT_OK(recover_new(io, DIR, accepts, &rec, &what));
         ASSERT_EQ(recover_n_accepted(rec), 1);
-        ASSERT_OK(recover_run(rec, &after));
+        ASSERT_OK(recover_run(rec, NULL, &after));
         rec = recover_free(rec);
         assert_alone(disk, &after);
 }

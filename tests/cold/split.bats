@@ -1,0 +1,100 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Cold data across a split of its shard. tests/unit/broker/test-tiering.c has the order of the steps.
+# shellcheck disable=SC2154 # cold.bash and bats set the variables
+
+load cold
+
+setup_file() { bucket_start; }
+teardown_file() { store_stop; }
+
+data_of() { echo "$(drmqd_dir "$1$BATS_TEST_NUMBER")/data"; }
+start_node() { # NAME [OPTION]...
+        nodes+=("$1$BATS_TEST_NUMBER")
+        start_drmqd_as "${nodes[-1]}" "${cold[@]}" --set log.clean_within=4s "${@:2}"
+        DRMQ_BROKERS=unix:$(drmqd_dir "${nodes[-1]}")/socket
+        export DRMQ_BROKERS
+}
+restore() { # NAME ARGUMENT...
+        mkdir -p "$(data_of "$1")"
+        run_timeout drmq-snapshot restore --json --data-dir "$(data_of "$1")" "${@:2}"
+}
+split_off() {
+        drmqctl shards split 1 "$@"
+        wait_until grep -q 'split of shard .* is complete' "$(drmqd_dir "${nodes[-1]}")/log"
+}
+
+setup() {
+        use_prefix "prefix$BATS_TEST_NUMBER"
+        cd "$BATS_TEST_TMPDIR" || return
+        start_node original
+        drmqctl topics create moves stays secret --local-retention 1d
+        drmqctl topics create local
+        for topic in moves stays secret local; do send_lines "$topic" 1 1000; done
+        flush
+}
+teardown() {
+        for name in "${nodes[@]}"; do stop_drmqd "$name" KILL; done
+}
+
+@test "a purge after a split erases shared objects, and a backup from before finds what replaced them" {
+        drmq-snapshot create --to before.tar --bucket "$url"
+        shared=$(bucket_objects)
+        old=$(cluster_id)
+        split_off moves secret
+        holds moves 1 1000
+        drmqctl topics purge secret --yes
+        flush
+        run ! bucket_has_text secret-0
+        run ! grep -Fx "$shared" <(bucket_objects)
+        holds moves 1 1000
+        holds stays 1 1000
+        stop_drmqd "${nodes[0]}"
+
+        restore second before.tar
+        start_node second
+        holds moves 1 1000
+        holds stays 1 1000
+        # It then uses an object of a shard that it does not have.
+        drmqctl cold takeover "$old" --yes --force
+        drmqctl topics purge moves --yes
+        flush
+        run ! bucket_has_text moves-0
+        holds stays 1 1000
+}
+
+@test "the bucket restores both shards, also with an older archive or older catalogs" {
+        drmq-snapshot create --to before.tar --bucket "$url"
+        for key in $(bucket_keys | grep '/[01]/catalog'); do
+                mkdir -p "saved/${key%/*}"
+                bucket_get "$key" >"saved/$key"
+        done
+        split_off moves local
+        send_lines moves 1001 1100
+        flush
+        stop_drmqd "${nodes[0]}"
+
+        restore second --from-bucket "$url" before.tar
+        expect 0
+        start_node second
+        holds moves 1 1100
+        holds stays 1 1000
+        holds local 1 1000
+
+        for key in $(bucket_keys | grep '/[01]/catalog'); do bucket_delete "$key"; done
+        for key in saved/*/*/*; do bucket_put "${key#saved/}" "$key"; done
+        restore third --from-bucket "$url"
+        jq -e '[.shards[].shard] == [0, 1, 2]' <<<"$output"
+        start_node third
+        holds moves 1 1100
+        holds stays 1 1000
+}
+
+@test "the loss of a shared object is accepted by both shards" {
+        key=$(bucket_objects | head -n 1)
+        bucket_delete "$key"
+        split_off moves
+        drmqctl cold accept-loss "$key" --yes
+        flush
+}
