@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "api/shards.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/text/parse.h"
@@ -158,7 +159,7 @@ static int compare_places(const struct subscription *s,
                                 to,
                                 target->n_partitions);
         for (size_t i = 0; i < n_shards && !why[0]; i++)
-                if (target->partitions[i].shard != shards[i])
+                if (!client_shards_are_related(s->client, target->partitions[i].shard, shards[i]))
                         (void) snprintf(why,
                                         sizeof(why),
                                         "partition %zu of topic %s is on shard %" PRIu64

@@ -27,6 +27,7 @@
 #include "drmqd/core/cluster/mesh.h"
 #include "drmqd/core/front/http-conn.h"
 #include "drmqd/core/front/native.h"
+#include "drmqd/core/front/relay.h"
 #include "drmqd/core/front/request-table.h"
 #include "drmqd/core/groups/ordered-coordinator.h"
 #include "drmqd/core/kafka/groups/classic.h"
@@ -897,6 +898,7 @@ int broker_new(struct io *io,
         b->survey_timer = (struct io_timer){ .on_timer = on_survey_timer, .userdata = b };
         b->stop_timer = (struct io_timer){ .on_timer = broker_on_stop_timer, .userdata = b };
         list_init(&b->conns);
+        relay_init(b);
         share_sessions_init(&b->share_sessions);
         list_init(&b->candidates);
         list_init(&b->dirty_conns);

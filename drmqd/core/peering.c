@@ -8,6 +8,7 @@
 #include "drmqd/core/cluster/mesh.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/front/native.h"
+#include "drmqd/core/front/relay.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/listeners.h"
@@ -51,7 +52,7 @@ static void on_request(void *userdata, struct link *l, struct frame *f) {
 }
 
 static void on_requests_gone(void *userdata, struct list *requests) {
-        (void) userdata;
+        relay_on_link_gone(userdata, requests);
         requests_on_peer_gone(requests);
 }
 

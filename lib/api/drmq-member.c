@@ -6,11 +6,14 @@
  */
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <unistd.h>
 
 #include "api/api.h"
+#include "api/drmq-producer.h"
 #include "api/pipes.h"
 #include "api/results.h"
+#include "api/shards.h"
 #include "base/text/plural.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
@@ -717,6 +720,10 @@ _public_ int drmq_member_flush(drmq_member *m) {
 
 /* ---- Acknowledging and sending at once ---- */
 
+bool client_shards_are_related(const drmq_client *c, uint64_t shard, uint64_t other) {
+        return roster_shards_are_related(c->roster, shard, other);
+}
+
 /* Messages for no partition in particular go where the acknowledged one came from: it is on the same
  * shard. */
 static int member_put(drmq_member *m, const struct drmq_outgoing *message, uint32_t number) {
@@ -725,6 +732,73 @@ static int member_put(drmq_member *m, const struct drmq_outgoing *message, uint3
         if (copy.partition == DRMQ_PARTITION_ANY)
                 copy.partition = number;
         return drmq_producer_send(m->producer, &copy);
+}
+
+static int on_settled_now(int r, const ProtobufCMessage *answer, void *userdata) {
+        drmq_client *c = userdata;
+        const struct settle_result *result = (const void *) c->answer_table.data;
+
+        (void) answer;
+        if (r < 0)
+                return r;
+        if (c->answer_table.size != sizeof(*result))
+                return client_no_sense(c);
+        if (le32_get(result->error) == DRMQ_ERROR_NONE ||
+            le32_get(result->error) == DRMQ_ERROR_DUPLICATE)
+                return 0;
+        client_say(c, "%s", drmq_error_text(le32_get(result->error)));
+        return drmq_error_to_errno(le32_get(result->error));
+}
+
+static int
+settle_now(drmq_client *c, struct settle_row row, uint64_t shard, enum settle_kind kind) {
+        const Drmq__Proto__GroupSettleRequest q = DRMQ__PROTO__GROUP_SETTLE_REQUEST__INIT;
+
+        row.kind = (uint8_t) kind;
+        return client_call_with(c,
+                                shard,
+                                FRAME_GROUP_SETTLE,
+                                &q,
+                                (struct slice){ .data = (void *) &row, .size = sizeof(row) },
+                                &drmq__proto__group_settle_response__descriptor,
+                                on_settled_now,
+                                c);
+}
+
+/* A split has separated the lease from the messages, so no log entry can hold both. The messages get ids that are the
+ * same for each delivery, and go first. If the acknowledgement does not follow, the next attempt repeats nothing. */
+static int member_send_across(drmq_member *m,
+                              const struct settle_row *row,
+                              uint64_t shard,
+                              uint32_t number,
+                              const struct drmq_outgoing *messages,
+                              size_t n) {
+        int r = settle_now(m->client, *row, shard, SETTLE_EXTEND);
+
+        for (size_t i = 0; r >= 0 && i < n; i++) {
+                struct drmq_outgoing copy = messages[i];
+                drmq_operation *op = NULL;
+                char id[DRMQ_ID_MAX + 1];
+
+                if (copy.partition == DRMQ_PARTITION_ANY)
+                        copy.partition = number;
+                (void) snprintf(id,
+                                sizeof(id),
+                                "drmq-ack:%" PRIu64 ":%" PRIu64 ":%" PRIu32 ":%" PRIu64 "-%" PRIu64
+                                ":%zu",
+                                le64_get(row->partition_id),
+                                le64_get(row->group_id),
+                                le32_get(row->n_resets),
+                                le64_get(row->first_offset),
+                                le64_get(row->last_offset),
+                                i);
+                r = drmq_send_with_id(
+                        m->client, id, DRMQ_PARTITIONER_MURMUR2, &copy, m->priority, &op);
+                if (r >= 0)
+                        r = drmq_operation_wait(op);
+                drmq_operation_free(op);
+        }
+        return r < 0 ? r : settle_now(m->client, *row, shard, SETTLE_ACK);
 }
 
 static int member_send_with(drmq_member *m,
@@ -742,6 +816,7 @@ static int member_send_with(drmq_member *m,
         };
         uint32_t number = 0;
         uint64_t shard = 0;
+        bool is_separated;
         int r = 0;
 
         if (sharer_place(m->sharer, run->partition_id, &number, &shard) < 0) {
@@ -752,6 +827,8 @@ static int member_send_with(drmq_member *m,
                 r = drmq_producer_new(m->client, &m->producer);
                 if (r >= 0)
                         r = drmq_producer_set_atomic(m->producer, true);
+                if (r >= 0)
+                        m->producer->acknowledges = true;
         }
         if (r >= 0)
                 r = drmq_producer_set_priority(m->producer, m->priority);
@@ -759,10 +836,13 @@ static int member_send_with(drmq_member *m,
                 r = member_put(m, &messages[i], number);
         if (r >= 0)
                 r = producer_send_with(m->producer, &row, shard);
+        if (r >= 0)
+                return r;
+
+        is_separated = r == -EXDEV && producer_is_separated(m->producer->producer);
         /* What is left of it must not go with the next one. */
-        if (r < 0)
-                m->producer = drmq_producer_free(m->producer);
-        return r;
+        m->producer = drmq_producer_free(m->producer);
+        return is_separated ? member_send_across(m, &row, shard, number, messages, n) : r;
 }
 
 _public_ int drmq_member_set_priority(drmq_member *m, unsigned priority) {

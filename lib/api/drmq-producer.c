@@ -59,6 +59,9 @@ _public_ drmq_producer *drmq_producer_free(drmq_producer *p) {
         p->producer = producer_free(p->producer);
         if (p->transaction)
                 producer_transaction_free(p);
+        p->transaction = p->spanning;
+        if (p->transaction)
+                producer_transaction_free(p);
         mem_free(p->headers);
         list_remove(&p->link);
         client_unref(p->client);
@@ -364,6 +367,7 @@ int producer_start(drmq_producer *p) {
         p->config.on_refused = on_refused;
         p->config.on_waiting = on_waiting;
         p->config.userdata = p;
+        p->config.may_span = !p->acknowledges;
         if (p->config.is_atomic && p->config.acks == PRODUCER_ACKS_NONE) {
                 client_say(p->client,
                            "an atomic producer cannot use acks none; use acks all or leader");
@@ -600,6 +604,8 @@ int producer_flush_until(drmq_producer *p, usec_t deadline_usec) {
         if (r < 0)
                 return r;
         while (producer_n_pending(p->producer) > 0) {
+                if (p->config.may_span && producer_is_separated(p->producer))
+                        return producer_commit_separated(p);
                 r = deadline_usec == 0 ? -ETIMEDOUT : client_run(p->client, deadline_usec);
                 if (r == -ETIMEDOUT) {
                         client_say(p->client,

@@ -34,6 +34,8 @@ struct drmq_producer {
         bool has_new; /* messages since the last flush */
         char text[CALL_TEXT_MAX];
         struct producer_transaction *transaction; /* NULL: it is not transactional */
+        struct producer_transaction *spanning; /* for atomic requests that a split has separated */
+        bool acknowledges;                     /* it belongs to a member: producer_send_with() */
 };
 
 /* drmq-producer.c. Errors are in the client's text. */
@@ -49,6 +51,8 @@ int producer_flush_until(drmq_producer *p, usec_t deadline_usec);
 int producer_transaction_admit(drmq_producer *p, const struct drmq_outgoing *m);
 /* Keeps the open transaction, if there is one, from committing. The first error is kept. */
 void producer_transaction_fail(drmq_producer *p, int error, const char *text);
+/* For an atomic producer instead: commits its pending messages in a transaction of their own. */
+int producer_commit_separated(drmq_producer *p);
 /* Aborts an open transaction and releases a generated id, if that is quick. p->producer is NULL. */
 void producer_transaction_free(drmq_producer *p);
 

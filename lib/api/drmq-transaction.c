@@ -457,6 +457,35 @@ _public_ int drmq_producer_abort(drmq_producer *p) {
         return is_disowned(&e) ? 0 : e.result;
 }
 
+int producer_commit_separated(drmq_producer *p) {
+        const struct producer_config config = p->config;
+        const bool is_nonblocking = p->client->is_nonblocking;
+        int r = 0;
+
+        p->client->is_nonblocking = false;
+        p->config.is_idempotent = true;
+        p->transaction = TAKE_PTR(p->spanning);
+        if (!p->transaction)
+                r = drmq_producer_set_transactional(p, /* id= */ NULL, /* timeout_usec= */ 0);
+        if (r >= 0)
+                r = drmq_producer_begin(p);
+        if (r >= 0)
+                r = drmq_producer_commit(p);
+        if (r ==
+            -EINPROGRESS) /* the caller would take that for messages that are still in flight */
+                r = -ETIMEDOUT;
+
+        producer_fail_pending(p->producer, r < 0 ? r : -ECANCELED, p->client->text);
+        p->error = 0;
+        if (p->transaction && p->transaction->stage != STAGE_IDLE)
+                p->transaction = mem_free(p->transaction);
+        p->spanning = TAKE_PTR(p->transaction);
+        p->config = config;
+        producer_resume_atomic(p->producer, &config);
+        p->client->is_nonblocking = is_nonblocking;
+        return r;
+}
+
 static void release(drmq_producer *p) {
         const usec_t deadline_usec =
                 MIN(client_deadline(p->client), now_monotonic_usec() + RELEASE_USEC);

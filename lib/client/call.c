@@ -322,6 +322,15 @@ on_request_done(struct session_request *q, int r, const struct frame *answer, vo
                 call_end(c, 0, "", m);
                 return;
         }
+        /* An object in the bucket that two shards share is given up by one after the other. */
+        if (c->type == FRAME_COLD && code == DRMQ_ERROR_NOT_LEADER && error && error->shard != 0 &&
+            error->shard < ROSTER_SHARDS_MAX && c->target < ROSTER_ANY &&
+            error->shard != c->target) {
+                c->target = error->shard;
+                memcpy(c->text, text, sizeof(text));
+                call_retry_later(c, drmq_error_to_errno(code));
+                return;
+        }
         if (roster_error_is_leadership(code) && c->target < ROSTER_ANY) {
                 memcpy(c->text, text, sizeof(text));
                 c->error = drmq_error_to_errno(code);
@@ -361,6 +370,7 @@ static void on_call_event(struct roster_watch *w, enum roster_event event, void 
                 break;
         case ROSTER_LOST:
         case ROSTER_DRAINED:
+        case ROSTER_SPLIT:
                 break;
         }
 }

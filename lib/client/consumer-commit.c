@@ -62,7 +62,7 @@ static void consumer_yield(struct consumer *k, const Drmq__Proto__Position *now)
 
         k->commits_anyway = true;
         for (size_t i = 0; i < k->n_committing; i++)
-                if (commit_is_place(k, i) && k->committing[i]->shard == k->commit_shard)
+                if (commit_is_place(k, i) && k->committing[i]->commit_shard == k->commit_shard)
                         k->committing[i] = NULL;
 }
 
@@ -88,7 +88,7 @@ on_commit(struct call *c, int r, const char *text, const ProtobufCMessage *answe
         else if (r >= 0) {
                 k->commits_anyway = false;
                 for (size_t i = 0; i < k->n_committing; i++)
-                        if (k->committing[i] && k->committing[i]->shard == k->commit_shard) {
+                        if (k->committing[i] && k->committing[i]->commit_shard == k->commit_shard) {
                                 k->committing[i]->committed = k->committing[i]->group_offset =
                                         k->commit_offsets[i];
                                 k->committing[i] = NULL;
@@ -176,6 +176,7 @@ static int consumer_send_commit(struct consumer *k) {
 
                 if (!k->committing[i])
                         continue;
+                k->committing[i]->commit_shard = k->committing[i]->shard;
                 if (n_positions == 0)
                         k->commit_shard = k->committing[i]->shard;
                 if (k->committing[i]->shard != k->commit_shard)

@@ -80,6 +80,7 @@ struct source {
         uint32_t number;
         uint64_t id;
         uint64_t shard;
+        uint64_t commit_shard; /* the same when its commit was sent */
         struct feed *feed;
         usec_t failing_usec;      /* since when its one node cannot be reached; 0: it can */
         usec_t refused_usec;      /* since when it answers that others serve it; 0: it does not */

@@ -271,6 +271,7 @@ static int subscription_compare(struct subscription *s, const Drmq__Proto__Topic
                         subscription_fail(s, -ENOMEM, "out of memory");
                         return -ENOMEM;
                 }
+                source->shard = MAX(source->shard, p->shard); /* a split makes a higher number */
                 if (!source->is_resolved)
                         s->resolving[s->n_resolving++] = source;
         }

@@ -50,6 +50,11 @@ static void on_consumer_event(struct roster_watch *w, enum roster_event event, v
         case ROSTER_LOST:
                 consumer_look(k);
                 break;
+        case ROSTER_SPLIT:
+                LIST_FOREACH(&k->subscriptions, s, struct subscription, link)
+                        if (s->state == SUBSCRIPTION_READING)
+                                subscription_ask_metadata(s, ROSTER_SHARD_METADATA);
+                break;
         case ROSTER_DRAINED:
         case ROSTER_UNREACHABLE:
                 break;

@@ -18,7 +18,7 @@
 #define ONCE_BYTES_MAX (REQUEST_BYTES_MAX - 4096u)
 #define ONCE_BATCHES_MAX 10000u
 /* The bits of an id's fingerprint that hold the partition number. */
-#define PARTITION_BITS UINT64_C(0xffffff)
+#define PARTITION_BITS ID_PARTITION_BITS
 
 struct item {
         struct producer_message message; /* points into once.bytes and once.headers */
@@ -448,6 +448,7 @@ static void once_send(struct once *o, uint64_t shard) {
         key.is_id = o->is_id;
         key.max_age_ms = o->max_age_ms;
         key.n_partitions = o->n_partitions;
+        key.is_placed = shard != o->places[0].shard;
         m.atomic = true;
         m.once = &key;
         o->shard = shard;

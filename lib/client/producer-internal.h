@@ -88,9 +88,10 @@ struct lane {
         bool is_stopped;    /* a batch of a gapless producer has failed */
         uint32_t number;
         uint64_t id;
-        struct list all;      /* producer->lanes */
-        struct list in_open;  /* producer->open, from the opening until it has lingered */
-        struct list in_queue; /* outlet->ready, or producer->delayed where is_delayed */
+        struct outlet *next_outlet; /* its partition has moved there; NULL: it has not */
+        struct list all;            /* producer->lanes */
+        struct list in_open;        /* producer->open, from the opening until it has lingered */
+        struct list in_queue;       /* outlet->ready, or producer->delayed where is_delayed */
         struct list batches;
         unsigned n_ready, n_sent, n_ended;
         int64_t producer_id;
@@ -177,6 +178,7 @@ struct producer {
         bool is_flushing;       /* atomic: what is there may go */
         struct lane *unit_lane; /* atomic: one that has a part of what is there; NULL: none yet */
         int unit_error;         /* atomic: it failed before its flush */
+        bool is_separated;      /* producer_is_separated() */
         bool has_settle;        /* atomic: this goes with it */
         struct settle_row settle;
         int64_t producer_id;
@@ -210,6 +212,11 @@ struct lane *lane_new(struct route *route, struct outlet *outlet, uint32_t numbe
 struct lane *lane_free(struct lane *lane);
 /* Starts the sequence of the producer's current transaction. */
 void lane_join_transaction(struct lane *lane);
+/* Its partition is now on the shard of @outlet. Batches go there once those under way have come back. */
+void lane_move(struct lane *lane, struct outlet *outlet);
+/* Gives the batches that have not ended the lane's present id, from its next sequence on. Return: 0; -ENOMEM. */
+int lane_renumber(struct lane *lane);
+void lane_renew_id(struct lane *lane);
 /* Fails every batch that has not ended. */
 void lane_fail(struct lane *lane, int error, const char *text);
 /* Its partition is not there any more: fails what it holds, and frees. */
@@ -255,6 +262,8 @@ struct route *route_free(struct route *route);
 /* Asks for its partitions (anew); nothing happens where that is under way. @target: as for
  * roster_session(). Return: 0; -ENOMEM. */
 int route_ask(struct route *route, bool create, uint64_t target);
+/* Asks for the partitions of all known topics. */
+void producer_ask_routes(struct producer *p);
 /* Why it takes no messages now. Return: -EAGAIN it is being asked for; the error of the last time,
  * which is told once. */
 int route_refuse(struct route *route, bool create);

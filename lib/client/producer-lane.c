@@ -274,7 +274,7 @@ int64_t producer_new_id(struct producer *p) {
         return (int64_t) (io_random_u64(p->io) & INT64_MAX);
 }
 
-static void lane_renew_id(struct lane *lane) {
+void lane_renew_id(struct lane *lane) {
         lane->producer_id = producer_new_id(lane->route->producer);
         lane->producer_epoch = 0;
         lane->is_introduced = false;
@@ -317,6 +317,8 @@ static int batch_relabel(struct pending_batch *b, const struct lane *lane, int32
         h->producer_id = be64_of((uint64_t) lane->producer_id);
         h->producer_epoch = be16_of((uint16_t) lane->producer_epoch);
         h->base_sequence = be32_of((uint32_t) sequence);
+        if (lane->route->producer->transaction.id)
+                h->attributes = be16_of(be16_get(h->attributes) | BATCH_TRANSACTIONAL);
         h->crc = be32_of(
                 crc32c(0, b->bytes.data + BATCH_CHECKED_FROM, b->bytes.size - BATCH_CHECKED_FROM));
         return 0;
@@ -343,6 +345,35 @@ static void lane_relabel(struct lane *lane) {
                                 sequence_add(lane->next_sequence, (int32_t) b->n_messages);
                 }
         lane->needs_id = false; /* what failed for want of memory leaves no gap */
+}
+
+int lane_renumber(struct lane *lane) {
+        LIST_FOREACH(&lane->batches, b, struct pending_batch, link) {
+                if (b->state != BATCH_READY)
+                        continue;
+                if (batch_relabel(b, lane, lane->next_sequence) < 0)
+                        return -ENOMEM;
+                lane->next_sequence = sequence_add(lane->next_sequence, (int32_t) b->n_messages);
+        }
+        return 0;
+}
+
+static void lane_take_next_outlet(struct lane *lane) {
+        const struct producer *p = lane->route->producer;
+
+        if (!lane->next_outlet || lane->n_sent > 0 ||
+            (p->config.is_atomic && producer_n_pending(p) > 0))
+                return; /* I7, I8 */
+        if (!lane->is_delayed)
+                list_remove(&lane->in_queue);
+        lane->outlet = TAKE_PTR(lane->next_outlet);
+}
+
+void lane_move(struct lane *lane, struct outlet *outlet) {
+        lane->next_outlet = outlet;
+        lane->is_rewinding |= lane->n_sent > 0; /* I1 */
+        lane_take_next_outlet(lane);
+        lane_enqueue(lane);
 }
 
 void lane_fail(struct lane *lane, int error, const char *text) {
@@ -374,14 +405,18 @@ void lane_settle(struct lane *lane) {
                 lane->is_rewinding = false;
         }
         lane_deliver(lane);
+        lane_take_next_outlet(lane);
         lane_enqueue(lane);
 }
 
 void producer_settle_all(struct producer *p) {
         LIST_FOREACH(&p->lanes, lane, struct lane, all)
                 lane_settle(lane);
-        if (producer_n_pending(p) == 0)
-                p->is_flushing = false;
+        if (producer_n_pending(p) > 0)
+                return;
+        p->is_flushing = false;
+        LIST_FOREACH(&p->lanes, lane, struct lane, all)
+                lane_take_next_outlet(lane);
 }
 
 struct lane *lane_free(struct lane *lane) {

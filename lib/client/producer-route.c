@@ -94,6 +94,23 @@ static int route_set_lanes(struct route *route, const Drmq__Proto__Topic *topic)
         return 0;
 }
 
+/* A split gives a partition a higher shard number, so a lower one is old news. Until a lane moves, the node relays its
+ * batches. Without acknowledgements that never ends, because later batches could overtake the relayed ones. */
+static void route_follow_moves(struct route *route, const Drmq__Proto__Topic *topic) {
+        struct producer *p = route->producer;
+
+        if (p->config.acks == PRODUCER_ACKS_NONE)
+                return;
+        for (uint32_t i = 0; i < route->n_lanes; i++) {
+                struct outlet *outlet = topic->partition[i]->shard > route->lanes[i]->outlet->shard
+                                                ? outlet_get(p, topic->partition[i]->shard)
+                                                : NULL;
+
+                if (outlet)
+                        lane_move(route->lanes[i], outlet);
+        }
+}
+
 /* Whether partitions that are written to would be gone. */
 static bool route_would_lose(const struct route *route, const Drmq__Proto__Topic *topic) {
         if (topic->error && topic->error->code != DRMQ_ERROR_NONE)
@@ -153,7 +170,9 @@ static void on_metadata(
                 route_fail(route, -EPROTO, "invalid response from the node");
         else {
                 r = route_set_lanes(route, topic);
-                if (r < 0 && is_fresh)
+                if (r >= 0)
+                        route_follow_moves(route, topic);
+                else if (is_fresh)
                         route_fail(route,
                                    r,
                                    r == -ENOMEM ? "out of memory"
@@ -192,6 +211,13 @@ int route_ask(struct route *route, bool create, uint64_t target) {
         if (r < 0)
                 route->call = mem_free(route->call);
         return r;
+}
+
+void producer_ask_routes(struct producer *p) {
+        for (size_t i = 0; i < p->n_slots; i++)
+                if (p->routes[i].route && p->routes[i].route->state == ROUTE_KNOWN)
+                        (void) route_ask(
+                                p->routes[i].route, /* create= */ false, ROSTER_SHARD_METADATA);
 }
 
 /* The slot of that name, or the free one where it would be. */

@@ -165,6 +165,24 @@ static bool transfer_rows_fit(const struct transfer *t, const struct slice *tabl
         return true;
 }
 
+/* The node has found that a split has separated the partitions of an atomic request. Returns whether the batches are
+ * kept for a transaction, which is not possible if an earlier attempt may have stored them. */
+static bool transfer_on_separated(struct transfer *t) {
+        struct producer *p = t->producer;
+
+        for (size_t i = 0; i < t->n; i++)
+                if (!t->batches[i] || t->batches[i]->in_doubt)
+                        return false;
+        p->is_separated = true;
+        if (!p->config.may_span)
+                return false;
+        for (size_t i = 0; i < t->n; i++)
+                batch_return(t->batches[i], /* in_doubt= */ false);
+        p->is_flushing = false;
+        producer_ask_routes(p);
+        return true;
+}
+
 static void transfer_end(struct transfer *t, int r, const struct frame *answer) {
         _cleanup_(message_freep) void *m = NULL;
         char text[CALL_TEXT_MAX] = "";
@@ -205,6 +223,9 @@ static void transfer_end(struct transfer *t, int r, const struct frame *answer) 
                 return;
         }
 
+        if (code == DRMQ_ERROR_ACROSS_SHARDS && t->producer->config.is_atomic &&
+            transfer_on_separated(t))
+                return;
         if (code == DRMQ_ERROR_NONE) {
                 transfer_on_rows(t, answer);
                 return;
@@ -240,16 +261,14 @@ static void transfer_finish(struct transfer *t, int r, const struct frame *answe
         transfer_free(t);
 }
 
-static void outlet_pump(struct outlet *o);
-
 static void
 on_transfer_done(struct session_request *q, int r, const struct frame *answer, void *userdata) {
         struct transfer *t = userdata;
-        struct outlet *o = t->outlet;
+        struct producer *p = t->producer;
 
         (void) q;
         transfer_finish(t, r, answer);
-        outlet_pump(o);
+        producer_pump(p); /* a lane may have moved to another outlet */
 }
 
 /* Takes what goes into one request, one batch a lane; of an atomic producer all there is, or nothing (I7):

@@ -165,6 +165,9 @@ static void on_producer_event(struct roster_watch *w, enum roster_event event, v
         case ROSTER_DRAINED:
                 producer_pump(p);
                 break;
+        case ROSTER_SPLIT:
+                producer_ask_routes(p);
+                break;
         case ROSTER_UNREACHABLE:
                 break;
         }
@@ -374,7 +377,15 @@ int producer_append(struct producer *p, const struct producer_message *m) {
         }
 
         if (p->config.is_atomic) {
-                if (producer_n_pending(p) > 0 && p->unit_lane->outlet != lane->outlet) {
+                const bool spans =
+                        producer_n_pending(p) > 0 && p->unit_lane->outlet != lane->outlet;
+                const bool is_related =
+                        spans && roster_shards_are_related(p->roster,
+                                                           p->unit_lane->outlet->shard,
+                                                           lane->outlet->shard);
+
+                p->is_separated = is_related || (p->is_separated && producer_n_pending(p) > 0);
+                if (spans && !(is_related && p->config.may_span)) {
                         producer_say(p,
                                      "topic \"%s\" is on shard %" PRIu64
                                      ", topic \"%s\" on shard %" PRIu64
@@ -470,7 +481,9 @@ bool producer_is_ready(const struct producer *p) {
 int producer_settle_with(struct producer *p, const struct settle_row *row, uint64_t shard) {
         assert(p->config.is_atomic && !p->is_flushing);
 
-        if (producer_n_pending(p) > 0 && p->unit_lane->outlet->shard != shard) {
+        /* Either number may be from before a split, so the node decides about related shards. */
+        if (producer_n_pending(p) > 0 &&
+            !roster_shards_are_related(p->roster, p->unit_lane->outlet->shard, shard)) {
                 producer_say(
                         p,
                         "topic \"%s\" is on shard %" PRIu64
@@ -511,7 +524,10 @@ int producer_adopt_atomic(struct producer *p) {
         p->config.is_atomic = false;
         p->config.acks = PRODUCER_ACKS_ALL;
         p->unit_error = 0;
+        p->is_separated = false;
         LIST_FOREACH(&p->lanes, lane, struct lane, all) {
+                if (r >= 0)
+                        r = lane_renumber(lane);
                 if (r >= 0 && lane->open && lane->open_not_before_ms != 0) {
                         producer_say(p, PRODUCER_DELAY_ERROR);
                         r = -EINVAL;
@@ -543,7 +559,31 @@ void producer_fail_pending(struct producer *p, int error, const char *text) {
         producer_settle_all(p);
 }
 
+bool producer_is_separated(const struct producer *p) {
+        return p->is_separated;
+}
+
+void producer_resume_atomic(struct producer *p, const struct producer_config *config) {
+        assert(producer_n_pending(p) == 0);
+
+        p->config = *config;
+        p->transaction.id = NULL;
+        p->is_separated = p->is_flushing = p->has_lost_partition = false;
+        p->unit_error = 0;
+        LIST_FOREACH(&p->lanes, lane, struct lane, all) {
+                lane_renew_id(lane);
+                lane->needs_id = false;
+                if (!config->is_idempotent)
+                        lane->producer_id = -1;
+                builder_done(&lane->builder);
+                builder_init(&lane->builder, PRODUCER_BATCH_BYTES_MAX, PRODUCER_BATCH_BYTES_MAX);
+                lane->builder.spares = &p->spares;
+        }
+}
+
 void producer_flush(struct producer *p) {
+        if (p->is_separated && p->config.may_span && producer_n_pending(p) > 0)
+                return;
         if (p->config.is_atomic && !p->is_flushing && producer_n_pending(p) > 0) {
                 p->is_flushing = true;
                 producer_end_delay(p); /* of one that failed; what is there goes together (I7) */

@@ -104,6 +104,7 @@ struct producer_config {
         usec_t timeout_usec; /* from a batch's opening, atomic: from the flush; USEC_INFINITY: none */
         bool is_idempotent;
         bool is_atomic;
+        bool may_span; /* the caller sends an atomic request as a transaction if producer_is_separated() */
         bool has_tags;
         /* After a batch has failed, its partition takes no more messages. Without has_tags, a delivery has
          * the tag of its first message only. */
@@ -213,6 +214,11 @@ void producer_set_transaction(struct producer *p,
 /* Ends the atomic mode after producer_set_transaction(): the unflushed messages become the transaction's
  * first. Return: 0; -EINVAL one is delayed; -ENOMEM; the error of one that has failed. */
 int producer_adopt_atomic(struct producer *p);
+/* Undoes that after the transaction has ended. @config: as it was for producer_new(). */
+void producer_resume_atomic(struct producer *p, const struct producer_config *config);
+/* Whether a split has put the partitions of the atomic request on several shards. With may_span, its messages then wait
+ * for producer_adopt_atomic(). Otherwise it has failed with -EXDEV. */
+bool producer_is_separated(const struct producer *p);
 /* Whether an atomic request is in flight. */
 bool producer_is_flushing(const struct producer *p);
 /* Whether a partition was deleted after the current transaction had written to it. */

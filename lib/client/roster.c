@@ -66,6 +66,7 @@ struct shard {
         uint64_t number;
         uint64_t leader; /* 0: none was ever known */
         uint64_t term;
+        uint64_t origin; /* 0: it was not split off */
         enum shard_state state;
         unsigned n_hops;
         usec_t settled_usec;
@@ -98,7 +99,7 @@ struct roster {
         size_t n_shards, n_shards_allocated;
         struct list watches;
         struct io_timer work;
-        bool has_news, has_loss;
+        bool has_news, has_loss, has_split;
         bool is_seeking;
         unsigned n_rounds;
         usec_t seek_usec; /* the next round */
@@ -136,7 +137,7 @@ static int address_copy(const struct address *a, struct address *ret) {
 static void roster_plan(struct roster *c) {
         usec_t deadline = USEC_INFINITY;
 
-        if (c->has_news || c->has_loss)
+        if (c->has_news || c->has_loss || c->has_split)
                 deadline = 0;
         LIST_FOREACH(&c->links, l, struct link, in_links) {
                 if (l->refused < 0)
@@ -557,6 +558,7 @@ int roster_on_metadata(struct roster *c,
                        const struct session *session,
                        const Drmq__Proto__MetadataResponse *m) {
         struct link *l = link_of_session(c, session);
+        const bool is_first = !c->has_id;
         int r;
 
         assert(l);
@@ -579,6 +581,8 @@ int roster_on_metadata(struct roster *c,
 
                 if (!s)
                         continue;
+                c->has_split |= !is_first && s->origin == 0 && m->shard[i]->origin != 0;
+                s->origin = s->origin ?: m->shard[i]->origin;
                 shard_learn_replicas(s, m->shard[i]);
                 shard_learn(c, s, m->shard[i]->leader_node_id, m->shard[i]->term, m->node_id);
         }
@@ -665,6 +669,10 @@ static void on_link_event(struct session_watch *w, enum session_event event, voi
                         roster_tell(c, ROSTER_UNREACHABLE);
                 break;
 
+        case SESSION_RELAYED:
+                link_ask(l);
+                break;
+
         case SESSION_DRAINED:
                 roster_tell(c, ROSTER_DRAINED);
                 break;
@@ -699,6 +707,10 @@ static void on_work(struct io_timer *t, void *userdata) {
         if (c->has_loss) {
                 c->has_loss = false;
                 roster_tell(c, ROSTER_LOST);
+        }
+        if (c->has_split) {
+                c->has_split = false;
+                roster_tell(c, ROSTER_SPLIT);
         }
         if (c->has_news) {
                 c->has_news = false;
@@ -929,6 +941,16 @@ size_t roster_replicas(const struct roster *c, uint64_t shard, const uint64_t **
 
         *ret = s ? s->replicas : NULL;
         return s ? s->n_replicas : 0;
+}
+
+static uint64_t shard_origin(const struct roster *c, uint64_t number) {
+        const struct shard *s = shard_find(c, number);
+
+        return s && s->origin != 0 ? s->origin : number;
+}
+
+bool roster_shards_are_related(const struct roster *c, uint64_t shard, uint64_t other) {
+        return shard_origin(c, shard) == shard_origin(c, other);
 }
 
 bool roster_node_is_in_rack(const struct roster *c, uint64_t node_id, const char *rack) {

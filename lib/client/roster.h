@@ -60,6 +60,7 @@ enum roster_event {
         ROSTER_LOST,        /* a session broke, or could not be made */
         ROSTER_DRAINED,     /* a session was full, and is not any more */
         ROSTER_UNREACHABLE, /* nobody was ever reached, in SESSION_PATIENCE_USEC of trying */
+        ROSTER_SPLIT,       /* a shard has been split, so partitions may have moved */
 };
 
 /* Embedded by who watches; zero-initialised plus on_event and userdata. */
@@ -139,6 +140,8 @@ uint64_t roster_leader(const struct roster *c, uint64_t shard);
 /* The nodes with a replica of the shard; borrows until the next event. Return: how many; 0: not
  * known. */
 size_t roster_replicas(const struct roster *c, uint64_t shard, const uint64_t **ret);
+/* Whether two shards are the same, or splits have made them of one. */
+bool roster_shards_are_related(const struct roster *c, uint64_t shard, uint64_t other);
 bool roster_node_is_in_rack(const struct roster *c, uint64_t node_id, const char *rack);
 /* Which node a session of this roster is connected to; 0: not known. */
 uint64_t roster_session_node(const struct roster *c, const struct session *s);

@@ -402,6 +402,8 @@ static int session_take_frame(struct session *s) {
 
         if (f.type == FRAME_THROTTLE)
                 session_take_throttle(s, &f);
+        if (f.type == FRAME_RELAY)
+                session_tell(s, SESSION_RELAYED);
 
         /* An answer that nobody waits for any more is no fault. */
         n = map_find(&s->requests, &f.correlation);

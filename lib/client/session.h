@@ -60,6 +60,7 @@ enum session_event {
         SESSION_DOWN,
         SESSION_DRAINED,
         SESSION_UNREACHABLE,
+        SESSION_RELAYED, /* the node has passed a request on, because a partition has moved */
 };
 
 /* Embedded by who watches; zero-initialised plus on_event and userdata. */

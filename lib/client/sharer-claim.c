@@ -342,6 +342,12 @@ static int claim_compare(struct claim *c, const Drmq__Proto__Topic *topic) {
                 struct share *sh = share_find(c->sharer, p->id);
                 int r;
 
+                if (sh && sh->claim == c && p->shard > sh->seat->shard) {
+                        sh->next_shard = MAX(sh->next_shard, p->shard);
+                        sh->seat->has_moving = true;
+                        if (sh->fetch)
+                                sh->fetch->is_changed = true;
+                }
                 if (sh && sh->claim == c)
                         continue;
                 r = share_new(c, p, &sh);

@@ -434,6 +434,7 @@ void seat_fetch(struct seat *t) {
         struct sharer_fetch *f;
         size_t n = 0;
 
+        seat_move_shares(t);
         t->has_unfetched = true;
         if (!seat_may_fetch(t) || t->n_fetches >= SHARER_FETCHES_MAX)
                 return;
@@ -445,7 +446,7 @@ void seat_fetch(struct seat *t) {
                 return;
         t->has_unfetched = false;
         LIST_FOREACH(&t->shares, sh, struct share, of_seat)
-                n += sh->is_joined && !sh->fetch;
+                n += sh->is_joined && !sh->fetch && sh->next_shard == 0;
         if (n == 0)
                 return;
 
@@ -456,7 +457,7 @@ void seat_fetch(struct seat *t) {
                         .seat = t,
                 };
                 LIST_FOREACH(&t->shares, sh, struct share, of_seat)
-                        if (sh->is_joined && !sh->fetch)
+                        if (sh->is_joined && !sh->fetch && sh->next_shard == 0)
                                 f->shares[f->n++] = sh;
         }
         if (!f || fetch_send(f) < 0) {

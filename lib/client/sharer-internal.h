@@ -81,6 +81,8 @@ struct share {
         struct list in_unjoined; /* seat->unjoined, until is_joined is set */
         struct claim *claim;
         struct seat *seat;
+        uint64_t
+                next_shard; /* its partition has moved there, but its seat is still the old one; 0: no */
         uint32_t number;
         uint64_t id;
         uint64_t first_offset; /* where a new group begins */
@@ -125,6 +127,7 @@ struct seat {
         struct list fetches;
         unsigned n_fetches;
         bool is_held;       /* it could not fetch: the next take that finds room does */
+        bool has_moving;    /* some shares may have a next_shard */
         bool has_unfetched; /* some shares may be in no fetch */
         struct long_poll poll;
         struct list settlings;
@@ -306,6 +309,8 @@ void seat_join_new(struct seat *t);
 void seat_lose(struct seat *t, bool is_broken);
 /* The same where that is so. */
 void seat_look(struct seat *t);
+/* Gives the shares whose partitions have moved to their new seats, as soon as nothing of them is under way. */
+void seat_move_shares(struct seat *t);
 /* In a while: joins, where it has not; settles; fetches. */
 void seat_retry_later(struct seat *t);
 /* Settles what is on its way, then leaves with all its shares. */

@@ -479,6 +479,49 @@ static void on_seat_call(
                 seat_leave(t);
 }
 
+/* ---- Splits ---- */
+
+static bool share_is_settling(const struct share *sh) {
+        LIST_FOREACH(&sh->seat->settlings, g, struct settling, link)
+                for (size_t i = 0; i < g->n; i++)
+                        if (le64_get(g->rows[i].partition_id) == sh->id)
+                                return true;
+        return false;
+}
+
+/* The node relays the requests of the old seat, so there is no hurry. A fetch that is abandoned could take messages
+ * with it, and a LEAVE of the new seat could overtake acknowledgements. */
+void seat_move_shares(struct seat *t) {
+        if (!t->has_moving || t->is_leaving || call_is_pending(&t->call))
+                return;
+
+        t->has_moving = false;
+        LIST_FOREACH(&t->shares, sh, struct share, of_seat) {
+                struct seat *next;
+
+                if (sh->next_shard == 0)
+                        continue;
+                next = sh->fetch || share_is_settling(sh) ? NULL
+                                                          : seat_get(t->sharer, sh->next_shard);
+                if (!next) {
+                        t->has_moving = true;
+                        continue;
+                }
+                sh->seat = next;
+                sh->next_shard = 0;
+                list_remove(&sh->of_seat);
+                list_append(&next->shares, &sh->of_seat);
+                list_remove(&sh->in_unjoined);
+                if (!sh->is_joined)
+                        list_append(&next->unjoined, &sh->in_unjoined);
+                next->needs_join = next->needs_full_join = true;
+        }
+        LIST_FOREACH(&t->sharer->seats, other, struct seat, link)
+                if (other != t && other->needs_join &&
+                    !heap_node_is_linked(&other->retry_timer.node))
+                        seat_join_new(other);
+}
+
 /* ---- How much ---- */
 
 void share_on_settled(struct share *sh, uint64_t n) {

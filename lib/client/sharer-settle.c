@@ -251,6 +251,7 @@ on_settled(struct session_request *q, int r, const struct frame *answer, void *u
         if (code == DRMQ_ERROR_NONE) {
                 code = settling_take_results(g, (const void *) answer->table.data);
                 if (code == DRMQ_ERROR_NONE) {
+                        seat_move_shares(t);
                         seat_push(t, /* is_all= */ false);
                         if (t->is_leaving)
                                 seat_leave(t);

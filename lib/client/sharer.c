@@ -51,6 +51,7 @@ static void on_tick(struct io_timer *t, void *userdata) {
         (void) t;
         LIST_FOREACH(&s->seats, seat, struct seat, link) {
                 (void) roster_session(s->roster, seat->shard); /* it is still wanted */
+                seat_move_shares(seat);
                 if (!seat->is_joined)
                         seat_retry_later(seat);
                 else if (seat->is_held)
@@ -78,6 +79,10 @@ static void on_sharer_event(struct roster_watch *w, enum roster_event event, voi
         if (event == ROSTER_READY || event == ROSTER_LOST)
                 LIST_FOREACH(&s->seats, t, struct seat, link)
                         seat_look(t);
+        if (event == ROSTER_SPLIT)
+                LIST_FOREACH(&s->claims, c, struct claim, link)
+                        if (c->state == CLAIM_READY)
+                                claim_ask_metadata(c, ROSTER_SHARD_METADATA);
 }
 
 /* ---- Life ---- */

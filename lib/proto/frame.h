@@ -137,6 +137,7 @@ enum frame_type {
         FRAME_MIRROR_SYNC = 88,
         FRAME_RESULT_STORE = 89,
         FRAME_RESULT_GET = 90,
+        FRAME_RELAY = 91, /* between nodes; to a client, the notice that a request was relayed */
         FRAME_SPLIT = 92,
         FRAME_SPLIT_REPORT = 93, /* between nodes */
         FRAME_REPLICAS = 94,

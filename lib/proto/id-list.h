@@ -7,6 +7,9 @@
 
 #define LISTED_ID_BYTES_MIN 11u
 
+/* The part of an id's fingerprint that is the number of its message's partition. */
+#define ID_PARTITION_BITS UINT64_C(0xffffff)
+
 struct listed_id {
         uint64_t fingerprint;
         uint8_t has_message, length;

@@ -70,6 +70,7 @@ static const struct section sections[] = {
         { 64, ties_are_used, ties_encode, ties_decode },
         { 65, cold_shared_is_used, cold_shared_encode, cold_shared_decode },
         { 66, targets_are_used, targets_encode, targets_decode },
+        { 70, origins_are_used, origins_encode, origins_decode },
         { 0 },
 };
 

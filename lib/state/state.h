@@ -117,7 +117,8 @@ struct topic {
         size_t n_allocated;
         struct topic_policy policy;
         struct mirror *mirror; /* NULL: it has never been one */
-        uint64_t with_id; /* the first partition of the topic that it was created with; 0: none */
+        uint64_t
+                with_id; /* the first partition of the topic that it is tied to, perhaps with TIE_WHOLE; 0: none */
 };
 
 /* Shard 0's knowledge of a partition. */

@@ -182,6 +182,17 @@ enum drmq_error split_decide_request(const struct state *metadata,
         };
         enum drmq_error code = DRMQ_ERROR_NONE;
 
+        if (q->ties && q->n_partition_id == 2 &&
+            metadata->cluster.feature_level >= FEATURE_LEVEL_SPLITS) {
+                split_write_ties(w, metadata, q->partition_id[0], q->partition_id[1]);
+                (void) snprintf(ret_text,
+                                SPLIT_PROBLEM_MAX,
+                                "Partitions %" PRIu64 " and %" PRIu64
+                                " stay on one shard, because an atomic request has used both",
+                                q->partition_id[0],
+                                q->partition_id[1]);
+                return DRMQ_ERROR_NONE;
+        }
         if (!q->cancel)
                 code = split_plan(metadata, &order, w, &(uint64_t){ 0 }, ret_text);
         else if (x && x->phase != SPLIT_PLACED)

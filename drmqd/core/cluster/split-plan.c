@@ -63,6 +63,25 @@ tie(struct split_units *u, const struct topic *from, const struct topic *to, boo
         }
 }
 
+static void tie_whole(struct split_units *u, const struct topic *t, const struct topic *with) {
+        size_t first = u->n;
+
+        for (uint32_t i = 0; !BUG(SPLIT_UNTIED) && i < t->n_partitions + with->n_partitions; i++) {
+                const size_t at = position_of(u,
+                                              i < t->n_partitions
+                                                      ? t->partitions[i]->id
+                                                      : with->partitions[i - t->n_partitions]->id);
+                size_t unit;
+
+                if (at == u->n)
+                        continue;
+                unit = find_unit(u, at);
+                if (first < u->n)
+                        u->unit[MAX(first, unit)] = MIN(first, unit);
+                first = MIN(first, unit);
+        }
+}
+
 int split_units_find(const struct state *metadata, uint64_t shard, struct split_units *ret) {
         const size_t n = shard <= SHARD_NUMBER_MAX ? metadata->n_shard_partitions[shard] : 0;
         struct split_units u = { .ids = new (uint64_t, n + 1), .unit = new (size_t, n + 1) };
@@ -82,7 +101,8 @@ int split_units_find(const struct state *metadata, uint64_t shard, struct split_
 
         MAP_FOREACH(&metadata->topics, i) {
                 const struct topic *t = CONTAINER_OF(i, struct topic, by_name);
-                const struct topic_partition *with = state_topic_partition(metadata, t->with_id);
+                const struct topic_partition *with =
+                        state_topic_partition(metadata, t->with_id & ~TIE_WHOLE);
                 char group[TOPIC_NAME_MAX + 1];
                 const char *source =
                         dead_letter_split(t->name, group) ?: result_topic_origin(t->name);
@@ -90,6 +110,8 @@ int split_units_find(const struct state *metadata, uint64_t shard, struct split_
                 tie(&u, source ? state_topic(metadata, source) : NULL, t, /* is_exact= */ false);
                 tie(&u, t, queue_dead_target(metadata, t), /* is_exact= */ false);
                 tie(&u, t, with ? with->topic : NULL, /* is_exact= */ true);
+                if (with && t->with_id & TIE_WHOLE)
+                        tie_whole(&u, t, with->topic);
         }
         for (size_t i = 0; i < u.n; i++)
                 u.unit[i] = find_unit(&u, i);

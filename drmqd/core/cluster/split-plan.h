@@ -5,7 +5,8 @@
  * Decides whether a shard can be split, and which of its partitions must stay together. These functions are pure.
  *
  * A partition is tied to those on its shard that take its dead letters and its results. Partition N of a topic
- * that was created with another is tied to the partition that it was placed with. A unit is a set of partitions
+ * that was created with another is tied to the partition that it was placed with. Atomic requests add ties
+ * (service/ties.h). A unit is a set of partitions
  * that are tied to each other, directly or not.
  */
 

@@ -257,7 +257,7 @@ void auth_settle(struct broker *b) {
         a->seen_version = version;
         a->seen_anonymous = anonymous;
         LIST_FOREACH(&b->conns, c, struct conn, link)
-                if (conn_has_lost_rights(c)) {
+                if (!(c->protocol && c->protocol->is_guest) && conn_has_lost_rights(c)) {
                         conn_close(c, CONN_END_ACCESS);
                         conn_touch(c);
                 }

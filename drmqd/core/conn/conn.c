@@ -355,6 +355,11 @@ void conn_settle(struct conn *c) {
         unsigned wanted = 0;
         bool could_take;
 
+        if (c->protocol && c->protocol->is_guest && !c->is_closing) {
+                conn_take_up_line(c);
+                conn_write(c); /* nothing is queued, but the next fetch gets its turn */
+                return;
+        }
         conn_update_limits(c);
         if (!c->is_closing) {
                 conn_update_quota(c);
@@ -479,7 +484,8 @@ struct conn *conn_free(struct conn *c) {
         b->n_conns--;
         frame_reader_done(&c->in);
         frame_queue_done(&c->out);
-        io_stream_close(c->stream);
+        if (!c->protocol || !c->protocol->is_guest)
+                io_stream_close(c->stream);
         mem_free(c->front);
         mem_free(c->login);
         return mem_free(c);

@@ -71,6 +71,10 @@ struct conn_protocol {
         bool is_monitoring;
         /* Other nodes speak it too, so next() calls admission_take_client() itself. */
         bool has_peers;
+        /* Its requests for partitions that have moved are relayed (front/relay.h). */
+        bool is_relayed;
+        /* It has no socket, and stands for a client of another node, which enforces the limits. */
+        bool is_guest;
 };
 
 /* Calls from connections to the services above them. broker.c fills in the table. */

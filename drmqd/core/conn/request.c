@@ -32,6 +32,14 @@ void error_set_leader(Drmq__Proto__Error *e, const struct request *r, uint64_t s
 
         if (e->code != DRMQ_ERROR_NOT_LEADER && e->code != DRMQ_ERROR_NO_QUORUM)
                 return;
+        /* A member that is told of another leader abandons its other fetches, whose messages would then wait for
+         * their leases to expire. Its next attempt is relayed. */
+        if ((r->type == FRAME_GROUP_FETCH || r->type == FRAME_GROUP_SETTLE) &&
+            (r->is_part ||
+             (r->conn && r->conn->protocol->is_relayed && broker_leads_parent(b, shard)))) {
+                e->code = DRMQ_ERROR_TIMED_OUT;
+                return;
+        }
 
         e->shard = shard;
         e->leader_node_id = broker_leader(b, shard, &address);
@@ -73,7 +81,7 @@ int request_new_internal(struct conn *c, uint16_t type, request_send_t send, str
         list_append(&c->requests, &r->link);
         c->n_requests++;
         /* A request shows that this is no link between nodes. Probes and strangers are not worth a thread. */
-        if (!c->is_offloaded && !r->is_probe && !c->is_restricted)
+        if (!c->is_offloaded && !r->is_probe && !c->is_restricted && !c->protocol->is_guest)
                 c->is_offloaded = io_stream_offload(c->stream);
         *ret = r;
         return 0;
@@ -212,7 +220,8 @@ static void request_free(struct request *r) {
         }
         if (r->peer) {
                 list_remove(&r->link);
-                link_count_request(r->peer, -1);
+                if (!r->is_uncounted)
+                        link_count_request(r->peer, -1);
         }
         if (r->on_free)
                 r->on_free(r);
@@ -278,8 +287,9 @@ void request_answer(struct request *r,
         if (request_is_wanted(r)) {
                 struct filter filter = { 0 };
 
-                quota_charge_response(r, body, n_body);
-                k = r->conn ? filter_apply(&filter, r->conn, r->type, message) : 0;
+                if (!r->is_part)
+                        quota_charge_response(r, body, n_body);
+                k = r->conn && !r->is_part ? filter_apply(&filter, r->conn, r->type, message) : 0;
                 if (k >= 0)
                         k = r->send(r, r->type, message, table, table_bytes, body, n_body);
                 filter_undo(&filter);

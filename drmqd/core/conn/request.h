@@ -83,7 +83,10 @@ struct request {
                 uint32_t timeout_ms;
         } grant;
 
-        bool is_local; /* the node itself has asked, and waits for the response */
+        bool is_part;      /* of a relayed request, which is filtered and charged as a whole */
+        bool is_hurried;   /* a long poll responds without waiting */
+        bool is_uncounted; /* it does not count against the limit of its link */
+        bool is_local;     /* the node itself has asked, and waits for the response */
         request_send_t send;
         /* A probe comes from a monitoring system. It is served while the node starts or stops, and
          * does not appear in the metrics that it reads. */

@@ -7,6 +7,7 @@
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/front/permit.h"
+#include "drmqd/core/front/relay.h"
 #include "drmqd/core/front/request-table.h"
 #include "drmqd/core/report/report.h"
 
@@ -64,10 +65,10 @@ static void conn_dispatch(struct request *r) {
                              r->type);
         else if (r->broker->stage == BROKER_STARTING && !(t->stages & SERVED_STARTING))
                 reject_starting(r);
-        else if (r->broker->stage == BROKER_STARTING || r->broker->stage == BROKER_SERVING)
-                t->client(r);
-        else
+        else if (r->broker->stage != BROKER_STARTING && r->broker->stage != BROKER_SERVING)
                 serve_stopping(r, t);
+        else if (!relay_takes(r))
+                t->client(r);
 }
 
 static void peer_dispatch(struct request *r) {

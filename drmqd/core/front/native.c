@@ -6,6 +6,7 @@
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/quota.h"
 #include "drmqd/core/front/dispatch.h"
+#include "drmqd/core/front/relay.h"
 
 /* Tells the client how long its requests will wait. It looks like a response to no request, which every
  * client ignores but counts as a sign of life. So it is also sent without a delay if @is_waiting. */
@@ -235,5 +236,7 @@ const struct conn_protocol native_protocol = {
         .name = "native",
         .next = conn_next,
         .end = CONN_END_PROTOCOL,
+        .on_free = relay_on_conn_free,
         .has_peers = true,
+        .is_relayed = true,
 };

@@ -11,6 +11,7 @@
 #include "drmqd/core/cold/control.h"
 #include "drmqd/core/front/login.h"
 #include "drmqd/core/front/permit-rules.h"
+#include "drmqd/core/front/relay.h"
 #include "drmqd/core/repair/mend.h"
 #include "drmqd/core/repair/refill.h"
 #include "drmqd/core/repair/scrub.h"
@@ -293,7 +294,7 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .name = "shard_change", .client = handle_shard_change,
                 .what = "change a shard of the cluster", .cluster_right = RIGHT_ALTER, .role = ROLE_ADMIN, .is_change = true },
         [FRAME_SPLIT] = {
-                .name = "split", .client = handle_split,
+                .name = "split", .client = handle_split, .is_forwarded = true,
                 .what = "split a shard of the cluster", .role = ROLE_ADMIN, .is_change = true },
         [FRAME_TRANSFER_LEADER] = {
                 .name = "transfer_leader", .client = handle_transfer_leader, .peer = handle_preference,
@@ -330,6 +331,7 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
         [FRAME_ENTRY_READ] = { .name = "entry_read", .peer = handle_entry_read },
         [FRAME_RANGE_READ] = { .name = "range_read", .peer = handle_range_read },
         [FRAME_LOAD] = { .name = "load", .peer = handle_load },
+        [FRAME_RELAY] = { .name = "relay", .peer = handle_relay },
         [FRAME_SPLIT_REPORT] = { .name = "split_report", .peer = handle_split_report },
         [FRAME_TRANSACTION_PEER] = { .name = "transaction_peer", .peer = handle_transaction_peer },
 

@@ -179,6 +179,8 @@ struct broker {
         bool has_peers; /* they were named, so it takes connections before it serves */
         struct balancer *balancer;
         struct splitter *splitter;
+        struct map guests;   /* front/relay-guest.c */
+        usec_t tie_usec;     /* service/ties.c */
         struct drive *drive; /* brings about what shard 0 wants */
         struct mesh *mesh;   /* cluster/mesh.h */
         bool auto_join;

@@ -49,3 +49,6 @@ uint64_t broker_leader(const struct broker *b, uint64_t shard, const char **ret_
 void broker_fail(struct broker *b, int error, const char *what);
 /* Like broker_fail(), for a caller that has logged a more specific message itself. */
 void broker_fail_logged(struct broker *b, int error, const char *what);
+
+/* Whether this node leads a shard that has given partitions to @shard, or leads @shard while it gives some away. */
+bool broker_leads_parent(const struct broker *b, uint64_t shard);

@@ -1242,7 +1242,7 @@ static void fetch_begin(struct fetch *f, uint32_t wait_ms) {
                 return;
         }
         /* A fetch whose session is lost has no items, and responds at once. */
-        if (wait_ms == 0 || (!f->session && f->n_items == 0) ||
+        if (wait_ms == 0 || r->is_hurried || (!f->session && f->n_items == 0) ||
             io_timer_set(f->broker->io,
                          &f->timeout,
                          usec_add(io_now(f->broker->io),
@@ -1320,6 +1320,14 @@ static void serve_fetch(struct request *r, bool has_waited) {
 
 static void resume_fetch(struct request *r) {
         serve_fetch(r, /* has_waited= */ true);
+}
+
+void fetch_hurry(struct request *r) {
+        struct fetch *f = r->on_gone == fetch_on_gone ? r->userdata : NULL;
+
+        r->is_hurried = true;
+        if (f && !f->is_due) /* the timer is set, so this needs no memory */
+                (void) io_timer_set(r->broker->io, &f->timeout, io_now(r->broker->io));
 }
 
 void handle_fetch(struct request *r) {

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
@@ -48,7 +49,19 @@ static void key_note(struct key *k, uint64_t partition_id, uint64_t offset) {
                 k->results[k->n_results++] = (struct key_result){ partition_id, offset };
 }
 
-static void answer_with_key(struct request *r, const struct key *k, bool is_duplicate) {
+static bool names_partition(const struct request *r, uint64_t partition_id) {
+        const struct produce_slice *rows = (const void *) r->frame.table.data;
+
+        for (size_t i = 0; i < r->frame.table.size / sizeof(*rows); i++)
+                if (le64_get(rows[i].partition_id) == partition_id)
+                        return true;
+        return false;
+}
+
+/* After a split, both shards have all results of a key. The client expects only those of its rows, unless the key
+ * is an id, whose message may be anywhere. */
+static void answer_with_key(struct request *r, const struct key *k, bool is_duplicate, bool is_id) {
+        const bool has_all = is_id || !is_duplicate || BUG(SPLIT_STALE_KEY);
         Drmq__Proto__ProduceOnceResponse answer = DRMQ__PROTO__PRODUCE_ONCE_RESPONSE__INIT;
         _cleanup_(mem_freep) uint64_t *numbers = new (uint64_t, 2 * (size_t) k->n_results + 1);
 
@@ -59,12 +72,13 @@ static void answer_with_key(struct request *r, const struct key *k, bool is_dupl
         answer.is_duplicate = is_duplicate;
         answer.n_partitions = k->n_partitions;
         answer.fingerprint = k->fingerprint;
-        answer.n_partition_id = answer.n_offset = k->n_results;
         answer.partition_id = numbers;
         answer.offset = numbers + k->n_results;
         for (uint32_t i = 0; i < k->n_results; i++) {
-                answer.partition_id[i] = k->results[i].partition_id;
-                answer.offset[i] = k->results[i].offset;
+                if (!has_all && !names_partition(r, k->results[i].partition_id))
+                        continue;
+                answer.partition_id[answer.n_partition_id++] = k->results[i].partition_id;
+                answer.offset[answer.n_offset++] = k->results[i].offset;
         }
         request_answer(r, &answer, NULL, 0, NULL, 0);
 }
@@ -121,7 +135,7 @@ static void on_key_applied(struct waiter *waiter, int error) {
                 /* For an id, only the shard with the message counts. */
                 w->request->broker->metrics.n_duplicates +=
                         ks->has_duplicate && (!ks->is_id || k->n_results > 0);
-                answer_with_key(w->request, k, ks->has_duplicate);
+                answer_with_key(w->request, k, ks->has_duplicate, ks->is_id);
         }
 }
 
@@ -342,7 +356,7 @@ void once_answer(struct request *r,
                 key_note(k, le64_get(results[i].partition_id), le64_get(results[i].base_offset));
         }
         if (code == DRMQ_ERROR_NONE)
-                answer_with_key(r, k, /* is_duplicate= */ false);
+                answer_with_key(r, k, /* is_duplicate= */ false, q->is_id);
         else
                 fail_on_shard(
                         r, broker_shard_number(r->broker, le64_get(results->partition_id)), code);

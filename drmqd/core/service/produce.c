@@ -32,6 +32,7 @@
 #include "drmqd/core/service/produce-open.h"
 #include "drmqd/core/node/producer-ids.h"
 #include "drmqd/core/service/service.h"
+#include "drmqd/core/service/ties.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/transactions/transactions.h"
 #include "proto/table.h"
@@ -999,6 +1000,21 @@ static bool settles_are_here(const struct produce *p) {
                 p->n_parts == 1 && p->parts->shard == s);
 }
 
+/* Whether a split has just fenced what it acknowledges. The request has then ended. */
+static bool settles_are_moving(const struct produce *p) {
+        struct request *r = p->request;
+        const uint64_t id = p->n_settles > 0 ? le64_get(p->settles->partition_id) : 0;
+        const struct produce_slice *rows = (const void *) r->frame.table.data;
+        const uint64_t shard = broker_shard_number(r->broker, id);
+
+        if (shard == 0 || shard != broker_shard_number(r->broker, le64_get(rows->partition_id)) ||
+            p->n_parts > 1 || settles_are_here(p))
+                return false;
+        request_fail_of(
+                r, shard, DRMQ_ERROR_NOT_LEADER, "The partition is moving to another shard");
+        return true;
+}
+
 /* Its topic may have been made just now. What its connection sent behind it waits, too: else it would be
  * judged first (I3). */
 static bool produce_awaits_metadata(struct request *r) {
@@ -1070,6 +1086,8 @@ void produce_judge(struct request *r) {
         produce_split(p, judged);
         p->settles = (const void *) q->settle.data;
         p->n_settles = q->settle.len / sizeof(p->settles[0]);
+        if (settles_are_moving(p))
+                return;
         if (!settles_are_here(p)) {
                 request_fail(
                         r,
@@ -1083,6 +1101,8 @@ void produce_judge(struct request *r) {
             (!q->transaction || transaction_admit_produce(r, q->transaction, produce_judge))) {
                 const bool is_atomic = q->atomic;
 
+                if (is_atomic && !is_once && !q->transaction)
+                        ties_note(r->broker, rows, n, p->n_settles > 0 ? p->settles : NULL);
                 p->message = TAKE_PTR(q);
                 produce_go(TAKE_PTR(p), rows, judged, is_atomic);
         }

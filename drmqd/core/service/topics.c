@@ -313,6 +313,8 @@ static void fill_shard(const struct broker *b,
         l->shard = number;
         l->leader_node_id = s && s->raft ? raft_leader(s->raft) : 0;
         l->term = s && s->raft ? raft_term(s->raft) : 0;
+        l->origin =
+                broker_metadata_state(b)->cluster.origins[MIN(number, (uint64_t) SHARD_NUMBER_MAX)];
         if (cs) {
                 l->replica_node_id = cs->nodes;
                 l->n_replica_node_id = cs->n_nodes;

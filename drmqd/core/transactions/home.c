@@ -334,6 +334,21 @@ static size_t count_partitions(const struct transaction_member *members, size_t 
         return n_partitions;
 }
 
+/* Whether the transaction lacks one of these partitions. It may have a partition under the shard that held it before
+ * a split. */
+static bool
+lacks_partition(const struct transaction *t, const struct transaction_member *added, size_t n) {
+        for (size_t i = 0; i < n; i++) {
+                bool is_known = added[i].partition_id == 0;
+
+                for (size_t k = 0; !is_known && k < t->n_members; k++)
+                        is_known = t->members[k].partition_id == added[i].partition_id;
+                if (!is_known)
+                        return true;
+        }
+        return false;
+}
+
 /* Writes the operations that an ADD or a JOIN needs, if any, and returns the status that results. The
  * producer is the current one, and the transaction is not decided. */
 static enum drmq_error
@@ -354,7 +369,7 @@ plan_add(const struct change *c, struct byte_writer *w, struct transaction_statu
         }
 
         *ret = c->t->status;
-        if (!may_add && (ret->phase != TRANSACTION_ONGOING || count_partitions(added, n) > 0))
+        if (!may_add && (ret->phase != TRANSACTION_ONGOING || lacks_partition(c->t, added, n)))
                 return DRMQ_ERROR_TRANSACTION_STATE;
         if (c->t->n_members + n > n_max &&
             count_partitions(c->t->members, c->t->n_members) + count_partitions(added, n) > n_max)

@@ -44,6 +44,31 @@ is_open(const struct shard *s, const Drmq__Proto__ProducerTransaction *x, uint64
                 transaction_find_range(s->state, partition_id, x->producer_id));
 }
 
+/* Whether a split waits for a moment without transactions on this partition, and the producer has none open there
+ * yet. If so, the request has ended. */
+static bool
+is_gated(struct request *r, const Drmq__Proto__ProducerTransaction *x, uint64_t partition_id) {
+        const struct shard *s = led_shard(r->broker, broker_shard_number(r->broker, partition_id));
+        const struct split *split =
+                s && io_now(s->io) < s->gate_usec
+                        ? split_of_parent(&broker_metadata_state(r->broker)->cluster, s->number)
+                        : NULL;
+        struct transaction_writer *w;
+
+        if (!split || !split_has_partition(split, partition_id))
+                return false;
+        w = transaction_find_writer(s->state, x->producer_id);
+        if (w && is_open(s, x, /* partition_id= */ 0)) {
+                if (r->type != FRAME_PRODUCE)
+                        return false;
+                LIST_FOREACH(&w->ranges, range, struct open_range, of_writer)
+                        if (split_has_partition(split, range->partition->id))
+                                return false;
+        }
+        request_fail(r, DRMQ_ERROR_TRANSACTION_BUSY, "The partition is moving to another shard");
+        return true;
+}
+
 static struct admission *
 admission_new(struct request *r, const Drmq__Proto__ProducerTransaction *x, size_t n_max) {
         struct admission *a =
@@ -270,6 +295,9 @@ bool transaction_admit_produce(struct request *r,
         }
         if (is_admitted)
                 return true;
+        for (size_t i = 0; i < n; i++)
+                if (is_gated(r, x, le64_get(rows[i].partition_id)))
+                        return false;
 
         a = admission_new(r, x, n);
         if (!a)
@@ -294,6 +322,9 @@ bool transaction_admit_commit(struct request *r,
 
         if (!is_well_formed(r, q->transaction))
                 return false;
+        for (size_t i = 0; i < q->n_position; i++)
+                if (is_gated(r, q->transaction, q->position[i]->partition_id))
+                        return false;
         if (ts->pending_bytes >= PENDING_BYTES_MAX ||
             ts->pending_offsets.n_nodes >= r->broker->positions_max) {
                 request_fail(r,

@@ -142,7 +142,8 @@ struct cluster {
         struct map nodes;
         struct map shards;
         struct map settings;
-        struct map splits; /* state/cluster/splits.h */
+        struct map splits;                      /* state/cluster/splits.h */
+        uint16_t origins[SHARD_NUMBER_MAX + 1]; /* split_origin(); 0: the shard itself */
         bool is_balancer_paused;
         uint64_t feature_level; /* 0: none was logged yet */
         uint64_t n_changes;     /* of all this, since it was in memory: to see that there was one */

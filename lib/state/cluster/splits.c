@@ -107,6 +107,62 @@ void split_write_tie(struct byte_writer *w, const char *name, uint64_t with_id) 
         byte_writer_uleb(w, with_id);
 }
 
+/* Returns NULL unless @t is tied to another topic. */
+static const struct topic *tied_topic(const struct state *s, const struct topic *t) {
+        const struct topic_partition *with = state_topic_partition(s, t->with_id & ~TIE_WHOLE);
+
+        return with && with->topic != t ? with->topic : NULL;
+}
+
+/* Returns the last topic in the chain of ties from @t, and makes each tie on the way a whole one. */
+static const struct topic *
+tie_chain(struct byte_writer *w, const struct state *s, const struct topic *t) {
+        const struct topic *next;
+
+        for (size_t n = 0; n < s->topics.n_nodes && (next = tied_topic(s, t)); n++, t = next)
+                if (!(t->with_id & TIE_WHOLE))
+                        split_write_tie(w, t->name, t->with_id | TIE_WHOLE);
+        return t;
+}
+
+/* Whether a tie from the topic of @a to that of @b, by partition number, would join the two. */
+static bool is_counterpart(const struct topic_partition *a, const struct topic_partition *b) {
+        return a->topic != b->topic && a->number % b->topic->n_partitions == b->number;
+}
+
+void split_write_ties(struct byte_writer *w,
+                      const struct state *s,
+                      uint64_t id,
+                      uint64_t other_id) {
+        const struct topic_partition *a = state_topic_partition(s, id),
+                                     *b = state_topic_partition(s, other_id);
+        const struct topic *with_a, *with_b, *last, *other_last;
+
+        if (!a || !b || a == b)
+                return;
+        with_a = tied_topic(s, a->topic);
+        with_b = tied_topic(s, b->topic);
+        if ((is_counterpart(a, b) && with_a == b->topic) ||
+            (is_counterpart(b, a) && with_b == a->topic) ||
+            (is_counterpart(a, b) && is_counterpart(b, a) && with_a && with_a == with_b))
+                return;
+        /* A pipeline that keeps the partition's number can still be spread. */
+        if (is_counterpart(a, b) && a->topic->with_id == 0 && !with_b) {
+                split_write_tie(w, a->topic->name, b->topic->partitions[0]->id);
+                return;
+        }
+
+        last = tie_chain(w, s, a->topic);
+        other_last = tie_chain(w, s, b->topic);
+        if (last != other_last || (last == a->topic && last == b->topic && last->n_partitions > 1 &&
+                                   last->with_id != (last->partitions[0]->id | TIE_WHOLE)))
+                split_write_tie(w, last->name, other_last->partitions[0]->id | TIE_WHOLE);
+}
+
+uint64_t split_origin(const struct cluster *c, uint64_t shard) {
+        return shard <= SHARD_NUMBER_MAX && c->origins[shard] != 0 ? c->origins[shard] : shard;
+}
+
 static int split_read(struct operation *op, struct split **ret) {
         _cleanup_(mem_freep) struct split *x = NULL;
 
@@ -155,6 +211,8 @@ int split_apply_plan(struct state *s, struct operation *op) {
 }
 
 static void assign(struct state *s, struct topic_partition *tp, uint64_t shard) {
+        if (shard > tp->shard)
+                s->cluster.origins[shard] = (uint16_t) split_origin(&s->cluster, tp->shard);
         s->n_shard_partitions[tp->shard]--;
         s->n_shard_partitions[shard]++;
         tp->shard = shard;
@@ -275,4 +333,33 @@ int ties_decode(struct state *s, struct byte_reader *b) {
         for (uint64_t i = 0; r >= 0 && i < n; i++)
                 r = operation_restore(s, split_operations.rows + SPLIT_OP_TIE, b);
         return r < 0 || count_ties(s) == n ? r : -EBADMSG;
+}
+
+bool origins_are_used(const struct state *s) {
+        return !bytes_are_zero(s->cluster.origins, sizeof(s->cluster.origins));
+}
+
+void origins_encode(const struct state *s, struct byte_writer *w) {
+        size_t n = SHARD_NUMBER_MAX + 1;
+
+        while (n > 0 && s->cluster.origins[n - 1] == 0)
+                n--;
+        byte_writer_uleb(w, n);
+        for (size_t i = 0; i < n; i++)
+                byte_writer_uleb(w, s->cluster.origins[i]);
+}
+
+int origins_decode(struct state *s, struct byte_reader *b) {
+        const uint64_t n = byte_reader_uleb(b);
+
+        if (n == 0 || n > SHARD_NUMBER_MAX + 1)
+                return -EBADMSG;
+        for (uint64_t i = 0; i < n; i++) {
+                const uint64_t origin = byte_reader_uleb(b);
+
+                if (origin != 0 && origin >= i)
+                        return -EBADMSG;
+                s->cluster.origins[i] = (uint16_t) origin;
+        }
+        return b->failed || s->cluster.origins[n - 1] == 0 ? -EBADMSG : 0;
 }

@@ -19,6 +19,9 @@
 
 #define FEATURE_LEVEL_SPLITS 10u
 
+/* In topic.with_id: all partitions of both topics stay together, not only those with the same number. */
+#define TIE_WHOLE (UINT64_C(1) << 62)
+
 enum split_op {
         /* In shard 0. */
         SPLIT_OP_PLAN = 1,
@@ -57,6 +60,8 @@ struct split *split_of_parent(const struct cluster *c, uint64_t parent);
 /* Returns the split in which @shard is the parent or the child, or NULL. */
 struct split *split_of_shard(const struct cluster *c, uint64_t shard);
 bool split_has_partition(const struct split *x, uint64_t partition_id);
+/* Returns the shard from which @shard descends by splits, or @shard itself. */
+uint64_t split_origin(const struct cluster *c, uint64_t shard);
 /* A number that no shard has or has reserved. It may be above SHARD_NUMBER_MAX. */
 uint64_t split_next_shard_number(const struct cluster *c);
 
@@ -74,6 +79,9 @@ void split_write_assign(struct byte_writer *w, uint64_t partition_id, uint64_t s
 /* Records that the topic @name was created with the topic whose first partition is @with_id. */
 void split_write_tie(struct byte_writer *w, const char *name, uint64_t with_id);
 
+/* Writes the ties that keep two partitions together. Writes nothing if they are tied already. */
+void split_write_ties(struct byte_writer *w, const struct state *s, uint64_t id, uint64_t other_id);
+
 /* ---- For the rest of lib/state ---- */
 
 void splits_init(struct cluster *c);
@@ -86,3 +94,6 @@ int splits_decode(struct state *s, struct byte_reader *b);
 bool ties_are_used(const struct state *s);
 void ties_encode(const struct state *s, struct byte_writer *w);
 int ties_decode(struct state *s, struct byte_reader *b);
+bool origins_are_used(const struct state *s);
+void origins_encode(const struct state *s, struct byte_writer *w);
+int origins_decode(struct state *s, struct byte_reader *b);

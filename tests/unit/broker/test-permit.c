@@ -419,7 +419,7 @@ TEST(every_native_operation_has_a_row) {
 TEST(every_frame_type_has_a_complete_row_in_the_request_table) {
         for (unsigned type = 0; type <= _FRAME_TYPE_MAX; type++) {
                 const struct request_type *t = request_type_find((uint16_t) type);
-                const bool is_unassigned = type == _FRAME_TYPE_MAX || type == FRAME_SPLIT - 1 ||
+                const bool is_unassigned = type == _FRAME_TYPE_MAX ||
                                            (type > FRAME_GROUP_WHY && type < FRAME_PEER_HELLO);
 
                 if (!t != is_unassigned)

@@ -296,7 +296,9 @@ static int list_reported(struct kafka_call *call, const struct fetch_session *se
                 const struct topic_partition *tp =
                         state_topic_partition(broker_metadata_state(call->broker), id);
                 const struct fetch_entry *e = fetch_session_entry(session, id);
-                const struct shard *s = tp ? broker_find_shard(call->broker, tp->shard) : NULL;
+                const struct shard *s =
+                        tp ? broker_find_shard(call->broker, broker_shard_of(call->broker, tp))
+                           : NULL;
 
                 if (!s || !e)
                         return -ESTALE;

@@ -81,7 +81,8 @@ bool classic_meets_leases(const struct broker *b, const char *group, struct kafk
                 const struct topic *t = state_topic(state, names[i]);
 
                 for (uint32_t k = 0; k < t->n_partitions; k++) {
-                        const struct shard *s = broker_find_shard(b, t->partitions[k]->shard);
+                        const struct shard *s =
+                                broker_find_shard(b, broker_shard_of(b, t->partitions[k]));
 
                         if (s && groups_find(&s->state->groups, t->partitions[k]->id, group))
                                 return true;

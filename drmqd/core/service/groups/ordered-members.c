@@ -206,7 +206,8 @@ static int name_compare(const void *a, const void *b) {
  * group when it asks for its offsets. */
 static bool join_check_leases(struct request *r, const char *group, const struct topic *t) {
         for (uint32_t i = 0; i < t->n_partitions; i++) {
-                const struct shard *s = broker_find_shard(r->broker, t->partitions[i]->shard);
+                const struct shard *s =
+                        broker_find_shard(r->broker, broker_shard_of(r->broker, t->partitions[i]));
 
                 if (!s || !groups_find(&s->state->groups, t->partitions[i]->id, group))
                         continue;

@@ -14,6 +14,7 @@
 
 /* A response is ended after the partition with which it reaches about this size. */
 #define READ_BYTES ((size_t) 1 << 20)
+#define CURSOR_MARGIN_MS 1000u
 /* After this size, the remaining groups of that partition have no progress. */
 #define PROGRESS_BYTES ((size_t) 4 << 20)
 
@@ -200,7 +201,19 @@ static int id_compare(const void *a, const void *b) {
 }
 
 /* Returns the place of the key that @row was made from. If that has changed or gone, the listing starts over. */
-static const struct list *find_cursor(const struct keys *ks, ProtobufCBinaryData after) {
+/* The cursor of a relayed request may be a key of another shard, whose clock and commits can be a little ahead. */
+static const struct list *find_cursor_by_time(const struct keys *ks, const struct mirror_key *row) {
+        const struct list *at = ks->by_age.prev;
+
+        while (at != &ks->by_age &&
+               (uint64_t) CONTAINER_OF(at, struct key, by_age)->time_ms + CURSOR_MARGIN_MS >=
+                       le64_get(row->time_ms))
+                at = at->prev;
+        return at;
+}
+
+static const struct list *
+find_cursor(const struct keys *ks, ProtobufCBinaryData after, bool is_part) {
         const struct mirror_key *row = (const void *) after.data;
         struct key_hash hash;
         const struct key *k;
@@ -212,13 +225,14 @@ static const struct list *find_cursor(const struct keys *ks, ProtobufCBinaryData
         return k && (uint64_t) k->time_ms == le64_get(row->time_ms) &&
                                k->n_results == le32_get(row->n_results)
                        ? &k->by_age
-                       : &ks->by_age;
+               : is_part ? find_cursor_by_time(ks, row)
+                         : &ks->by_age;
 }
 
 static void
 answer_keys(struct request *r, const struct keys *ks, const Drmq__Proto__MirrorReadRequest *q) {
         Drmq__Proto__MirrorReadResponse response = DRMQ__PROTO__MIRROR_READ_RESPONSE__INIT;
-        const struct list *at = find_cursor(ks, q->after_key)->next;
+        const struct list *at = find_cursor(ks, q->after_key, r->is_part)->next;
         _cleanup_(byte_writer_done) struct byte_writer w = {};
 
         qsort(q->partition_id, q->n_partition_id, sizeof(uint64_t), id_compare);

@@ -1,0 +1,645 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Decides which requests are relayed, and sends their parts. The invariants are those of relay.h. */
+#include "drmqd/core/front/relay-internal.h"
+
+#include "base/alloc.h"
+#include "base/bug.h"
+#include "drmqd/core/front/request-table.h"
+#include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/service.h"
+
+/* A request waits this long for the new shard's first leader, and looks for it at this interval. */
+#define HOLD_USEC (2 * USEC_PER_SEC)
+#define HOLD_POLL_USEC (5 * USEC_PER_MSEC)
+#define PEER_TIMEOUT_USEC (30 * USEC_PER_SEC)
+#define NOTICE_INTERVAL_USEC USEC_PER_SEC
+/* Of a fetch's part. Its response shares a link with log entries. */
+#define FETCH_BYTES (UINT32_C(1) << 20)
+#define HINTS 16u
+
+/* conn.front of a native connection. */
+struct relay_client {
+        struct shard_set nodes; /* that may have a guest for it */
+        uint64_t n_parts;
+        usec_t notice_usec;
+        struct hint {
+                uint64_t shard, node_id;
+        } hints[HINTS]; /* the leaders of shards without a replica here */
+};
+
+/* ---- Life ---- */
+
+static void part_clear(struct relay_part *p) {
+        message_free(TAKE_PTR(p->failure));
+        message_free(TAKE_PTR(p->response));
+        slice_done(&p->table);
+        for (size_t i = 0; i < p->n_body; i++)
+                slice_done(p->body + i);
+        p->body = mem_free(p->body);
+        p->n_body = 0;
+}
+
+static struct request *relay_free(struct relay *x) {
+        struct request *r = x->request;
+
+        io_timer_cancel(r->broker->io, &x->timer);
+        for (struct relay_part *p = x->parts; p < x->parts + x->n_parts; p++) {
+                if (p->local)
+                        p->local->front = NULL;
+                else if (p->is_pending)
+                        peers_call_cancel(&p->call);
+                part_clear(p);
+        }
+        message_free(x->message);
+        mem_free(x->parts);
+        mem_free(x->part_of);
+        mem_free(x->ids);
+        mem_free(x->items);
+        mem_free(x);
+        r->on_gone = NULL;
+        r->on_free = NULL;
+        return r;
+}
+
+static void on_request_free(struct request *r) {
+        (void) relay_free(r->userdata);
+}
+
+/* A producer without acknowledgements gets no response. */
+static bool is_silent(const struct relay *x) {
+        return x->request->type == FRAME_PRODUCE &&
+               ((const Drmq__Proto__ProduceRequest *) x->message)->acks ==
+                       DRMQ__PROTO__ACKS__ACKS_NONE;
+}
+
+/* Lets a client that can follow a split find out about it. Others ignore the frame. */
+static void notify(struct conn *c) {
+        struct relay_client *client = c->front;
+
+        if (io_now(c->broker->io) < client->notice_usec)
+                return;
+        client->notice_usec = usec_add(io_now(c->broker->io), NOTICE_INTERVAL_USEC);
+        (void) frame_queue_push(
+                &c->out, FRAME_RELAY, FRAME_ANSWER, CORRELATION_NOTICE, NULL, 0, NULL, 0, NULL, 0);
+}
+
+void relay_answer(struct relay *x,
+                  const void *response,
+                  struct slice table,
+                  const struct slice *body,
+                  size_t n_body) {
+        if (is_silent(x)) {
+                request_drop(x->request);
+                return;
+        }
+        notify(x->request->conn);
+        request_answer(x->request, response, table.data, table.size, body, n_body);
+}
+
+void relay_fail(struct relay *x, const struct relay_part *p) {
+        Drmq__Proto__Error error;
+
+        if (is_silent(x)) {
+                request_drop(x->request);
+                return;
+        }
+        error_init(&error, x->request->broker, p->error, drmq_error_text(p->error));
+        notify(x->request->conn);
+        request_fail_with(x->request, p->failure ? p->failure->error : &error);
+}
+
+void relay_fail_no_memory(struct relay *x) {
+        relay_fail(x,
+                   &(struct relay_part){
+                           .error = DRMQ_ERROR_TIMED_OUT }); /* parts may have taken effect */
+}
+
+/* ---- Other nodes ---- */
+
+static void
+on_told(_unused_ struct peer_call *c, _unused_ int error, _unused_ const struct frame *answer) {}
+
+static void tell(struct conn *c, uint64_t node_id, Drmq__Proto__RelayOp op, uint64_t number) {
+        Drmq__Proto__RelayRequest q = DRMQ__PROTO__RELAY_REQUEST__INIT;
+        struct peer_call call = { .on_done = on_told };
+
+        q.op = op;
+        q.connection = c->serial;
+        q.number = number;
+        if (c->broker->peers && peers_call(c->broker->peers,
+                                           node_id,
+                                           &call,
+                                           FRAME_RELAY,
+                                           &q,
+                                           NULL,
+                                           0,
+                                           PEER_TIMEOUT_USEC) >= 0)
+                peers_call_cancel(&call);
+}
+
+void relay_on_conn_free(struct conn *c) {
+        struct relay_client *client = c->front;
+
+        for (size_t i = 0; i < client->nodes.n; i++)
+                tell(c, client->nodes.numbers[i], DRMQ__PROTO__RELAY_OP__RELAY_CLOSE, 0); /* I3 */
+        shard_set_done(&client->nodes);
+}
+
+static struct hint *hint_of(const struct conn *c, uint64_t shard) {
+        return ((struct relay_client *) c->front)->hints + shard % HINTS;
+}
+
+/* Returns 0 if there is no node to try. */
+static uint64_t find_leader(const struct conn *c, uint64_t shard) {
+        const struct cluster_shard *placement =
+                cluster_shard(&broker_metadata_state(c->broker)->cluster, shard);
+        const char *address;
+        const uint64_t leader = broker_leader(c->broker, shard, &address);
+
+        if (leader != 0 || !placement || placement->n_nodes == 0)
+                return leader;
+        if (hint_of(c, shard)->shard == shard)
+                return hint_of(c, shard)->node_id;
+        for (unsigned i = 0; i < placement->n_nodes; i++)
+                if (peers_is_up(c->broker->peers, placement->nodes[i]))
+                        return placement->nodes[i];
+        return 0;
+}
+
+/* The part's node does not lead its shard. @leader: 0 unless it has named another. */
+static void note_refusal(const struct relay_part *p, uint64_t leader) {
+        const struct conn *c = p->relay->request->conn;
+        const struct cluster_shard *placement =
+                cluster_shard(&broker_metadata_state(c->broker)->cluster, p->shard);
+        unsigned at = 0;
+
+        if (!placement || placement->n_nodes == 0)
+                return;
+        while (at < placement->n_nodes && placement->nodes[at] != p->node_id)
+                at++;
+        *hint_of(c, p->shard) = (struct hint){
+                p->shard,
+                leader != 0 && leader != p->node_id
+                        ? leader
+                        : placement->nodes[(at + 1) % placement->n_nodes],
+        };
+}
+
+/* ---- Parts ---- */
+
+static void relay_wake(struct relay *x, usec_t usec) {
+        struct conn *c = x->request->conn;
+
+        if (c &&
+            io_timer_set(c->broker->io, &x->timer, usec_add(io_now(c->broker->io), usec)) < 0) {
+                conn_close(c, CONN_END_MEMORY);
+                conn_touch(c);
+        }
+}
+
+static void part_end(struct relay_part *p) {
+        p->is_pending = false;
+        p->local = NULL;
+        p->relay->n_pending--;
+        relay_wake(p->relay, 0);
+}
+
+/* The client would take an error about leaders to be about the shard that it has in mind, so it gets TIMED_OUT, which
+ * it repeats at the same node. */
+static void part_store_error(struct relay_part *p, struct slice header) {
+        const Drmq__Proto__Error *e;
+
+        if (message_unpack(
+                    &drmq__proto__error_response__descriptor, header, (void **) &p->failure) < 0)
+                return;
+        e = p->failure->error;
+        if (e && e->code != DRMQ_ERROR_NONE && e->code != DRMQ_ERROR_NOT_LEADER &&
+            e->code != DRMQ_ERROR_NO_QUORUM && e->code != DRMQ_ERROR_STOPPING &&
+            e->code != DRMQ_ERROR_UNBORN && e->code != DRMQ_ERROR_REMOVED) {
+                p->error = e->code;
+                return;
+        }
+        if (p->relay->request->conn)
+                note_refusal(p, e && e->shard == p->shard ? e->leader_node_id : 0);
+        message_free(TAKE_PTR(p->failure));
+}
+
+static struct slice slice_copy(const void *data, size_t size) {
+        _cleanup_(buf_unrefp) struct buf *b = size > 0 ? buf_new(size) : NULL;
+
+        return b ? slice_of(b, memcpy(b->data, data, size), size) : (struct slice){};
+}
+
+static void part_store(struct relay_part *p,
+                       uint16_t type,
+                       struct slice header,
+                       struct slice table,
+                       const struct slice *body,
+                       size_t n_body) {
+        if (type == FRAME_ERROR) {
+                part_store_error(p, header);
+                return;
+        }
+        p->table = slice_copy(table.data, table.size);
+        p->body = new (struct slice, n_body + 1);
+        if (p->table.size != table.size || !p->body ||
+            message_unpack(p->relay->type->response, header, &p->response) < 0)
+                return;
+        for (; p->n_body < n_body; p->n_body++)
+                p->body[p->n_body] = slice_ref(body[p->n_body]);
+        p->error = DRMQ_ERROR_NONE;
+}
+
+static int on_local_response(struct request *r,
+                             uint16_t type,
+                             const void *message,
+                             const void *table,
+                             size_t table_bytes,
+                             const struct slice *body,
+                             size_t n_body) {
+        _cleanup_(byte_writer_done) struct byte_writer w = { .limit = FRAME_HEADER_BYTES_MAX };
+        const int k = r->front ? message_pack(message, &w) : 0;
+
+        if (r->front && k >= 0)
+                part_store(r->front,
+                           type,
+                           (struct slice){ .data = w.data, .size = w.size },
+                           (struct slice){ .data = table, .size = table_bytes },
+                           body,
+                           n_body);
+        return k;
+}
+
+static void on_local_free(struct request *r) {
+        if (r->front)
+                part_end(r->front);
+}
+
+static int send_local(struct relay_part *p, const struct byte_writer w[static 3]) {
+        const struct request *whole = p->relay->request;
+        struct request *r;
+
+        if (whole->broker->stage != BROKER_SERVING ||
+            request_new_internal(whole->conn, whole->type, on_local_response, &r) < 0)
+                return -ENOMEM;
+        r->frame.header = slice_copy(w[0].data, w[0].size);
+        r->frame.table = slice_copy(w[1].data, w[1].size);
+        r->frame.body = slice_copy(w[2].data, w[2].size);
+        if (r->frame.header.size + r->frame.table.size + r->frame.body.size !=
+            w[0].size + w[1].size + w[2].size) {
+                request_drop(r);
+                return -ENOMEM;
+        }
+        r->budget = whole->budget;
+        request_recharge(r, w[0].size + w[1].size + w[2].size);
+        r->is_part = true;
+        r->front = p;
+        r->on_free = on_local_free;
+        p->local = r;
+        request_type_find(r->type)->client(r);
+        return 0;
+}
+
+static void on_remote_response(struct peer_call *call, int error, const struct frame *answer) {
+        struct relay_part *p = call->userdata;
+
+        if (error >= 0)
+                part_store(p,
+                           answer->type,
+                           answer->header,
+                           answer->table,
+                           &answer->body,
+                           answer->body.size > 0);
+        else
+                note_refusal(p, 0);
+        part_end(p);
+}
+
+static int send_remote(struct relay_part *p, struct byte_writer w[static 3]) {
+        Drmq__Proto__RelayRequest q = DRMQ__PROTO__RELAY_REQUEST__INIT;
+        Drmq__Proto__RelayClient client = DRMQ__PROTO__RELAY_CLIENT__INIT;
+        struct conn *c = p->relay->request->conn;
+        int k;
+
+        client.kind = c->principal.kind;
+        client.name = c->principal.name;
+        client.has_logged_in = c->principal.has_logged_in;
+        client.user_id = c->principal.user_id;
+        client.n_revocations = c->principal.n_revocations;
+        client.token_id = c->principal.token_id;
+        client.password_stamp = c->principal.password_stamp;
+        client.address = (char *) (c->stream->is_local ? "" : conn_address(c));
+        client.subject = (char *) (c->stream->certificate_subject ?: "");
+        q.client = &client;
+        q.connection = c->serial;
+        q.number = p->number = ++((struct relay_client *) c->front)->n_parts;
+        q.shard = p->shard;
+        q.type = p->relay->request->type;
+        q.header = (ProtobufCBinaryData){ .data = w[0].data, .len = w[0].size };
+        q.table_bytes = (uint32_t) w[1].size;
+        if (w[2].size > 0)
+                byte_writer_bytes(w + 1, w[2].data, w[2].size);
+        if (w[1].failed ||
+            shard_set_add(&((struct relay_client *) c->front)->nodes, p->node_id) < 0)
+                return -ENOMEM;
+
+        p->call = (struct peer_call){ .on_done = on_remote_response, .userdata = p };
+        k = peers_call(c->broker->peers,
+                       p->node_id,
+                       &p->call,
+                       FRAME_RELAY,
+                       &q,
+                       w[1].data,
+                       w[1].size,
+                       PEER_TIMEOUT_USEC + (p->relay->type->flags & RELAY_POLLS
+                                                    ? c->broker->poll_usec_max
+                                                    : 0));
+        if (k == -ENOTCONN)
+                note_refusal(p, 0);
+        return k;
+}
+
+void relay_send(struct relay_part *p, const void *message) {
+        struct conn *c = p->relay->request->conn;
+        const uint64_t self = c->broker->shard_config.node_id;
+        struct byte_writer w[3] = {};
+
+        part_clear(p);
+        p->error = DRMQ_ERROR_TIMED_OUT; /* until a response arrives */
+        p->is_pending = true;
+        p->relay->n_pending++;
+        p->node_id = p->shard == 0 ? self : find_leader(c, p->shard);
+        relay_pack_part(p, message, w);
+        if (p->node_id == 0 || w[0].failed || w[1].failed || w[2].failed ||
+            (p->node_id == self ? send_local(p, w) : send_remote(p, w)) < 0)
+                part_end(p);
+        for (size_t i = 0; i < 3; i++)
+                byte_writer_done(w + i);
+}
+
+void relay_await(struct relay *x, void (*on_done)(struct relay *x)) {
+        x->on_done = on_done;
+        if (x->n_pending == 0)
+                relay_wake(x, 0);
+}
+
+/* One part of a fetch has responded. The others are not abandoned, because they may have leased messages (I4). */
+static void relay_hurry(struct relay *x) {
+        x->is_hurried = true;
+        for (struct relay_part *p = x->parts; p < x->parts + x->n_parts; p++)
+                if (p->local)
+                        fetch_hurry(p->local);
+                else if (p->is_pending)
+                        tell(x->request->conn,
+                             p->node_id,
+                             DRMQ__PROTO__RELAY_OP__RELAY_HURRY,
+                             p->number);
+}
+
+static void on_timer(_unused_ struct io_timer *t, void *userdata) {
+        struct relay *x = userdata;
+        struct broker *b = x->request->broker;
+
+        if (x->n_pending == 0)
+                x->on_done(x);
+        else if (x->type->flags & RELAY_POLLS && !x->is_hurried)
+                relay_hurry(x);
+        broker_settle(b);
+}
+
+/* ---- Planning ---- */
+
+static bool leads(const struct broker *b, uint64_t shard) {
+        const struct shard *s = broker_find_shard(b, shard);
+
+        return s && broker_refusal(b, s) == DRMQ_ERROR_NONE;
+}
+
+/* Whether this node leads a shard that has had the partition, and is giving it away or has done so. */
+static bool was_here(const struct broker *b, uint64_t partition_id) {
+        for (size_t i = 0; i < b->n_shards; i++)
+                if (shard_lacks(b->shards[i], partition_id) &&
+                    broker_refusal(b, b->shards[i]) == DRMQ_ERROR_NONE)
+                        return true;
+        return false;
+}
+
+/* Whether the partition is fenced, or its new shard has yet to elect its first leader. */
+static bool is_in_transit(const struct broker *b, uint64_t partition_id, uint64_t shard) {
+        const struct shard *s = broker_find_shard(b, shard);
+        const char *address;
+        const uint64_t leader = broker_leader(b, shard, &address);
+
+        if (s && s->fenced && shard_lacks(s, partition_id))
+                return true;
+        return !cluster_shard(&broker_metadata_state(b)->cluster, shard) && !leads(b, shard) &&
+               (leader == 0 || leader == b->shard_config.node_id);
+}
+
+static bool is_atomic(const struct relay *x) {
+        return x->request->type == FRAME_PRODUCE &&
+               ((const Drmq__Proto__ProduceRequest *) x->message)->atomic;
+}
+
+/* Returns the partition that a request concerns apart from those of its rows, or 0. */
+static uint64_t other_partition(const struct relay *x) {
+        const Drmq__Proto__ProduceRequest *q = x->message;
+
+        if (x->request->type == FRAME_PRODUCE_ONCE)
+                return q->once ? q->once->topic_id : 0;
+        return is_atomic(x) && q->settle.len >= sizeof(struct settle_row)
+                       ? le64_get(((const struct settle_row *) q->settle.data)->partition_id)
+                       : 0;
+}
+
+/* Returns the index of the part for @shard, or -ENOMEM. */
+static int part_get(struct relay *x, uint64_t shard) {
+        for (size_t i = 0; i < x->n_parts; i++)
+                if (x->parts[i].shard == shard)
+                        return (int) i;
+        if (!grow(x->parts, x->n_allocated, x->n_parts + 1))
+                return -ENOMEM;
+        x->parts[x->n_parts] = (struct relay_part){ .relay = x, .shard = shard };
+        return (int) x->n_parts++;
+}
+
+struct plan {
+        bool was_here;      /* a partition has left a shard that this node leads */
+        bool is_in_transit; /* such a partition */
+        bool is_elsewhere;  /* another node serves such a partition */
+};
+
+/* Returns the index of a partition's part. One that is not known goes with the first part, whose handler reports it. */
+static int plan_partition(struct relay *x, uint64_t id, struct plan *plan) {
+        const struct broker *b = x->request->broker;
+        const uint64_t shard = broker_shard_number(b, id);
+        const bool has_left = shard != 0 && was_here(b, id);
+        const bool is_served = leads(b, shard) ||
+                               (x->request->type == FRAME_FETCH && broker_find_shard(b, shard) &&
+                                !((const Drmq__Proto__FetchRequest *) x->message)->from_leader);
+
+        plan->was_here |= has_left;
+        plan->is_in_transit |= has_left && is_in_transit(b, id, shard);
+        plan->is_elsewhere |= has_left && !is_served;
+        if (shard == 0)
+                return 0;
+        return part_get(x,
+                        x->type->flags & RELAY_SPANS && !is_atomic(x) && (is_served || !has_left)
+                                ? 0
+                                : shard);
+}
+
+static int relay_plan(struct relay *x, struct plan *ret) {
+        int k = 0;
+
+        *ret = (struct plan){};
+        x->n_parts = 0;
+        if (other_partition(x) != 0)
+                k = plan_partition(x, other_partition(x), ret);
+        for (size_t i = 0; k >= 0 && i < x->n_rows; i++) {
+                k = i > 0 && x->ids[i] == x->ids[i - 1] ? k : plan_partition(x, x->ids[i], ret);
+                x->part_of[i] = (unsigned) k;
+        }
+        return MIN(k, 0);
+}
+
+/* Whether the first two parts were one shard before a split. */
+static bool is_separated(const struct relay *x, const struct plan *plan) {
+        const struct cluster *c = &broker_metadata_state(x->request->broker)->cluster;
+
+        for (size_t i = 1; i < x->n_parts; i++)
+                if (plan->was_here ||
+                    split_origin(c, x->parts[0].shard) == split_origin(c, x->parts[i].shard))
+                        return true;
+        return false;
+}
+
+/* A client that takes a key's home for the shard of its messages has not asked the home. */
+static bool needs_home(const struct relay *x, const struct plan *plan) {
+        const Drmq__Proto__ProduceKey *key =
+                ((const Drmq__Proto__ProduceRequest *) x->message)->once;
+
+        if (!key || x->n_rows == 0 || !is_separated(x, plan) || BUG(SPLIT_STALE_KEY) ||
+            !(plan->was_here || leads(x->request->broker, x->parts[x->part_of[0]].shard)))
+                return false;
+        for (size_t i = 1; i < x->n_rows; i++)
+                if (x->part_of[i] != x->part_of[0])
+                        return true;
+        return !key->is_placed;
+}
+
+/* A relayed fetch has no session. Returns false if the request continues one: the client then gets an error for the
+ * partitions that have moved, and lists them all again. */
+static bool prepare_fetch(struct relay *x) {
+        Drmq__Proto__FetchRequest *q = x->message;
+        Drmq__Proto__GroupFetchRequest *g = x->message;
+        const bool is_group = x->request->type == FRAME_GROUP_FETCH;
+        uint32_t *session = is_group ? &g->session : &q->session,
+                 *max_bytes = is_group ? &g->max_bytes : &q->max_bytes;
+        protobuf_c_boolean *opens = is_group ? &g->opens_session : &q->opens_session;
+
+        if (*session != 0 && !*opens)
+                return false;
+        *session = 0;
+        *opens = false;
+        *max_bytes = MIN(*max_bytes ?: FETCH_BYTES, FETCH_BYTES) / (uint32_t) x->n_parts + 1;
+        return true;
+}
+
+static bool is_relayed(struct relay *x, const struct plan *plan) {
+        if (x->request->type == FRAME_PRODUCE_ONCE && needs_home(x, plan))
+                return true;
+        if (x->request->type == FRAME_PRODUCE_ONCE)
+                return plan->was_here &&
+                       !leads(x->request->broker,
+                              x->parts[x->n_rows > 0 ? x->part_of[0] : 0].shard) &&
+                       was_here(x->request->broker, x->n_rows > 0 ? x->ids[0] : other_partition(x));
+        if (!plan->is_elsewhere && !(plan->was_here && x->n_parts > 1))
+                return false;
+        return !(x->type->flags & RELAY_POLLS) || prepare_fetch(x);
+}
+
+static void relay_serve_here(struct relay *x) {
+        struct request *r = relay_free(x);
+
+        if (r->broker->stage == BROKER_SERVING)
+                request_type_find(r->type)->client(r);
+        else
+                request_fail(r, DRMQ_ERROR_STOPPING, "The node is stopping");
+}
+
+static void relay_begin(struct relay *x) {
+        struct request *r = x->request;
+        const usec_t now = io_now(r->broker->io);
+        struct plan plan;
+
+        request_release_conn(r);
+        if (relay_plan(x, &plan) < 0) {
+                relay_fail_no_memory(x);
+                return;
+        }
+        if (plan.is_in_transit && now < usec_add(x->held_usec = x->held_usec ?: now, HOLD_USEC)) {
+                request_hold_conn(r); /* I2 */
+                x->on_done = relay_begin;
+                relay_wake(x, HOLD_POLL_USEC);
+        } else if (is_atomic(x) && is_separated(x, &plan)) {
+                notify(r->conn);
+                request_fail(
+                        r,
+                        DRMQ_ERROR_ACROSS_SHARDS,
+                        "An atomic request may not span shards, and a split has separated these partitions; "
+                        "use a transaction, or libdrmq 0.6.0 or later");
+        } else if (!is_relayed(x, &plan))
+                relay_serve_here(x);
+        else if (r->type == FRAME_PRODUCE_ONCE && needs_home(x, &plan))
+                relay_once(x);
+        else if (r->type == FRAME_PRODUCE_ONCE) {
+                x->parts[0].shard = x->parts[x->n_rows > 0 ? x->part_of[0] : 0].shard;
+                x->n_parts = 1;
+                relay_send(x->parts, x->message);
+                relay_await(x, relay_merge);
+        } else {
+                for (size_t i = 0; i < x->n_parts; i++)
+                        relay_send(x->parts + i, x->message);
+                relay_await(x, relay_merge);
+        }
+}
+
+/* A cheap test, so that a cluster without splits does not pay for them. */
+static bool has_split_shards(const struct broker *b) {
+        for (size_t i = 0; i < b->n_shards; i++)
+                if (b->shards[i]->fenced || b->shards[i]->state->moved.n_forwards > 0 ||
+                    b->shards[i]->state->moved.origin != 0)
+                        return true;
+        return false;
+}
+
+bool relay_takes(struct request *r) {
+        const struct relay_type *type = relay_type_find(r->type);
+        struct relay *x;
+
+        if (!type || !r->conn || !r->conn->protocol->is_relayed ||
+            r->broker->stage != BROKER_SERVING || !has_split_shards(r->broker))
+                return false;
+        if (!r->conn->front)
+                r->conn->front = new0(struct relay_client, 1);
+        x = r->conn->front ? new (struct relay, 1) : NULL;
+        if (!x) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return true;
+        }
+        *x = (struct relay){ .request = r,
+                             .type = type,
+                             .timer = { .on_timer = on_timer, .userdata = x } };
+        if (message_unpack_request(type->request, r->frame.header, &x->message) < 0 ||
+            relay_read_rows(x) < 0 || !(x->part_of = new (unsigned, x->n_rows + 1))) {
+                (void) relay_free(x);
+                return false; /* the handler finds the same fault */
+        }
+        r->userdata = x;
+        r->on_gone = request_drop;
+        r->on_free = on_request_free;
+        relay_begin(x);
+        return true;
+}

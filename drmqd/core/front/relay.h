@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Serves native clients that do not know of a split. Such a client sends a partition's requests to the leader of the
+ * shard that had it before, together with those of the partitions that stayed. A libdrmq before version 0.6.0 does so
+ * for as long as it runs, and a receipt names the old shard until it is used.
+ *
+ * That leader divides the request into one part for each shard, sends each part to its shard's leader, and merges the
+ * responses. On another node, a guest connection stands for the client, so handlers see an ordinary client.
+ *
+ *  I1  The node that the client is connected to checks its rights and its quotas, and filters the response.
+ *  I2  The parts of one connection's requests reach a shard in the order of those requests.
+ *  I3  A guest connection ends with the client's connection, or with the link that carries its requests.
+ *  I4  A part's failure never hides that another part has appended or leased messages.
+ */
+
+#include "drmqd/core/conn/request.h"
+
+/* Takes a permitted request if it has to be relayed. */
+bool relay_takes(struct request *r);
+/* For conn_protocol.on_free. */
+void relay_on_conn_free(struct conn *c);
+
+/* relay-guest.c */
+void relay_init(struct broker *b);
+/* FRAME_RELAY */
+void handle_relay(struct request *r);
+/* @requests: link_requests() of the link. */
+void relay_on_link_gone(struct broker *b, const struct list *requests);
