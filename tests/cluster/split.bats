@@ -22,7 +22,7 @@ shards_are() { [ "$(drmqctl topics describe "$1" --json | jq -c '[.partitions[].
 n_ended() { [ "$(cat "$cluster"/*/log | grep -c 'split of shard .* is complete')" -ge "$1" ]; }
 is_erased() { ! grep -rqF "$1" "$cluster"/*/data; }
 
-@test "partitions move with their messages, groups and dead letters, and a purge erases both copies" {
+@test "partitions move with their messages and groups, and a purge erases both copies" {
         drmqctl topics create orders --partitions 2
         drmqctl topics create state --cleanup compact
         seq -f 'stays %0500g' 3000 | drmq-send orders --partition 0
@@ -66,4 +66,15 @@ is_erased() { ! grep -rqF "$1" "$cluster"/*/data; }
         end_transaction
         cluster_until 60 shards_are orders '[2]'
         cluster_until 30 shows orders 'one two'
+}
+
+@test "packs that a child has inherited pass a scrub and a verification" {
+        seq -f '%0500g' 6000 | drmq-send orders
+        drmqctl shards split 1 orders
+        cluster_until 60 n_ended 1
+        drmqctl scrub start --wait
+        cluster_wait_healthy
+        cluster_kill 1 TERM
+        drmqctl log verify "$(cluster_data 1)"
+        diff <(drmq-recv --dir "$(cluster_data 1)" orders -e) <(seq -f '%0500g' 6000)
 }

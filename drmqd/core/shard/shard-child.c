@@ -22,6 +22,9 @@ bool shard_may_create_child(const struct shard *parent) {
 
         if (!s->moved.seed || parent->has_failed || parent->install)
                 return false;
+        /* The previous process may have applied the release, and erased the child's messages. */
+        if (s->index < MIN(parent->report.last_index, shard_log_last_index(parent->log)))
+                return false;
         return !s->membership || (membership_decode(s->membership, s->membership_bytes, &m) >= 0 &&
                                   membership_find(&m, parent->node_id, parent->incarnation));
 }

@@ -369,6 +369,21 @@ TEST(parent_and_child_are_split_again_until_they_are_empty) {
         cluster_fixture_done(&x.f);
 }
 
+/* No pack is rewritten here, so the child keeps those that name its parent. */
+TEST(inherited_packs_are_copied_to_a_new_disk) {
+        struct scene x;
+
+        begin(&x);
+        ASSERT_EQ(split(&x, PARENT, 0, PARTITIONS), 0);
+        await_end(&x);
+        sim_server_wipe(follower(&x, CHILD), USEC_PER_SEC);
+        run(&x, 30);
+        FOREACH_SERVER(&x, s)
+        ASSERT_NOT_NULL(replica(s, CHILD));
+        check(&x);
+        cluster_fixture_done(&x.f);
+}
+
 static bool has_problem(const struct sim_server *s, enum problem_id id) {
         _cleanup_(problem_list_done) struct problem_list l = {};
         bool is_found = false;
