@@ -171,6 +171,7 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                 s->config.scrub_interval_usec = has(run, SIM_PART_SCRUBBER) ? 8 * USEC_PER_SEC : 0;
                 if (has(run, SIM_PART_BALANCER))
                         s->config.replace_after_usec = (1 + seed % 2) * USEC_PER_SEC;
+                s->config.spread_after_usec = has(run, SIM_PART_MOVER) ? USEC_PER_SEC : 0;
                 if (has(run, SIM_PART_TRANSACTIONS))
                         s->config.transactions.epoch_max = seed % 2 == 0 ? 3 : 40;
                 /* The cleaner does all of its work within the run. */

@@ -31,6 +31,21 @@ on_done(struct call *c, int r, const char *text, const ProtobufCMessage *respons
                                 random_chance(&m->random, 1, 4) ? PAUSE_USEC / 100 : PAUSE_USEC);
 }
 
+static void start(struct sim_mover *m,
+                  enum frame_type type,
+                  const void *request,
+                  const ProtobufCMessageDescriptor *descriptor) {
+        call_init(&m->call, on_done, m);
+        if (call_start(&m->call,
+                       m->actor.roster,
+                       ROSTER_SHARD_METADATA,
+                       type,
+                       request,
+                       descriptor,
+                       sim_actor_now(&m->actor) + CALL_USEC) < 0)
+                abort();
+}
+
 /* Returns NULL if the state has no partition. */
 static const struct topic_partition *pick_partition(struct sim_mover *m, const struct state *s) {
         const struct topic_partition *picked = NULL;
@@ -76,15 +91,28 @@ request_split(struct sim_mover *m, const struct state *s, const struct topic_par
                   request.n_partition_id,
                   request.replicas);
         m->is_cancelling = request.cancel;
-        call_init(&m->call, on_done, m);
-        if (call_start(&m->call,
-                       m->actor.roster,
-                       ROSTER_SHARD_METADATA,
-                       FRAME_SPLIT,
-                       &request,
-                       &drmq__proto__split_response__descriptor,
-                       sim_actor_now(&m->actor) + CALL_USEC) < 0)
-                abort();
+        start(m, FRAME_SPLIT, &request, &drmq__proto__split_response__descriptor);
+}
+
+static void request_replicas(struct sim_mover *m, const struct topic *t) {
+        Drmq__Proto__ReplicasChangeRequest request = DRMQ__PROTO__REPLICAS_CHANGE_REQUEST__INIT;
+        char *name = (char *) t->name;
+
+        request.topic = &name;
+        request.n_topic = 1;
+        request.replicas = (uint32_t) random_between(&m->random, REPLICAS_MIN, m->all->n_servers);
+        request.may_lower = true;
+        request.call = random_u64(&m->random) | 1U;
+
+        sim_trace(sim_world_trace(m->all->world),
+                  "mover: asks for %" PRIu32 " replicas of %s",
+                  request.replicas,
+                  name);
+        m->is_cancelling = false;
+        start(m,
+              FRAME_REPLICAS_CHANGE,
+              &request,
+              &drmq__proto__replicas_change_response__descriptor);
 }
 
 /* The mover takes the partitions from any node, so it also makes requests that are out of date. */
@@ -95,7 +123,9 @@ static void on_timer(struct io_timer *t, void *userdata) {
         const struct topic_partition *p = metadata ? pick_partition(m, metadata) : NULL;
 
         (void) t;
-        if (p)
+        if (p && m->all->n_servers > REPLICAS_MIN && random_chance(&m->random, 1, 3))
+                request_replicas(m, p->topic);
+        else if (p)
                 request_split(m, metadata, p);
         else
                 sim_actor_pause(&m->actor, &m->random, PAUSE_USEC / 4);

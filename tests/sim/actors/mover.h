@@ -2,7 +2,8 @@
 #pragma once
 
 /* A client that splits shards while everything else goes on. It chooses any partitions of any shard, including
- * one that came from a split. Sometimes it asks for another replica count, or cancels the split. */
+ * one that came from a split. Sometimes it cancels a split, or asks for another replica count of the new shard or
+ * of a topic. */
 
 #include "client/call.h"
 #include "tests/sim/actors/clients.h"

@@ -7,6 +7,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "state/cluster/splits.h"
+#include "state/cluster/targets.h"
 #include "tests/sim/world/image.h"
 
 #define SHARDS_MAX 64u
@@ -143,13 +144,21 @@ bool sim_moves_look(struct sim_moves *c, unsigned server) {
         return c->steps[server] != before;
 }
 
+static bool has_pending_target(const struct state *s) {
+        MAP_FOREACH(&s->targets, n)
+                if (CONTAINER_OF(n, struct target, by_id)->kind != TARGET_HELD)
+                        return true;
+        return false;
+}
+
 bool sim_moves_are_done(const struct sim_moves *c) {
         for (unsigned k = 0; k < c->n_servers; k++) {
                 const struct broker *b = c->servers[k].broker;
 
                 for (size_t i = 0; b && i < b->n_shards; i++)
                         if (b->shards[i]->state->moved.seed ||
-                            b->shards[i]->state->cluster.splits.n_nodes > 0)
+                            b->shards[i]->state->cluster.splits.n_nodes > 0 ||
+                            has_pending_target(b->shards[i]->state))
                                 return false;
         }
         return true;

@@ -22,7 +22,7 @@ struct sim_moves *sim_moves_free(struct sim_moves *c);
 
 /* Call this after each event of a server. Returns true if a split has just taken a step there. */
 bool sim_moves_look(struct sim_moves *c, unsigned server);
-/* Whether no node knows of a split that is in progress. */
+/* Whether no node knows of a split or a change of replicas that is in progress. */
 bool sim_moves_are_done(const struct sim_moves *c);
 /* Call this when all replicas have applied the same entries. */
 void sim_moves_judge(struct sim_moves *c);
