@@ -80,6 +80,10 @@ exercised() {
                 'replicas of dead nodes rebuilt' 'power cut'
 }
 
+@test "shards are split under faults" {
+        exercised moves 'shards split' 'faults right after a step of a split' 'power cut'
+}
+
 @test "two mirrors compete, and their topics are promoted, under faults" {
         exercised mirrors 'batches mirrored' 'mirrored batches at a wrong offset' 'mirrored batches after a promotion began' 'power cut'
 }
