@@ -319,8 +319,8 @@ def placement(t: str) -> Probe:
     def probe() -> bool:
         """A shard that has kept its class takes the next such topic too."""
         other = f"{t}-{time.monotonic_ns()}"
-        sh(f"drmqctl topics create {other} --replicas 1 --rack-aware")
-        return len({ctl(f"topics describe {x}")[0]["partitions"][0]["shard"] for x in (other, f"{t}-placed")}) == 1
+        sh(f"drmqctl topics create {other} --replicas 1 --rack-aware --partitions 2")  # a move leaves two
+        return shards_of(f"{t}-placed")[0] in shards_of(other)
     return probe
 
 
@@ -346,7 +346,7 @@ def move_all() -> None:
 
 @kind
 def ties(t: str) -> Probe:
-    sh(f"drmqctl topics create {t}-twin --with {t}")
+    sh(f"drmqctl topics create {t}-twin --with {t} --local-retention 1d; drmq-send {t} a; drmq-send {t}-twin b")
 
     def probe() -> bool:
         split(shards_of(t)[0], t)

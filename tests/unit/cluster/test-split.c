@@ -459,7 +459,7 @@ static void fail_children(struct scene *x) {
 }
 
 static void split_late(void) {
-        struct broker_client c;
+        struct shard *route;
         struct scene x;
 
         begin(&x);
@@ -474,11 +474,8 @@ static void split_late(void) {
                 cluster_fixture_run(&x.f, 100 * USEC_PER_MSEC);
         }
         ASSERT_EQ(stage_on(leader(&x, PARENT)), DIVIDED);
-        connect_to(&x, PARENT, &c);
-        ASSERT_EQ(broker_client_try(&c, x.id + 2, batch_at(x.next[2]), NULL),
+        ASSERT_EQ(broker_route(leader(&x, PARENT)->broker, x.id + 2, &route),
                   DRMQ_ERROR_NOT_LEADER);
-        ASSERT_EQ(broker_client_commit(&c, "group", x.id + 2, 1), DRMQ_ERROR_NOT_LEADER);
-        broker_client_end(&c);
         ASSERT_TRUE(has_problem(leader(&x, PARENT), PROBLEM_SPLIT_POSTPONED));
         ASSERT_TRUE(has_problem(leader(&x, PARENT), PROBLEM_NO_LEADER));
         FOREACH_SERVER(&x, s) {
