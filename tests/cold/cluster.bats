@@ -223,6 +223,7 @@ metric() { drmqctl metrics -b "$(cluster_address "$1")" | awk -v name="$2" '$1 =
 }
 
 @test "a shard whose only replica is lost is recovered from the bucket" {
+        drmqctl config set cluster.spread_after off
         shard=$(drmqctl shards add --replicas 1)
         cluster_wait_healthy 60
         drmqctl topics create alone --partitions 4 --local-retention 1d

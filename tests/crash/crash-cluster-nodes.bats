@@ -9,7 +9,7 @@ topic=numbers
 
 setup() {
         cluster_setup
-        cluster_start 3
+        cluster_start 3 --set cluster.spread_after=off
         drmqctl topics create "$topic"
         cluster_load_start "$topic" --rate 10000
         cluster_wait_acked 5000
@@ -372,7 +372,7 @@ votes_again() { # NODE
         cluster_load_kill
         cluster_teardown
         rm -rf "${cluster:?}"/[0-9]*
-        cluster_start 5
+        cluster_start 5 --set cluster.spread_after=off
         shard=$(drmqctl shards add --replicas 4)
         cluster_wait_healthy
         drmqctl topics create wide --partitions 4

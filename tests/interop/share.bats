@@ -16,6 +16,7 @@ has_received() { [ "$(received | sort -u | wc -l)" -ge "$1" ]; }
 is_finished() { prints_nothing drmq-recv jobs -g workers --peek -e; }
 
 gets_each_message_once() { # COMMAND...
+        drmqctl config set cluster.spread_after off
         drmqctl shards add --replicas 1
         drmqctl topics create jobs --partitions 6
         seq 20000 | kcat -P -b "$KAFKA" -t jobs -z zstd -X enable.idempotence=true -X sticky.partitioning.linger.ms=0

@@ -54,6 +54,7 @@ wait_for_progress() {
 
 @test "every node creates topics and names their leader, also for a shard that it does not have" {
         start_cluster
+        drmqctl config set cluster.spread_after off
         drmqctl shards add --replicas 1
         cluster_keep_leaders 0 1 2
         py_case failover create_through_each_node

@@ -65,6 +65,7 @@ teardown() { [ -z "${cluster:-}" ] || cluster_teardown; }
 @test "a share group continues after its leader is killed, and every node manages it" {
         cluster_setup
         cluster_start 3
+        drmqctl config set cluster.spread_after off
         drmqctl shards add --replicas 1
         cluster_keep_leaders 0 1 2
         KAFKA=$DRMQ_BROKERS py_case share_admin any_node

@@ -10,7 +10,7 @@ topic=t$BATS_TEST_NUMBER
 setup_file() {
         cluster=$BATS_FILE_TMPDIR/cluster
         cluster_setup
-        cluster_start 3
+        cluster_start 3 --set cluster.spread_after=off
 }
 teardown_file() {
         cluster=$BATS_FILE_TMPDIR/cluster

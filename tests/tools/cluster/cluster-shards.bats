@@ -12,7 +12,7 @@ topic=t$BATS_TEST_NUMBER
 setup_file() {
         cluster=$BATS_FILE_TMPDIR/cluster
         cluster_setup
-        cluster_start 3
+        cluster_start 3 --set cluster.spread_after=off
         # One after the other: while one is being made, another is refused.
         drmqctl shards add --replicas 3
         drmqctl status >"$BATS_FILE_TMPDIR/status" # a shard that was added is there: nothing has no leader
@@ -324,7 +324,7 @@ has_voters() { # SHARD N
 @test "a snapshot of a node that has not all shards: it says which, and that it is not all" {
         cluster=$BATS_TEST_TMPDIR/small
         mkdir "$cluster"
-        cluster_start 3
+        cluster_start 3 --set cluster.spread_after=off
         shard=$(drmqctl shards add --replicas 1)
         cluster_wait_healthy
         with=$(drmqctl leader "$shard" --json | jq .leader)
