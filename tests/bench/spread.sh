@@ -22,7 +22,7 @@ done
 bench_begin spread "$@"
 partitions=24
 
-balance() { drmqctl balance --json | jq -e "$1"; }
+balance() { drmqctl balance --json | jq -en "input | $1"; }
 is_spread() { balance '.state == "balanced" and all(.nodes[]; .replicas > 0)' >/dev/null; }
 count_shards() { drmqctl leader --json | wc -l; }
 
@@ -96,7 +96,7 @@ measure_growth() {
         figure "another topic, p99: normal" - "$normal" us
         figure "another topic, p99: meanwhile" - "$meanwhile" us
         figure "another topic, p99: meanwhile / normal" "<=2" "$(calc "$meanwhile / $normal")"
-        kill "$sender"
+        kill -KILL "$sender"
 }
 
 # The longest time in ms that one message at a time waits for its acknowledgement, while the process runs.

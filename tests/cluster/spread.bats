@@ -13,10 +13,12 @@ teardown() {
         cluster_teardown
 }
 
-balance() { drmqctl balance --json --timeout 5s | jq -e "$1"; }
+# Unlike jq -e, it fails on empty input.
+holds() { jq -en "input | $1"; }
+balance() { drmqctl balance --json --timeout 5s | holds "$1"; }
 wait_balance() { cluster_until 120 balance "$1"; }
 has_replicas() { # TOPIC N
-        drmqctl topics describe "$1" --json | jq -e --argjson n "$2" 'all(.partitions[]; .replicas | length == $n)'
+        drmqctl topics describe "$1" --json | holds "all(.partitions[]; .replicas | length == $2)"
 }
 count_shards() { drmqctl leader --json | wc -l; }
 
@@ -49,7 +51,7 @@ cluster_load_numbers() {
 
         drmqctl balance resume
         wait_balance '.state == "balanced" and all(.nodes[]; .led_partitions == 2)'
-        drmqctl topics describe numbers --json | jq -e '[.partitions[].replicas[]] | group_by(.) | map(length) | length == 6 and min >= 5 and max <= 7'
+        drmqctl topics describe numbers --json | holds '[.partitions[].replicas[]] | group_by(.) | map(length) | length == 6 and min >= 5 and max <= 7'
         cluster_load_stop
         timeout 60 drmq-recv numbers -e | sort -n | cmp - <(seq "$(cluster_acked)")
 }
@@ -107,7 +109,7 @@ cluster_load_numbers() {
         drmqctl transfer-leader 0 --to $((holder % 3 + 1))
         down=$(((holder + 1) % 3 + 1))
         cluster_kill "$down"
-        wait_balance "any(.nodes[]; .state == \"down\")"
+        wait_balance 'any(.nodes[]; .state == "down")'
 
         drmqctl topics alter state --replicas 3 --wait --timeout 60s 2>"$cluster/waiter" 3>&- &
         waiter=$!
@@ -132,7 +134,7 @@ cluster_load_numbers() {
         drmqctl topics create orders
         run ! drmqctl topics alter orders --rack-aware
         timeout 120 drmqctl topics alter orders --replicas 2 --rack-aware --yes --wait
-        drmqctl topics describe orders --json | jq -e '.partitions[0].replicas | length == 2 and min == 1'
+        drmqctl topics describe orders --json | holds '.partitions[0].replicas | length == 2 and min == 1'
         run ! drmqctl topics alter orders --replicas 3
         timeout 120 drmqctl topics alter orders --replicas 3 --no-rack-aware --wait
         has_replicas orders 3
@@ -143,4 +145,27 @@ cluster_load_numbers() {
         drmqctl topics create orders
         run ! drmqctl topics alter orders --replicas 1
         [[ $output == *"until every node runs this version"* ]]
+}
+
+@test "dead letters follow their topic, and a topic that was created with another must be named" {
+        cluster_start 3
+        drmqctl topics create jobs pair gone --replicas 1
+        drmqctl topics create twin --with pair
+        drmq-send jobs poison
+        timeout 60 drmq-recv jobs -g workers --tries 1 -n 1 --exec false || true
+        cluster_until 30 has_replicas dlq.workers.jobs 1
+
+        run ! drmqctl topics alter pair --replicas 3
+        [[ $output == *"must stay on one shard with partition 0 of twin"* ]]
+        drmqctl topics alter gone --replicas 2
+        drmqctl topics delete gone --yes
+        timeout 120 drmqctl topics alter jobs pair twin --replicas 3 --wait
+        for topic in jobs dlq.workers.jobs twin; do has_replicas "$topic" 3; done
+        wait_balance '.pending_partitions == 0'
+
+        # A lower number drops the replica of a node that is down.
+        cluster_kill 3
+        wait_balance '.nodes[2].state == "down"'
+        timeout 120 drmqctl topics alter jobs pair twin --replicas 2 --yes --wait --timeout 60s
+        drmqctl topics describe jobs --json | holds '.partitions[0].replicas | sort == [1, 2]'
 }

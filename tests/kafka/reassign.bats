@@ -21,7 +21,7 @@ teardown() { cluster_teardown; }
 @test "a reassignment is listed until it is cancelled" {
         cluster_kill 3
         cluster_ask
-        cluster_until 60 eval 'drmqctl balance --json | jq -e ".nodes[2].state == \"down\""'
+        cluster_until 60 eval 'drmqctl balance --json | jq -en "input | .nodes[2].state == \"down\""'
         drmqctl topics create single --replicas 1
         KAFKA=$DRMQ_BROKERS py_case reassign cancellation
 }
