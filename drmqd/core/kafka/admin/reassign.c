@@ -75,7 +75,8 @@ static bool translate(struct kafka_call *call,
 
         m->partition = (uint32_t) p->index;
         m->cancel = !p->nodes;
-        for (; m->n_node_id < MIN(p->n_nodes, (size_t) SHARD_REPLICAS_MAX); m->n_node_id++)
+        for (; p->nodes && m->n_node_id < MIN(p->n_nodes, (size_t) SHARD_REPLICAS_MAX);
+             m->n_node_id++)
                 m->node_id[m->n_node_id] = (uint64_t) MAX(p->nodes[m->n_node_id], 0);
 
         if (!s)
