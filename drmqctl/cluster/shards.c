@@ -129,7 +129,7 @@ static int list_shards(drmq_client *c, uint64_t **ret, size_t *ret_n) {
 static int shards_alter(char **args, size_t n_args, void *userdata) {
         _cleanup_(mem_freep) uint64_t *numbers = NULL;
         const struct view *v = userdata;
-        uint64_t one;
+        uint64_t one = 0;
         size_t n = 1;
         int r;
 
@@ -203,7 +203,7 @@ static int shards_split(char **args, size_t n_args, void *userdata) {
         _cleanup_(output_freep) struct output *o = NULL;
         _cleanup_(id_list_done) struct id_list l = {};
         const struct view *v = userdata;
-        uint64_t shard, child;
+        uint64_t shard, child = 0;
         int r;
 
         if (arg_cancels != (n_args == 1)) {

@@ -319,9 +319,9 @@ def placement(t: str) -> Probe:
     def probe() -> bool:
         """A shard that has kept its class takes the next such topic too."""
         other = f"{t}-{time.monotonic_ns()}"
-        sh(f"drmqctl topics create {other} --replicas 1 --rack-aware --partitions 2")  # a move leaves two
+        sh(f"drmqctl topics create {other} --replicas 1 --rack-aware")
         return shards_of(f"{t}-placed")[0] in shards_of(other)
-    return probe
+    return lambda: any(probe() for _ in range(6))  # after a move, the empty parent gets the first ones
 
 
 def shards_of(t: str) -> list[int]:

@@ -106,7 +106,7 @@ static int advance(struct child *c, const struct child_partition *p, uint64_t ba
                 return r;
         gap.base_offset = MAX(stored->next_offset, p->first_offset);
         stored->next_offset = MAX(stored->next_offset, next);
-        if (gap.base_offset >= gap.next_offset || BUG(SPLIT_NO_TAIL) || BUG(SPLIT_NO_HOLD))
+        if (gap.base_offset >= gap.next_offset || BUG(SPLIT_NO_TAIL))
                 return 0;
         return c->order->may_lose ? add_row(c, &gap) : -EBADMSG;
 }
