@@ -16,7 +16,6 @@ struct plan {
         uint64_t numbers[SHARD_NUMBER_MAX]; /* of the data shards that are there, ascending */
         size_t n;
         bool is_added[SHARD_NUMBER_MAX + 1];
-        uint64_t n_stale;
 };
 
 const struct seed *placing_needed_seed(const struct placing *p, uint64_t parent) {
@@ -53,7 +52,7 @@ static uint64_t find_place(struct plan *plan, const struct topic_partition *tp) 
                 last = moved_to(states[last], tp->id);
         if (holder == 0 || (holder > last && states[holder]->moved.origin == 0))
                 return last; /* I3 */
-        plan->n_stale += holder < last;
+        plan->placing->n_stale += holder < last;
         return holder;
 }
 
@@ -150,13 +149,13 @@ int placing_settle(struct placing *p) {
         r = apply(p, 0, &w);
         for (size_t i = 0; r >= 0 && i < plan->n; i += r == 0)
                 r = yield_next(plan, plan->numbers[i]);
-        if (r >= 0 && plan->n_stale > 0 && p->warn) {
+        if (r >= 0 && p->n_stale > 0 && p->warn) {
                 (void) snprintf(
                         text,
                         sizeof(text),
                         "%" PRIu64
                         " partition(s) had moved to a shard that is missing. They are kept as they were before the move, and may lack newer messages",
-                        plan->n_stale);
+                        p->n_stale);
                 p->warn(text);
         }
         return r;

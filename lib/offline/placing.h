@@ -23,6 +23,7 @@ struct placing {
         int (*log)(const struct placing *p, uint64_t shard, const struct byte_writer *w);
         struct io *io;
         const char *path;
+        uint64_t n_stale; /* a result: partitions that are kept as they were before a move */
 };
 
 /* Changes the states, among which is that of shard 0. The caller has seen to I2. Return: 0; a negative errno. */

@@ -1437,7 +1437,10 @@ static int settle_splits(struct salvage *s,
                                 "A shard is missing, and was made from its parent as it was at their split. It lacks any later messages");
                 s->sums.n_lost_places += cluster_shard(&topics->cluster, seed->child) != NULL;
         }
-        return r < 0 ? r : placing_settle(&p);
+        if (r >= 0)
+                r = placing_settle(&p);
+        s->sums.n_lost_places += p.n_stale > 0;
+        return r;
 }
 
 static int salvage_shards(struct salvage *s, const struct datadir_info *info) {

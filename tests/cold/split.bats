@@ -59,6 +59,7 @@ teardown() {
         # It then uses an object of a shard that it does not have.
         drmqctl cold takeover "$old" --yes --force
         drmqctl topics purge moves --yes
+        drmqctl topics purge secret --yes
         flush
         run ! bucket_has_text moves-0
         holds stays 1 1000

@@ -107,7 +107,7 @@ check_mixes() {
                 mix $arguments
                 "$1"
                 if [ "$1" = recover ] || [ "$is_partial" = no ]; then expect 0; else expect 7; fi
-                [ "$is_partial" = no ] || says 'lacks any later messages\|may lack newer messages'
+                [ "$is_partial" = no ] || says 'lacks any later messages|may lack newer messages'
                 serves "$moves" "$stays"
         done 4<<-EOF
 		4200 4000 no after 0 before 1 before
