@@ -456,6 +456,23 @@ is_after() { [ "$(date +%s%3N)" -gt "$1" ]; }
         diff <(seq 200) <(sort -n <<<"$output")
 }
 
+@test "a restore across a split, with objects that its shards share, is read" {
+        local dir
+
+        dir=$(drmqd_dir shared)
+        mkdir "$dir"
+        tar -C "$dir" -xzf "$golden/cold-shared/stopped.tar.gz"
+        run drmqctl log dump "$dir/data"
+        [[ $output == *'is on shard 2'*'leave 1 partition(s) to shard 2'* ]]
+        run drmqctl log dump "$dir/older"
+        [[ $output == *'link cold object'* ]]
+        start_drmqd_as shared --set "cold.url=file://$dir/bucket"
+        run_timeout drmq-recv -b "unix:$dir/socket" stays moves -e
+        stop_drmqd shared
+        diff <(seq 200) <(sort -n <<<"$output")
+        drmq-snapshot create --dir "$dir/older" --to older.tar --bucket "file://$dir/bucket"
+}
+
 @test "the parked messages of a key are read and salvaged" {
         local node
 
