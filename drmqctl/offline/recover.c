@@ -88,6 +88,13 @@ static void warn(const char *text) {
         log_warning("%s", text);
 }
 
+static bool has_seed(const struct recover_shard *shards, size_t n, uint64_t child) {
+        for (size_t i = 0; i < n; i++)
+                if (shards[i].seeded_child == child)
+                        return true;
+        return false;
+}
+
 /* What is there, and what may be missing. */
 static int tell(const struct view *v, const struct recover *rec) {
         static const struct output_column columns[] = {
@@ -133,6 +140,11 @@ static int tell(const struct view *v, const struct recover *rec) {
         for (size_t i = 0; i < n; i++)
                 if (!is_asked(shards + i))
                         continue;
+                else if (!shards[i].is_here && has_seed(shards, n, shards[i].number))
+                        log_warning(
+                                "Shard %" PRIu64
+                                " has no replica on this node: its messages from after its split are lost",
+                                shards[i].number);
                 else if (may_be_in_bucket(shards + i))
                         log_warning(
                                 "Shard %" PRIu64

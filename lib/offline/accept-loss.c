@@ -325,7 +325,8 @@ static int find_partitions(struct accept_loss *a, struct work *w) {
         for (size_t i = 0; i < a->n_partitions; i++) {
                 const struct known_partition *p = a->partitions + i;
 
-                if (p->shard != w->shard.number || state_partition(w->state, p->id))
+                if (p->shard != w->shard.number || state_partition(w->state, p->id) ||
+                    moved_to(w->state, p->id) != 0)
                         continue;
                 r = add_partition(w, &n_allocated, p->id, n_messages);
                 if (r < 0)

@@ -148,6 +148,7 @@ static int count_voters(struct recover *r, struct recover_shard *s, char **reter
         s->is_own = m.n == 1 && s->n_voters == 1 &&
                     m.members[0].node_id == datadir_identity(r->dir)->node_id &&
                     m.members[0].incarnation == identity_incarnation(datadir_identity(r->dir));
+        s->seeded_child = state->moved.seed ? state->moved.seed->child : 0;
         if (s->number == 0) /* the first */
                 r->metadata = TAKE_PTR(state);
         s->has_lost = r->metadata && has_lost(&r->metadata->cluster, &m);

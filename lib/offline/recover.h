@@ -35,7 +35,8 @@ struct recover_shard {
         bool has_lost;         /* a majority of them was replaced or removed, which is for good */
         uint64_t
                 n_partitions; /* of topics that are known; of one that is not here, that begin anew */
-        bool may_be_cold;     /* one of those topics is tiered, or has been */
+        uint64_t seeded_child; /* the shard that can be made from this one (placing.h); 0: none */
+        bool may_be_cold;      /* one of those topics is tiered, or has been */
 };
 
 struct recover;

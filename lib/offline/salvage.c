@@ -505,7 +505,10 @@ static int append_settings(struct writer_log *l, const struct topic *t) {
 }
 
 /* A topic is created with its first run of ids, and extended with the others. */
-static int append_topic(struct salvage *s, struct writer_log *l, const struct topic *t) {
+static int append_topic(struct salvage *s,
+                        struct writer_log *l,
+                        const struct cluster *c,
+                        const struct topic *t) {
         for (uint32_t i = 0; i < t->n_partitions;) {
                 struct byte_writer w = {};
                 uint32_t first = i;
@@ -521,7 +524,12 @@ static int append_topic(struct salvage *s, struct writer_log *l, const struct to
                 byte_writer_uleb(&w, t->partitions[first]->id);
                 byte_writer_uleb(&w, i - first);
                 for (uint32_t k = first; k < i; k++)
-                        byte_writer_uleb(&w, t->partitions[k]->shard);
+                        byte_writer_uleb(&w, split_origin(c, t->partitions[k]->shard));
+                /* The copy thereby knows which shards were one before a split. */
+                for (uint32_t k = first; k < i; k++)
+                        if (split_origin(c, t->partitions[k]->shard) != t->partitions[k]->shard)
+                                split_write_assign(
+                                        &w, t->partitions[k]->id, t->partitions[k]->shard);
                 r = writer_log_append_admin(l, &w, t->created_ms);
                 if (r < 0)
                         return r;
@@ -578,7 +586,7 @@ static int salvage_topics(struct salvage *s,
         if (r >= 0)
                 r = append_feature_level(&l, topics);
         for (size_t i = 0; i < n && r >= 0; i++)
-                r = append_topic(s, &l, sorted[i]);
+                r = append_topic(s, &l, &topics->cluster, sorted[i]);
         for (size_t i = 0; i < n_messages && r >= 0; i++)
                 r = append_nameless(s, &l, topics, numbers[i], messages[i]);
         if (r >= 0)
