@@ -92,6 +92,19 @@ teardown() {
         holds stays 1 1000
 }
 
+@test "a child that has published nothing is restored from its parent's catalog" {
+        # A node does not create a child that it has had before.
+        touch "$(data_of original)/left-2"
+        drmqctl shards split 1 moves
+        is_divided() { drmqctl log dump "$(data_of original)" --shard 1 | grep 'off to shard 2'; }
+        wait_until is_divided
+        flush
+        restore second --from-bucket "$url"
+        jq -e '[.shards[].shard] == [0, 1, 2] and [.missing[].topic] == ["local"]' <<<"$output"
+        start_node second
+        holds moves 1 1000
+}
+
 @test "the loss of a shared object is accepted by both shards" {
         key=$(bucket_objects | head -n 1)
         bucket_delete "$key"

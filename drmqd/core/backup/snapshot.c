@@ -704,7 +704,8 @@ static bool has_shard(const struct snapshot_making *m, uint64_t number) {
         return false;
 }
 
-/* Whether a split has moved partitions to a shard that is here, or soon will be, and that the snapshot lacks. */
+/* Whether a split has moved partitions to a shard that is here, or may have messages elsewhere, and that the
+ * snapshot lacks. */
 static bool making_lacks_child(const struct snapshot_making *m) {
         const struct broker *b = m->snapshots->broker;
 
@@ -713,7 +714,7 @@ static bool making_lacks_child(const struct snapshot_making *m) {
                 const struct moved *moved = &s->state->moved;
 
                 if ((moved->origin != 0 && !has_shard(m, s->number)) ||
-                    (moved->seed && !has_shard(m, moved->seed->child)))
+                    (moved->seed && !shard_is_alone(s) && !has_shard(m, moved->seed->child)))
                         return true;
         }
         return false;

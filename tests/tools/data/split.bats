@@ -40,6 +40,7 @@ setup_file() {
         cluster_until 60 is_on 2 --brokers "$(cluster_address 1)"
         lines stays 4001 4001 | drmq-send stays
         cluster_until 30 has_local stays 4001
+        drmq-snapshot create --brokers "$(cluster_address 1)" --timeout 1s 2>"$BATS_FILE_TMPDIR/refusal" || true
         keep during
         [ ! -e "$BATS_FILE_TMPDIR/during/shard-2" ]
 
@@ -126,6 +127,10 @@ check_mixes() {
         drmq-snapshot create --dir data --to old.tar
         drmq-snapshot restore old.tar "$BATS_FILE_TMPDIR/online.tar" --data-dir "$to"
         serves 4200 4001
+}
+
+@test "a node that has yet to create the child takes no backup" {
+        grep 'try again' "$BATS_FILE_TMPDIR/refusal"
 }
 
 @test "a child that shard 0 does not know and that no backup has is reported" {
