@@ -370,6 +370,11 @@ exercised() {
         found sweep-current cold-restarts listed archived restore
 }
 
+@test "planted: a parent deletes objects that its child needs" {
+        run -1 drmq-sim --seeds 1-200 --focus cold-restarts --moves --plant split-deletes-cold
+        [[ $output =~ FAILED\ checker\ (listed|archived|restore): ]]
+}
+
 @test "planted: a failed cold read counts as deleted messages" {
         found outage-as-gap cold-restarts dense deleted
 }
