@@ -164,9 +164,11 @@ divide_backup(struct restore *d, uint64_t shard, struct state *backup, const str
 /* I3 */
 static int
 note_children(struct restore *d, uint64_t shard, struct state *backup, const struct state *saved) {
-        const struct moved *m = &(saved ?: backup)->moved;
+        const struct moved *m;
         int r = 0;
 
+        assert(saved || backup);
+        m = &(saved ?: backup)->moved;
         for (size_t i = 0; i < m->n_forwards; i++)
                 d->is_named[m->forwards[i].shard] = true;
         if (saved && m->seed && !d->seeds[m->seed->child]) {

@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Backups and offline tools on directories whose shards are from before, during and after a split.
+# shellcheck disable=SC2154 # cluster.bash and bats set the variables
 
 load ../../lib/drmq
 load ../../lib/cluster
