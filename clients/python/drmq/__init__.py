@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """Background jobs on DRMQ, through the HTTP API of drmq-gateway."""
 
-from ._errors import Error, GatewayError, JobFailed, NoResult, PermanentFailure, ResultTimeout
-from ._queue import NewJob, Queue, SentJob
-from ._worker import Job, Worker
+from ._app import App, SentTask, Task
+from ._batch import Batch
+from ._errors import Error, GatewayError, JobFailed, NoResult, PermanentFailure, ResultTimeout, Retry
+from ._job import Job, current_job
+from ._queue import JobStatus, NewJob, Queue, SentJob
+from ._worker import Worker
 
 __all__ = [
-    "Error", "GatewayError", "Job", "JobFailed", "NewJob", "NoResult", "PermanentFailure", "Queue", "ResultTimeout",
-    "SentJob", "Worker",
+    "App", "Batch", "Error", "GatewayError", "Job", "JobFailed", "JobStatus", "NewJob", "NoResult", "PermanentFailure",
+    "Queue", "ResultTimeout", "Retry", "SentJob", "SentTask", "Task", "Worker", "current_job",
 ]

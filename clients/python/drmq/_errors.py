@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 from typing import Any
 
+from ._values import DELAY_MS_MAX, Duration, milliseconds
+
 
 class Error(Exception):
     """The base of this package's exceptions."""
@@ -30,3 +32,11 @@ class ResultTimeout(Error, TimeoutError):
 
 class PermanentFailure(Error):
     """Raise it in a handler to make the job a dead letter without further attempts."""
+
+
+class Retry(Error):
+    """Raise it in a handler to choose the delay before the next attempt. It uses up an attempt, like other errors."""
+
+    def __init__(self, message: str = "The handler asked for a retry", *, after: Duration | None = None) -> None:
+        super().__init__(message)
+        self.after_ms = None if after is None else milliseconds("after", after, 0, DELAY_MS_MAX)

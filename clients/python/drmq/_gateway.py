@@ -12,6 +12,7 @@ import socket
 import ssl
 import time
 import weakref
+from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -38,12 +39,14 @@ def close_all(idle: Idle) -> None:
 class Endpoint:
     """One gateway. It is safe to use in several threads, and after a fork."""
 
-    def __init__(self, url: str, token: str | None, ca: str | None, connect_seconds: float) -> None:
+    def __init__(
+        self, url: str, token: str | None, ca: str | None, connect_seconds: float, headers: Mapping[str, str]
+    ) -> None:
         self.url, self.connect_seconds = url, connect_seconds
         self._parts = urlsplit(url)
         if self._parts.scheme not in ("http", "https") or not self._parts.hostname or "@" in self._parts.netloc:
             raise ValueError("The URL must look like http://127.0.0.1:8080; pass a login as a token")
-        self._headers = {"Content-Type": "application/json"}
+        self._headers = {"Content-Type": "application/json", **headers}
         if token:
             if not re.fullmatch("[!-~]+", token.strip()):
                 raise ValueError("The token contains blanks or characters that are not ASCII")
@@ -121,11 +124,13 @@ class Endpoint:
 class Gateway:
     """The gateways of a list of URLs. Requests go to one of them until it fails, and then to the next."""
 
-    def __init__(self, url: str, token: str | None, ca: str | None = None) -> None:
+    def __init__(
+        self, url: str, token: str | None, ca: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> None:
         self.url, self.token, self.ca = url, token, ca
         urls = re.split(r"\s*,\s*(?=https?://)", url)
         limit = CONNECT_SECONDS if len(urls) > 1 else math.inf
-        self._endpoints = [Endpoint(one, token, ca, limit) for one in urls]
+        self._endpoints = [Endpoint(one, token, ca, limit, headers or {}) for one in urls]
         self._current = 0
 
     def once(
@@ -142,7 +147,7 @@ class Gateway:
     def retry(
         self, method: str, path: str, body: str = "", *, seconds: float, key: str | None = None, wait: float = 0
     ) -> dict[str, Any]:
-        """Repeats an idempotent request for `seconds`. A long poll may also take `wait` seconds."""
+        """Repeats an idempotent request for `seconds`, and on every gateway. A long poll may take `wait` seconds."""
         deadline, failures = time.monotonic() + seconds, 0
         while True:
             try:
@@ -150,10 +155,14 @@ class Gateway:
                 return self.once(method, path, body, key=key, timeout=timeout)
             except GatewayError as error:
                 left = deadline - time.monotonic()
-                if not error.retriable or left <= 0:
+                if not error.retriable or (left <= 0 and failures + 1 >= len(self._endpoints)):
                     raise
-            time.sleep(min(left, backoff(failures)))
+            time.sleep(max(0, min(left, backoff(failures))))
             failures += 1
+
+    def is_local(self) -> bool:
+        hosts = (endpoint._parts.hostname or "" for endpoint in self._endpoints)
+        return all(re.fullmatch(r"localhost|::1|127[.0-9]+", host) for host in hosts)
 
     def end_polls(self) -> None:
         for endpoint in self._endpoints:

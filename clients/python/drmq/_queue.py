@@ -3,23 +3,30 @@
 
 import asyncio
 import contextlib
+import functools
+import json
 import math
 import os
 import re
 import time
+import traceback
 import uuid
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from typing import Any
 from urllib.parse import quote
 
+from . import _trace
 from ._errors import GatewayError, JobFailed, NoResult, ResultTimeout
 from ._gateway import POLL_SECONDS, Gateway
+from ._job import Backoff, Job, Policy
+from ._leases import Source
 from ._values import GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, Duration, decode_result, decode_text, encode, milliseconds
 from ._worker import Handler, Worker
 
 BATCH_JOBS = 1000
 BATCH_BYTES = 1 << 20
+TEST_URL = "DRMQ_TEST_URL"  # set by the pytest fixture
 
 
 @dataclass(frozen=True)
@@ -33,22 +40,34 @@ class NewJob:
     delay: Duration | None = None
     priority: int = 0
     keep_result: Duration | None = None
+    headers: Mapping[str, str] | None = None
 
 
-def message_of(job: NewJob, needs_id: bool = False, group: str | None = None) -> dict[str, Any]:
+def message_of(
+    job: NewJob, needs_id: bool = False, group: str | None = None, trace: Mapping[str, str] | None = None
+) -> dict[str, Any]:
     message: dict[str, Any] = {"value": encode(job.data)}
-    if needs_id:
-        message["dedup_id"] = uuid.uuid4().hex if job.id is None else job.id
+    if needs_id or job.id is not None:  # the brokers keep ids with this prefix apart, so that they evict no others
+        message["dedup_id"] = f"drmq-auto-{uuid.uuid4().hex}" if job.id is None else job.id
     if job.key is not None:
         message["key"] = job.key
     if job.priority:
         message["priority"] = job.priority
     if job.delay and (delay_ms := milliseconds("delay", job.delay)):
         message["delay_ms"] = delay_ms
+    headers = dict(trace or {})
+    for name, value in (job.headers or {}).items():
+        if not isinstance(name, str) or not isinstance(value, str):
+            raise TypeError(f"The header {name!r} and its value must be strings")
+        if name.lower().startswith("drmq-"):
+            raise ValueError(f"The header {name!r} is reserved, like all names that start with drmq-")
+        headers[name] = value
     if job.keep_result is not None:
-        message["headers"] = {KEEP_HEADER: str(milliseconds("keep_result", job.keep_result, 1, KEEP_MS_MAX))}
+        headers[KEEP_HEADER] = str(milliseconds("keep_result", job.keep_result, 1, KEEP_MS_MAX))
         if group is not None:
-            message["headers"][GROUP_HEADER] = group
+            headers[GROUP_HEADER] = group
+    if headers:
+        message["headers"] = headers
     return message
 
 
@@ -65,6 +84,29 @@ def batches(messages: list[str]) -> Iterator[list[str]]:
 
 def deadline_of(timeout: Duration | None) -> float:
     return math.inf if timeout is None else time.monotonic() + milliseconds("timeout", timeout) / 1000
+
+
+def value_of(reply: dict[str, Any], name: str) -> Any:
+    """Returns the result of a job that has ended, or raises its error."""
+    if reply["state"] == "done":
+        return decode_result(reply["value"])
+    if reply["state"] == "dead":
+        status = f" with exit status {reply['exit_status']}" if "exit_status" in reply else ""
+        raise JobFailed(f"{name} failed{status}: {decode_text(reply['error'])}")
+    raise NoResult(f"{name} has no result: {reply.get('error')}")
+
+
+@dataclass(frozen=True)
+class JobStatus:
+    """`state` is ready, delayed, running or retrying (pending if that is unknown), and then done, dead or cancelled.
+
+    A job that has ended without a stored result is gone. `error` is that of the last failed attempt.
+    """
+
+    state: str
+    attempt: int | None = None
+    progress: Any = None
+    error: str | None = None
 
 
 @dataclass(frozen=True)
@@ -89,10 +131,23 @@ class SentJob:
             await asyncio.sleep(min(0.5, 0.005 + (time.monotonic() - begin) / 8))
         return result[0]
 
-    def _poll(self, deadline: float, wait: float) -> tuple[Any] | None:
+    def status(self) -> JobStatus:
+        """Returns the job's state and progress, without waiting for it."""
+        reply = self.queue._request("GET", self._path)
+        has_error = reply.get("error") is not None and reply["state"] in ("pending", "dead")
+        return JobStatus(
+            reply.get("status") or reply["state"], reply.get("attempt"), json.loads(reply.get("progress") or "null"),
+            decode_text(reply["error"]) if has_error else None,
+        )
+
+    @property
+    def _path(self) -> str:
         partition, offset = self.id.split(":")
+        return f"{self.queue._path}/partitions/{partition}/results/{offset}"
+
+    def _poll(self, deadline: float, wait: float) -> tuple[Any] | None:
         wait = max(0, min(wait, deadline - time.monotonic()))
-        path = f"{self.queue._path}/partitions/{partition}/results/{offset}?wait_ms={math.ceil(wait * 1000)}"
+        path = f"{self._path}?wait_ms={math.ceil(wait * 1000)}"
         try:
             reply = self.queue._gateway.retry("GET", path, seconds=wait, wait=wait)
         except GatewayError as error:
@@ -100,45 +155,65 @@ class SentJob:
                 return None
             raise
         name = f"Job {self.id} of queue {self.queue.name}"
-        if reply["state"] == "done":
-            return (decode_result(reply["value"]),)
-        if reply["state"] == "dead":
-            status = f" with exit status {reply['exit_status']}" if "exit_status" in reply else ""
-            raise JobFailed(f"{name} failed{status}: {decode_text(reply['error'])}")
         if reply["state"] != "pending":
-            raise NoResult(f"{name} has no result: {reply['error']}")
+            return (value_of(reply, name),)
         if time.monotonic() >= deadline:
             raise ResultTimeout(f"{name} has not ended in time")
         return None
+
+
+def default_gateway(url: str | Sequence[str] | None, token: str | None, ca: str | None) -> Gateway:
+    return Gateway(
+        (url if isinstance(url, str) else ",".join(url or ())) or os.environ.get("DRMQ_URL") or "http://127.0.0.1:8080",
+        os.environ.get("DRMQ_TOKEN") if token is None else token,
+        os.environ.get("DRMQ_CA") if ca is None else ca,
+    )
+
+
+@functools.lru_cache(maxsize=1)
+def fixture_gateway(url: str, brokers: str | None) -> Gateway:
+    """`brokers` tells two nodes apart that got the same port."""
+    return Gateway(url, None)
+
+
+def is_importing() -> bool:
+    return any("importlib._bootstrap" in frame.f_code.co_filename for frame, _ in traceback.walk_stack(None))
 
 
 class Queue:
     """A topic, and the consumer group of its workers. A failed send is repeated until `timeout`."""
 
     def __init__(
-        self, name: str, *, url: str | None = None, token: str | None = None, group: str | None = None,
-        timeout: Duration = 30, ca: str | None = None,
+        self, name: str, *, url: str | Sequence[str] | None = None, token: str | None = None,
+        group: str | None = None, timeout: Duration = 30, ca: str | None = None,
     ) -> None:
         self.name, self.group = name, "workers" if group is None else group
         self._result_group = group  # None leaves the choice to the broker
-        self._gateway = Gateway(
-            url or os.environ.get("DRMQ_URL") or "http://127.0.0.1:8080",
-            os.environ.get("DRMQ_TOKEN") if token is None else token,
-            os.environ.get("DRMQ_CA") if ca is None else ca,
-        )
+        self._own_gateway = default_gateway(url, token, ca)
+        # The fixture redirects every queue, except those that its test makes for a server on this machine.
+        test = os.environ.get(TEST_URL)
+        self._exempt_in = test if test and self._own_gateway.is_local() and not is_importing() else None
+        self._is_exempt = False
         self._path = f"/topics/{quote(name, safe='')}"
         self._seconds = milliseconds("timeout", timeout) / 1000
-        self._exists = False
+        self._created_on: Gateway | None = None
 
     def __repr__(self) -> str:
         return f"Queue({self.name!r})"
 
+    @property
+    def _gateway(self) -> Gateway:
+        test = os.environ.get(TEST_URL)
+        if not test or test == self._exempt_in or self._is_exempt:
+            return self._own_gateway
+        return fixture_gateway(test, os.environ.get("DRMQ_BROKERS"))
+
     def send(
         self, data: Any, *, id: str | None = None, key: str | None = None, delay: Duration | None = None,
-        priority: int = 0, keep_result: Duration | None = None,
+        priority: int = 0, keep_result: Duration | None = None, headers: Mapping[str, str] | None = None,
     ) -> SentJob:
         """Stores a job. If one with the same `id` was sent before, it returns that one instead."""
-        job = NewJob(data, id=id, key=key, delay=delay, priority=priority, keep_result=keep_result)
+        job = NewJob(data, id=id, key=key, delay=delay, priority=priority, keep_result=keep_result, headers=headers)
         return self.send_many([job])[0]
 
     async def send_async(self, data: Any, **options: Any) -> SentJob:
@@ -148,16 +223,24 @@ class Queue:
         """Each item is a job's data, or a NewJob. After an error, some of them may be stored."""
         if isinstance(jobs, str | bytes | dict):
             raise TypeError("send_many takes a list of jobs; use send for a single one")
-        new = [job if isinstance(job, NewJob) else NewJob(job) for job in jobs]
+        return self._send(self.name, [job if isinstance(job, NewJob) else NewJob(job) for job in jobs])
+
+    def _send(self, name: str, new: list[NewJob]) -> list[SentJob]:
         # Either ids or an idempotency key make a request safe to repeat, and it cannot have both.
         has_ids = any(job.id is not None for job in new)
         sent = []
-        for batch in batches([encode(message_of(job, has_ids, self._result_group)) for job in new]):
-            self._create()
-            key = None if has_ids else uuid.uuid4().hex
-            reply = self._request("POST", f"{self._path}/produce", f"[{','.join(batch)}]", key)
-            sent += [SentJob(self, f"{r['partition']}:{r['offset']}", "duplicate" in r) for r in reply["results"]]
+        with _trace.sending(name, self.name) as trace:
+            for batch in batches([encode(message_of(job, has_ids, self._result_group, trace)) for job in new]):
+                self._create()
+                key = None if has_ids else uuid.uuid4().hex
+                reply = self._request("POST", f"{self._path}/produce", f"[{','.join(batch)}]", key)
+                sent += [SentJob(self, f"{r['partition']}:{r['offset']}", "duplicate" in r) for r in reply["results"]]
         return sent
+
+    def _chain(self, parent: Job, name: str, data: Any, options: Mapping[str, Any]) -> None:
+        with _trace.sending(name, self.name) as trace:
+            message = message_of(NewJob(data, **options), False, self._result_group, trace)
+            parent._add_follow_up("jobs", encode(message | {"topic": self.name}))
 
     def job(self, id: str) -> SentJob:
         """Returns the job with this `SentJob.id`, for example in another process."""
@@ -182,34 +265,51 @@ class Queue:
 
     def worker(
         self, handler: Handler, *, concurrency: int = 1, lease: Duration = 30, attempts: int | None = None,
-        prefetch: int = 2000,
+        prefetch: int = 2000, backoff: Backoff | None = None,
+        delays: Mapping[type[BaseException], Duration] | None = None, timeout: Duration | None = None,
+        stop_timeout: Duration | None = None,
     ) -> Worker:
         """Returns a worker that has not started. `attempts` applies to the whole group."""
-        path = f"/consumer-groups/{quote(self.group, safe='')}{self._path}"
-        lease_ms = milliseconds("lease", lease, 1000, 12 * 3_600_000)
-        return Worker(self._gateway, path, handler, concurrency, lease_ms, attempts, prefetch)
+        return Worker(
+            lambda: Source(self._gateway, self.group, {self.name: attempts}), handler,
+            Policy.parse(None, backoff, timeout, delays), concurrency, lease, prefetch, stop_timeout,
+        )
 
     def work(
         self, handler: Handler, *, concurrency: int = 1, lease: Duration = 30, attempts: int | None = None,
-        prefetch: int = 2000,
+        prefetch: int = 2000, backoff: Backoff | None = None,
+        delays: Mapping[type[BaseException], Duration] | None = None, timeout: Duration | None = None,
+        stop_timeout: Duration | None = None,
     ) -> None:
         """Runs a plain or an async handler for each job, until SIGTERM or SIGINT."""
-        self.worker(handler, concurrency=concurrency, lease=lease, attempts=attempts, prefetch=prefetch).run()
+        self.worker(
+            handler, concurrency=concurrency, lease=lease, attempts=attempts, prefetch=prefetch, backoff=backoff,
+            delays=delays, timeout=timeout, stop_timeout=stop_timeout,
+        ).run()
 
     def _request(self, method: str, path: str, body: str = "", key: str | None = None) -> dict[str, Any]:
         return self._gateway.retry(method, path, body, seconds=self._seconds, key=key)
 
     def _create(self) -> None:
-        """Creates a missing topic so that it deletes finished jobs, if the user may."""
-        if self._exists:
+        """Creates a missing topic so that it deletes finished jobs. A send would create one that keeps them."""
+        if self._created_on is (gateway := self._gateway):
             return
-        with ignoring(403, 404):
+        try:
             self._request("GET", self._path)
-            self._exists = True
-            return
-        with ignoring(401, 403, 409):
-            self._request("POST", self._path, encode({"num_partitions": 1, "cleanup": "acked"}))
-        self._exists = True
+        except GatewayError as lookup:
+            if lookup.status not in (403, 404):
+                raise
+            try:
+                with ignoring(409):
+                    self._request("POST", self._path, encode({"num_partitions": 1, "cleanup": "acked"}))
+            except GatewayError as error:
+                if error.status not in (401, 403):
+                    raise
+                if lookup.status == 404:
+                    fix = f"Create it with: drmqctl topics create {self.name} --partitions 1 --cleanup acked"
+                    message = f"Queue {self.name} does not exist, and this user cannot create it. {fix}"
+                    raise GatewayError(message, error.status, error.problem) from error
+        self._created_on = gateway
 
 
 @contextlib.contextmanager

@@ -12,7 +12,7 @@ Duration = float | str | timedelta
 GROUP_HEADER = "drmq-result-group"
 KEEP_HEADER = "drmq-keep-result-ms"
 UNIT_MS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
-KEEP_MS_MAX = 30 * UNIT_MS["d"]
+KEEP_MS_MAX = DELAY_MS_MAX = 30 * UNIT_MS["d"]
 
 _encode = json.JSONEncoder(separators=(",", ":"), allow_nan=False, ensure_ascii=False).encode
 

@@ -5,14 +5,16 @@ from collections.abc import Iterator
 
 import pytest
 
+from ._queue import TEST_URL
 from .testing import TemporaryNode
 
 
 @pytest.fixture
 def drmq_node(monkeypatch: pytest.MonkeyPatch) -> Iterator[TemporaryNode]:
-    """An empty node. The tools, and queues that are created during the test, use it by default."""
+    """An empty node. The tools use it, and so do all apps and queues, also those that were made at import."""
     with TemporaryNode() as node:
         monkeypatch.setenv("DRMQ_URL", node.url)
+        monkeypatch.setenv(TEST_URL, node.url)
         monkeypatch.setenv("DRMQ_BROKERS", node.brokers)
         for name in ("DRMQ_TOKEN", "DRMQ_TOKEN_FILE", "DRMQ_USER", "DRMQ_PASSWORD_FILE"):
             monkeypatch.delenv(name, raising=False)

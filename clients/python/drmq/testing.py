@@ -46,7 +46,9 @@ class TemporaryNode:
             raise
 
     def queue(self, name: str) -> Queue:
-        return Queue(name, url=self.url, token="")
+        queue = Queue(name, url=self.url, token="")
+        queue._is_exempt = True
+        return queue
 
     def kill(self) -> None:
         """Simulates a crash of the node and the gateway."""

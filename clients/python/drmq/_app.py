@@ -1,0 +1,346 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Named tasks. The job of a task is {"task": NAME, "args": [...], "kwargs": {...}}."""
+
+import asyncio
+import copy
+import functools
+import importlib
+import inspect
+import json
+import logging
+import sys
+import threading
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, cast, overload
+
+from . import _batch, _orm, _trace
+from ._batch import SUMMARY_HEADER, Batch
+from ._codec import Codec
+from ._errors import PermanentFailure
+from ._job import Backoff, Job, Policy, current_job
+from ._leases import Source
+from ._queue import NewJob, Queue, SentJob, message_of
+from ._values import KEEP_MS_MAX, Duration, encode, milliseconds
+from ._worker import Worker, resolve
+
+# The 34 delays between these attempts add up to 24 hours.
+ATTEMPTS, BACKOFF, TIMEOUT = 35, ("2s", "1h"), "30min"
+
+P = ParamSpec("P")
+Q = ParamSpec("Q")
+R = TypeVar("R")
+T = TypeVar("T")
+BeforeJob = TypeVar("BeforeJob", bound=Callable[[Job], object])
+AfterJob = TypeVar("AfterJob", bound=Callable[[Job, BaseException | None], object])
+BeforeSend = TypeVar("BeforeSend", bound=Callable[[str, dict[str, str]], object])
+Callback = Callable[[Batch[R]], object]
+
+log = logging.getLogger("drmq")
+
+
+@dataclass(frozen=True)
+class SentTask(SentJob, Generic[R]):
+    """A sent job whose result has the type that the task returns."""
+
+    _codec: Codec = field(default_factory=Codec, repr=False, compare=False)
+
+    def result(self, timeout: Duration | None = None) -> R:
+        return cast(R, self._codec.unpack(super().result(timeout)))
+
+    async def result_async(self, timeout: Duration | None = None) -> R:
+        return cast(R, self._codec.unpack(await super().result_async(timeout)))
+
+
+class Task(Generic[P, R]):
+    """A function that workers can run. Calling it runs it here and now."""
+
+    def __init__(
+        self, app: "App", function: Callable[..., Any], name: str, queue: str, policy: Policy, options: dict[str, Any]
+    ) -> None:
+        functools.update_wrapper(self, function)
+        self.app, self.function, self.name, self.queue = app, function, name, queue
+        self._policy, self._options = policy, options
+        self._signature = inspect.signature(function)
+        self._bound: tuple[tuple[Any, ...], dict[str, Any]] = (), {}
+
+    def __repr__(self) -> str:
+        return f"<Task {self.name}>"
+
+    def __reduce__(self) -> str:
+        return self.function.__qualname__  # a process pool finds it by name, as it does a function
+
+    def __copy__(self) -> "Task[P, R]":
+        task: Task[P, R] = object.__new__(Task)
+        vars(task).update(vars(self))
+        return task
+
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
+        return cast(R, self.function(*args, *self._bound[0], **kwargs, **self._bound[1]))
+
+    def options(
+        self, *, id: str | None = None, key: str | None = None, delay: Duration | None = None,
+        priority: int | None = None, keep_result: Duration | None = None, headers: Mapping[str, str] | None = None,
+    ) -> "Task[P, R]":
+        """Returns a copy that sends with these options of `Queue.send`."""
+        given = dict(id=id, key=key, delay=delay, priority=priority, keep_result=keep_result, headers=headers)
+        task = copy.copy(self)
+        task._options = self._options | {name: value for name, value in given.items() if value is not None}
+        return task
+
+    def send(self, *args: P.args, **kwargs: P.kwargs) -> SentTask[R]:
+        return self._send([self._data(args, kwargs)])[0]
+
+    async def send_async(self, *args: P.args, **kwargs: P.kwargs) -> SentTask[R]:
+        return (await asyncio.to_thread(self._send, [self._data(args, kwargs)]))[0]
+
+    def send_many(self: Callable[[T], object], items: Iterable[T]) -> list[SentTask[R]]:
+        """Sends one job for each item, with few requests. After an error, some of them may be stored."""
+        task = cast(Task[..., R], self)
+        return task._send(list(task._each(items)))
+
+    def chain(self, *args: P.args, **kwargs: P.kwargs) -> None:
+        """In a handler: sends the job atomically with the acknowledgement of the current one, or not at all."""
+        self.app.queue(self.queue)._chain(current_job(), self.name, self._data(args, kwargs), self._send_options())
+
+    def batch(
+        self: Callable[[T], object], items: Iterable[T], *, then: Callback[R] | None = None,
+        on_failure: Callback[R] | None = None, id: str | None = None,
+    ) -> Batch[R]:
+        """Sends one job for each item, all or none. When all have ended, one of the two tasks runs once."""
+        task = cast(Task[..., R], self)
+        queue = task.app.queue(task.queue)
+        summary = _batch.start(queue, task._upload(items, then, on_failure, {}), id)
+        return Batch(queue, summary, task.app._codec.unpack)
+
+    def chain_batch(
+        self: Callable[[T], object], items: Iterable[T], *, then: Callback[R] | None = None,
+        on_failure: Callback[R] | None = None,
+    ) -> None:
+        """In a handler: starts a batch atomically with the acknowledgement of the current job, or not at all."""
+        task, parent = cast(Task[..., R], self), current_job()
+        fields = {"topic": task.queue, "group": task.app.queue(task.queue).group}
+        parent._add_follow_up("batches", task._upload(items, then, on_failure, fields))
+
+    def bind(
+        self: Callable[Concatenate[Batch[T], Q], object], *args: Q.args, **kwargs: Q.kwargs
+    ) -> "Task[[Batch[T]], R]":
+        """Returns a callback for a batch, which gets these arguments after the batch."""
+        task = copy.copy(cast(Task[..., R], self))
+        task._bound = args, kwargs
+        return task
+
+    def job(self, id: str) -> SentTask[R]:
+        """Returns the job with this `SentTask.id`, for example in another process."""
+        return SentTask(self.app.queue(self.queue), self.app.queue(self.queue).job(id).id, False, self.app._codec)
+
+    def schedule(
+        self, name: str, *args: Any, cron: str | None = None, zone: str | None = None, every: Duration | None = None
+    ) -> None:
+        """Runs the task regularly; see `Queue.schedule`."""
+        key, priority = self._options.get("key"), self._options["priority"]
+        queue = self.app.queue(self.queue)
+        queue.schedule(name, self._data(args, {}), cron=cron, zone=zone, every=every, key=key, priority=priority)
+
+    def _data(self, args: Sequence[Any], kwargs: dict[str, Any], before: Sequence[None] = ()) -> dict[str, Any]:
+        args, kwargs = [*args, *self._bound[0]], kwargs | self._bound[1]
+        try:
+            self._signature.bind(*before, *args, **kwargs)
+        except TypeError as error:
+            raise TypeError(f"Wrong arguments for task {self.name}: {error}") from None
+        data = {"task": self.name, "args": self.app._codec.pack(args)}
+        return data | {"kwargs": self.app._codec.pack(kwargs)} if kwargs else data
+
+    def _each(self, items: Iterable[Any]) -> Iterable[dict[str, Any]]:
+        if isinstance(items, str | bytes | dict):
+            raise TypeError("The items must be a list or another iterable, with one item for each job")
+        if "id" in self._options:
+            raise ValueError("Several jobs cannot share one id")
+        return (self._data([item], {}) for item in items)
+
+    def _send_options(self) -> dict[str, Any]:
+        headers = dict(self._options.get("headers", {}))
+        for hook in self.app._before_send:
+            hook(self.name, headers)
+        return self._options | {"headers": headers}
+
+    def _send(self, jobs: list[dict[str, Any]]) -> list[SentTask[R]]:
+        options = self._send_options()
+        sent = self.app.queue(self.queue)._send(self.name, [NewJob(data, **options) for data in jobs])
+        return [SentTask(job.queue, job.id, job.duplicate, self.app._codec) for job in sent]
+
+    def _upload(self, items: Iterable[Any], then: object, on_failure: object, fields: dict[str, Any]) -> str:
+        options = self._send_options()
+        if (keep := options.pop("keep_result")) is not None:  # results must outlast the batch, which counts them
+            fields["keep_ms"] = max(milliseconds("keep_result", keep, 1, KEEP_MS_MAX), milliseconds("", "7d"))
+        with _trace.sending(self.name, self.queue) as trace:
+            for role, task in (("then", then), ("on_failure", on_failure)):
+                if isinstance(task, Task):
+                    callback = NewJob(task._data((), {}, [None]), **task._send_options())
+                    group = task.app.queue(task.queue)._result_group
+                    fields[role] = message_of(callback, False, group, trace) | {"topic": task.queue}
+                elif task is not None:
+                    raise TypeError(f"{role} must be a task, not {task!r}")
+            messages = (encode(message_of(NewJob(data, **options), trace=trace)) for data in self._each(items))
+            return _batch.upload(self.app.queue(self.queue), messages, fields)
+
+
+class Decorator(Protocol):
+    @overload
+    def __call__(self, function: Callable[P, Coroutine[Any, Any, R]], /) -> Task[P, R]: ...
+    @overload
+    def __call__(self, function: Callable[P, R], /) -> Task[P, R]: ...
+
+
+def name_of(function: Callable[..., Any]) -> str:
+    """A script's tasks get the names that they have when a worker imports it."""
+    module = function.__module__
+    if module == "__main__":
+        main = sys.modules[module]
+        module = main.__spec__.name if main.__spec__ else Path(getattr(main, "__file__", module)).stem
+    return f"{module}.{function.__qualname__}"
+
+
+class App:
+    """A set of tasks. The arguments are those of `Queue`; the environment is read at the first use."""
+
+    def __init__(
+        self, *, url: str | Sequence[str] | None = None, token: str | None = None, group: str | None = None,
+        timeout: Duration = 30, ca: str | None = None,
+    ) -> None:
+        self.tasks: dict[str, Task[..., Any]] = {}
+        self._settings: dict[str, Any] = dict(url=url, token=token, group=group, timeout=timeout, ca=ca)
+        self._queues: dict[str, Queue] = {}
+        self._codec = Codec()
+        self._policy = Policy.parse(ATTEMPTS, BACKOFF, TIMEOUT, None)  # for a job whose task is unknown
+        self._before_job: list[Callable[[Job], object]] = []
+        self._after_job: list[Callable[[Job, BaseException | None], object]] = [lambda *_: _orm.close_old()]
+        self._before_send: list[Callable[[str, dict[str, str]], object]] = []
+        self._thread = threading.local()
+
+    @overload
+    def task(self, function: Callable[P, Coroutine[Any, Any, R]], /) -> Task[P, R]: ...
+    @overload
+    def task(self, function: Callable[P, R], /) -> Task[P, R]: ...
+    @overload
+    def task(
+        self, /, *, name: str | None = None, queue: str = "tasks", timeout: Duration | None = TIMEOUT,
+        attempts: int = ATTEMPTS, backoff: Backoff = BACKOFF,
+        delays: Mapping[type[BaseException], Duration] | None = None, keep_result: Duration | None = None,
+        priority: int = 0,
+    ) -> Decorator: ...
+    def task(
+        self, function: Callable[..., Any] | None = None, /, *, name: str | None = None, queue: str = "tasks",
+        timeout: Duration | None = TIMEOUT, attempts: int = ATTEMPTS, backoff: Backoff = BACKOFF,
+        delays: Mapping[type[BaseException], Duration] | None = None, keep_result: Duration | None = None,
+        priority: int = 0,
+    ) -> Any:
+        """A decorator that makes a plain or an async function a task."""
+        policy = Policy.parse(attempts, backoff, timeout, delays)
+        message_of(NewJob(None, keep_result=keep_result))
+
+        def register(function: Callable[..., Any]) -> Task[..., Any]:
+            options = {"keep_result": keep_result, "priority": priority}
+            task: Task[..., Any] = Task(self, function, name or name_of(function), queue, policy, options)
+            if (other := self.tasks.get(task.name)) and name_of(other.function) != name_of(function):
+                raise ValueError(f"The task name {task.name!r} is already used by {name_of(other.function)}")
+            self.tasks[task.name] = task
+            return task
+
+        return register if function is None else register(function)
+
+    def register_type(self, name: str, cls: type[T], encode: Callable[[T], object], decode: Callable[[Any], T]) -> None:
+        """Allows a class in arguments and results. Senders and workers must register it under the same name."""
+        self._codec.register(name, cls, encode, decode)
+
+    def before_job(self, hook: BeforeJob) -> BeforeJob:
+        """The hook runs in the handler's process. If it raises, the attempt fails."""
+        self._before_job.append(hook)
+        return hook
+
+    def after_job(self, hook: AfterJob) -> AfterJob:
+        """The hook also gets the handler's exception, or None. If it raises, that is only logged."""
+        self._after_job.insert(0, hook)
+        return hook
+
+    def before_send(self, hook: BeforeSend) -> BeforeSend:
+        """The hook gets the task's name and the headers, which it may change."""
+        self._before_send.append(hook)
+        return hook
+
+    def queue(self, name: str) -> Queue:
+        if name not in self._queues:
+            queue = Queue(name, **self._settings)
+            queue._exempt_in = None
+            self._queues[name] = queue
+        return self._queues[name]
+
+    def worker(
+        self, *queues: str, concurrency: int = 1, lease: Duration = 30, prefetch: int = 2000,
+        stop_timeout: Duration | None = 25,
+    ) -> Worker:
+        """Returns a worker that runs tasks in threads of this process, mainly for tests. Otherwise use drmq-tasks."""
+        source = functools.partial(self._source, queues)
+        return TaskWorker(source, self._run, self._policy, concurrency, lease, prefetch, stop_timeout)
+
+    def _source(self, queues: Sequence[str]) -> Source:
+        attempts: dict[str, int | None] = {}
+        for task in self.tasks.values():
+            attempts[task.queue] = max(attempts.get(task.queue) or ATTEMPTS, task._policy.attempts or 0)
+        if not attempts:
+            raise ValueError("The app has no tasks. Import their modules in the module that the worker loads")
+        if unknown := set(queues) - attempts.keys():
+            raise ValueError(f"No task uses the queue {min(unknown)}. The app's queues are: {', '.join(attempts)}")
+        queue = self.queue(next(iter(attempts)))
+        return Source(queue._gateway, queue.group, {name: attempts[name] for name in queues or attempts})
+
+    def _find(self, name: str) -> Task[..., Any]:
+        if name not in self.tasks:  # this is retried, because a newer worker may know it
+            raise LookupError(f"This worker has no task {name!r}")
+        return self.tasks[name]
+
+    def _run(self, job: Job) -> None:
+        job._policy = self._policy
+        data = job._begin().data
+        name = data.get("task") if isinstance(data, dict) else None
+        if not isinstance(name, str) or not isinstance(data.get("args", []), list):
+            raise PermanentFailure('The job is not a task, which looks like {"task": NAME, "args": [...]}')
+        with job._span(name):
+            error = None
+            try:
+                _orm.close_broken()
+                for before in self._before_job:
+                    before(job)
+                job._keep(self._call(self._find(name), job), self._codec.pack)
+            except BaseException as raised:
+                error = raised
+                raise
+            finally:
+                for after in self._after_job:
+                    try:
+                        after(job, error)
+                    except Exception:
+                        log.exception("An after_job hook failed for job %s", job)
+
+    def _call(self, task: Task[..., Any], job: Job) -> object:
+        job._policy = task._policy
+        if job.attempt > (task._policy.attempts or job.attempt) and "attempt" in job._message:
+            raise PermanentFailure(f"Task {task.name} has no attempt left. Its last worker died, or lost its lease")
+        args, kwargs = self._codec.unpack(job.data.get("args", [])), self._codec.unpack(job.data.get("kwargs", {}))
+        if job._message["headers"] and SUMMARY_HEADER in job.headers:
+            summary = json.loads(job.headers[SUMMARY_HEADER])
+            args.insert(0, Batch(self.queue(summary["queue"]), summary, self._codec.unpack))
+        value = task.function(*args, **kwargs)
+        if value is None or not inspect.isawaitable(value):
+            return value
+        if "django.db" in sys.modules:  # this keeps the ORM's calls in this thread, whose connections are checked
+            return importlib.import_module("asgiref.sync").async_to_sync(resolve)(value)
+        if not hasattr(self._thread, "loop"):  # it is kept, because connection pools belong to one loop
+            self._thread.loop = asyncio.new_event_loop()
+        return self._thread.loop.run_until_complete(resolve(value))
+
+
+class TaskWorker(Worker):
+    def _call(self, job: Job) -> None:
+        self._handler(job)

@@ -1,0 +1,106 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Batches: many jobs, and one callback when all have ended. The gateway does the counting."""
+
+import itertools
+import math
+import time
+import uuid
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, Generic, TypeVar
+from urllib.parse import quote
+
+from ._errors import Error, GatewayError, JobFailed, NoResult, ResultTimeout
+from ._gateway import POLL_SECONDS
+from ._queue import BATCH_JOBS, Queue, batches, deadline_of, value_of
+from ._values import Duration, encode
+
+SUMMARY_HEADER = "drmq-batch-summary"
+
+R_co = TypeVar("R_co", covariant=True)
+
+
+def post(queue: Queue, route: str, body: str, key: str | None = None) -> dict[str, Any]:
+    try:
+        return queue._request("POST", f"/consumer-groups/{quote(queue.group, safe='')}{queue._path}/{route}", body, key)
+    except GatewayError as error:
+        if error.status not in (404, 501):
+            raise
+        raise GatewayError(f"Batches need a newer gateway or cluster: {error}", error.status, error.problem) from error
+
+
+def upload(queue: Queue, messages: Iterable[str], fields: dict[str, Any]) -> str:
+    """Returns the JSON that starts a batch. The jobs of a large one are stored first, in parts that do not run yet."""
+    queue._create()
+    rest = iter(messages)
+    chunks = (chunk for some in iter(lambda: list(itertools.islice(rest, BATCH_JOBS)), []) for chunk in batches(some))
+    first = list(itertools.islice(chunks, 2))
+    if len(first) == 1:
+        return f'{{"jobs":[{",".join(first[0])}]{"," if fields else ""}{encode(fields)[1:]}'
+    bodies = (f'{{"jobs":[{",".join(chunk)}]}}' for chunk in itertools.chain(first, chunks))
+    parts = [post(queue, "batches/parts", body)["part"] for body in bodies]
+    return encode(fields | {"parts": parts} if parts else fields)
+
+
+def start(queue: Queue, body: str, id: str | None) -> dict[str, Any]:
+    reply = post(queue, "batches", body, uuid.uuid4().hex if id is None else quote(id))
+    return {"state": "sending", "pending": reply["total"]} | reply
+
+
+class Batch(Generic[R_co]):
+    """`state` is sending, running, succeeded or failed. `refresh` and `wait` update it and the counts."""
+
+    total = pending = succeeded = failed = 0
+
+    def __init__(self, queue: Queue, summary: dict[str, Any], unpack: Callable[[Any], Any]) -> None:
+        self.queue, self._unpack = queue, unpack
+        self.id: str = summary["batch"]
+        self._path = f"{queue._path}/batches/{quote(self.id, safe=':')}"
+        self._update(summary)
+
+    def __repr__(self) -> str:
+        return f"<Batch {self.id} of queue {self.queue.name}: {self.state}, {self.pending} of {self.total} pending>"
+
+    def _update(self, summary: dict[str, Any]) -> None:
+        self.state: str = summary["state"]
+        for name in summary.keys() & {"total", "pending", "succeeded", "failed"}:
+            setattr(self, name, summary[name])
+
+    def refresh(self) -> "Batch[R_co]":
+        self._update(self.queue._request("GET", self._path))
+        return self
+
+    def wait(self, timeout: Duration | None = None) -> "Batch[R_co]":
+        """Returns when all jobs have ended, also if some have failed. Raises ResultTimeout or GatewayError."""
+        deadline = deadline_of(timeout)
+        while self.state not in ("succeeded", "failed"):
+            wait = max(0, min(POLL_SECONDS, deadline - time.monotonic()))
+            try:
+                path = f"{self._path}?wait_ms={math.ceil(wait * 1000)}"
+                self._update(self.queue._gateway.retry("GET", path, seconds=wait, wait=wait))
+            except GatewayError as error:
+                if not error.retriable or time.monotonic() >= deadline:
+                    raise
+            if self.state not in ("succeeded", "failed") and time.monotonic() >= deadline:
+                raise ResultTimeout(f"Batch {self.id} of queue {self.queue.name} has not ended in time")
+        return self
+
+    def results(self) -> Iterator[R_co]:
+        """Waits for the end, and yields the results in the order of the items. Raises the error of a failed job."""
+        for outcome in self.outcomes():
+            if isinstance(outcome, Error):
+                raise outcome
+            yield outcome
+
+    def outcomes(self) -> Iterator[R_co | JobFailed | NoResult]:
+        """Like `results`, but yields the error of a failed job, and continues."""
+        self.wait()
+        position = 0
+        while position is not None:
+            page = self.queue._request("GET", f"{self._path}/results?from={position}&limit=1000")
+            for reply in page["results"]:
+                try:
+                    outcome = self._unpack(value_of(reply, f"Job {reply['job']} of queue {self.queue.name}"))
+                except (JobFailed, NoResult) as error:
+                    outcome = error
+                yield outcome
+            position = page["next"]

@@ -1,0 +1,152 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A child of drmq-tasks. It loads the app, and runs the lists of jobs that its parent sends, one job at a time.
+
+The child writes the serial number of each job to its slot of the board before it starts the job, and the negative
+number after it. It sends a message for a job only if there is more to report than a plain acknowledgement.
+"""
+
+import contextlib
+import ctypes
+import faulthandler
+import functools
+import importlib
+import logging
+import mmap
+import os
+import resource
+import signal
+import sys
+import threading
+import time
+import traceback
+from multiprocessing.connection import Connection
+from typing import Any, cast
+
+from ._app import App
+from ._job import ACK, Job, Process
+from ._keeper import LOST, RUNNING, Board
+from ._worker import exit_if_forked
+
+LOG_FORMAT = "%(asctime)s %(levelname)s drmq-tasks[%(process)d]: %(message)s"
+STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
+PR_SET_PDEATHSIG = 1
+
+
+class Parent:
+    def __init__(self, fd: int, slot: memoryview) -> None:
+        os.set_inheritable(fd, False)
+        self.connection, self.slot, self.pid = Connection(fd), slot, os.getpid()
+        self._lock = threading.Lock()
+
+    def send(self, *message: object) -> None:
+        if os.getpid() == self.pid:
+            with self._lock:
+                self.connection.send(message)
+
+
+class ChildJob(Job):
+    _parent: Parent
+
+    @property
+    def lost(self) -> bool:
+        return self._parent.slot[LOST] == self._serial
+
+    def progress(self, done: float | None = None, total: float | None = None, message: str | None = None) -> None:
+        super().progress(done, total, message)
+        if self._progress != self._sent_progress:
+            self._sent_progress = self._progress
+            self._parent.send("progress", self._serial, self._progress)
+
+
+def detach(parent: Parent) -> None:
+    """Leaves stopping to the parent. Processes that a handler starts get the usual signal handlers back."""
+
+    def after_fork() -> None:
+        parent.connection.close()
+        for number, handler in usual.items():
+            if signal.getsignal(number) is ignore:
+                signal.signal(number, handler)
+        unblock()
+
+    def ignore(*_: object) -> None:
+        pass
+
+    usual = {number: signal.signal(number, ignore) for number in STOP_SIGNALS}
+    block = functools.partial(signal.pthread_sigmask, signal.SIG_BLOCK, STOP_SIGNALS)
+    unblock = functools.partial(signal.pthread_sigmask, signal.SIG_UNBLOCK, STOP_SIGNALS)
+    os.register_at_fork(before=block, after_in_parent=unblock, after_in_child=after_fork)
+    faulthandler.enable()
+    faulthandler.register(signal.SIGQUIT)  # the parent sends it to log where a job hangs
+    if sys.platform == "linux":
+        ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, int(signal.SIGKILL))
+
+
+def load(target: str) -> App:
+    module_name, _, attribute = target.partition(":")
+    module = importlib.import_module(module_name)
+    if module_name == "drmq.django":
+        return cast(App, module.load(attribute or "default"))
+    values = [getattr(module, attribute)] if attribute else vars(module).values()
+    apps = {value for value in values if issubclass(type(value), App)}  # isinstance would evaluate lazy objects
+    if len(apps) != 1:
+        raise ValueError(f"{target} has {len(apps)} objects of type drmq.App. Name one as MODULE:NAME")
+    app: App = apps.pop()
+    return app
+
+
+def resident_bytes() -> int:
+    with contextlib.suppress(OSError), open("/proc/self/statm", "rb") as file:
+        return int(file.read().split()[1]) * mmap.PAGESIZE
+    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
+
+
+def run_jobs(app: App, parent: Parent, deadline: float, jobs: list[Any], max_memory: int) -> bool:
+    """Returns whether the process has become too large."""
+    slot, previous = parent.slot, 0
+    for serial, queue, message in jobs:
+        # The parent takes back the later jobs once the deadline has passed. Writing first and reading the clock
+        # second guarantees that it sees every job that starts.
+        slot[RUNNING] = serial
+        if previous and time.monotonic() > deadline:
+            slot[RUNNING] = -previous
+            break
+        Process.job = job = ChildJob(queue, message, serial)
+        error = None
+        try:
+            app._run(job)
+        except BaseException as raised:
+            error = raised
+        exit_if_forked(parent.pid, error)
+        job._is_finished = True
+        if (outcome := job._success() if error is None else job._failure(error)) is not ACK:
+            parent.send("outcome", serial, outcome, job._result, job._follow_up)
+        slot[RUNNING], previous = -serial, serial
+        if max_memory and resident_bytes() > max_memory:
+            return True
+    return False
+
+
+def main(fd: int, board_fd: int, index: int) -> None:
+    ChildJob._parent = parent = Parent(fd, Board(board_fd).slots[index])
+    os.close(board_fd)
+    detach(parent)
+    with contextlib.suppress(EOFError, ConnectionError):  # the parent has no more jobs for this child
+        target, queues, max_memory = parent.connection.recv()
+        try:
+            app = load(target)
+            gateway, group, attempts = app._source(queues)
+        except BaseException as error:
+            parent.send("error", "".join(traceback.format_exception(error)).rstrip())
+            return
+        logging.basicConfig(level=logging.INFO, format=LOG_FORMAT)
+        # The parent cannot load the app's exception classes, and does not need them.
+        policies = {name: task._policy._replace(delays_ms={}) for name, task in app.tasks.items()}
+        default = app._policy._replace(delays_ms={})
+        parent.send("ready", (gateway.url, gateway.token, gateway.ca), group, attempts, policies, default)
+        while True:
+            deadline, jobs = parent.connection.recv()
+            is_large = run_jobs(app, parent, deadline, jobs, max_memory)
+            for stream in (sys.stdout, sys.stderr):
+                with contextlib.suppress(Exception):
+                    stream.flush()
+            parent.send("end", is_large)

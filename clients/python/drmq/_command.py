@@ -1,0 +1,54 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The command line of drmq-tasks."""
+
+import argparse
+import logging
+import os
+import re
+
+from ._child import LOG_FORMAT
+from ._supervisor import Supervisor
+
+EPILOG = """\
+The gateway is that of the app, or else DRMQ_URL, with DRMQ_TOKEN and DRMQ_CA.
+SIGTERM or SIGINT stops the worker when its running jobs are finished. A second signal interrupts them.
+The exit status is 0 after a stop, 1 after an error, 2 for wrong usage, and 3 if jobs were interrupted.
+"""
+
+
+def count(text: str) -> int:
+    if int(text) < 1:
+        raise argparse.ArgumentTypeError("must be at least 1")
+    return int(text)
+
+
+def size(text: str) -> int:
+    if not (match := re.fullmatch(r"([1-9][0-9]*)([KMG])(?:I?B)?", text.upper())):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a size such as 500M or 2G")
+    return int(match[1]) << (10 * " KMG".index(match[2]))
+
+
+def main() -> int:
+    cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    parser = argparse.ArgumentParser(
+        "drmq-tasks", description="Run the tasks of a drmq.App in supervised processes.", epilog=EPILOG
+    )
+    option = parser.add_argument
+    option("app", metavar="MODULE[:NAME]", help="the module that has the app and imports its tasks, or drmq.django")
+    option("--processes", metavar="N", type=count, default=cpus, help="jobs to run at once (default: one per CPU)")
+    option("--queues", metavar="A,B", default="", help="serve only these queues (default: those of all tasks)")
+    option("--max-jobs", metavar="N", type=count, default=0, help="replace a process after this many jobs")
+    option("--max-memory", metavar="SIZE", type=size, default=0, help="replace a process that is larger after a job")
+    option("--lease", metavar="TIME", default="30s", help="when the jobs of a lost machine run again (default: 30s)")
+    option("--stop-timeout", metavar="TIME", default="25s", help="how long a stop waits for jobs (default: 25s)")
+    option("--prefetch", metavar="N", type=int, default=2000, help="the most jobs to fetch ahead (default: 2000)")
+    given = parser.parse_args()
+    try:
+        supervisor = Supervisor(
+            given.app, [name.strip() for name in given.queues.split(",") if name.strip()], given.processes,
+            given.max_jobs, given.max_memory, given.lease, given.prefetch, given.stop_timeout,
+        )
+    except ValueError as error:
+        parser.error(str(error))
+    logging.basicConfig(level=logging.INFO, format=LOG_FORMAT)
+    return supervisor.run()

@@ -1,0 +1,201 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A job as its handler sees it, and the outcome that a worker reports for it."""
+
+import contextvars
+import functools
+import itertools
+import json
+import logging
+import random
+import re
+import time
+import traceback
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from . import _trace
+from ._errors import Error, PermanentFailure, Retry
+from ._values import DELAY_MS_MAX, KEEP_HEADER, KEEP_MS_MAX, Duration, encode, milliseconds
+
+if TYPE_CHECKING:
+    from ._queue import Queue
+
+RESULT_BYTES_MAX = 200_000
+PROGRESS_BYTES_MAX = REASON_BYTES_MAX = 1024
+FOLLOW_UPS_MAX = 10_000
+JITTER = (0.9, 0.95, 1, 1.05, 1.1)  # few steps, so that jobs which fail together still share requests
+
+Backoff = Duration | tuple[Duration, Duration]
+
+log = logging.getLogger("drmq")
+serials = itertools.count(1)
+current: contextvars.ContextVar["Job | None"] = contextvars.ContextVar("drmq_job", default=None)
+
+
+class Policy(NamedTuple):
+    """The limits of a job. Without attempts or a back-off, those of the group apply."""
+
+    attempts: int | None = None
+    backoff_ms: tuple[int, int] | None = None
+    timeout_ms: int | None = None
+    delays_ms: Mapping[type[BaseException], int] = {}
+
+    @classmethod
+    def parse(
+        cls, attempts: int | None, backoff: Backoff | None, timeout: Duration | None,
+        delays: Mapping[type[BaseException], Duration] | None,
+    ) -> "Policy":
+        if attempts is not None and not 1 <= attempts < 2**32 - 1:
+            raise ValueError(f"attempts must be at least 1 and below {2**32 - 1}, not {attempts}")
+        range_ms = None
+        if backoff is not None:
+            first, last = backoff if isinstance(backoff, tuple | list) else (backoff, backoff)
+            first_ms = milliseconds("backoff", first, 1, DELAY_MS_MAX)
+            range_ms = first_ms, milliseconds("The longest backoff", last, first_ms, DELAY_MS_MAX)
+        if not all(isinstance(kind, type) and issubclass(kind, BaseException) for kind in delays or {}):
+            raise TypeError("The keys of delays must be exception classes")
+        delays_ms = {kind: milliseconds("delays", delay, 0, DELAY_MS_MAX) for kind, delay in (delays or {}).items()}
+        return cls(attempts, range_ms, None if timeout is None else milliseconds("timeout", timeout, 1), delays_ms)
+
+    def delay_ms(self, attempt: int, error: BaseException) -> int | None:
+        if isinstance(error, Retry) and error.after_ms is not None:
+            return error.after_ms
+        for kind in type(error).__mro__:
+            if kind in self.delays_ms:
+                return self.delays_ms[kind]
+        if not self.backoff_ms:
+            return None
+        first, last = self.backoff_ms
+        return min(DELAY_MS_MAX, round(min(last, first << min(attempt - 1, 40)) * random.choice(JITTER)))
+
+
+class Outcome(NamedTuple):
+    """Jobs of one queue with equal outcomes share a request."""
+
+    route: str
+    fields: str = ""
+    has_results: bool = False
+    has_follow_ups: bool = False
+    is_single: bool = False  # after a rejected request, to find the job that caused it
+
+
+ACK, RELEASE = Outcome("ack"), Outcome("release")
+GROUP_POLICY = Policy()
+
+
+class Job:
+    """The argument of a handler. `id` is PARTITION:OFFSET.
+
+    `attempt` counts from 1. `delivery` also counts the times that a worker returned the job without running it.
+    """
+
+    data: Any
+    _policy = GROUP_POLICY
+    _deadline = 0.0  # of the lease; 0 once it is known to have ended
+    _since = 0.0  # when it was received, and later when it was started
+    _result = _follow_up = _progress = _sent_progress = ""  # as JSON for the gateway
+    _chained: dict[str, list[str]] | None = None
+    _is_finished = _is_logged = False
+    _extended_until: Callable[[], float] = float
+
+    def __init__(self, queue: str, message: dict[str, Any], serial: int = 0) -> None:
+        self.queue = queue
+        self.id = f"{message['partition']}:{message['offset']}"
+        self.key: str | None = message.get("key")
+        self.delivery: int = message["delivery"]
+        self.attempt: int = message.get("attempt", self.delivery)
+        self._message, self._serial = message, serial or next(serials)
+
+    def __str__(self) -> str:
+        return f"{self.id} of queue {self.queue}"
+
+    @functools.cached_property
+    def headers(self) -> dict[str, str]:
+        """The headers that are text. Of a repeated one, it has the last value."""
+        headers = self._message["headers"]
+        pairs = headers.items() if isinstance(headers, dict) else ((one["key"], one["value"]) for one in headers)
+        last = ((name, value[-1] if isinstance(value, list) else value) for name, value in pairs)
+        return {name: value for name, value in last if isinstance(name, str) and isinstance(value, str)}
+
+    @property
+    def lost(self) -> bool:
+        """Whether the lease has ended, or could not be extended in time. Another worker may then run the job."""
+        now = time.monotonic()
+        return now >= self._deadline and (not self._deadline or now >= self._extended_until())
+
+    def progress(self, done: float | None = None, total: float | None = None, message: str | None = None) -> None:
+        """Shows the progress to the sender and in the dashboard. It does not wait for the gateway."""
+        fields = {"done": done, "total": total, "message": message}
+        text = encode({name: value for name, value in fields.items() if value is not None})
+        if (size := len(text.encode())) > PROGRESS_BYTES_MAX:
+            raise ValueError(f"The progress has {size} bytes, and the limit is {PROGRESS_BYTES_MAX}")
+        self._progress = encode(text)
+
+    def enqueue(self, queue: "Queue", data: Any, **options: Any) -> None:
+        """Like `Queue.send`, but the job is stored atomically with this job's acknowledgement, or not at all."""
+        queue._chain(self, queue.name, data, options)
+
+    def _add_follow_up(self, kind: str, text: str) -> None:
+        if self._is_finished:
+            raise Error(f"Job {self} has ended, so it cannot enqueue further jobs")
+        self._chained = self._chained or {}
+        if len(items := self._chained.setdefault(kind, [])) == FOLLOW_UPS_MAX:
+            raise PermanentFailure(f"A job can enqueue at most {FOLLOW_UPS_MAX} jobs. Use chain_batch for more")
+        items.append(text)
+
+    def _begin(self) -> "Job":
+        try:
+            self.data = json.loads(self._message.get("value") or "")
+        except ValueError as error:
+            raise PermanentFailure(f"The job is not JSON: {error}") from None
+        return self
+
+    def _span(self, name: str) -> Any:
+        return _trace.processing(name, self.queue, self.id, self.headers) if _trace.api() else _trace.NOTHING
+
+    def _keep(self, value: object, pack: Callable[[object], object] = lambda value: value) -> None:
+        keep = self._message["headers"] and self.headers.get(KEEP_HEADER)
+        if not keep or not re.fullmatch("[1-9][0-9]{0,18}", keep):
+            return
+        try:
+            text = encode(pack(value))
+        except (TypeError, ValueError) as error:
+            raise PermanentFailure(f"The result is not JSON: {error}") from None
+        if (size := len(text.encode())) > RESULT_BYTES_MAX:
+            raise PermanentFailure(f"The result has {size} bytes, and the limit is {RESULT_BYTES_MAX}")
+        self._result = encode({"value": text, "keep_ms": min(int(keep), KEEP_MS_MAX)})
+
+    def _success(self) -> Outcome:
+        if self._chained:
+            self._follow_up = "{" + ",".join(f'"{kind}":[{",".join(v)}]' for kind, v in self._chained.items()) + "}"
+        return Outcome("ack", "", bool(self._result), bool(self._chained)) if self._result or self._chained else ACK
+
+    def _failure(self, error: BaseException) -> Outcome:
+        is_last = isinstance(error, PermanentFailure) or self.attempt >= (self._policy.attempts or 2**32)
+        delay_ms = None if is_last else self._policy.delay_ms(self.attempt, error)
+        sequel = ", and becomes a dead letter" if is_last else ""
+        if delay_ms is not None:
+            sequel = f", and will be retried in {delay_ms / 1000:g} s"
+        is_expected = isinstance(error, Retry) and not is_last
+        log.log(
+            logging.INFO if is_expected else logging.ERROR, "Job %s failed in attempt %d%s: %s", self, self.attempt,
+            sequel, reason := "".join(traceback.format_exception_only(error)).strip(),
+            exc_info=error if error.__traceback__ and not is_expected else None,
+        )
+        # The innermost frames come first, because only the start of a reason is kept.
+        frames = reversed(traceback.extract_tb(error.__traceback__)[1:])
+        reason += "".join(f"\n  at {frame.name} ({frame.filename}:{frame.lineno})" for frame in frames)
+        reason = reason.replace("\0", " ").encode(errors="replace")[:REASON_BYTES_MAX].decode(errors="ignore")
+        delay = "" if delay_ms is None else f',"delay_ms":{delay_ms}'
+        return Outcome("nack", f',"reason":{encode(reason)},"reject":{encode(is_last)}{delay}')
+
+
+class Process:
+    job: Job | None = None  # in a child of drmq-tasks, where it also applies to the threads that a handler starts
+
+
+def current_job() -> Job:
+    """Returns the job that the caller is running."""
+    if job := current.get() or Process.job:
+        return job
+    raise Error("No job is running here. Use send instead of chain outside of a handler")

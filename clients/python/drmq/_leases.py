@@ -1,0 +1,407 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The part of a worker that talks to the gateway. Its subclasses run the jobs, in threads or in processes.
+
+Threads receive jobs, report their outcomes and extend their leases, each with one request for many jobs.
+A job is in `_held` from its receipt until its outcome is reported, and its lease is extended for that time.
+"""
+
+import contextlib
+import functools
+import logging
+import math
+import os
+import signal
+import socket
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+from urllib.parse import quote
+
+from ._errors import GatewayError
+from ._gateway import POLL_SECONDS, RESPONSE_SECONDS, Gateway, backoff
+from ._job import RELEASE, Job, Outcome, Policy
+from ._keeper import EXTENDED_UNTIL, HEARTBEAT, LEASES_MAX, Board, Keeper, now_ms, tick_seconds
+from ._values import Duration, encode, milliseconds
+
+REPORT_SIZE_MAX = 400_000  # characters of results and follow-ups in a request for several jobs
+# A worker fetches the jobs for this much time ahead, and returns those that have waited for much longer.
+AHEAD_SECONDS = 0.05
+WAITING_SECONDS = 1.0
+ALONE_SECONDS = 60.0  # how long a job that must run alone waits for the others
+SLOW_SECONDS = 300.0  # a job that runs for this long is logged
+PROGRESS_SECONDS = 0.5
+
+log = logging.getLogger("drmq")
+
+
+class Source(NamedTuple):
+    """The queues of a worker, each with the attempts that it sets for the group."""
+
+    gateway: Gateway
+    group: str
+    attempts: dict[str, int | None]
+
+
+class LeaseHolder:
+    _source: Source
+    _board: Board
+
+    def __init__(self, concurrency: int, lease: Duration, prefetch: int, stop_timeout: Duration | None) -> None:
+        if concurrency < 1 or prefetch < 0:
+            raise ValueError("concurrency must be at least 1, and prefetch at least 0")
+        self._concurrency, self._prefetch = concurrency, prefetch
+        self._lease_ms = milliseconds("lease", lease, 1000, 12 * 3_600_000)
+        self._stop_seconds = math.inf if stop_timeout is None else milliseconds("stop_timeout", stop_timeout) / 1000
+        self._lock = threading.RLock()
+        self._has_room, self._has_outcomes = threading.Condition(self._lock), threading.Condition(self._lock)
+        self._stopping, self._ended = threading.Event(), threading.Event()
+        self._held: set[Job] = set()
+        self._waiting: deque[Job] = deque()
+        self._outcomes: dict[tuple[str, Outcome], deque[Job]] = {}
+        self._alone: Job | None = None  # a job whose last worker died; no other job starts while it is held
+        self._is_alone_due = False
+        self._passed_over: str | None = None  # a queue whose job was returned because others took too long
+        self._running = self._ahead = self._interrupted = 0
+        self._job_seconds = self._next_warning = self._stall_end = 0.0
+        self._stop_deadline = math.inf
+        self._sends_progress = True
+        self._error: BaseException | None = None
+
+    def _dispatch(self) -> None:
+        """Starts waiting jobs. The caller has the lock."""
+        raise NotImplementedError
+
+    def _watch(self, now: float) -> None:
+        """Enforces the time limits. The caller has the lock."""
+
+    def _policy_of(self, job: Job) -> Policy:
+        return job._policy
+
+    def stop(self) -> None:
+        """Starts no more jobs. It does not wait, so a handler may call it."""
+        with self._lock:
+            self._stop_deadline = min(self._stop_deadline, time.monotonic() + self._stop_seconds)
+            self._stopping.set()
+            self._has_room.notify_all()
+            self._advance()
+
+    @contextlib.contextmanager
+    def _signals(self, second: Callable[..., None] | None = None) -> Iterator[None]:
+        def restore(replacement: Callable[..., None] | None = None) -> None:
+            for number, handler in previous.items():
+                signal.signal(number, replacement or handler or signal.SIG_DFL)
+
+        def on_signal(*_: object) -> None:
+            restore(second)
+            self._spawn(self.stop)  # this thread may be inside the lock
+
+        is_main = threading.current_thread() is threading.main_thread()
+        previous = {number: signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT) if is_main}
+        for number in previous:
+            signal.signal(number, on_signal)
+        try:
+            yield
+        finally:
+            restore()
+
+    def _fail(self, error: BaseException) -> None:
+        if not self._error:
+            self._error = error
+            log.error("The worker stops: %s", error)
+        self.stop()
+
+    def _spawn(self, function: Callable[..., None], *arguments: object) -> threading.Thread:
+        def guarded() -> None:
+            try:
+                function(*arguments)
+            except BaseException as error:
+                self._fail(error)
+
+        thread = threading.Thread(target=guarded, name=f"drmq-{function.__name__}", daemon=True)
+        thread.start()
+        return thread
+
+    def _hold_leases(self, stall_seconds: float) -> None:
+        """Returns when the worker has stopped, and all outcomes are reported."""
+        gateway = self._source.gateway
+        polls = Gateway(gateway.url, gateway.token, gateway.ca, {"Drmq-Report-Pause": "1"})
+        self._keeper = Keeper(gateway, self._board, self._lease_ms, stall_seconds)
+        self._is_receiving = True
+        self._board.cells[HEARTBEAT] = now_ms()
+        receivers = [self._spawn(self._receive, polls, queue) for queue in self._source.attempts]
+        reporter = self._spawn(self._report)
+        self._spawn(self._keep_leases)
+        while reporter.is_alive():
+            if not self._stopping.is_set():
+                self._stopping.wait(0.1)
+            elif receiver := next((thread for thread in receivers if thread.is_alive()), None):
+                polls.end_polls()
+                receiver.join(0.05)
+            else:
+                with self._lock:
+                    self._is_receiving = False
+                    self._has_outcomes.notify()
+                reporter.join(0.1)
+            if self._is_stalled():
+                self._stall_end = time.monotonic()
+            self._board.cells[HEARTBEAT] = now_ms()
+            with self._lock:
+                self._watch(time.monotonic())
+                self._advance()
+        self._keeper.close()
+
+    def _is_stalled(self) -> bool:
+        return now_ms() - self._board.cells[HEARTBEAT] > self._lease_ms / 3
+
+    def _path(self, queue: str) -> str:
+        return f"/consumer-groups/{quote(self._source.group, safe='')}/topics/{quote(queue, safe='')}"
+
+    def _warn(self, action: str, error: GatewayError) -> None:
+        if time.monotonic() >= self._next_warning:
+            self._next_warning = time.monotonic() + 10
+            log.warning("Cannot %s jobs, and will try again: %s", action, error)
+
+    # Receiving
+
+    def _room(self) -> int:
+        """The number of jobs to request. It is 0 until that is worth a request, and while reports lag."""
+        room = self._concurrency + self._ahead - self._running - len(self._waiting)
+        unreported = len(self._held) - self._running - len(self._waiting)
+        is_lagging = unreported > self._concurrency + self._ahead
+        return min(room, LEASES_MAX) if room > self._ahead // 2 and not is_lagging and not self._alone else 0
+
+    def _await_room(self, queue: str) -> int:
+        with self._lock:
+            while True:
+                self._has_room.wait_for(lambda: self._stopping.is_set() or self._room() > 0)
+                if self._stopping.is_set():
+                    return 0
+                if self._passed_over in (None, queue):
+                    return self._room()
+                if not self._has_room.wait_for(lambda: self._room() == 0, 0.25):
+                    self._passed_over = None
+
+    def _receive(self, polls: Gateway, queue: str) -> None:
+        failures, most, path = 0, LEASES_MAX, f"{self._path(queue)}/receive"
+        notices: dict[str, str | None] = {}
+        request = {
+            "lease_ms": self._lease_ms, "max_attempts": self._source.attempts[queue], "wait_ms": POLL_SECONDS * 1000,
+            "wait_for_topic": True, "consumer_id": f"{socket.gethostname()[:64]}:{os.getpid()}",
+        }
+        while room := self._await_room(queue):
+            begin, body = time.monotonic(), encode(request | {"max_messages": min(room, most)})
+            try:
+                reply = polls.once("POST", path, body, timeout=POLL_SECONDS + RESPONSE_SECONDS)
+            except GatewayError as error:
+                if self._stopping.is_set():
+                    return
+                if not error.retriable:
+                    raise
+                self._warn("receive", error)
+                self._stopping.wait(backoff(failures))
+                failures += 1
+                continue
+            failures, messages = 0, reply["messages"]
+            self._log_notices(queue, notices, reply.get("paused"), reply.get("warning"))
+            if messages and "attempt" not in messages[0] and "old" not in notices:
+                notices["old"] = None
+                log.warning("The gateway is too old to report attempts, so job.attempt counts deliveries")
+            if messages:
+                # After a crash, the next jobs are probably those of the same worker.
+                most = 1 if self._accept([Job(queue, message) for message in messages], begin) else LEASES_MAX
+            elif reply.get("paused"):
+                self._stopping.wait(0.25)
+
+    def _log_notices(self, queue: str, last: dict[str, str | None], paused: str | None, warning: str | None) -> None:
+        if paused != last.get("paused"):
+            log.warning("Queue %s is %s", queue, f"paused: {paused}" if paused else "no longer paused")
+        if warning and warning != last.get("warning"):
+            log.warning("Queue %s: %s", queue, warning)
+        last.update(paused=paused, warning=warning)
+
+    def _accept(self, jobs: list[Job], begin: float) -> bool:
+        """Returns whether one of the jobs must run alone."""
+        now, lease, queue = time.monotonic(), self._lease_ms / 1000, jobs[0].queue
+        path, extended_until = self._path(queue), functools.partial(self._extended_until, now)
+        self._keeper.send({job._serial: (path, job._message["lease"]) for job in jobs})
+        for job in jobs:
+            job._since, job._deadline, job._extended_until = now, now + lease, extended_until
+        # If a handler held the GIL, the response may have waited for longer than the lease.
+        if (self._is_stalled() or self._stall_end > begin) and not self._extend(queue, jobs):
+            for job in jobs:
+                job._deadline = 0
+        crashed = next((job for job in jobs if job._message.get("crashed")), None)
+        with self._lock:
+            self._held.update(jobs)
+            if self._passed_over == queue:
+                self._passed_over = None
+            if crashed and not self._alone:
+                self._alone, self._is_alone_due = crashed, True
+                jobs.remove(crashed)
+            self._waiting.extend(jobs)
+            self._advance()
+        return bool(crashed)
+
+    def _extended_until(self, received: float) -> float:
+        """The end of a lease that the keeper has extended."""
+        until = self._board.cells[EXTENDED_UNTIL] / 1000
+        return until if until - self._lease_ms / 1000 > received else 0
+
+    # Running
+
+    def _advance(self) -> None:
+        alone, is_stopping = self._alone, self._stopping.is_set()
+        if alone or is_stopping:
+            for job in [job for job in self._waiting if is_stopping or job is not alone]:
+                self._settle(job, RELEASE)
+            self._waiting = deque(job for job in self._waiting if not is_stopping and job is alone)
+        if alone and self._is_alone_due:
+            if is_stopping:
+                self._is_alone_due = False
+                self._settle(alone, RELEASE)
+            elif len(self._held) == 1 or time.monotonic() > alone._since + ALONE_SECONDS:
+                log.warning("Job %s runs alone, because its last worker died or lost its lease", alone)
+                self._is_alone_due, alone._since = False, time.monotonic()
+                self._waiting.append(alone)
+        self._dispatch()
+
+    def _ran(self, count: int, seconds: float) -> None:
+        """Records that `count` jobs ran, one after the other. The caller has the lock."""
+        weight = min(1, count / 16) if self._job_seconds else 1
+        self._job_seconds += (max(seconds / count, 1e-9) - self._job_seconds) * weight
+        fitting = int(self._concurrency * AHEAD_SECONDS / self._job_seconds)
+        self._ahead = min(self._prefetch, self._ahead + count, fitting)
+
+    def _is_overdue(self, job: Job, now: float) -> bool:
+        seconds, limit_ms = now - job._since, self._policy_of(job).timeout_ms
+        if seconds > SLOW_SECONDS and not job._is_logged:
+            job._is_logged = True
+            log.warning("Job %s has been running for %d s", job, seconds)
+        return limit_ms is not None and seconds * 1000 > limit_ms
+
+    def _timed_out(self, job: Job) -> Outcome:
+        return job._failure(TimeoutError(f"The job ran for longer than {(job._policy.timeout_ms or 0) / 1000:g} s"))
+
+    def _interrupt(self, job: Job) -> Outcome:
+        log.error("Job %s was interrupted because the worker must stop. It will run again", job)
+        self._interrupted += 1
+        return RELEASE
+
+    # Reporting
+
+    def _settle(self, job: Job, outcome: Outcome) -> None:
+        if (key := (job.queue, outcome)) not in self._outcomes:
+            self._outcomes[key] = deque()
+            self._has_outcomes.notify()
+        self._outcomes[key].append(job)
+
+    def _post(self, queue: str, outcome: Outcome, jobs: list[Job], timeout: float = RESPONSE_SECONDS) -> list[Job]:
+        """Returns the jobs whose leases had ended."""
+        body = f'{{"leases":{encode([job._message["lease"] for job in jobs])}{outcome.fields}'
+        if outcome.has_results:
+            body += f',"results":[{",".join(job._result for job in jobs)}]'
+        if outcome.has_follow_ups:
+            body += f',"follow_ups":[{",".join(job._follow_up for job in jobs)}]'
+        try:
+            self._source.gateway.once("POST", f"{self._path(queue)}/{outcome.route}", body + "}", timeout=timeout)
+        except GatewayError as error:
+            if "stale" not in error.problem:
+                raise
+            stale = set(error.problem["stale"])
+            return [job for job in jobs if job._message["lease"] in stale]
+        return []
+
+    def _next_report(self) -> tuple[str, Outcome, list[Job]] | None:
+        with self._lock:
+            self._has_outcomes.wait_for(lambda: self._outcomes or not (self._is_receiving or self._held))
+            if not self._outcomes:
+                return None
+            queue, outcome = key = next(iter(self._outcomes))
+            rest, size = self._outcomes.pop(key), 0
+            jobs: list[Job] = []
+            while rest and len(jobs) < (1 if outcome.is_single else LEASES_MAX):
+                if (size := size + len(rest[0]._result) + len(rest[0]._follow_up)) > REPORT_SIZE_MAX and jobs:
+                    break
+                jobs.append(rest.popleft())
+            if rest:
+                self._outcomes[key] = rest
+            return queue, outcome, jobs
+
+    def _report(self) -> None:
+        failures, give_up = 0, 0.0
+        while report := self._next_report():
+            queue, outcome, jobs = report
+            again = None
+            try:
+                if (stale := self._post(queue, outcome, jobs)) and outcome != RELEASE:
+                    log.warning("The leases of these jobs ended too early: %s", " ".join(job.id for job in stale))
+                failures, give_up = 0, 0.0
+            except GatewayError as error:
+                if self._stopping.is_set():
+                    give_up = give_up or time.monotonic() + min(30, self._lease_ms / 1000)
+                if error.retriable and not 0 < give_up < time.monotonic():
+                    self._warn(outcome.route, error)
+                    time.sleep(backoff(failures))
+                    again, failures = outcome, failures + 1
+                elif (outcome.has_results or outcome.has_follow_ups) and not error.retriable:
+                    again = outcome._replace(is_single=True) if len(jobs) > 1 else self._unstored(jobs[0], error)
+                else:
+                    log.error("Cannot %s %d jobs, so they will run again: %s", outcome.route, len(jobs), error)
+                    self._fail(error)
+            if not again:
+                self._keeper.send([job._serial for job in jobs])
+            with self._lock:
+                if again:
+                    for job in jobs:
+                        self._settle(job, again)
+                    continue
+                self._held.difference_update(jobs)
+                if self._alone not in self._held:
+                    self._alone = None
+                self._advance()
+                self._has_room.notify_all()
+
+    def _unstored(self, job: Job, error: GatewayError) -> Outcome:
+        job._policy = self._policy_of(job)
+        what = "the jobs that it enqueued, which needs a current gateway" if job._follow_up else "its result"
+        return job._failure(GatewayError(f"Cannot store {what}: {error}", error.status, error.problem))
+
+    def _extend(self, queue: str, jobs: list[Job]) -> bool:
+        now, lease, fields = time.monotonic(), self._lease_ms / 1000, f',"lease_ms":{self._lease_ms}'
+        progress = [job._progress for job in jobs]
+        if has_progress := self._sends_progress and any(progress):
+            fields += f',"progress":[{",".join(text or "null" for text in progress)}]'
+        try:
+            stale = set(self._post(queue, Outcome("extend", fields), jobs, min(RESPONSE_SECONDS, max(1, lease / 3))))
+        except GatewayError as error:
+            if has_progress and error.status in (400, 501):
+                log.warning("The gateway or the cluster is too old to show progress: %s", error)
+                self._sends_progress = False
+            else:
+                self._warn("extend", error)
+            return False
+        for job, text in zip(jobs, progress, strict=True):
+            job._deadline, job._sent_progress = 0 if job in stale else now + lease, text
+        return True
+
+    def _keep_leases(self) -> None:
+        lease, next_progress = self._lease_ms / 1000, 0.0
+        while not self._ended.wait(tick_seconds(self._lease_ms)):
+            now = time.monotonic()
+            if with_progress := self._sends_progress and now >= next_progress:
+                next_progress = now + PROGRESS_SECONDS
+            due: dict[str, list[Job]] = {}
+            with self._lock:
+                while self._waiting and now > self._waiting[0]._since + WAITING_SECONDS:
+                    self._ahead, self._passed_over = 0, self._waiting[0].queue
+                    self._settle(self._waiting.popleft(), RELEASE)
+                for job in self._held:
+                    is_news = with_progress and job._progress != job._sent_progress
+                    if job._deadline and (is_news or job._deadline < now + lease * 2 / 3):
+                        due.setdefault(job.queue, []).append(job)
+            for queue, jobs in due.items():
+                for i in range(0, len(jobs), LEASES_MAX):
+                    if not self._extend(queue, jobs[i : i + LEASES_MAX]):
+                        break
