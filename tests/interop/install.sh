@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Puts the programs that compile.sh does not need in build/interop: MirrorMaker, connectors, a schema registry, and the
-# Python and Go clients.
+# Puts the programs that compile.sh does not need in build/interop: MirrorMaker, connectors, a schema registry, the
+# Python and Go clients, and Django.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -14,10 +14,11 @@ tests/lib/fetch-jars.sh tests/interop/jars/file.pom.xml build/interop/file
 tests/lib/fetch-jars.sh tests/interop/jars/registry.pom.xml build/interop/registry
 tar -xf build/interop/registry/*.tar.gz -C build/interop/registry
 
-if ! cmp -s {tests,build}/interop/python/requirements.txt; then
-        /usr/bin/python3 -m venv --clear build/interop/python
-        build/interop/python/bin/pip install --quiet --disable-pip-version-check -r tests/interop/python/requirements.txt
-        cp {tests,build}/interop/python/requirements.txt
-fi
+for name in python django; do
+        cmp -s {tests,build}/interop/"$name"/requirements.txt && continue
+        /usr/bin/python3 -m venv --clear "build/interop/$name"
+        "build/interop/$name/bin/pip" install --quiet --disable-pip-version-check -r "tests/interop/$name/requirements.txt"
+        cp {tests,build}/interop/"$name"/requirements.txt
+done
 
 go build -C tests/interop/go -o "$PWD/build/interop/bin/" ./...

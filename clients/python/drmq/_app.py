@@ -7,7 +7,6 @@ import functools
 import importlib
 import inspect
 import json
-import logging
 import sys
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
@@ -19,7 +18,7 @@ from . import _batch, _orm, _trace
 from ._batch import SUMMARY_HEADER, Batch
 from ._codec import Codec
 from ._errors import PermanentFailure
-from ._job import Backoff, Job, Policy, current_job
+from ._job import Backoff, Job, Policy, current_job, log
 from ._leases import Source
 from ._queue import NewJob, Queue, SentJob, message_of
 from ._values import KEEP_MS_MAX, Duration, encode, milliseconds
@@ -36,8 +35,6 @@ BeforeJob = TypeVar("BeforeJob", bound=Callable[[Job], object])
 AfterJob = TypeVar("AfterJob", bound=Callable[[Job, BaseException | None], object])
 BeforeSend = TypeVar("BeforeSend", bound=Callable[[str, dict[str, str]], object])
 Callback = Callable[[Batch[R]], object]
-
-log = logging.getLogger("drmq")
 
 
 @dataclass(frozen=True)
@@ -123,7 +120,7 @@ class Task(Generic[P, R]):
         fields = {"topic": task.queue, "group": task.app.queue(task.queue).group}
         parent._add_follow_up("batches", task._upload(items, then, on_failure, fields))
 
-    def bind(
+    def bind(  # type: ignore[misc]
         self: Callable[Concatenate[Batch[T], Q], object], *args: Q.args, **kwargs: Q.kwargs
     ) -> "Task[[Batch[T]], R]":
         """Returns a callback for a batch, which gets these arguments after the batch."""
@@ -223,6 +220,7 @@ class App:
     def task(self, function: Callable[P, Coroutine[Any, Any, R]], /) -> Task[P, R]: ...
     @overload
     def task(self, function: Callable[P, R], /) -> Task[P, R]: ...
+
     @overload
     def task(
         self, /, *, name: str | None = None, queue: str = "tasks", timeout: Duration | None = TIMEOUT,
@@ -230,6 +228,7 @@ class App:
         delays: Mapping[type[BaseException], Duration] | None = None, keep_result: Duration | None = None,
         priority: int = 0,
     ) -> Decorator: ...
+
     def task(
         self, function: Callable[..., Any] | None = None, /, *, name: str | None = None, queue: str = "tasks",
         timeout: Duration | None = TIMEOUT, attempts: int = ATTEMPTS, backoff: Backoff = BACKOFF,
@@ -272,7 +271,7 @@ class App:
     def queue(self, name: str) -> Queue:
         if name not in self._queues:
             queue = Queue(name, **self._settings)
-            queue._exempt_in = None
+            queue._exempt_in, queue._has_tasks = None, True
             self._queues[name] = queue
         return self._queues[name]
 

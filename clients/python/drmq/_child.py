@@ -53,7 +53,7 @@ class ChildJob(Job):
 
     def progress(self, done: float | None = None, total: float | None = None, message: str | None = None) -> None:
         super().progress(done, total, message)
-        if self._progress != self._sent_progress:
+        if self._progress != self._sent_progress and not self._is_finished:
             self._sent_progress = self._progress
             self._parent.send("progress", self._serial, self._progress)
 

@@ -43,7 +43,7 @@ class Board:
 
     def __init__(self, fd: int) -> None:
         self.fd, self.cells = fd, memoryview(mmap.mmap(fd, 0)).cast("q")
-        self.slots = [self.cells[i : i + 3] for i in range(2, len(self.cells), 3)]
+        self.slots = [self.cells[i:][:3] for i in range(2, len(self.cells), 3)]
 
     @classmethod
     def create(cls, slots: int) -> "Board":
@@ -111,7 +111,7 @@ def post(gateway: Gateway, route: str, leases: list[tuple[str, str]], **fields: 
         tokens = [token for other, token in leases if other == path]
         for i in range(0, len(tokens), LEASES_MAX):
             try:
-                body = encode({"leases": tokens[i : i + LEASES_MAX], **fields})
+                body = encode({"leases": tokens[i:][:LEASES_MAX], **fields})
                 gateway.retry("POST", f"{path}/{route}", body, seconds=2)
             except GatewayError as error:
                 if "stale" not in error.problem:

@@ -7,7 +7,6 @@ A job is in `_held` from its receipt until its outcome is reported, and its leas
 
 import contextlib
 import functools
-import logging
 import math
 import os
 import signal
@@ -21,7 +20,7 @@ from urllib.parse import quote
 
 from ._errors import GatewayError
 from ._gateway import POLL_SECONDS, RESPONSE_SECONDS, Gateway, backoff
-from ._job import RELEASE, Job, Outcome, Policy
+from ._job import RELEASE, Job, Outcome, Policy, log
 from ._keeper import EXTENDED_UNTIL, HEARTBEAT, LEASES_MAX, Board, Keeper, now_ms, tick_seconds
 from ._values import Duration, encode, milliseconds
 
@@ -32,8 +31,6 @@ WAITING_SECONDS = 1.0
 ALONE_SECONDS = 60.0  # how long a job that must run alone waits for the others
 SLOW_SECONDS = 300.0  # a job that runs for this long is logged
 PROGRESS_SECONDS = 0.5
-
-log = logging.getLogger("drmq")
 
 
 class Source(NamedTuple):
@@ -82,6 +79,8 @@ class LeaseHolder:
     def stop(self) -> None:
         """Starts no more jobs. It does not wait, so a handler may call it."""
         with self._lock:
+            if not self._stopping.is_set():
+                log.info("Stopping after the running jobs")
             self._stop_deadline = min(self._stop_deadline, time.monotonic() + self._stop_seconds)
             self._stopping.set()
             self._has_room.notify_all()
@@ -403,5 +402,5 @@ class LeaseHolder:
                         due.setdefault(job.queue, []).append(job)
             for queue, jobs in due.items():
                 for i in range(0, len(jobs), LEASES_MAX):
-                    if not self._extend(queue, jobs[i : i + LEASES_MAX]):
+                    if not self._extend(queue, jobs[i:][:LEASES_MAX]):
                         break

@@ -19,7 +19,7 @@ from urllib.parse import quote
 from . import _trace
 from ._errors import GatewayError, JobFailed, NoResult, ResultTimeout
 from ._gateway import POLL_SECONDS, Gateway
-from ._job import Backoff, Job, Policy
+from ._job import Backoff, Job, Policy, log
 from ._leases import Source
 from ._values import GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, Duration, decode_result, decode_text, encode, milliseconds
 from ._worker import Handler, Worker
@@ -193,7 +193,7 @@ class Queue:
         # The fixture redirects every queue, except those that its test makes for a server on this machine.
         test = os.environ.get(TEST_URL)
         self._exempt_in = test if test and self._own_gateway.is_local() and not is_importing() else None
-        self._is_exempt = False
+        self._is_exempt = self._has_tasks = False
         self._path = f"/topics/{quote(name, safe='')}"
         self._seconds = milliseconds("timeout", timeout) / 1000
         self._created_on: Gateway | None = None
@@ -308,7 +308,9 @@ class Queue:
                 if lookup.status == 404:
                     fix = f"Create it with: drmqctl topics create {self.name} --partitions 1 --cleanup acked"
                     message = f"Queue {self.name} does not exist, and this user cannot create it. {fix}"
-                    raise GatewayError(message, error.status, error.problem) from error
+                    if self._has_tasks:
+                        raise GatewayError(message, error.status, error.problem) from error
+                    log.warning("%s. Older brokers now create a topic that keeps finished jobs", message)
         self._created_on = gateway
 
 

@@ -3,7 +3,6 @@
 
 import contextlib
 import json
-import logging
 import math
 import os
 import select
@@ -19,7 +18,7 @@ from typing import Any
 
 from ._errors import Error
 from ._gateway import Gateway
-from ._job import ACK, RELEASE, Job, Outcome, Policy
+from ._job import ACK, RELEASE, Job, Outcome, Policy, log
 from ._keeper import LOST, PID, RUNNING, Board
 from ._leases import AHEAD_SECONDS, LeaseHolder, Source
 from ._values import Duration
@@ -29,8 +28,6 @@ LOAD_SECONDS = 300.0
 LOAD_TRIES = 3  # for a child that replaces another
 IDLE_SECONDS = 60.0  # how long a process may be unresponsive outside of a job
 EXIT_SECONDS = 5.0  # for a child's exit handlers
-
-log = logging.getLogger("drmq")
 
 
 class WorkerDied(Error):
@@ -110,7 +107,7 @@ class Supervisor(LeaseHolder):
             while not self._is_loaded and not self._stopping.wait(0.01):
                 pass
             if self._is_loaded:
-                log.info("Running the tasks of %s in %d processes", ", ".join(self._source.attempts), self._concurrency)
+                log.info("Serving the queues %s; processes: %d", ", ".join(self._source.attempts), self._concurrency)
                 self._hold_leases(IDLE_SECONDS)
             self._ended.set()
             for thread in threads:
@@ -212,9 +209,12 @@ class Supervisor(LeaseHolder):
             """Settles the finished jobs, takes back those that will not start, and returns the one that runs."""
             nonlocal end
             position = child.slot[RUNNING]
-            last, limit = by_serial.get(abs(position)), time.monotonic() + 1
-            while not end and (is_over or time.monotonic() < limit) and (message := read(0)):
-                end = message if message[0] == "end" else None
+            last = by_serial.get(abs(position))
+            while not end and (message := read(0)):
+                if message[0] == "end":
+                    end = message
+                elif not is_over and message[:2] == ("progress", child.slot[RUNNING]):
+                    break  # the outcomes of the earlier jobs came before it
             with self._lock:
                 count = len(jobs)
                 while last in jobs and (jobs[0] is not last or position < 0 or last in outcomes):

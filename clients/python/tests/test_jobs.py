@@ -7,8 +7,6 @@ import socket
 import subprocess
 import sys
 import threading
-import time
-from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
@@ -17,25 +15,13 @@ import pytest
 
 import drmq
 from drmq.testing import TemporaryNode
-
-WAIT = 30
+from support import WAIT, ctl, until
 
 
 @pytest.fixture
 def queue(drmq_node: TemporaryNode) -> drmq.Queue:
     ctl("groups alter workers --backoff 10ms")
     return drmq.Queue("q")
-
-
-def ctl(arguments: str) -> str:
-    return subprocess.check_output(["drmqctl", *arguments.split()], text=True, timeout=WAIT)
-
-
-def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + WAIT
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
 
 
 def test_results_match_their_jobs_also_after_a_crash(queue: drmq.Queue, drmq_node: TemporaryNode) -> None:

@@ -1,0 +1,271 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tasks, retries, sending, chains and batches, with workers in the test's process."""
+
+import asyncio
+import json
+import socket
+import subprocess
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import date, datetime, timezone
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any
+from uuid import uuid4
+
+import pytest
+
+import drmq
+import shop
+from drmq.testing import TemporaryNode
+from support import WAIT, ctl, until, values
+
+
+@pytest.fixture
+def app(drmq_node: TemporaryNode) -> drmq.App:
+    return drmq.App()
+
+
+@dataclass
+class Point:
+    x: Decimal
+
+
+if TYPE_CHECKING:  # mypy reports an ignore comment that is not needed
+    from typing_extensions import assert_type
+
+    assert_type(shop.square.options(delay=1).send(2).result(), int)
+    assert_type(shop.mail.send(user=2).result(), str)
+    assert_type(shop.square.send_many([2])[0].result(), int)
+    assert_type(shop.square.batch([2], then=shop.add_up.bind("label")), drmq.Batch[int])
+    shop.square.send("2")  # type: ignore[arg-type]
+    shop.square.chain()  # type: ignore[call-arg]
+    shop.square.batch(["2"])  # type: ignore[list-item]
+    shop.add_up.bind(1)  # type: ignore[arg-type]
+    shop.mail.batch([2], then=shop.add_up.bind("label"))  # type: ignore[arg-type]
+
+
+def test_values_keep_their_types_and_jobs_stay_json(app: drmq.App) -> None:
+    @app.task(name="echo", keep_result="1h")
+    def echo(value: Any, *, twice: bool = False) -> Any:
+        return [value, value] if twice else value
+
+    app.register_type("point", Point, lambda point: point.x, Point)
+    echo.send(date(2026, 12, 28), twice=True)
+    assert values("tasks") == [
+        {"task": "echo", "args": [{"$type": "date", "value": "2026-12-28"}], "kwargs": {"twice": True}}
+    ]
+    value = [
+        datetime.now(timezone.utc), datetime(2026, 1, 2), uuid4(), Decimal("1.10"), b"\xff", 2**70, Point(Decimal(1)),
+        {"$type": "date", "value": 1}, {1: None}, True, 0.5,
+    ]
+    with app.worker():
+        assert repr(echo.send(value).result(WAIT)) == repr(value)
+        assert asyncio.run(asyncio.run(echo.send_async(b"", twice=True)).result_async(WAIT)) == [b"", b""]
+    with pytest.raises(TypeError, match="register_type"):
+        echo.send({1})
+    with pytest.raises(TypeError, match="Wrong arguments for task echo"):
+        echo.send(1, 2)  # type: ignore[misc, call-arg, arg-type, unused-ignore]
+    with pytest.raises(ValueError, match="already used"):
+        app.task(name="echo")(lambda: None)
+
+
+def test_an_unknown_task_waits_for_a_newer_worker(drmq_node: TemporaryNode) -> None:
+    unknown, malformed = drmq.Queue("tasks").send({"task": "new"}), drmq.Queue("tasks").send([1])
+    with shop.app.worker("tasks"):
+        until(lambda: "has no task 'new'" in (unknown.status().error or ""))
+        assert unknown.status().state != "dead"
+        with pytest.raises(drmq.JobFailed, match="not a task"):
+            malformed.result(WAIT)
+
+
+def test_a_schedule_runs_a_task(app: drmq.App) -> None:
+    seen: list[date] = []
+    app.task(name="daily")(lambda day: seen.append(day)).schedule("s", date(2026, 1, 2), cron="0 3 29 2 *")
+    ctl("schedules run s")
+    with app.worker():
+        until(lambda: seen == [date(2026, 1, 2)])
+
+
+def test_tasks_retry_for_about_a_day() -> None:
+    policy = drmq.App().task(lambda: None)._policy
+    assert 21 < sum(policy.delay_ms(n, OSError()) or 0 for n in range(1, policy.attempts or 0)) / 3_600_000 < 27
+
+
+def test_delays_depend_on_the_exception(app: drmq.App, caplog: pytest.LogCaptureFixture) -> None:
+    errors = [ValueError(), ValueError(), ConnectionRefusedError(), drmq.Retry(after="7ms"), drmq.Retry(after="1h")]
+
+    @app.task(backoff=("10ms", "1h"), delays={OSError: "3ms"}, keep_result="1h")
+    def flaky() -> None:
+        raise errors[drmq.current_job().attempt - 1]
+
+    job = flaky.send()
+    with caplog.at_level("INFO", "drmq"), app.worker():
+        until(lambda: job.status().attempt == 6)
+    assert job.status().state == "retrying"
+    delays = [float(text.split("retried in ")[1].split()[0]) for text in caplog.messages if "retried" in text]
+    assert delays == [pytest.approx(0.01, 0.11), pytest.approx(0.02, 0.11), 0.003, 0.007, 3600]
+
+
+def test_attempts_belong_to_the_task(app: drmq.App) -> None:
+    def fail(last: int) -> int:
+        if (attempt := drmq.current_job().attempt) < last:
+            raise ValueError(f"in attempt {attempt}")
+        return attempt
+
+    short, long = (app.task(name=f"{n}", attempts=n, backoff="1ms", keep_result="1h")(fail) for n in (2, 40))
+    with app.worker():
+        assert long.send(40).result(WAIT) == 40
+        with pytest.raises(drmq.JobFailed, match="in attempt 2"):
+            short.send(3).result(WAIT)
+
+
+def test_plain_work_has_a_backoff_and_true_attempts(drmq_node: TemporaryNode) -> None:
+    def handler(job: drmq.Job) -> list[int]:
+        if job.data == "fail":
+            raise OSError("no mail server")
+        return [job.attempt, job.delivery]
+
+    queue = drmq.Queue("q")
+    job, failing = queue.send(1, keep_result="1h"), queue.send("fail")
+    path = "/consumer-groups/workers/topics/q"
+    lease = queue._request("POST", f"{path}/receive", '{"max_messages":1,"wait_ms":20000}')["messages"][0]["lease"]
+    queue._request("POST", f"{path}/release", json.dumps({"leases": [lease]}))
+    ctl("groups alter workers --backoff 1ms")
+    with queue.worker(handler, backoff="1h"):
+        assert job.result(WAIT) == [1, 2]
+        until(lambda: failing.status().state == "retrying")
+        with pytest.raises(drmq.ResultTimeout):
+            failing.result(0.2)
+    assert failing.status().attempt == 2
+
+
+def test_the_log_says_when_the_breaker_pauses_a_queue(app: drmq.App, caplog: pytest.LogCaptureFixture) -> None:
+    app.task(name="broken", attempts=1)(lambda n: 1 / 0).send_many(range(200))
+    with app.worker():
+        until(lambda: any("Queue tasks is paused" in text and "dead letters" in text for text in caplog.messages))
+
+
+def test_a_worker_fails_over_to_the_next_gateway(drmq_node: TemporaryNode) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        address = f"127.0.0.1:{free.getsockname()[1]}"
+    with subprocess.Popen(["drmq-gateway", "-b", drmq_node.brokers, "--listen", address]) as first:
+        def handler(job: drmq.Job) -> int:
+            first.kill()
+            first.wait()
+            return job.attempt
+
+        try:
+            drmq.Queue("q", url=f"http://{address}").send(0, delay="1h")
+            queue = drmq.Queue("q", url=[f"http://{address}", drmq_node.url])
+            with queue.worker(handler):
+                assert [queue.send(n, keep_result="1h").result(WAIT) for n in range(2)] == [1, 1]
+        finally:
+            first.kill()
+
+
+@pytest.mark.parametrize("n", [1, 2])
+def test_the_fixture_redirects_queues_made_at_import(drmq_node: TemporaryNode, n: int) -> None:
+    shop.numbers.send(n)
+    shop.square.send(n)
+    assert (values("numbers"), values("tasks")) == ([n], [{"task": "shop.square", "args": [n]}])
+    assert "acked" in ctl("topics describe numbers")
+
+
+def test_sends_without_an_id_evict_no_ids(drmq_node: TemporaryNode) -> None:
+    ctl("topics create q --dedup-ids 100")
+    queue = drmq.Queue("q")
+    queue.send(1, id="real")
+    for _ in range(150):
+        queue.send(2)
+    queue.send_many([drmq.NewJob(3, id="other"), *range(300)])
+    assert queue.send(1, id="real").duplicate
+
+
+def test_a_first_send_creates_a_queue_or_says_how(drmq_node: TemporaryNode) -> None:
+    for command in ("users add app --no-password", "acl allow app read,write --topic mail"):
+        ctl(command)
+    token = ctl("tokens create app").strip()
+    drmq.Queue("mail", token=token).send(1)
+    assert "acked" in ctl("topics describe mail")
+    ctl("acl allow app read --topic x")
+    queue = drmq.App(token=token).queue("x")
+    queue._is_exempt = True  # the fixture would drop the token
+    with pytest.raises(drmq.GatewayError, match="drmqctl topics create x --partitions 1 --cleanup acked"):
+        queue.send(1)
+
+
+def test_the_limit_of_a_result_counts_its_own_bytes(app: drmq.App) -> None:
+    quotes = app.task(name="quotes", keep_result="1h")(lambda n: '"' * n)
+    with app.worker():
+        assert [len(job.result(WAIT)) for job in quotes.send_many([99_999] * 3)] == [99_999] * 3
+        with pytest.raises(drmq.JobFailed, match="has 200002 bytes"):
+            quotes.send(100_000).result(WAIT)
+
+
+def test_headers_and_hooks(app: drmq.App) -> None:
+    events: list[object] = []
+
+    @app.task(name="greet", keep_result="1h", backoff="1ms")
+    def greet() -> dict[str, str]:
+        events.append("run")
+        return {name: drmq.current_job().headers[name] for name in ("tenant", "sender")}
+
+    app.before_send(lambda name, headers: headers.update(sender=name))
+    app.before_job(lambda job: 1 / (job.attempt - 1))
+    app.after_job(lambda job, error: events.append(type(error)))
+    app.after_job(lambda job, error: 1 / 0)
+    with app.worker():
+        assert greet.options(headers={"tenant": "ü"}).send().result(WAIT) == {"tenant": "ü", "sender": "greet"}
+    assert events == [ZeroDivisionError, "run", type(None)]
+    with pytest.raises(ValueError, match="reserved"):
+        greet.options(headers={"drmq-batch": "1"}).send()
+
+
+def test_a_plain_handler_enqueues_with_its_acknowledgement(drmq_node: TemporaryNode) -> None:
+    def handler(job: drmq.Job) -> None:
+        job.enqueue(drmq.Queue(job.data), job.attempt)
+        if job.attempt == 1:
+            raise drmq.Retry(after=0)
+
+    queue = drmq.Queue("q")
+    bad, good = queue.send_many(drmq.NewJob(name, keep_result="1h") for name in ("no such name", "next"))
+    with queue.worker(handler, concurrency=2, attempts=2):
+        good.result(WAIT)
+        with pytest.raises(drmq.JobFailed, match="Cannot store the jobs that it enqueued"):
+            bad.result(WAIT)
+        until(lambda: "next" in ctl("topics list") and values("next"))
+    assert values("next") == [2]
+    with pytest.raises(drmq.Error, match="No job is running"):
+        shop.square.chain(1)
+
+
+def test_a_batch_runs_one_callback(app: drmq.App) -> None:
+    calls: list[tuple[str, int, int]] = []
+
+    @app.task(attempts=1)
+    def invert(n: int) -> Decimal:
+        return 1 / Decimal(n)
+
+    @app.task(queue="callbacks")
+    def record(batch: drmq.Batch[Decimal], role: str) -> None:
+        calls.append((role, batch.succeeded, batch.failed))
+
+    def interrupted() -> Iterator[int]:
+        yield from range(1, 2500)
+        raise KeyboardInterrupt
+
+    def send(items: Any, id: str | None = None) -> drmq.Batch[Decimal]:
+        return invert.batch(items, then=record.bind("then"), on_failure=record.bind("on_failure"), id=id)
+
+    with pytest.raises(KeyboardInterrupt):
+        send(interrupted())
+    large, failing, _ = send(range(1, 2501)), send([1, 0, 2], "daily"), send([])
+    assert send([1, 0, 2], "daily").id == failing.id
+    with pytest.raises(drmq.ResultTimeout):
+        large.wait(0.01)
+    with app.worker():
+        assert list(large.wait(WAIT).results()) == [1 / Decimal(n) for n in range(1, 2501)]
+        assert [type(one) for one in failing.wait(WAIT).outcomes()] == [Decimal, drmq.JobFailed, Decimal]
+        until(lambda: len(calls) == 3)
+    assert sorted(calls) == [("on_failure", 2, 1), ("then", 0, 0), ("then", 2500, 0)]
+    assert [app.queue(name).send(None).id for name in ("tasks", "callbacks")] == ["0:2503", "0:3"]
