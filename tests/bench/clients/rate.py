@@ -4,6 +4,7 @@
 The last two are Celery's pools. Its time runs from the first job to the last, without the worker's start and stop.
 """
 
+import functools
 import itertools
 import multiprocessing
 import os
@@ -25,7 +26,7 @@ def run_drmq(count: int, concurrency: int) -> tuple[float, float]:
         return middle - begin, time.monotonic() - middle
 
 
-def run_celery(count: int, concurrency: int) -> tuple[float, float]:
+def run_celery(pool: str, count: int, concurrency: int) -> tuple[float, float]:
     app = celery.Celery(broker=f"redis://127.0.0.1:{os.environ['REDIS_PORT']}")
     app.conf.update(task_acks_late=True, task_ignore_result=True, worker_prefetch_multiplier=0)
     context = multiprocessing.get_context("fork")
@@ -42,7 +43,7 @@ def run_celery(count: int, concurrency: int) -> tuple[float, float]:
     for _ in range(count):
         job.delay()
     sending = time.monotonic() - begin
-    options = f"-q worker -l error -P {sys.argv[1]} -c {concurrency} --without-mingle --without-gossip"
+    options = f"-q worker -l error -P {pool} -c {concurrency} --without-mingle --without-gossip"
     worker = context.Process(target=app.worker_main, args=(options.split(),))
     worker.start()
     first, last = times.get(), times.get()
@@ -52,5 +53,5 @@ def run_celery(count: int, concurrency: int) -> tuple[float, float]:
 
 
 if __name__ == "__main__":
-    run = run_drmq if sys.argv[1] == "drmq" else run_celery
+    run = run_drmq if sys.argv[1] == "drmq" else functools.partial(run_celery, sys.argv[1])
     print(*(round(int(sys.argv[2]) / seconds) for seconds in run(int(sys.argv[2]), int(sys.argv[3]))))
