@@ -14,11 +14,11 @@ if ! cmp -s tests/clients/requirements.txt "$out/venv/requirements.txt"; then
         "$out/venv/bin/pip" install --quiet --no-compile --no-deps -r tests/clients/requirements.txt
         cp tests/clients/requirements.txt "$out/venv/"
 fi
-rm -rf "$out"/drmq-* "$out"/node/{src,test,dist}
+rm -rf "$out"/drmq-* "$out"/node/{src,test,dist,*.js}
 "$out/venv/bin/pip" wheel --quiet --no-index --no-build-isolation --wheel-dir "$out" clients/python
 
 mkdir -p "$out/node"
-cp -r LICENSE clients/node/{src,test,*.json,*.js,.npmrc} "$out/node/"
+cp -r LICENSE clients/node/{src,test,*.json,*.mjs,.npmrc} "$out/node/"
 cd "$out/node"
 if ! cmp -s package-lock.json installed; then
         npm ci --silent --ignore-scripts

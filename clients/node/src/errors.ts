@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { DELAY_MS_MAX, type Duration, milliseconds } from "./values.js";
 
 /** The base of this package's errors. */
 export class DrmqError extends Error {
@@ -26,6 +27,26 @@ export class ResultTimeout extends DrmqError {}
 
 /** Throw it in a handler to make the job a dead letter without further attempts. */
 export class PermanentFailure extends DrmqError {}
+
+/** Throw it in a handler to run the job again after a delay of your choice. It uses an attempt. */
+export class Retry extends DrmqError {
+  /** In milliseconds. Without it, the usual back-off applies. */
+  readonly after?: number;
+
+  constructor({ after, message = "The handler asked for a retry", ...options }: { after?: Duration; message?: string; cause?: unknown } = {}) {
+    super(message, options);
+    if (after !== undefined) this.after = milliseconds("after", after, 0, DELAY_MS_MAX);
+  }
+}
+
+/** A worker has stopped without waiting for its running jobs. They are back in their queues. */
+export class Interrupted extends DrmqError {}
+
+export function ignoring(...statuses: number[]): (error: unknown) => undefined {
+  return (error) => {
+    if (!(error instanceof GatewayError && statuses.includes(error.status))) throw error;
+  };
+}
 
 export function isRetriable(error: unknown): boolean {
   return error instanceof GatewayError && error.retriable;

@@ -13,11 +13,14 @@ export const POLL_MS = 20_000;
 const IDLE_MS = 30_000;
 const CONNECT_MS = 3000; // if there is another gateway to try
 
+/** `url` can be a list with commas, and `ca` is the name of a file. */
+export type Address = { url: string; token?: string; ca?: string };
+
 export interface Call {
   method: string;
   path: string;
   body?: string;
-  idempotencyKey?: string;
+  headers?: Record<string, string>;
   timeout?: number;
   /** Ends a long poll. Only the sending side is closed, so that a response that is on its way still arrives. */
   signal?: AbortSignal;
@@ -46,14 +49,14 @@ class Endpoint {
     this.#agent = new this.#transport.Agent({ keepAlive: true, timeout: IDLE_MS, maxSockets, ca });
   }
 
-  #exchange({ method, path, body, idempotencyKey, timeout = RESPONSE_MS, signal }: Call): Promise<[number, string]> {
+  #exchange({ method, path, body, headers: extra, timeout = RESPONSE_MS, signal }: Call): Promise<[number, string]> {
     return new Promise((resolve, reject) => {
       const fail = (error: Error) => {
         if ((request.socket as TLSSocket | null)?.authorizationError)
           reject(Object.assign(new GatewayError(`Cannot trust ${this.#url}: ${error.message}. Check the URL and DRMQ_CA`), { retriable: false }));
         else reject(new GatewayError(`No response from ${this.#url}: ${error.message || error}`));
       };
-      const headers = idempotencyKey ? { ...this.#headers, "Idempotency-Key": idempotencyKey } : this.#headers;
+      const headers = { ...this.#headers, ...extra };
       const options = { method, path: this.#url.pathname.replace(/\/+$/, "") + path, headers, timeout, agent: this.#agent };
       const request = this.#transport.request(this.#url, options, (response) => {
         let text = "";
@@ -95,9 +98,9 @@ export class Gateway {
   readonly #endpoints: Endpoint[];
   #current = 0;
 
-  constructor(urls: string, token: string | undefined, maxSockets: number, caFile?: string) {
+  constructor({ url: urls, token, ca }: Address, maxSockets: number) {
     const list = urls.split(/\s*,\s*(?=https?:\/\/)/);
-    this.#endpoints = list.map((url) => new Endpoint(url, token, maxSockets, caFile, list.length > 1));
+    this.#endpoints = list.map((url) => new Endpoint(url, token, maxSockets, ca, list.length > 1));
   }
 
   async once<T>(call: Call): Promise<T> {

@@ -1,6 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-export { DrmqError, GatewayError, JobFailed, NoResult, PermanentFailure, ResultTimeout } from "./errors.js";
+// The package is CommonJS, which ES modules can import too. A program that mixes both thus has one copy of each class.
+export { App, currentJob } from "./app.js";
+export type { DeclareOptions, TaskJob, TaskOptions } from "./app.js";
+export type { BatchResult, BatchSummary, SentBatch } from "./batch.js";
+export type { NewJob, QueueOptions, ScheduleOptions, SendOptions } from "./client.js";
+export { DrmqError, GatewayError, Interrupted, JobFailed, NoResult, PermanentFailure, ResultTimeout, Retry } from "./errors.js";
+export type { Job, Progress, RetryOptions } from "./job.js";
 export { Queue } from "./queue.js";
-export type { NewJob, QueueOptions, ScheduleOptions, SendOptions, SentJob } from "./queue.js";
+export type { Handler, WorkOptions } from "./queue.js";
+export type { JobStatus, SentJob, WaitOptions } from "./results.js";
+export type { BatchOptions, Callback, Task } from "./task.js";
 export type { Duration } from "./values.js";
-export type { Handler, Job, WorkOptions } from "./worker.js";
+export type { WorkerOptions } from "./worker.js";

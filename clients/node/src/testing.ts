@@ -11,6 +11,16 @@ import { Gateway } from "./gateway.js";
 import { Queue } from "./queue.js";
 
 const START_MS = 30_000;
+const VARIABLES = ["DRMQ_TEST_URL", "DRMQ_URL", "DRMQ_BROKERS", "DRMQ_TOKEN", "DRMQ_TOKEN_FILE", "DRMQ_USER", "DRMQ_PASSWORD_FILE"];
+const open = new Set<TemporaryNode>();
+let original: NodeJS.ProcessEnv;
+
+/** Points this process and its children to the newest open node, or restores the environment. */
+function redirect(): void {
+  const node = [...open].at(-1);
+  const values: NodeJS.ProcessEnv = node ? { DRMQ_TEST_URL: node.url, DRMQ_URL: node.url, DRMQ_BROKERS: node.brokers } : original;
+  for (const name of VARIABLES) if (Reflect.deleteProperty(process.env, name) && values[name] !== undefined) process.env[name] = values[name];
+}
 
 class TemporaryNode {
   readonly #directory = mkdtempSync(join(tmpdir(), "drmq-"));
@@ -44,7 +54,7 @@ class TemporaryNode {
       "--port=0", `--listen=${this.brokers}`, "--set=log.segment_size=1M", ...this.options,
     ]);
     this.url = `http://${await this.#spawn("drmq-gateway", ["-b", address, "--listen", new URL(this.url).host])}`;
-    await new Gateway(this.url, undefined, 1).retry({ method: "GET", path: "/health" }, START_MS);
+    await new Gateway({ url: this.url }, 1).retry({ method: "GET", path: "/health" }, START_MS);
   }
 
   /** Stops them, and deletes the data. */
@@ -55,6 +65,7 @@ class TemporaryNode {
 
   readonly #remove = (): void => {
     process.off("exit", this.#remove);
+    if (open.delete(this)) redirect();
     for (const child of this.#children) child.kill("SIGKILL");
     rmSync(this.#directory, { recursive: true, force: true, maxRetries: 3 });
   };
@@ -79,7 +90,7 @@ class TemporaryNode {
 
 export type { TemporaryNode };
 
-/** Starts an empty node. `options` are passed to drmqd. */
+/** Starts an empty node, passing `options` to drmqd. Until it is closed, every App uses it, and so does a Queue made at import. */
 export async function startNode(...options: string[]): Promise<TemporaryNode> {
   const node = new TemporaryNode(options);
   try {
@@ -88,5 +99,8 @@ export async function startNode(...options: string[]): Promise<TemporaryNode> {
     await node.close();
     throw error;
   }
+  if (open.size === 0) original = { ...process.env };
+  open.add(node);
+  redirect();
   return node;
 }

@@ -9,6 +9,7 @@ const UNIT_MS = new Map(Object.entries({ ms: 1, s: 1000, m: 60_000, min: 60_000,
 export const GROUP_HEADER = "drmq-result-group";
 export const KEEP_HEADER = "drmq-keep-result-ms";
 export const KEEP_MS_MAX = 30 * 86_400_000;
+export const DELAY_MS_MAX = 30 * 86_400_000;
 
 export function milliseconds(name: string, value: Duration, low = 0, high = Number.MAX_SAFE_INTEGER): number {
   const match = /^(\d+(?:\.\d+)?) ?([a-z]+)$/.exec(String(value));

@@ -1,340 +1,368 @@
 // SPDX-License-Identifier: Apache-2.0
-// Runs a handler for each job.
+// Receives the jobs of some queues, hands them to a runner, and reports their outcomes, with one request for many jobs.
 //
-// Three loops receive jobs, report their outcomes and extend their leases, each with one request for many jobs.
-// A job is in #held from its receipt until its outcome is reported, and its lease is extended for that time.
+// A job is in #held from its receipt until its outcome is reported. It is first in waiting, then in #taken, and then in
+// #outcomes. A job whose last worker has died is a suspect. It runs while no other job is held, so that it costs no
+// other job an attempt if it ends this worker too.
 import { hostname } from "node:os";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { inspect } from "node:util";
-import { DrmqError, GatewayError, PermanentFailure, isRetriable } from "./errors.js";
-import { type Gateway, POLL_MS, RESPONSE_MS, backoff } from "./gateway.js";
-import { type Duration, KEEP_HEADER, KEEP_MS_MAX, encode, milliseconds, rejectOptions, takeBatch } from "./values.js";
+import { Interrupted, isRetriable } from "./errors.js";
+import { type Address, backoff } from "./gateway.js";
+import { type Message, type Outcome, type Policy, RELEASE, RESULT_BYTES_MAX, failure } from "./job.js";
+import { keeperInThread } from "./lease-thread.js";
+import { type Keeper, type KeeperEvent, LEASES_MAX, LeaseKeeper, type Received } from "./leases.js";
+import { type Duration, milliseconds, rejectOptions, takeBatch } from "./values.js";
 
-const LEASES_MAX = 1000; // in one request
-const RESULT_BYTES_MAX = 200_000; // of one result, and of those in one request
+export const LEASE_RANGE = [1000, 12 * 3_600_000] as const;
 // A worker fetches the jobs for this much time ahead, and returns those that have waited for much longer.
-const AHEAD_MS = 50;
+export const AHEAD_MS = 50;
 const WAITING_MS = 1000;
+const SWEEP_MS = 100;
+const SLOW_MS = 300_000;
+// A suspect waits no longer for the running jobs, which might be waiting for its result.
+const PARKED_MS = 60_000;
 
-export interface Job<Data> {
-  /** PARTITION:OFFSET, as in the tools. */
-  readonly id: string;
-  readonly data: Data;
-  readonly key: string | null;
-  /** Counts from 1. */
-  readonly delivery: number;
-  /** Aborted if the lease has ended, or could not be extended in time. Another worker may then run the job. */
-  readonly signal: AbortSignal;
+export type Source = { name: string; path: string; attempts?: number };
+
+export interface Runner {
+  /** The number of jobs that it can run at once now. */
+  readonly capacity: number;
+  worker?: Worker;
+  /** Takes the waiting jobs for which it has room. */
+  dispatch(): void;
+  /** Enforces time limits. */
+  sweep(now: number): void;
+  /** Gives up the running jobs. */
+  interrupt(): void;
 }
 
-export type Handler<Data, Result> = (job: Job<Data>) => Result | Promise<Result>;
-
-export interface WorkOptions {
+export interface WorkerOptions {
   /** The default is 1. */
   concurrency?: number;
   /** How long the jobs of a worker that has died stay leased. The default is 30 s. */
   lease?: Duration;
-  /** Applies to the whole group. */
-  attempts?: number;
   /** The most jobs to fetch ahead while they are short. The default is 2000. */
   prefetch?: number;
+  /** How long a stopping worker waits for running jobs, before it returns them and throws Interrupted. By default there is no limit. */
+  stopTimeout?: Duration;
   /** Stops the worker, which then leaves SIGTERM and SIGINT alone. */
   signal?: AbortSignal;
   /** Receives failures of jobs and of requests. The default is console.error. */
   log?: (message: string) => void;
 }
 
-interface Message {
-  partition: number;
-  offset: number;
-  key?: string | null;
-  value?: string | null;
-  headers: Record<string, unknown>;
-  delivery: number;
-  lease: string;
-}
-
-/** Jobs with the same outcome object share a request. */
-interface Outcome {
-  route: string;
-  fields?: object;
-}
-
-const ACK: Outcome = { route: "ack" };
-const COMPLETE: Outcome = { route: "ack" };
-const RELEASE: Outcome = { route: "release" };
-
-class HeldJob implements Job<unknown> {
+export class HeldJob {
   readonly id: string;
-  readonly key: string | null;
-  readonly delivery: number;
-  data: unknown;
-  result = "";
-  #controller?: AbortController; // made on demand, because it costs more than the rest of a job
+  /** When its handler was called. */
+  begin = Infinity;
+  outcome = RELEASE;
+  policy?: Policy;
+  isLost = false;
+  isSlow = false;
+  onLost?: () => void;
+  /** It was running in a child that died, and must not share the next one. */
+  isIsolated = false;
+  excuses = 0;
 
-  /** `deadline` is 0 once the lease is known to have ended. */
-  constructor(readonly message: Message, readonly received: number, public deadline: number) {
+  constructor(readonly message: Message, readonly source: Source, public received: number) {
     this.id = `${message.partition}:${message.offset}`;
-    this.key = message.key ?? null;
-    this.delivery = message.delivery;
-  }
-
-  get signal(): AbortSignal {
-    this.#controller ??= new AbortController();
-    this.check(performance.now());
-    return this.#controller.signal;
-  }
-
-  check(now: number): void {
-    if (now >= this.deadline) this.#controller?.abort(new DrmqError(`Job ${this.id} has lost its lease`));
-  }
-
-  parse(): this {
-    try {
-      this.data = JSON.parse(this.message.value ?? "");
-    } catch (error) {
-      throw new PermanentFailure(`The job is not JSON: ${error}`);
-    }
-    return this;
-  }
-
-  keep(value: unknown): Outcome {
-    const header = this.message.headers[KEEP_HEADER];
-    const keep: unknown = Array.isArray(header) ? header.at(-1) : header;
-    if (typeof keep !== "string" || !/^[1-9]\d{0,18}$/.test(keep)) return ACK;
-    try {
-      this.result = encode({ value: encode(value), keep_ms: Math.min(Number(keep), KEEP_MS_MAX) });
-    } catch (error) {
-      throw new PermanentFailure(`The result is not JSON: ${error}`);
-    }
-    const size = Buffer.byteLength(this.result);
-    if (size > RESULT_BYTES_MAX) throw new PermanentFailure(`The result has ${size} bytes, and the limit is ${RESULT_BYTES_MAX}`);
-    return COMPLETE;
   }
 }
 
-/** Lets one loop wait for a change. */
+/** Lets loops wait for a change. */
 class Condition {
-  #wake?: () => void;
+  readonly #wakes: (() => void)[] = [];
 
   async until(isMet: () => boolean): Promise<void> {
     while (!isMet()) {
-      await new Promise<void>((resolve) => (this.#wake = resolve));
+      await new Promise<void>((resolve) => this.#wakes.push(resolve));
       await nextTurn(); // so that all jobs that end in this turn share a request
     }
   }
 
   notify(): void {
-    this.#wake?.();
-    this.#wake = undefined;
+    while (this.#wakes.length > 0) this.#wakes.shift()?.();
   }
 }
 
 export class Worker {
-  readonly #options;
+  /** The number of jobs to hold beyond those that run. */
+  ahead = 0;
+  waiting: HeldJob[] = [];
+  readonly options;
   readonly #stopper = new AbortController();
-  readonly #hasRoom = new Condition();
+  readonly hasRoom = new Condition();
   readonly #hasOutcomes = new Condition();
   readonly #held = new Set<HeldJob>();
-  readonly #waiting: HeldJob[] = [];
-  readonly #outcomes = new Map<Outcome, HeldJob[]>();
+  readonly #taken = new Set<HeldJob>();
+  readonly #outcomes = new Map<string, HeldJob[]>(); // by the request that they can share
+  readonly #notices = new Map<string, string | undefined>();
+  #keeper?: Keeper;
+  #suspect?: { job: HeldJob; isParked: boolean };
   #isStopping = false;
   #isReceiving = true;
-  #isExtending = false;
-  #running = 0;
-  #ahead = 0;
+  #interruptAt = Infinity;
+  #polls = 0;
   #jobMs = 0;
   #nextWarning = 0;
   #error: unknown;
 
-  constructor(readonly gateway: Gateway, readonly path: string, readonly handler: Handler<unknown, unknown>, options: WorkOptions) {
-    const { concurrency = 1, lease = "30s", attempts, prefetch = 2000, signal, log = console.error, ...unknown } = options;
+  /** `blocked` is set if handlers run on this event loop. It is how long they may block it without losing their leases. */
+  constructor(readonly address: Address, readonly sources: Source[], readonly runner: Runner, options: WorkerOptions, readonly blocked?: number) {
+    const { concurrency = 1, lease = "30s", prefetch = 2000, stopTimeout, signal, log = console.error, ...unknown } = options;
     rejectOptions(unknown);
-    if (typeof handler !== "function") throw new TypeError("The handler must be a function");
     if (![concurrency, prefetch].every(Number.isInteger) || concurrency < 1 || prefetch < 0)
       throw new RangeError("concurrency must be a whole number from 1, and prefetch one from 0");
-    this.#options = { concurrency, lease: milliseconds("lease", lease, 1000, 12 * 3_600_000), attempts, prefetch, signal, log };
+    const stopMs = stopTimeout === undefined ? Infinity : milliseconds("stopTimeout", stopTimeout);
+    this.options = { lease: milliseconds("lease", lease, ...LEASE_RANGE), stopMs, prefetch, signal, log };
+    runner.worker = this;
   }
 
   async run(): Promise<void> {
-    const { signal, lease } = this.#options;
+    const { signal } = this.options;
     if (signal?.aborted) return;
     if (signal) signal.addEventListener("abort", this.#stop);
     else process.on("SIGTERM", this.#stop).on("SIGINT", this.#stop);
-    const timer = setInterval(() => this.#keepLeases().catch(this.#abort), Math.min(lease / 6, WAITING_MS / 2));
-    const reporter = this.#report().catch(this.#abort);
-    await this.#receive().catch(this.#abort);
+    const keeper = (this.#keeper = await this.#startKeeper());
+    const timer = setInterval(() => this.#sweep(), SWEEP_MS);
+    const reporter = this.#report(keeper).catch(this.abort);
+    await Promise.all(this.sources.map((source) => this.#receive(keeper, source).catch(this.abort)));
     this.#isReceiving = false;
     this.#hasOutcomes.notify();
     await reporter;
     clearInterval(timer);
+    keeper.close();
     if (this.#error) throw this.#error;
   }
 
-  readonly #stop = (): void => {
-    process.off("SIGTERM", this.#stop).off("SIGINT", this.#stop); // a second signal has its usual effect
-    this.#options.signal?.removeEventListener("abort", this.#stop);
-    this.#isStopping = true;
-    this.#stopper.abort();
-    this.#hasRoom.notify();
-    this.#releaseWaiting();
-  };
-
-  readonly #abort = (error: unknown): void => {
+  /** Stops the worker, which then throws `error`. */
+  readonly abort = (error: unknown): void => {
     this.#error ??= error;
     this.#stop();
   };
 
-  #warn(action: string, error: unknown): void {
+  /** Returns the running jobs of a stopping worker to their queues. */
+  interrupt(): void {
+    const running = [...this.#taken].filter((job) => job.begin < Infinity).map((job) => job.id);
+    this.#interruptAt = Infinity;
+    if (running.length > 0) this.#error ??= new Interrupted(`These jobs were interrupted, and will run again: ${running.join(" ")}`);
+    this.runner.interrupt();
+  }
+
+  take(): HeldJob | undefined {
+    const job = this.waiting.shift();
+    if (job) this.#taken.add(job);
+    return job;
+  }
+
+  /** Takes back jobs that the runner has not run to their end. They are the next to run. */
+  putBack(jobs: HeldJob[]): void {
+    if (jobs.length === 0) return;
+    for (const job of jobs) this.#taken.delete(Object.assign(job, { begin: Infinity, onLost: undefined }));
+    this.waiting.unshift(...jobs);
+    this.#release((job) => this.#isStopping || job.isLost);
+  }
+
+  finish(job: HeldJob, outcome: Outcome, ms?: number): void {
+    this.#taken.delete(job);
+    this.#settle(job, outcome);
+    this.hasRoom.notify();
+    if (ms === undefined) return;
+    this.#jobMs += this.#jobMs ? (ms - this.#jobMs) / 16 : ms;
+    this.ahead = Math.min(this.options.prefetch, this.ahead + 1, Math.floor(((this.runner.capacity || 1) * AHEAD_MS) / this.#jobMs));
+  }
+
+  progress(job: HeldJob, text: string): void {
+    this.#keeper?.progress(job.source.path, job.message.lease, text);
+  }
+
+  async #startKeeper(): Promise<Keeper> {
+    const { blocked, options: { lease, log } } = this;
+    const options = { address: this.address, lease, patience: blocked ?? Infinity };
+    const notify = (event: KeeperEvent) => ("lost" in event ? this.#lose(event.path, new Set(event.lost)) : this.#warn(event.warning));
+    if (blocked === undefined) return new LeaseKeeper(options, notify);
+    return keeperInThread(options, notify).catch((error: unknown) => {
+      log(`Cannot start a thread, so handlers that block the event loop can lose their leases. If drmq is bundled, make it external. ${error}`);
+      return new LeaseKeeper(options, notify);
+    });
+  }
+
+  readonly #stop = (): void => {
+    if (this.#isStopping) return;
+    process.off("SIGTERM", this.#stop).off("SIGINT", this.#stop); // a second signal has its usual effect
+    this.options.signal?.removeEventListener("abort", this.#stop);
+    this.#isStopping = true;
+    this.#interruptAt = performance.now() + this.options.stopMs;
+    this.#stopper.abort();
+    this.#keeper?.cancel();
+    this.hasRoom.notify();
+    if (this.#suspect?.isParked) this.#settle(this.#suspect.job, RELEASE);
+    this.#suspect = undefined;
+    this.#release(() => true);
+  };
+
+  #warn(text: string): void {
     if (performance.now() < this.#nextWarning) return;
     this.#nextWarning = performance.now() + 10_000;
-    this.#options.log(`Cannot ${action} jobs, and will try again: ${error}`);
+    this.options.log(text);
+  }
+
+  /** Logs a state when it changes. */
+  #notice(subject: string, text: string | undefined, otherwise?: string): void {
+    const line = text === undefined ? otherwise : `${subject}: ${text}`;
+    if (this.#notices.get(subject) !== text && line) this.options.log(line);
+    this.#notices.set(subject, text);
+  }
+
+  #sweep(): void {
+    const now = performance.now();
+    this.#keeper?.beat();
+    this.#release((job) => now > job.received + WAITING_MS && !job.isIsolated && job !== this.#suspect?.job);
+    for (const job of this.#taken) {
+      if (job.isSlow || now < job.begin + SLOW_MS) continue;
+      job.isSlow = true;
+      this.options.log(`Job ${job.id} of queue ${job.source.name} has been running for ${SLOW_MS / 60_000} minutes`);
+    }
+    this.runner.sweep(now);
+    this.#advanceSuspect();
+    if (now > this.#interruptAt) this.interrupt();
+  }
+
+  #lose(path: string, leases: Set<string>): void {
+    for (const job of this.#held) {
+      if (job.source.path !== path || !leases.has(job.message.lease)) continue;
+      job.isLost = true;
+      if (this.#taken.has(job)) job.onLost?.();
+    }
+    this.#release((job) => job.isLost);
+  }
+
+  #release(matches: (job: HeldJob) => boolean): void {
+    const jobs = this.waiting.filter(matches);
+    if (jobs.length === 0) return;
+    this.waiting = this.waiting.filter((job) => !matches(job));
+    this.ahead = 0;
+    for (const job of jobs) this.#settle(job, RELEASE);
   }
 
   /** The number of jobs to request. It is 0 until that is worth a request, and while reports lag. */
   #room(): number {
-    const wanted = this.#options.concurrency + this.#ahead;
-    const unfinished = this.#running + this.#waiting.length;
+    const { capacity } = this.runner;
+    if (this.#suspect || capacity === 0) return 0;
+    const wanted = capacity + this.ahead;
+    const unfinished = this.#taken.size + this.waiting.length;
     const room = wanted - unfinished;
-    return room > this.#ahead / 2 && this.#held.size - unfinished <= wanted ? Math.min(room, LEASES_MAX) : 0;
+    return room > this.ahead / 2 && this.#held.size - unfinished <= wanted ? Math.min(room, LEASES_MAX) : 0;
   }
 
-  async #receive(): Promise<void> {
-    const { lease, attempts, concurrency } = this.#options;
-    const name = `${hostname().slice(0, 64)}:${process.pid}`;
-    const request = { lease_ms: lease, max_attempts: attempts, wait_ms: POLL_MS, wait_for_topic: true, consumer_id: name };
-    const call = { method: "POST", path: `${this.path}/receive`, timeout: POLL_MS + RESPONSE_MS, signal: this.#stopper.signal };
-    for (let failures = 0; ; ) {
-      await this.#hasRoom.until(() => this.#isStopping || this.#room() > 0);
+  async #receive(keeper: Keeper, source: Source): Promise<void> {
+    const request = { max_attempts: source.attempts, consumer_id: `${hostname().slice(0, 64)}:${process.pid}` };
+    for (let failures = 0, hadSuspect = false; ; ) {
+      await this.hasRoom.until(() => this.#isStopping || this.#room() > 0);
       if (this.#isStopping) return;
+      this.#polls++;
       try {
-        const body = encode({ ...request, max_messages: this.#room() || 1 });
-        const { messages } = await this.gateway.once<{ messages: Message[] }>({ ...call, body });
-        const now = performance.now();
-        for (const message of messages) {
-          const job = new HeldJob(message, now, now + lease);
-          this.#held.add(job);
-          this.#waiting.push(job);
-        }
+        // A dead worker leaves many suspects, and all but one of a response would have to be returned.
+        const reply: Received = await keeper.receive(source.path, { ...request, max_messages: hadSuspect ? 1 : this.#room() || 1 });
+        hadSuspect = reply.messages.some((message) => message.crashed);
         failures = 0;
+        this.#accept(source, reply);
       } catch (error) {
         if (this.#isStopping) return;
         if (!isRetriable(error)) throw error;
-        this.#warn("receive", error);
-        await backoff(failures++, call.signal);
+        this.#warn(`Cannot receive jobs, and will try again: ${error}`);
+        failures++;
+      } finally {
+        this.#polls--;
+        this.#advanceSuspect();
       }
-      if (this.#isStopping) this.#releaseWaiting();
-      while (this.#running < concurrency && this.#waiting.length > 0) this.#runJobs().catch(this.#abort);
+      this.runner.dispatch();
+      if (failures > 0) await backoff(failures - 1, this.#stopper.signal);
     }
   }
 
-  async #runJobs(): Promise<void> {
-    const { concurrency, prefetch } = this.#options;
-    this.#running++;
-    for (let job, turn = performance.now(); (job = this.#waiting.shift()); ) {
-      const begin = performance.now();
-      try {
-        this.#settle(job, begin >= job.deadline ? RELEASE : job.keep(await this.handler(job.parse())));
-      } catch (error) {
-        this.#fail(job, error);
-      }
-      const end = performance.now();
-      this.#jobMs += this.#jobMs ? (end - begin - this.#jobMs) / 16 : end - begin;
-      this.#ahead = Math.min(prefetch, this.#ahead + 1, Math.floor((concurrency * AHEAD_MS) / this.#jobMs));
-      this.#hasRoom.notify();
-      if (end > turn + AHEAD_MS) {
-        await nextTurn(); // handlers that never wait would otherwise keep timers and signals from running
-        turn = performance.now();
-      }
+  #accept(source: Source, { messages, paused, warning }: Received): void {
+    const now = performance.now();
+    for (const message of messages) {
+      const job = new HeldJob(message, source, now);
+      this.#held.add(job);
+      if (message.crashed && !this.#suspect && !this.#isStopping) {
+        this.#suspect = { job, isParked: true };
+        this.#keeper?.cancel();
+      } else this.waiting.push(job);
     }
-    this.#running--;
-    this.#hasRoom.notify();
+    if (this.#isStopping || this.#suspect) this.#release((job) => this.#isStopping || !job.isIsolated);
+    if (messages.length > 0 && messages[0].attempt === undefined) this.#notice("The gateway is old", "job.attempt also counts returned jobs");
+    if (this.#isStopping || (this.#suspect && messages.length === 0)) return; // a cancelled poll has no news
+    this.#notice(`Queue ${source.name} is paused`, paused, `Queue ${source.name} is no longer paused`);
+    this.#notice(`Queue ${source.name}`, warning);
   }
 
-  #fail(job: HeldJob, error: unknown): void {
-    const text = inspect(error);
-    const reason = Buffer.from(text.replaceAll("\0", " ")).toString("utf8", 0, 1020);
-    this.#settle(job, { route: "nack", fields: { reason, reject: error instanceof PermanentFailure } });
-    this.#options.log(`Job ${job.id} failed in delivery ${job.delivery}: ${text}`);
+  #advanceSuspect(): void {
+    const suspect = this.#suspect;
+    if (suspect && !this.#held.has(suspect.job)) this.#suspect = undefined;
+    if (!suspect?.isParked || this.#polls > 0 || (this.#held.size > 1 && performance.now() < suspect.job.received + PARKED_MS)) return;
+    suspect.isParked = false;
+    if (suspect.job.isLost) return this.#settle(suspect.job, RELEASE);
+    this.#notice("Some jobs run alone", "their last worker has died");
+    this.waiting.push(suspect.job);
+    this.runner.dispatch();
   }
 
-  #releaseWaiting(): void {
-    this.#ahead = 0;
-    for (const job of this.#waiting.splice(0)) this.#settle(job, RELEASE);
-  }
-
-  #settle(job: HeldJob, outcome: Outcome): void {
-    const jobs = this.#outcomes.get(outcome);
+  #settle(job: HeldJob, outcome: Outcome, isAlone = false): void {
+    const { route, fields, result, followUps, log } = outcome;
+    const key = `${job.source.path} ${route} ${followUps ? "follow" : result ? "result" : ""} ${isAlone ? job.id : ""} ${fields}`;
+    const jobs = this.#outcomes.get(key);
     if (jobs) jobs.push(job);
-    else this.#outcomes.set(outcome, [job]);
+    else this.#outcomes.set(key, [job]);
     this.#hasOutcomes.notify();
+    if (log && job.outcome !== outcome) this.options.log(`Job ${job.id} of queue ${job.source.name} ${log}`);
+    job.outcome = outcome;
   }
 
-  /** Returns the jobs whose leases had ended. */
-  async #post(outcome: Outcome, jobs: HeldJob[], timeout?: number): Promise<HeldJob[]> {
-    let body = encode({ leases: jobs.map((job) => job.message.lease), ...outcome.fields });
-    if (outcome === COMPLETE) body = `${body.slice(0, -1)},"results":[${jobs.map((job) => job.result).join()}]}`;
-    try {
-      await this.gateway.once({ method: "POST", path: `${this.path}/${outcome.route}`, body, timeout });
-      return [];
-    } catch (error) {
-      if (!(error instanceof GatewayError && Array.isArray(error.problem.stale))) throw error;
-      const stale = new Set(error.problem.stale);
-      return jobs.filter((job) => stale.has(job.message.lease));
-    }
+  async #post(keeper: Keeper, jobs: HeldJob[]): Promise<void> {
+    const [{ source, outcome: { route, fields = "", followUps } }] = jobs;
+    const list = (name: string, field: "result" | "followUps") => `,"${name}":[${jobs.map((job) => job.outcome[field] ?? "null").join()}]`;
+    const lists = (jobs.some((job) => job.outcome.result) ? list("results", "result") : "") + (followUps ? list("follow_ups", "followUps") : "");
+    const stale = new Set(await keeper.settle(source.path, route, jobs.map((job) => job.message.lease), fields + lists));
+    const late = jobs.filter((job) => stale.has(job.message.lease)).map((job) => job.id);
+    if (late.length > 0 && route !== "release") this.options.log(`The leases of these jobs ended too early: ${late.join(" ")}`);
   }
 
-  async #report(): Promise<void> {
-    const { log, lease } = this.#options;
+  async #report(keeper: Keeper): Promise<void> {
+    const { log, lease } = this.options;
     for (let failures = 0, giveUp = Infinity; ; ) {
       await this.#hasOutcomes.until(() => this.#outcomes.size > 0 || (!this.#isReceiving && this.#held.size === 0));
       if (this.#outcomes.size === 0) return;
-      const [[outcome, rest]] = this.#outcomes;
-      const jobs = takeBatch(rest, RESULT_BYTES_MAX, (job) => job.result);
-      this.#outcomes.delete(outcome);
-      if (rest.length > 0) this.#outcomes.set(outcome, rest);
+      const [[key, rest]] = this.#outcomes;
+      const jobs = takeBatch(rest, RESULT_BYTES_MAX, ({ outcome }) => (outcome.result ?? "") + (outcome.followUps ?? ""));
+      const [{ source, outcome: { route, result, followUps } }] = jobs;
+      this.#outcomes.delete(key);
+      if (rest.length > 0) this.#outcomes.set(key, rest);
       try {
-        const stale = await this.#post(outcome, jobs);
-        if (stale.length > 0 && outcome !== RELEASE) log(`The leases of these jobs ended too early: ${stale.map((job) => job.id).join(" ")}`);
+        await this.#post(keeper, jobs);
         [failures, giveUp] = [0, Infinity];
       } catch (error) {
         if (this.#isStopping) giveUp = Math.min(giveUp, performance.now() + Math.min(30_000, lease));
         if (isRetriable(error) && performance.now() < giveUp) {
-          this.#warn(outcome.route, error);
+          this.#warn(`Cannot ${route} jobs, and will try again: ${error}`);
           await backoff(failures++);
-          for (const job of jobs) this.#settle(job, outcome);
+          for (const job of jobs) this.#settle(job, job.outcome);
           continue;
         }
-        if (outcome === COMPLETE && !isRetriable(error)) {
-          for (const job of jobs) this.#fail(job, error);
+        if ((result || followUps) && !isRetriable(error)) {
+          // Nothing was stored, and the fault may lie with only one of the jobs.
+          if (jobs.length > 1) for (const job of jobs) this.#settle(job, job.outcome, true);
+          else this.#settle(jobs[0], failure(jobs[0].policy ?? {}, jobs[0].message, `Cannot store the result or the further jobs: ${error}`));
           continue;
         }
-        log(`Cannot ${outcome.route} ${jobs.length} jobs, so they will run again: ${error}`);
-        this.#abort(error);
+        log(`Cannot ${route} ${jobs.length} jobs, so they will run again: ${error}`);
+        keeper.drop(source.path, jobs.map((job) => job.message.lease));
+        this.abort(error);
       }
       for (const job of jobs) this.#held.delete(job);
-      this.#hasRoom.notify();
+      this.#advanceSuspect();
+      this.hasRoom.notify();
     }
-  }
-
-  async #keepLeases(): Promise<void> {
-    const { lease } = this.#options;
-    const now = performance.now();
-    if (this.#waiting.length > 0 && now > this.#waiting[0].received + WAITING_MS) this.#releaseWaiting();
-    for (const job of this.#held) job.check(now);
-    if (this.#isExtending) return;
-    this.#isExtending = true;
-    const due = [...this.#held].filter((job) => job.deadline > 0 && job.deadline < now + (lease * 2) / 3);
-    const timeout = Math.min(RESPONSE_MS, Math.max(1000, lease / 3));
-    try {
-      while (due.length > 0) {
-        const jobs = due.splice(0, LEASES_MAX);
-        const stale = new Set(await this.#post({ route: "extend", fields: { lease_ms: lease } }, jobs, timeout));
-        for (const job of jobs) job.deadline = stale.has(job) ? 0 : now + lease;
-      }
-    } catch (error) {
-      this.#warn("extend", error);
-    }
-    this.#isExtending = false;
   }
 }

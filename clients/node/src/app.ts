@@ -1,0 +1,163 @@
+// SPDX-License-Identifier: Apache-2.0
+// An application's named tasks, and the running of their jobs.
+import { AsyncLocalStorage } from "node:async_hooks";
+import { inspect } from "node:util";
+import { SUMMARY_HEADER } from "./batch.js";
+import { Client, type QueueOptions, type SendOptions } from "./client.js";
+import { type Class, Codec } from "./codec.js";
+import { DrmqError, PermanentFailure } from "./errors.js";
+import { type Job, type Outcome, type Policy, type RetryOptions, type RunningJob, policyOf } from "./job.js";
+import { type Performer, workHere } from "./local.js";
+import type { Manifest } from "./pipe.js";
+import { Task } from "./task.js";
+import { type Headers, traced } from "./trace.js";
+import type { Source, WorkerOptions } from "./worker.js";
+
+// Together these retry a job for about a day.
+const ATTEMPTS = 35;
+const BACKOFF = ["2s", "1h"] as const;
+/** Also applies to a job whose task is unknown, because a newer worker may know it. */
+export const DEFAULT_POLICY: Policy = { ...policyOf({ backoff: BACKOFF, timeout: "30min" }), attempts: ATTEMPTS };
+
+/** @internal */
+export const SERVICE = Symbol.for("drmq.service");
+export const runningJobs = new AsyncLocalStorage<RunningJob>();
+
+export type Service = Performer & { manifest: Manifest };
+export type TaskJob = Job<unknown> & { readonly task: string };
+
+export interface DeclareOptions extends Pick<SendOptions, "priority" | "keepResult"> {
+  /** The default is "tasks". */
+  queue?: string;
+}
+
+/** By default a task has 35 attempts, a back-off from 2 s to 1 h, and a time limit of 30 minutes. */
+export interface TaskOptions extends DeclareOptions, RetryOptions {
+  attempts?: number;
+}
+
+type TaskHandler = (...args: never[]) => unknown;
+
+/** Returns the job that the calling task is running. */
+export function currentJob(): TaskJob {
+  const job = runningJobs.getStore();
+  if (!job) throw new DrmqError("This call works only in a task that a worker is running");
+  return job;
+}
+
+export function selectSources(sources: Source[], names = sources.map((source) => source.name)): Source[] {
+  for (const name of names) if (!sources.some((source) => source.name === name)) throw new DrmqError(`No task of the App has the queue "${name}"`);
+  if (names.length === 0) throw new DrmqError("There are no tasks to run");
+  return sources.filter((source) => names.includes(source.name));
+}
+
+export class App {
+  readonly #client: Client;
+  readonly #codec = new Codec();
+  readonly #tasks = new Map<string, { queue: string; handler: TaskHandler; policy: Policy }>();
+  readonly #beforeSend: ((headers: Headers, task: string) => void)[] = [];
+  readonly #before: ((job: TaskJob) => unknown)[] = [];
+  readonly #after: ((job: TaskJob, error: unknown) => unknown)[] = [];
+
+  constructor(options: QueueOptions = {}) {
+    this.#client = new Client(options, true);
+  }
+
+  /** Defines a task. Its name is stored in its jobs, so keep it when you rename the function. */
+  task<Args extends unknown[], Result>(name: string, handler: (...args: Args) => Result): Task<Args, Awaited<Result>>;
+  task<Args extends unknown[], Result>(name: string, options: TaskOptions, handler: (...args: Args) => Result): Task<Args, Awaited<Result>>;
+  task(name: string, ...rest: [TaskHandler] | [TaskOptions, TaskHandler]): Task<never[], unknown> {
+    const [options, handler] = rest.length === 1 ? [{}, rest[0]] : rest;
+    const { attempts = ATTEMPTS, backoff = BACKOFF, delays, timeout = "30min", ...sending }: TaskOptions = options;
+    const task = this.declare(name, sending);
+    if (typeof handler !== "function") throw new TypeError("The handler must be a function");
+    if (!Number.isInteger(attempts) || attempts < 1 || attempts >= 2 ** 32) throw new RangeError("attempts must be a whole number from 1");
+    if (this.#tasks.has(name)) throw new DrmqError(`The App already has a task "${name}"`);
+    this.#tasks.set(name, { queue: task.queue, handler, policy: { ...policyOf({ backoff, delays, timeout }), attempts } });
+    return task;
+  }
+
+  /** Returns a task that another program runs, for example one in Python. */
+  declare<Args extends unknown[] = unknown[], Result = unknown>(name: string, { queue = "tasks", ...options }: DeclareOptions = {}): Task<Args, Result> {
+    if (typeof name !== "string" || !name) throw new TypeError("A task needs a name");
+    this.#client.message({ ...options, data: null }); // so that a wrong option fails now
+    return new Task({ client: this.#client, codec: this.#codec, hooks: this.#beforeSend, running: currentJob as () => RunningJob }, name, queue, options);
+  }
+
+  /** Lets arguments and results contain instances of a class. Python uses the names "date", "uuid" and "decimal". */
+  registerType<T, Json>(name: string, type: Class<T>, encode: (value: T) => Json, decode: (json: Json) => T): void {
+    this.#codec.register(name, type, encode, decode);
+  }
+
+  /** The hook can add headers to each job that is sent. */
+  beforeSend(hook: (headers: Headers, task: string) => void): void {
+    this.#beforeSend.push(hook);
+  }
+
+  /** The hook runs before each attempt, which fails if the hook throws. */
+  beforeJob(hook: (job: TaskJob) => unknown): void {
+    this.#before.push(hook);
+  }
+
+  /** The hook runs after each attempt, with its error if it has failed. An error of the hook is only logged. */
+  afterJob(hook: (job: TaskJob, error: unknown) => unknown): void {
+    this.#after.unshift(hook);
+  }
+
+  /** Runs the tasks in this process, as `Queue.work` does. Unlike drmq-tasks-node, it cannot end a task that hangs. */
+  async work({ queues, ...options }: WorkerOptions & { queues?: string[] } = {}): Promise<void> {
+    const service = this[SERVICE]();
+    await workHere(service, selectSources(service.manifest.sources, queues), [...this.#tasks.values()].map((task) => task.policy), options);
+  }
+
+  /** @internal */
+  [SERVICE](): Service {
+    const attempts = new Map<string, number>();
+    for (const { queue, policy } of this.#tasks.values()) attempts.set(queue, Math.max(attempts.get(queue) ?? ATTEMPTS, policy.attempts ?? 0));
+    const manifest: Manifest = {
+      address: this.#client.connection.address,
+      sources: [...attempts].map(([name, attempts]) => ({ name, path: this.#client.queuePath(name), attempts })),
+      tasks: [...this.#tasks].map(([name, { policy }]) => [name, { ...policy, delays: undefined }]),
+    };
+    return { client: this.#client, manifest, perform: (job) => runningJobs.run(job, () => this.#perform(job)) };
+  }
+
+  async #perform(job: RunningJob): Promise<Outcome> {
+    const complaints: string[] = [];
+    const outcome = await job.run(() => {
+      const call = this.#prepare(job);
+      return traced(job.task, job.queue, job, async () => {
+        let error: unknown;
+        try {
+          for (const hook of this.#before) await hook(job);
+          return await call();
+        } catch (thrown) {
+          throw (error = thrown);
+        } finally {
+          for (const hook of this.#after) await (async () => hook(job, error))().catch((cause: unknown) => complaints.push(inspect(cause)));
+        }
+      });
+    }, (value) => this.#codec.encode(value));
+    for (const complaint of complaints) outcome.log = `${outcome.log ?? "has succeeded"}\nA hook failed after it: ${complaint}`;
+    if (outcome.log && job.task) outcome.log = `(${job.task}) ${outcome.log}`;
+    return outcome;
+  }
+
+  /** Finds the job's task, and returns the call of its handler. */
+  #prepare(job: RunningJob): () => unknown {
+    job.policy = DEFAULT_POLICY;
+    const { task: name, args = [], kwargs = {} } = (job.parse().data ?? {}) as Record<string, unknown>;
+    if (typeof name !== "string" || !Array.isArray(args) || typeof kwargs !== "object" || !kwargs || Array.isArray(kwargs))
+      throw new PermanentFailure('The job is not of the form {"task": NAME, "args": [...]}');
+    const task = this.#tasks.get(name);
+    if (!task) throw new DrmqError(`This worker has no task ${JSON.stringify(name)}`);
+    Object.assign(job, { task: name, policy: task.policy });
+    if ((job.message.attempt ?? 0) > (task.policy.attempts ?? Infinity))
+      throw new PermanentFailure("The job has no attempts left, because its last worker has died");
+    const values = (Object.keys(kwargs).length > 0 ? [...args, kwargs] : args).map((value) => this.#codec.decode(value));
+    const summary = job.headers[SUMMARY_HEADER];
+    if (summary) values.unshift(JSON.parse(summary));
+    const { handler } = task;
+    return () => handler(...(values as never[]));
+  }
+}

@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+// Sends batches, and reads their state and results. The gateway counts the jobs and sends the callback.
+import { type Client, type NewMessage, REQUEST_BYTES, topicPath } from "./client.js";
+import { GatewayError } from "./errors.js";
+import type { Call } from "./gateway.js";
+import { type ResultReply, type WaitOptions, awaitEnd } from "./results.js";
+import { decodeResult, decodeText, encode, takeBatch } from "./values.js";
+
+export const SUMMARY_HEADER = "drmq-batch-summary";
+
+export interface BatchSummary {
+  /** The id of the batch. */
+  batch: string;
+  queue: string;
+  group: string;
+  state: "sending" | "running" | "succeeded" | "failed";
+  /** The counts are absent while the state is "sending". */
+  total: number;
+  pending: number;
+  succeeded: number;
+  failed: number;
+}
+
+export type BatchResult<Result> = { job: string } & ({ ok: true; value: Result } | { ok: false; error: string });
+
+export interface SentBatch<Result> {
+  readonly id: string;
+  status(): Promise<BatchSummary>;
+  /** Waits until all jobs have ended, whether or not they have succeeded. */
+  wait(options?: WaitOptions): Promise<BatchSummary>;
+  /** The outcome of each job, in the order of sending. A job that has not ended yet has the error "pending". */
+  results(): AsyncGenerator<BatchResult<Result>>;
+}
+
+export async function postBatch<T>(client: Client, call: Omit<Call, "method">): Promise<T> {
+  try {
+    return await client.request<T>({ ...call, method: "POST" });
+  } catch (error) {
+    if (!(error instanceof GatewayError && [404, 501].includes(error.status))) throw error;
+    throw new GatewayError(`Cannot send the batch, which may need a newer gateway or cluster: ${error.message}`, error.status, error.problem);
+  }
+}
+
+/** Returns the JSON that starts the batch. The jobs of a large one are uploaded first, and do not run until then. */
+export async function prepareBatch(client: Client, topic: string, messages: NewMessage[], batch: object): Promise<string> {
+  const texts = messages.map(encode);
+  const parts = [];
+  for (let jobs; (jobs = takeBatch(texts, REQUEST_BYTES, String)).length > 0; ) {
+    if (parts.length === 0 && texts.length === 0) return encode({ ...batch, jobs: messages });
+    const call = { path: `${client.queuePath(topic)}/batches/parts`, body: `{"jobs":[${jobs.join()}]}` };
+    parts.push((await postBatch<{ part: string }>(client, call)).part);
+  }
+  return encode({ ...batch, parts: parts.length > 0 ? parts : undefined });
+}
+
+export function sentBatch<Result>(client: Client, topic: string, id: string, decode: (json: unknown) => unknown): SentBatch<Result> {
+  const path = `${topicPath(topic)}/batches/${id}`;
+  return {
+    id,
+    status: () => client.request({ method: "GET", path }),
+    wait: (options = {}) => awaitEnd(client, `Batch ${id} of queue ${topic}`, path, options),
+    async *results() {
+      for (let from: number | null = 0; from !== null; ) {
+        const page: { results: (ResultReply & { job: string })[]; next: number | null } =
+          await client.request({ method: "GET", path: `${path}/results?from=${from}&limit=1000` });
+        for (const { job, state, value, error = state } of page.results)
+          yield state === "done" ? { job, ok: true, value: decode(decodeResult(value)) as Result } : { job, ok: false, error: decodeText(error) };
+        from = page.next;
+      }
+    },
+  };
+}

@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+// The connection of a Queue or an App, and the sending of jobs.
+import { randomUUID } from "node:crypto";
+import { GatewayError, ignoring } from "./errors.js";
+import { type Address, type Call, Gateway } from "./gateway.js";
+import { type Headers, traceHeaders } from "./trace.js";
+import { type Duration, GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, encode, milliseconds, rejectOptions, takeBatch } from "./values.js";
+
+export const REQUEST_BYTES = 1 << 20;
+export const SOCKETS_MAX = 128;
+
+export interface QueueOptions {
+  /** One gateway, or a list of them. The default is DRMQ_URL, or else http://127.0.0.1:8080. */
+  url?: string | readonly string[];
+  /** The default is DRMQ_TOKEN. */
+  token?: string;
+  /** A file of the CAs to trust for HTTPS. The default is DRMQ_CA, or else Node's own CAs. */
+  ca?: string;
+  /** The consumer group of the workers. The default is "workers". If it is set, only that group decides results. */
+  group?: string;
+  /** How long a failed send is repeated. The default is 30 s. */
+  timeout?: Duration;
+}
+
+export interface SendOptions {
+  /** If a job with this id was sent before, that one is returned instead. */
+  id?: string;
+  key?: string;
+  delay?: Duration;
+  /** 0 to 3; higher goes first. */
+  priority?: number;
+  /** How long the handler's return value is stored. By default it is not. */
+  keepResult?: Duration;
+  /** Names must not start with "drmq-". */
+  headers?: Headers;
+}
+
+export interface NewJob<Data> extends SendOptions {
+  data: Data;
+}
+
+export interface ScheduleOptions extends Pick<SendOptions, "key" | "priority"> {
+  cron?: string;
+  zone?: string;
+  every?: Duration;
+}
+
+/** A job as the gateway takes it. */
+export type NewMessage = { value: string; dedup_id?: string; key?: string; priority?: number; delay_ms?: number; headers?: object };
+
+const connect = (address: Address) => ({ address, gateway: new Gateway(address, SOCKETS_MAX), created: new Map<string, Promise<void>>() });
+export const topicPath = (topic: string) => `/topics/${encodeURIComponent(topic)}`;
+
+export class Client {
+  readonly group: string;
+  longPolls = 0;
+  readonly #resultGroup?: string;
+  readonly #timeout: number;
+  readonly #own: ReturnType<typeof connect>;
+  readonly #followsTests: boolean;
+  #test?: ReturnType<typeof connect>;
+
+  constructor(options: QueueOptions, isApp = false) {
+    const { env } = process;
+    const { url = env.DRMQ_URL, token = env.DRMQ_TOKEN, ca = env.DRMQ_CA, group, timeout = "30s", ...unknown } = options;
+    rejectOptions(unknown);
+    this.group = group ?? "workers";
+    this.#resultGroup = group;
+    this.#timeout = milliseconds("timeout", timeout);
+    this.#own = connect({ url: String(url ?? "") || "http://127.0.0.1:8080", token, ca });
+    // A test keeps the gateway that it chooses for a Queue itself, such as a proxy or another node.
+    this.#followsTests = isApp || !env.DRMQ_TEST_URL || (url === env.DRMQ_TEST_URL && options.token !== "");
+  }
+
+  /** drmq/testing sets DRMQ_TEST_URL. It is read for each request, because most queues are made before a test begins. */
+  get connection() {
+    const url = this.#followsTests && process.env.DRMQ_TEST_URL;
+    if (!url) return this.#own;
+    return this.#test?.address.url === url ? this.#test : (this.#test = connect({ url }));
+  }
+
+  queuePath(topic: string): string {
+    return `/consumer-groups/${encodeURIComponent(this.group)}${topicPath(topic)}`;
+  }
+
+  request<T>(call: Call): Promise<T> {
+    return this.connection.gateway.retry(call, this.#timeout);
+  }
+
+  message(job: NewJob<unknown>, trace = traceHeaders()): NewMessage {
+    if (typeof job !== "object" || !("data" in job)) throw new TypeError('Each job must be an object with "data"');
+    const { data, id, key, delay, priority, keepResult, headers: own = {}, ...unknown } = job;
+    rejectOptions(unknown);
+    for (const [name, value] of Object.entries(own)) {
+      if (/^drmq-/i.test(name)) throw new TypeError(`The header "${name}" is reserved, because it starts with "drmq-"`);
+      if (typeof value !== "string") throw new TypeError(`The header "${name}" must be a string`);
+    }
+    const keep = keepResult === undefined ? undefined : String(milliseconds("keepResult", keepResult, 1, KEEP_MS_MAX));
+    const headers = { ...trace, ...own, ...(keep && { [KEEP_HEADER]: keep, [GROUP_HEADER]: this.#resultGroup }) };
+    const delay_ms = (delay && milliseconds("delay", delay)) || undefined;
+    return { value: encode(data), dedup_id: id, key, priority, delay_ms, headers: Object.keys(headers).length > 0 ? headers : undefined };
+  }
+
+  async send(topic: string, jobs: readonly NewJob<unknown>[]): Promise<{ id: string; duplicate: boolean }[]> {
+    // Either ids or an idempotency key make a request safe to repeat, and it cannot have both.
+    const hasIds = jobs.some((job) => job.id !== undefined);
+    const trace = traceHeaders();
+    const messages = jobs.map((job) => {
+      const message = this.message(job, trace);
+      if (hasIds) message.dedup_id ??= `drmq-auto-${randomUUID()}`; // this prefix keeps it from evicting real ids
+      return encode(message);
+    });
+    const sent = [];
+    while (messages.length > 0) {
+      await this.#create(topic);
+      const { results } = await this.request<{ results: { partition: number; offset: number; duplicate?: true }[] }>({
+        method: "POST",
+        path: `${topicPath(topic)}/produce`,
+        body: `[${takeBatch(messages, REQUEST_BYTES, String).join()}]`,
+        headers: hasIds ? undefined : { "Idempotency-Key": randomUUID() },
+      });
+      for (const { partition, offset, duplicate = false } of results) sent.push({ id: `${partition}:${offset}`, duplicate });
+    }
+    return sent;
+  }
+
+  async schedule(topic: string, name: string, data: unknown, { cron, zone, every, ...options }: ScheduleOptions): Promise<void> {
+    const times = { cron, zone, every: every === undefined ? undefined : `${milliseconds("every", every)}ms` };
+    const body = encode({ ...this.message({ ...options, data }, {}), ...times, topic });
+    await this.#create(topic);
+    await this.request({ method: "PUT", path: `/schedules/${encodeURIComponent(name)}`, body });
+  }
+
+  async unschedule(topic: string, name: string): Promise<void> {
+    const path = `/schedules/${encodeURIComponent(name)}?topic=${encodeURIComponent(topic)}`;
+    await this.request({ method: "DELETE", path }).catch(ignoring(404));
+  }
+
+  /** Creates a missing topic so that it deletes finished jobs. A send would create one that keeps them. */
+  #create(topic: string): Promise<void> {
+    const { created } = this.connection;
+    const path = topicPath(topic);
+    const create = async () => {
+      const status = await this.request({ method: "GET", path }).then(() => 200, (error: GatewayError) => ignoring(403, 404)(error) ?? error.status);
+      if (status === 200) return;
+      await this.request({ method: "POST", path, body: encode({ num_partitions: 1, cleanup: "acked" }) }).catch((error: GatewayError) => {
+        ignoring(401, 403, 409)(error);
+        if (status !== 404 || error.status !== 403) return;
+        const fix = `drmqctl topics create ${topic} --partitions 1 --cleanup acked`;
+        throw new GatewayError(`Queue ${topic} does not exist, and this user may not create it. Run: ${fix}`, 403, error.problem);
+      });
+    };
+    const done = created.get(topic) ?? create().catch((error: unknown) => {
+      created.delete(topic);
+      throw error;
+    });
+    created.set(topic, done);
+    return done;
+  }
+}

@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+// Writes the arguments and results of tasks as JSON. A value that JSON lacks becomes {"$type": NAME, "value": JSON}.
+
+export type Class<T> = abstract new (...args: never[]) => T;
+
+const same = (value: unknown) => value;
+
+function parseDate(text: string): Date {
+  const date = new Date(/(Z|[+-]\d\d:\d\d)$/.test(text) ? text : `${text}Z`);
+  if (Number.isNaN(date.getTime())) throw new TypeError(`"${text}" is not a time`);
+  return date;
+}
+
+export class Codec {
+  readonly #encoders: [name: string, matches: (value: object) => boolean, encode: (value: never) => unknown][] = [
+    // These checks also hold for the objects of another realm, which is where Jest runs tests.
+    ["datetime", (value) => Object.prototype.toString.call(value) === "[object Date]", (date: Date) => date.toISOString()],
+    ["bytes", (value) => Object.prototype.toString.call(value) === "[object Uint8Array]", (bytes: Uint8Array) => Buffer.from(bytes).toString("base64")],
+  ];
+
+  readonly #decoders = new Map<unknown, (value: never) => unknown>([
+    ["datetime", parseDate],
+    ["bytes", (text: string) => Buffer.from(text, "base64")],
+    ["bigint", BigInt],
+    ["object", Object.fromEntries],
+    ["date", same],
+    ["uuid", same],
+    ["decimal", same],
+  ]);
+
+  register<T, Json>(name: string, type: Class<T>, encode: (value: T) => Json, decode: (json: Json) => T): void {
+    if (name === "object") throw new TypeError('The type name "object" is reserved');
+    this.#encoders.unshift([name, (value) => value instanceof type, encode]);
+    this.#decoders.set(name, decode);
+  }
+
+  /** Throws a TypeError for a value that would arrive as something else, such as a Map or NaN. */
+  encode(value: unknown, depth = 0): unknown {
+    if (typeof value === "bigint") return { $type: "bigint", value: String(value) };
+    if (typeof value === "function" || typeof value === "symbol") throw new TypeError(`A ${typeof value} cannot be written as JSON`);
+    if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`${value} cannot be written as JSON`);
+    if (typeof value !== "object" || value === null) return value;
+    if (depth > 200) throw new TypeError("The value contains itself, or is nested too deeply");
+    if (Array.isArray(value)) return value.map((item) => this.encode(item, depth + 1));
+    const prototype: object | null = Object.getPrototypeOf(value);
+    if (prototype === null || Object.getPrototypeOf(prototype) === null) {
+      const entries = Object.entries(value).flatMap(([key, item]) => (item === undefined ? [] : [[key, this.encode(item, depth + 1)]]));
+      return "$type" in value ? { $type: "object", value: entries } : Object.fromEntries(entries);
+    }
+    for (const [name, matches, encode] of this.#encoders)
+      if (matches(value)) return { $type: name, value: this.encode(encode(value as never), depth + 1) };
+    throw new TypeError(`A ${value.constructor.name} cannot be written as JSON. Convert it, or call app.registerType()`);
+  }
+
+  decode(json: unknown): unknown {
+    if (typeof json !== "object" || json === null) return json;
+    if (Array.isArray(json)) return json.map((item) => this.decode(item));
+    if (!("$type" in json)) return Object.fromEntries(Object.entries(json).map(([key, item]) => [key, this.decode(item)]));
+    const decode = this.#decoders.get(json.$type);
+    if (!decode) throw new TypeError(`The type ${JSON.stringify(json.$type)} is unknown. Call app.registerType()`);
+    return decode(this.decode((json as { value?: unknown }).value) as never);
+  }
+}

@@ -1,0 +1,105 @@
+#!/usr/bin/env node
+// SPDX-License-Identifier: Apache-2.0
+// drmq-tasks-node, the supervised worker. This process holds the leases, and its children run the tasks.
+import { availableParallelism } from "node:os";
+import { resolve } from "node:path";
+import { parseArgs } from "node:util";
+import { selectSources } from "./app.js";
+import { Interrupted } from "./errors.js";
+import { Pool } from "./pool.js";
+import { milliseconds } from "./values.js";
+import { LEASE_RANGE, Worker } from "./worker.js";
+
+const HELP = `Usage: drmq-tasks-node [OPTION...] FILE
+
+Runs the tasks of the App that FILE exports, in child processes.
+
+  --processes N        the number of children (default: the number of CPUs)
+  --concurrency N      the jobs that each child runs at once (default 1)
+  --queues A,B         serve only these queues (default: those of all tasks)
+  --max-jobs N         replace a child after this many jobs
+  --max-memory SIZE    replace a child that is larger after a job, such as 500M
+  --lease TIME         how long the jobs of a dead worker stay leased (default 30s)
+  --stop-timeout TIME  after SIGTERM or SIGINT, wait this long for running jobs (default 25s)
+  --prefetch N         the most short jobs to fetch ahead (default 2000)
+  -h, --help           show this help
+
+The gateway is that of the App, or else DRMQ_URL, with DRMQ_TOKEN and DRMQ_CA.
+Exit status: 0 after a clean stop, 1 for an error, 2 for wrong usage, 3 if running jobs were interrupted.`;
+
+const log = (message: string) => console.error(`drmq-tasks-node: ${message}`);
+
+function count(name: string, text: string, low = 1): number {
+  if (!/^\d{1,9}$/.test(text) || Number(text) < low) throw new RangeError(`--${name} must be a whole number from ${low}, not "${text}"`);
+  return Number(text);
+}
+
+function bytes(text: string): number {
+  const match = /^([1-9]\d*(?:\.\d+)?)([KMG]?)$/i.exec(text);
+  if (!match) throw new RangeError(`--max-memory must be a size such as 500M or 2G, not "${text}"`);
+  return Number(match[1]) * 1024 ** ["", "K", "M", "G"].indexOf(match[2].toUpperCase());
+}
+
+function parse() {
+  const text = { type: "string" } as const;
+  const { values, positionals } = parseArgs({
+    allowPositionals: true,
+    options: {
+      processes: text, concurrency: text, queues: text, "max-jobs": text, "max-memory": text, lease: text, "stop-timeout": text,
+      prefetch: text, help: { type: "boolean", short: "h" },
+    },
+  });
+  if (values.help) return undefined;
+  if (positionals.length !== 1) throw new TypeError("Name one file that exports an App");
+  return {
+    file: resolve(positionals[0]),
+    queues: values.queues?.split(","),
+    processes: count("processes", values.processes ?? String(availableParallelism())),
+    concurrency: count("concurrency", values.concurrency ?? "1"),
+    maxJobs: values["max-jobs"] === undefined ? Infinity : count("max-jobs", values["max-jobs"]),
+    maxMemory: values["max-memory"] === undefined ? 0 : bytes(values["max-memory"]),
+    lease: milliseconds("--lease", values.lease ?? "30s", ...LEASE_RANGE),
+    stopTimeout: milliseconds("--stop-timeout", values["stop-timeout"] ?? "25s"),
+    prefetch: count("prefetch", values.prefetch ?? "2000", 0),
+  };
+}
+
+async function supervise({ lease, stopTimeout, prefetch, ...options }: NonNullable<ReturnType<typeof parse>>): Promise<void> {
+  const stop = new AbortController();
+  const stopped = new Promise<undefined>((done) => stop.signal.addEventListener("abort", () => done(undefined)));
+  let worker: Worker | undefined;
+  const onSignal = () => (stop.signal.aborted ? worker?.interrupt() : stop.abort());
+  process.on("SIGTERM", onSignal).on("SIGINT", onSignal);
+  const pool = new Pool({ ...options, log });
+  const timer = setInterval(() => pool.sweep(performance.now()), 1000);
+  try {
+    const manifest = await Promise.race([pool.loaded, stopped]).finally(() => clearInterval(timer));
+    if (!manifest) return;
+    const sources = selectSources(manifest.sources, options.queues);
+    log(`Running the tasks of ${sources.map((source) => source.name).join(", ")} in ${options.processes} processes`);
+    worker = new Worker(manifest.address, sources, pool, { lease, stopTimeout, prefetch, signal: stop.signal, log });
+    await worker.run();
+  } finally {
+    await pool.close();
+  }
+}
+
+async function main(): Promise<number> {
+  let options;
+  try {
+    options = parse();
+  } catch (error) {
+    log(`${(error as Error).message}. See --help`);
+    return 2;
+  }
+  try {
+    if (options) await supervise(options);
+    else console.log(HELP);
+    return 0;
+  } catch (error) {
+    log((error as Error).message);
+    return error instanceof Interrupted ? 3 : 1;
+  }
+}
+
+void main().then((status) => (process.exitCode = status));

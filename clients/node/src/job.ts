@@ -1,0 +1,206 @@
+// SPDX-License-Identifier: Apache-2.0
+// A job as its handler sees it, and the outcome of running it.
+import { inspect } from "node:util";
+import type { Client, SendOptions } from "./client.js";
+import type { Class } from "./codec.js";
+import { DrmqError, PermanentFailure, Retry } from "./errors.js";
+import type { Queue } from "./queue.js";
+import type { Headers } from "./trace.js";
+import { DELAY_MS_MAX, type Duration, KEEP_HEADER, KEEP_MS_MAX, encode, milliseconds } from "./values.js";
+
+export const RESULT_BYTES_MAX = 200_000;
+const PROGRESS_BYTES_MAX = 1024;
+const PROGRESS_MS = 100;
+// Few steps, so that failed jobs can still share a request.
+const JITTER = [0.9, 0.95, 1, 1.05, 1.1];
+
+/** @internal */
+export const CLIENT = Symbol("client");
+
+/** Any JSON is stored, and the dashboard shows these fields. */
+export type Progress = { done?: number; total?: number; message?: string; [other: string]: unknown };
+
+export interface Job<Data> {
+  /** PARTITION:OFFSET, as in the tools. */
+  readonly id: string;
+  readonly queue: string;
+  readonly data: Data;
+  readonly key: string | null;
+  readonly headers: Headers;
+  /** Counts from 1, and rises only after a failure. */
+  readonly attempt: number;
+  /** Counts from 1, and also rises if a worker has returned the job without running it. */
+  readonly delivery: number;
+  /** Aborted if the lease has ended or could not be extended in time, or at a time limit. Another worker may then run the job. */
+  readonly signal: AbortSignal;
+  /** Reports up to 1024 bytes of JSON to the sender and the dashboard. It is cheap to call often. */
+  progress(progress: Progress): void;
+  /** Sends a further job if this one succeeds, atomically with its acknowledgement. */
+  chain<Next>(queue: Queue<Next, unknown>, data: Next, options?: SendOptions): void;
+}
+
+export interface RetryOptions {
+  /** A constant delay between attempts, or the first and the longest of delays that double. */
+  backoff?: Duration | readonly [first: Duration, longest: Duration];
+  /** Other delays for some classes of errors. The first match applies. */
+  delays?: Iterable<readonly [Class<unknown>, Duration]>;
+  /** An attempt fails after this time. null means no limit. */
+  timeout?: Duration | null;
+}
+
+/** Times are in milliseconds. What is absent is left to the group. */
+export type Policy = { attempts?: number; backoff?: number[]; delays?: [Class<unknown>, number][]; timeout?: number };
+
+export interface Message {
+  partition: number;
+  offset: number;
+  key?: string | null;
+  value?: string | null;
+  headers: Record<string, unknown>;
+  delivery: number;
+  attempt?: number;
+  crashed?: boolean;
+  lease: string;
+}
+
+/** The strings are JSON. Jobs with the same route and fields share a request. */
+export type Outcome = { route: "ack" | "nack" | "release"; fields?: string; result?: string; followUps?: string; log?: string };
+export const RELEASE: Outcome = { route: "release" };
+
+export function policyOf({ backoff, delays = [], timeout }: RetryOptions): Policy {
+  const range = backoff === undefined ? undefined : (typeof backoff === "object" ? backoff : [backoff, backoff]);
+  const ms = range?.map((delay) => milliseconds("backoff", delay, 0, DELAY_MS_MAX));
+  if (ms && !(ms.length === 2 && ms[0] <= ms[1])) throw new RangeError("backoff must be one delay, or the first and the longest");
+  return {
+    backoff: ms,
+    delays: [...delays].map(([type, delay]) => {
+      if (typeof type !== "function") throw new TypeError("delays must be pairs of a class and a duration");
+      return [type, milliseconds("delays", delay, 0, DELAY_MS_MAX)];
+    }),
+    timeout: timeout === undefined || timeout === null ? undefined : milliseconds("timeout", timeout, 1),
+  };
+}
+
+function delayOf({ backoff, delays }: Policy, attempt: number, error: unknown): number | undefined {
+  const own = (error instanceof Retry ? error.after : undefined) ?? delays?.find(([type]) => error instanceof type)?.[1];
+  if (own !== undefined || !backoff) return own;
+  const [first, longest] = backoff;
+  if (first === longest) return first;
+  const delay = Math.min(longest, first * 2 ** Math.min(attempt - 1, 40)) * JITTER[Math.floor(Math.random() * JITTER.length)];
+  return Math.min(DELAY_MS_MAX, Math.round(delay));
+}
+
+export function failure(policy: Policy, message: Message, text: string, error?: unknown): Outcome {
+  const attempt = message.attempt ?? message.delivery;
+  const reject = error instanceof PermanentFailure || attempt >= (policy.attempts ?? Infinity);
+  const delay_ms = reject ? undefined : delayOf(policy, attempt, error);
+  const reason = Buffer.from(text.replaceAll("\0", " ")).toString("utf8", 0, 1020);
+  const next = reject ? ", and is a dead letter" : delay_ms === undefined ? "" : `, and is due again in ${delay_ms / 1000} s`;
+  return { route: "nack", fields: `,${encode({ reason, reject, delay_ms }).slice(1, -1)}`, log: `failed in attempt ${attempt}${next}: ${text}` };
+}
+
+export class RunningJob implements Job<unknown> {
+  readonly id: string;
+  readonly key: string | null;
+  readonly attempt: number;
+  readonly delivery: number;
+  data: unknown;
+  /** The name of the task, if the job has one. */
+  task = "";
+  policy: Policy = {};
+  readonly #client: Client;
+  readonly #report: (progress: string) => void;
+  #controller?: AbortController; // made on demand, because it costs more than the rest of a job
+  #headers?: Headers;
+  #followUps?: { jobs: string[]; batches: Promise<string>[] };
+  #progress?: { text: string; sentAt: number; timer?: NodeJS.Timeout };
+  #hasEnded = false;
+
+  constructor(readonly message: Message, readonly queue: string, client: Client, report: (progress: string) => void) {
+    this.id = `${message.partition}:${message.offset}`;
+    this.key = message.key ?? null;
+    this.attempt = message.attempt ?? message.delivery;
+    this.delivery = message.delivery;
+    this.#client = client;
+    this.#report = report;
+  }
+
+  get signal(): AbortSignal {
+    return (this.#controller ??= new AbortController()).signal;
+  }
+
+  /** Of a repeated header the last value counts, and one that is not text is left out. */
+  get headers(): Headers {
+    return (this.#headers ??= Object.fromEntries(Object.entries(this.message.headers).flatMap(([name, value]) => {
+      const last: unknown = Array.isArray(value) ? value.at(-1) : value;
+      return typeof last === "string" ? [[name, last]] : [];
+    })));
+  }
+
+  abort(reason: string): void {
+    (this.#controller ??= new AbortController()).abort(new DrmqError(`Job ${this.id} ${reason}`));
+  }
+
+  readonly progress = (progress: Progress): void => {
+    const text = encode(progress);
+    const size = Buffer.byteLength(text);
+    if (size > PROGRESS_BYTES_MAX) throw new RangeError(`The progress has ${size} bytes, and the limit is ${PROGRESS_BYTES_MAX}`);
+    const state = Object.assign((this.#progress ??= { text, sentAt: -Infinity }), { text });
+    const send = () => {
+      clearTimeout(state.timer);
+      Object.assign(state, { timer: undefined, sentAt: performance.now() });
+      if (!this.#hasEnded) this.#report(state.text);
+    };
+    if (performance.now() > state.sentAt + PROGRESS_MS) send();
+    else state.timer ??= setTimeout(send, PROGRESS_MS).unref();
+  };
+
+  readonly chain = <Next>(queue: Queue<Next, unknown>, data: Next, options: SendOptions = {}): void => {
+    this.followUps(queue[CLIENT]).jobs.push(encode({ ...queue[CLIENT].message({ ...options, data }), topic: queue.name }));
+  };
+
+  /** `batches` are still being uploaded. */
+  followUps(client: Client): { jobs: string[]; batches: Promise<string>[] } {
+    if (this.#hasEnded) throw new DrmqError(`Job ${this.id} has ended, so it cannot chain jobs. Is an await missing?`);
+    if (client.connection.address.url !== this.#client.connection.address.url) throw new DrmqError("A chained job must use its parent's URL");
+    return (this.#followUps ??= { jobs: [], batches: [] });
+  }
+
+  parse(): this {
+    try {
+      this.data = JSON.parse(this.message.value ?? "");
+    } catch (error) {
+      throw new PermanentFailure(`The job is not JSON: ${error}`);
+    }
+    return this;
+  }
+
+  /** `convert` prepares the return value for JSON, if it is stored. */
+  async run(handler: () => unknown, convert = (value: unknown) => value): Promise<Outcome> {
+    try {
+      const result = this.#keep(await handler(), convert);
+      this.#hasEnded = true;
+      if (!this.#followUps) return { route: "ack", result };
+      const { jobs, batches } = this.#followUps;
+      return { route: "ack", result, followUps: `{"jobs":[${jobs.join()}],"batches":[${(await Promise.all(batches)).join()}]}` };
+    } catch (error) {
+      this.#hasEnded = true;
+      const isPlanned = error instanceof Retry && error.cause === undefined;
+      return failure(this.policy, this.message, isPlanned ? error.message : inspect(error), error);
+    }
+  }
+
+  #keep(returned: unknown, convert: (value: unknown) => unknown): string | undefined {
+    const keep = KEEP_HEADER in this.message.headers ? this.headers[KEEP_HEADER] : "";
+    if (!/^[1-9]\d{0,18}$/.test(keep)) return undefined;
+    let value;
+    try {
+      value = encode(convert(returned));
+    } catch (error) {
+      throw new PermanentFailure(`The result is not JSON: ${error}`);
+    }
+    const size = Buffer.byteLength(value);
+    if (size > RESULT_BYTES_MAX) throw new PermanentFailure(`The result has ${size} bytes, and the limit is ${RESULT_BYTES_MAX}`);
+    return encode({ value, keep_ms: Math.min(Number(keep), KEEP_MS_MAX) });
+  }
+}

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+// A worker's requests to the gateway. A lease is extended from its receipt until its outcome is stored or it is dropped.
+import { GatewayError } from "./errors.js";
+import { type Address, Gateway, POLL_MS, RESPONSE_MS } from "./gateway.js";
+import type { Message } from "./job.js";
+import { encode } from "./values.js";
+
+export const LEASES_MAX = 1000; // in one request
+
+/** Leases are not extended while the last call of `beat` is longer ago than `patience`. */
+export type KeeperOptions = { address: Address; lease: number; patience: number };
+export type Received = { messages: Message[]; paused?: string; warning?: string };
+export type KeeperEvent = { path: string; lost: string[] } | { warning: string };
+export type Keeper = Omit<LeaseKeeper, "options" | "notify">;
+
+/** `deadline` is 0 once the lease has been reported as lost. `progress` goes with every extension. */
+type Lease = { deadline: number; progress?: string; hasNews?: boolean };
+
+/** `path` is always the route of a group and a topic. */
+export class LeaseKeeper {
+  readonly #gateway: Gateway;
+  readonly #timer: NodeJS.Timeout;
+  readonly #leases = new Map<string, Map<string, Lease>>(); // by path and token
+  readonly #extending = new Set<string>();
+  readonly #polls = new Set<AbortController>();
+  #beat = performance.now();
+  #takesProgress = true;
+
+  constructor(readonly options: KeeperOptions, readonly notify: (event: KeeperEvent) => void) {
+    this.#gateway = new Gateway(options.address, Infinity);
+    this.#timer = setInterval(() => {
+      for (const [path, leases] of this.#leases) void this.#extend(path, leases);
+    }, Math.min(options.lease / 6, 500));
+  }
+
+  async receive(path: string, request: object): Promise<Received> {
+    const poll = new AbortController();
+    const body = encode({ ...request, lease_ms: this.options.lease, wait_ms: POLL_MS, wait_for_topic: true });
+    const call = { method: "POST", path: `${path}/receive`, body, headers: { "Drmq-Report-Pause": "1" }, timeout: POLL_MS + RESPONSE_MS, signal: poll.signal };
+    this.#polls.add(poll);
+    try {
+      const reply = await this.#gateway.once<Received>(call);
+      const leases = this.#leases.get(path) ?? new Map<string, Lease>();
+      const deadline = performance.now() + this.options.lease;
+      this.#leases.set(path, leases);
+      for (const { lease } of reply.messages) leases.set(lease, { deadline });
+      return reply;
+    } catch (error) {
+      if (poll.signal.aborted) return { messages: [] };
+      throw error;
+    } finally {
+      this.#polls.delete(poll);
+    }
+  }
+
+  /** Makes the pending calls of `receive` end early. */
+  cancel(): void {
+    for (const poll of this.#polls) poll.abort();
+  }
+
+  /** Returns the leases that had ended. `fields` are further members of the request, as JSON with a leading comma. */
+  async settle(path: string, route: string, leases: string[], fields: string): Promise<string[]> {
+    const stale = await this.#post(path, route, leases, fields);
+    this.drop(path, leases);
+    return stale;
+  }
+
+  drop(path: string, leases: string[]): void {
+    for (const lease of leases) this.#leases.get(path)?.delete(lease);
+  }
+
+  progress(path: string, token: string, progress: string): void {
+    const lease = this.#leases.get(path)?.get(token);
+    if (lease && this.#takesProgress) Object.assign(lease, { progress, hasNews: true });
+  }
+
+  beat(): void {
+    this.#beat = performance.now();
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+  }
+
+  async #post(path: string, route: string, leases: string[], fields: string, timeout?: number): Promise<string[]> {
+    try {
+      await this.#gateway.once({ method: "POST", path: `${path}/${route}`, body: `{"leases":${encode(leases)}${fields}}`, timeout });
+      return [];
+    } catch (error) {
+      if (error instanceof GatewayError && Array.isArray(error.problem.stale)) return error.problem.stale;
+      throw error;
+    }
+  }
+
+  async #extend(path: string, leases: Map<string, Lease>): Promise<void> {
+    const now = performance.now();
+    const due = [...leases].filter(([, { deadline, hasNews }]) => hasNews || deadline < now + (this.options.lease * 2) / 3);
+    // An overdue lease may still be valid, for example after a change of leader, so the attempts to extend it go on.
+    const lost = due.filter(([, { deadline }]) => deadline > 0 && deadline <= now);
+    for (const [, lease] of lost) lease.deadline = 0;
+    if (lost.length > 0) this.notify({ path, lost: lost.map(([token]) => token) });
+    if (this.#extending.has(path) || now > this.#beat + Math.max(1000, this.options.patience)) return;
+    this.#extending.add(path);
+    try {
+      while (due.length > 0) await this.#extendOnce(path, due.splice(0, LEASES_MAX));
+    } catch (error) {
+      this.notify({ warning: `Cannot extend leases, and will try again: ${error}` });
+    }
+    this.#extending.delete(path);
+  }
+
+  async #extendOnce(path: string, due: [string, Lease][]): Promise<void> {
+    const ms = this.options.lease;
+    const deadline = performance.now() + ms;
+    const progress = due.map(([, lease]) => lease.progress);
+    const hasProgress = this.#takesProgress && progress.some(Boolean);
+    const fields = `,"lease_ms":${ms}${hasProgress ? `,"progress":${encode(progress)}` : ""}`;
+    try {
+      const lost = await this.#post(path, "extend", due.map(([token]) => token), fields, Math.min(RESPONSE_MS, Math.max(1000, ms / 3)));
+      for (const [i, [, lease]] of due.entries()) Object.assign(lease, { deadline, hasNews: lease.progress !== progress[i] });
+      this.drop(path, lost);
+      if (lost.length > 0) this.notify({ path, lost });
+    } catch (error) {
+      if (!hasProgress || !(error instanceof GatewayError && [400, 501].includes(error.status))) throw error;
+      this.#takesProgress = false;
+      this.notify({ warning: `Progress is not stored, because it needs a newer gateway and cluster: ${error.message}` });
+      await this.#extendOnce(path, due);
+    }
+  }
+}

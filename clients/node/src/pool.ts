@@ -1,0 +1,257 @@
+// SPDX-License-Identifier: Apache-2.0
+// Runs a worker's jobs in child processes, and decides which job is to blame when one of them dies.
+//
+// A child gets short jobs in batches. It reports the start and the end of each with a blocking write, so the parent
+// knows exactly which jobs a dead child was running, and loses none of its outcomes.
+import { type ChildProcess, spawn } from "node:child_process";
+import { join } from "node:path";
+import type { Duplex } from "node:stream";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { DEFAULT_POLICY } from "./app.js";
+import { DrmqError } from "./errors.js";
+import { backoff } from "./gateway.js";
+import { type Policy, RELEASE, failure } from "./job.js";
+import { type ChildOptions, type Manifest, type Order, type Report, clock, readLines } from "./pipe.js";
+import { AHEAD_MS, type HeldJob, type Runner, type Worker } from "./worker.js";
+
+// A child must not start a job later than this after it was sent. The parent can therefore take jobs back from behind
+// a slow one, even if the child's event loop is blocked.
+const START_MS = 250;
+const BATCH_MAX = 200;
+const LOAD_MS = 300_000;
+const EXIT_MS = 5000;
+// How often a job is run again without losing an attempt, because another job seems to have ended its process.
+const EXCUSES_MAX = 3;
+
+type PoolOptions = ChildOptions & { processes: number; maxJobs: number; log: (message: string) => void };
+
+class Child {
+  readonly process: ChildProcess;
+  readonly orders: Duplex;
+  readonly queued = new Map<number, { job: HeldJob; startBy: number }>(); // by ticket
+  readonly running = new Map<number, HeldJob>();
+  isReady = false;
+  started = 0;
+  isRetiring = false;
+  isKilled = false;
+  killAt = performance.now() + LOAD_MS;
+  /** Why it has ended, and the ticket of the job that caused that, as far as they are known. */
+  end?: { reason: string; ticket: number | null };
+
+  constructor({ file, concurrency, maxMemory }: ChildOptions) {
+    const args = [...process.execArgv, join(__dirname, "child.js"), JSON.stringify({ file, concurrency, maxMemory }), String(process.pid)];
+    this.process = spawn(process.execPath, args, { stdio: ["ignore", "inherit", "inherit", "pipe", "pipe"], detached: true });
+    this.process.on("error", (error) => (this.end = { reason: `could not start: ${error.message}`, ticket: null }));
+    this.process.on("exit", () => this.kill()); // the processes that its handlers have left behind
+    this.orders = (this.process.stdio[3] as Duplex).on("error", () => {}).resume();
+  }
+
+  get load(): number {
+    return this.queued.size + this.running.size;
+  }
+
+  get isAvailable(): boolean {
+    return this.isReady && !this.isRetiring && !this.isKilled;
+  }
+
+  send(order: Order): void {
+    this.orders.write(`${JSON.stringify(order)}\n`);
+  }
+
+  kill(): void {
+    try {
+      if (this.process.pid && !this.isKilled) process.kill(-this.process.pid, "SIGKILL");
+    } catch {
+      // The process group is empty.
+    }
+    this.isKilled = true;
+  }
+}
+
+export class Pool implements Runner {
+  /** Rejects if the application cannot be loaded at the start. */
+  readonly loaded: Promise<Manifest>;
+  readonly #children = new Set<Child>();
+  readonly #closer = new AbortController();
+  #load?: { resolve: (manifest: Manifest) => void; reject: (error: Error) => void };
+  worker?: Worker;
+  #tasks = new Map<string, Policy>(); // of the newest child
+  #tickets = 0;
+  #isInterrupted = false;
+
+  constructor(readonly options: PoolOptions) {
+    this.loaded = new Promise((resolve, reject) => (this.#load = { resolve, reject }));
+    for (let i = 0; i < options.processes; i++) this.#spawn(0);
+  }
+
+  get capacity(): number {
+    return [...this.#children].filter((child) => child.isAvailable).length * this.options.concurrency;
+  }
+
+  dispatch(): void {
+    const { concurrency, maxJobs } = this.options;
+    const worker = this.worker;
+    if (!worker?.waiting.length) return;
+    const children = [...this.#children].filter((child) => child.isAvailable).sort((a, b) => a.load - b.load);
+    const startBy = clock() + START_MS;
+    const orders = children.map((): Extract<Order, { jobs: unknown }> => ({ startBy, jobs: [] }));
+    const extra = Math.min(BATCH_MAX, Math.floor(worker.ahead / children.length));
+    const limits = children.map((child) => {
+      const [first] = child.running.values();
+      if (first?.isIsolated || child.queued.values().next().value?.job.isIsolated) return 0;
+      const wantsMore = child.queued.size <= extra / 2 && !(first && performance.now() > first.begin + AHEAD_MS);
+      return Math.min(concurrency + (wantsMore ? extra : 0), maxJobs - child.started + child.running.size);
+    });
+    // The jobs are dealt out in rounds, so that none waits in one child while another child is idle.
+    for (let round = 0; round < concurrency + extra && worker.waiting.length > 0; round++) {
+      for (const [i, child] of children.entries()) {
+        const job = worker.waiting.at(0);
+        if (!job || child.load > round || child.load >= limits[i] || (job.isIsolated && child.load > 0)) continue;
+        const ticket = ++this.#tickets;
+        worker.take();
+        if (job.isIsolated) limits[i] = 0;
+        job.onLost = () => child.send({ lost: ticket });
+        child.queued.set(ticket, { job, startBy });
+        orders[i].jobs.push([ticket, job.source.name, job.message]);
+      }
+    }
+    for (const [i, child] of children.entries()) if (orders[i].jobs.length > 0) child.send(orders[i]);
+  }
+
+  sweep(now: number): void {
+    for (const child of this.#children) {
+      if (now > child.killAt) {
+        child.end ??= { reason: `took too long to ${child.isReady ? "exit" : "load the application"}`, ticket: null };
+        child.kill();
+      }
+      for (const [ticket, job] of child.running) {
+        const { timeout = Infinity } = this.#policy(job);
+        if (now < job.begin + timeout || child.isKilled) continue;
+        child.end = { reason: `was killed, because job ${job.id} exceeded its time limit of ${timeout} ms`, ticket };
+        child.kill();
+      }
+      if (child.queued.size > 0) void this.#takeBack(child);
+    }
+  }
+
+  interrupt(): void {
+    this.#isInterrupted = true;
+    for (const child of this.#children) child.kill();
+  }
+
+  #policy(job: HeldJob): Policy {
+    try {
+      return (job.policy ??= this.#tasks.get(JSON.parse(job.message.value ?? "").task) ?? DEFAULT_POLICY);
+    } catch {
+      return DEFAULT_POLICY;
+    }
+  }
+
+  /** Ends the children, which have no jobs any more. */
+  async close(): Promise<void> {
+    this.#closer.abort();
+    const timer = setTimeout(() => this.interrupt(), EXIT_MS);
+    await Promise.all([...this.#children].map((child) => {
+      if (child.isReady) this.#retire(child);
+      else child.kill();
+      return new Promise((resolve) => child.process.on("close", resolve));
+    }));
+    clearTimeout(timer);
+  }
+
+  #spawn(failures: number): void {
+    if (this.#closer.signal.aborted || this.#isInterrupted) return;
+    const child = new Child(this.options);
+    this.#children.add(child);
+    readLines<Report>(child.process.stdio[4] as Duplex, (reports) => {
+      for (const report of reports) this.#handle(child, report);
+      if (child.started >= this.options.maxJobs) child.isRetiring = true;
+      if (child.isRetiring && child.load === 0) this.#retire(child);
+      this.dispatch();
+    });
+    child.process.on("close", (status, signal) => {
+      this.#children.delete(child);
+      this.#bury(child, signal ? `was killed by ${signal}` : `exited with status ${status}`);
+      if (child.started > 0 || child.isRetiring) this.#spawn(0);
+      else void backoff(failures + 3, this.#closer.signal).then(() => this.#spawn(failures + 1));
+    });
+  }
+
+  #retire(child: Child): void {
+    child.isRetiring = true;
+    child.killAt = Math.min(child.killAt, performance.now() + EXIT_MS);
+    child.orders.end();
+  }
+
+  #handle(child: Child, report: Report): void {
+    switch (report[0]) {
+      case "ready":
+        child.isReady = true;
+        this.#tasks = new Map(report[1].tasks);
+        child.killAt = Infinity;
+        this.#load?.resolve(report[1]);
+        this.#load = undefined;
+        return this.worker?.hasRoom.notify();
+      case "start": {
+        const { job } = child.queued.get(report[1]) ?? {};
+        if (!job) return;
+        child.queued.delete(report[1]);
+        child.running.set(report[1], job);
+        child.started++;
+        job.begin = performance.now();
+        return;
+      }
+      case "progress": {
+        const job = child.running.get(report[1]);
+        return job && this.worker?.progress(job, report[2]);
+      }
+      case "late":
+      case "end": {
+        const job = child.running.get(report[1]);
+        if (!job) return;
+        child.running.delete(report[1]);
+        if (report[0] === "end" && (report[2].result || report[2].followUps)) this.#policy(job); // in case the gateway rejects them
+        if (report[0] === "end") return this.worker?.finish(job, report[2], report[3]);
+        child.started--;
+        return this.worker?.putBack([job]);
+      }
+      case "full":
+        child.isRetiring = true;
+        return this.options.log(`Process ${child.process.pid} uses ${Math.round(report[1] / 2 ** 20)}M of memory, and is replaced`);
+      case "exit":
+        child.end ??= { reason: report[1], ticket: report[2] };
+    }
+  }
+
+  async #takeBack(child: Child): Promise<void> {
+    // A child reports a start before it checks the time. So once its reports are read, a late job is either running or
+    // will never start.
+    const now = clock();
+    await nextTurn();
+    const late = [...child.queued].filter(([, { startBy }]) => startBy < now);
+    for (const [ticket] of late) child.queued.delete(ticket);
+    this.worker?.putBack(late.map(([, { job }]) => job));
+    if (child.isRetiring && child.load === 0) this.#retire(child);
+    this.dispatch();
+  }
+
+  /** Deals with the jobs of a child that has ended. */
+  #bury(child: Child, status: string): void {
+    const { reason, ticket } = child.end ?? { reason: status, ticket: null };
+    const text = `Process ${child.process.pid} ${reason}`;
+    const again: HeldJob[] = [];
+    this.#load?.reject(new DrmqError(`Cannot load ${this.options.file}. ${text}`));
+    for (const [own, job] of child.running) {
+      const isGuilty = child.running.size === 1 && ((ticket ?? own) === own || job.excuses >= EXCUSES_MAX);
+      if (this.#isInterrupted) this.worker?.finish(job, RELEASE);
+      else if (isGuilty) this.worker?.finish(job, failure(this.#policy(job), job.message, text));
+      else again.push(Object.assign(job, { isIsolated: true, excuses: job.excuses + 1 }));
+    }
+    const isExpected = this.#load || this.#isInterrupted || this.#closer.signal.aborted || (child.isRetiring && child.process.exitCode === 0);
+    if (again.length > 0) this.options.log(`${text}\nThese jobs keep their attempt, and run again one to a process: ${again.map((job) => job.id).join(" ")}`);
+    else if (child.running.size === 0 && !isExpected) this.options.log(text);
+    this.worker?.putBack([...again, ...[...child.queued.values()].map(({ job }) => job)]);
+    child.queued.clear();
+    this.dispatch();
+  }
+}

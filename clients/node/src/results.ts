@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+// Reads the state of a sent job, and waits for its result.
+import { setTimeout as sleep } from "node:timers/promises";
+import { type Client, SOCKETS_MAX, topicPath } from "./client.js";
+import { JobFailed, NoResult, ResultTimeout, isRetriable } from "./errors.js";
+import { POLL_MS, RESPONSE_MS, backoff } from "./gateway.js";
+import { type Bytes, type Duration, decodeResult, decodeText, milliseconds, rejectOptions } from "./values.js";
+
+// Further callers poll without waiting, so that connections stay free.
+const LONG_POLLS_MAX = SOCKETS_MAX / 2;
+
+export interface WaitOptions {
+  timeout?: Duration;
+  signal?: AbortSignal;
+}
+
+export interface JobStatus {
+  /** A job that has ended without a stored result is "gone". "pending" means that the gateway knows no more. */
+  state: "pending" | "ready" | "delayed" | "running" | "retrying" | "done" | "dead" | "cancelled" | "gone";
+  /** The running attempt, or else the next one. */
+  attempt?: number;
+  /** The latest report of the running attempt. */
+  progress?: unknown;
+  /** The error of the last attempt that failed. */
+  error?: string;
+}
+
+export interface SentJob<Result> {
+  /** PARTITION:OFFSET, as in the tools. */
+  readonly id: string;
+  /** Whether the queue already had the job. */
+  readonly duplicate: boolean;
+  /** Waits for the handler's return value. Throws JobFailed, NoResult, ResultTimeout or GatewayError. */
+  result(options?: WaitOptions): Promise<Result>;
+  /** Returns the state and the progress, without waiting. */
+  status(): Promise<JobStatus>;
+}
+
+type State = JobStatus["state"];
+export type ResultReply = { state: State; status?: State; value: Bytes; error?: Bytes; exit_status?: number; attempt?: number; progress?: string };
+
+async function poll<T>(client: Client, path: string, left: number, signal?: AbortSignal): Promise<T> {
+  const wait = client.longPolls < LONG_POLLS_MAX ? Math.ceil(Math.min(POLL_MS, left)) : 0;
+  const call = { method: "GET", path: `${path}?wait_ms=${wait}`, timeout: Math.min(wait + RESPONSE_MS, left + 5000), signal };
+  if (wait > 0) client.longPolls++;
+  try {
+    return await client.connection.gateway.once(call);
+  } finally {
+    if (wait > 0) client.longPolls--;
+  }
+}
+
+/** Polls `path` until its response has a final state. */
+export async function awaitEnd<T extends { state: string }>(client: Client, name: string, path: string, options: WaitOptions): Promise<T> {
+  if (typeof options !== "object") throw new TypeError('Pass options such as { timeout: "30s" }');
+  const { timeout, signal, ...unknown } = options;
+  rejectOptions(unknown);
+  const deadline = timeout === undefined ? Infinity : performance.now() + milliseconds("timeout", timeout);
+  const left = () => Math.max(0, deadline - performance.now());
+  for (let round = 0; ; round++) {
+    signal?.throwIfAborted();
+    const reply = await poll<T>(client, path, left(), signal).catch(async (error: unknown) => {
+      if (!isRetriable(error) || left() === 0) throw error;
+      await backoff(round, signal);
+    });
+    if (!reply) continue;
+    if (!["pending", "sending", "running"].includes(reply.state)) return reply;
+    if (left() === 0) throw new ResultTimeout(`${name} has not ended in time`);
+    await sleep(Math.min(1000, 25 * 2 ** round, left()));
+  }
+}
+
+export function checkId(kind: string, id: string): string {
+  if (!/^\d+:\d+$/.test(id)) throw new RangeError(`"${id}" is not the id of a sent ${kind}, which is PARTITION:OFFSET`);
+  return id;
+}
+
+export function sentJob<Result>(client: Client, topic: string, id: string, duplicate = false, decode = (json: unknown) => json): SentJob<Result> {
+  const path = () => `${topicPath(topic)}/partitions/${id.replace(":", "/results/")}`;
+  return {
+    id,
+    duplicate,
+    async result(options = {}) {
+      const name = `Job ${id} of queue ${topic}`;
+      const { state, value, error = "", exit_status } = await awaitEnd<ResultReply>(client, name, path(), options);
+      if (state === "done") return decode(decodeResult(value)) as Result;
+      if (state === "dead") throw new JobFailed(`${name} failed${exit_status ? ` with exit status ${exit_status}` : ""}: ${decodeText(error)}`);
+      throw new NoResult(`${name} has no result: ${decodeText(error)}`);
+    },
+    async status() {
+      const { state, status = state, attempt, progress, error } = await client.request<ResultReply>({ method: "GET", path: path() });
+      return { state: status, attempt, progress: progress ? decodeResult(progress) : undefined, error: error ? decodeText(error) : undefined };
+    },
+  };
+}

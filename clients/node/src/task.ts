@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+// Sends the jobs of one task: singly, after the current job, or as a batch.
+import { randomUUID } from "node:crypto";
+import { type BatchSummary, type SentBatch, postBatch, prepareBatch, sentBatch } from "./batch.js";
+import type { Client, NewJob, NewMessage, ScheduleOptions, SendOptions } from "./client.js";
+import type { Codec } from "./codec.js";
+import type { RunningJob } from "./job.js";
+import { type SentJob, checkId, sentJob } from "./results.js";
+import { type Headers, traceHeaders, traced } from "./trace.js";
+import { type Duration, KEEP_MS_MAX, encode, milliseconds, rejectOptions } from "./values.js";
+
+/** The parts of an App that its tasks use. */
+type Owner = { client: Client; codec: Codec; hooks: ((headers: Headers, task: string) => void)[]; running: () => RunningJob };
+/** The argument of a task that can be called with exactly one. */
+type Item<Args extends unknown[]> = [Args[0]] extends Args ? Args[0] : never;
+type Rest<Args extends unknown[]> = Args extends [unknown, ...infer Others] ? Others : never;
+/** A task that takes the summary of a batch. */
+export type Callback = { readonly name: string; send: (summary: BatchSummary) => unknown };
+
+export interface BatchOptions {
+  /** Runs once, if all jobs have succeeded. */
+  then?: Callback;
+  /** Runs once instead, when all jobs have ended and some have failed. */
+  onFailure?: Callback;
+  /** How long the results are stored, which must be longer than the batch takes. The default is 7 days. */
+  keep?: Duration;
+}
+
+export class Task<Args extends unknown[], Result> {
+  readonly #owner: Owner;
+  readonly #options: SendOptions;
+  readonly #bound: unknown[];
+
+  /** @internal */
+  constructor(owner: Owner, readonly name: string, readonly queue: string, options: SendOptions, bound: unknown[] = []) {
+    [this.#owner, this.#options, this.#bound] = [owner, options, bound];
+  }
+
+  /** Returns the task with other options for sending, as in `welcome.options({ delay: "1h" }).send(42)`. */
+  options(options: SendOptions): Task<Args, Result> {
+    const headers = { ...this.#options.headers, ...options.headers };
+    return new Task(this.#owner, this.name, this.queue, { ...this.#options, ...options, headers }, this.#bound);
+  }
+
+  /** Fixes the arguments after the first, which is then an item of a batch, or its summary. */
+  bind(...rest: Rest<Args>): Task<[Args[0]], Result> {
+    return new Task(this.#owner, this.name, this.queue, this.#options, [...rest, ...this.#bound]);
+  }
+
+  async send(...args: Args): Promise<SentJob<Result>> {
+    return (await this.sendMany([args]))[0];
+  }
+
+  /** Sends a job for each list of arguments. After an error, some of the jobs may be stored. */
+  async sendMany(calls: readonly Readonly<Args>[]): Promise<SentJob<Result>[]> {
+    const { client } = this.#owner;
+    if (this.#options.id !== undefined && calls.length > 1) throw new TypeError("Several jobs cannot have the same id");
+    const sent = await traced(this.name, this.queue, undefined, async () => client.send(this.queue, calls.map((args) => this.#job(args))));
+    return sent.map(({ id, duplicate }) => sentJob(client, this.queue, id, duplicate, this.#decode));
+  }
+
+  /** In a task, sends a job if that task succeeds, atomically with its acknowledgement. */
+  chain(...args: Args): void {
+    const { client, running } = this.#owner;
+    running().followUps(client).jobs.push(encode({ ...client.message(this.#job(args)), topic: this.queue }));
+  }
+
+  /** Sends a job for each item, either all of them or none. `options({ id })` makes it safe to send the batch twice. */
+  async batch(items: Iterable<Item<Args>>, options: BatchOptions = {}): Promise<SentBatch<Result>> {
+    const { client } = this.#owner;
+    const headers = { "Idempotency-Key": this.#options.id ?? randomUUID() };
+    const { batch } = await traced(this.name, this.queue, undefined, async () => {
+      const body = await prepareBatch(client, this.queue, this.#items(items), this.#batch(options));
+      return postBatch<{ batch: string }>(client, { path: `${client.queuePath(this.queue)}/batches`, body, headers });
+    });
+    return this.sentBatch(batch);
+  }
+
+  /** In a task, sends a batch if that task succeeds, atomically with its acknowledgement. */
+  chainBatch(items: Iterable<Item<Args>>, options: BatchOptions = {}): void {
+    const { client, running } = this.#owner;
+    if (this.#options.id !== undefined) throw new TypeError("A chained batch takes no id");
+    const { batches } = running().followUps(client);
+    batches.push(prepareBatch(client, this.queue, this.#items(items), { ...this.#batch(options), topic: this.queue, group: client.group }));
+    batches.at(-1)?.catch(() => {}); // it is awaited when the task returns
+  }
+
+  /** Returns the job with this `SentJob.id`, for example in another process. */
+  job(id: string): SentJob<Result> {
+    return sentJob(this.#owner.client, this.queue, checkId("job", id), false, this.#decode);
+  }
+
+  /** Returns the batch with this id, for example `summary.batch` in a callback. */
+  sentBatch(id: string): SentBatch<Result> {
+    return sentBatch(this.#owner.client, this.queue, checkId("batch", id), this.#decode);
+  }
+
+  /** Adds a recurring job, or changes the one of that name. The same definition changes nothing. */
+  async schedule(name: string, options: ScheduleOptions, ...args: Args): Promise<void> {
+    const { key, priority } = this.#options;
+    await this.#owner.client.schedule(this.queue, name, this.#data(args), { key, priority, ...options });
+  }
+
+  unschedule(name: string): Promise<void> {
+    return this.#owner.client.unschedule(this.queue, name);
+  }
+
+  readonly #decode = (json: unknown) => this.#owner.codec.decode(json);
+
+  #data(first: readonly unknown[]): object {
+    if (!Array.isArray(first)) throw new TypeError("The arguments of each job must be an array");
+    const args = [...first, ...this.#bound];
+    while (args.length > 0 && args.at(-1) === undefined) args.pop(); // null would not select a parameter's default
+    return { task: this.name, args: this.#owner.codec.encode(args) };
+  }
+
+  #job(args: readonly unknown[]): NewJob<unknown> {
+    const headers = { ...this.#options.headers };
+    for (const hook of this.#owner.hooks) hook(headers, this.name);
+    return { ...this.#options, headers, data: this.#data(args) };
+  }
+
+  #items(items: Iterable<unknown>): NewMessage[] {
+    const trace = traceHeaders();
+    return Array.from(items, (item) => this.#owner.client.message({ ...this.#job([item]), id: undefined, keepResult: undefined }, trace));
+  }
+
+  #batch({ then, onFailure, keep, ...unknown }: BatchOptions): object {
+    rejectOptions(unknown);
+    const callback = (task?: Callback) => {
+      if (task === undefined) return undefined;
+      if (!(task instanceof Task)) throw new TypeError("The callback of a batch must be a task");
+      return { ...task.#owner.client.message(task.#job([])), topic: task.queue };
+    };
+    const keep_ms = keep === undefined ? undefined : milliseconds("keep", keep, 1, KEEP_MS_MAX);
+    return { then: callback(then), on_failure: callback(onFailure), keep_ms };
+  }
+}
