@@ -1,15 +1,32 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
+#
+# The tests of the Node library run against the installed package, and are first checked against its types.
 
 load clients
 
-@test "the installed package passes its tests, which are checked against its types" {
+tools=$built/node/node_modules
+
+setup_file() {
         install_node
-        cp "$root"/clients/node/test/*.mts "$app"
+        ln -s "$tools/@opentelemetry" "$app/node_modules/"
+        cp "$root"/clients/node/test/* "$app"
         cd "$app"
-        "$built/node/node_modules/.bin/tsc" --strict --module nodenext --target es2022 --lib es2022 --skipLibCheck \
-                --typeRoots "$built/node/node_modules/@types" --types node jobs.test.mts
-        timeout 300 node jobs.test.mjs 3>&-
+        "$tools/.bin/tsc" --strict --module node16 --target es2022 --lib es2022 --skipLibCheck \
+                --typeRoots "$tools/@types" --types node ./*.mts ./*.cts
+}
+setup() {
+        cd "$app"
+        ulimit -c 0
+}
+
+@test "queues, results and schedules" { timeout 300 node jobs.test.mjs 3>&-; }
+@test "work() survives its handlers" { timeout 300 node work.test.mjs 3>&-; }
+@test "tasks, retries, chains, batches and traces" { timeout 300 node tasks.test.mjs 3>&-; }
+@test "the supervised worker" { timeout 300 node supervisor.test.mjs 3>&-; }
+
+@test "Jest loads the package, and its jobs reach only the test's node" {
+        timeout 300 "$tools/.bin/jest" --no-watchman --cacheDirectory "$app/cache" --testMatch '**/jest.test.cjs' 3>&-
 }
 
 @test "eslint finds nothing" {

@@ -36,6 +36,8 @@ export interface TaskOptions extends DeclareOptions, RetryOptions {
   attempts?: number;
 }
 
+/** JSON has no undefined. */
+type Stored<Result> = Result extends undefined ? null : Result;
 type TaskHandler = (...args: never[]) => unknown;
 
 /** Returns the job that the calling task is running. */
@@ -64,8 +66,8 @@ export class App {
   }
 
   /** Defines a task. Its name is stored in its jobs, so keep it when you rename the function. */
-  task<Args extends unknown[], Result>(name: string, handler: (...args: Args) => Result): Task<Args, Awaited<Result>>;
-  task<Args extends unknown[], Result>(name: string, options: TaskOptions, handler: (...args: Args) => Result): Task<Args, Awaited<Result>>;
+  task<Args extends unknown[], Result>(name: string, handler: (...args: Args) => Result): Task<Args, Stored<Awaited<Result>>>;
+  task<Args extends unknown[], Result>(name: string, options: TaskOptions, handler: (...args: Args) => Result): Task<Args, Stored<Awaited<Result>>>;
   task(name: string, ...rest: [TaskHandler] | [TaskOptions, TaskHandler]): Task<never[], unknown> {
     const [options, handler] = rest.length === 1 ? [{}, rest[0]] : rest;
     const { attempts = ATTEMPTS, backoff = BACKOFF, delays, timeout = "30min", ...sending }: TaskOptions = options;
@@ -146,7 +148,7 @@ export class App {
   /** Finds the job's task, and returns the call of its handler. */
   #prepare(job: RunningJob): () => unknown {
     job.policy = DEFAULT_POLICY;
-    const { task: name, args = [], kwargs = {} } = (job.parse().data ?? {}) as Record<string, unknown>;
+    const { task: name, args = [], kwargs = {}, omitted } = (job.parse().data ?? {}) as Record<string, unknown>;
     if (typeof name !== "string" || !Array.isArray(args) || typeof kwargs !== "object" || !kwargs || Array.isArray(kwargs))
       throw new PermanentFailure('The job is not of the form {"task": NAME, "args": [...]}');
     const task = this.#tasks.get(name);
@@ -154,7 +156,8 @@ export class App {
     Object.assign(job, { task: name, policy: task.policy });
     if ((job.message.attempt ?? 0) > (task.policy.attempts ?? Infinity))
       throw new PermanentFailure("The job has no attempts left, because its last worker has died");
-    const values = (Object.keys(kwargs).length > 0 ? [...args, kwargs] : args).map((value) => this.#codec.decode(value));
+    const decode = (value: unknown, i: number) => (Array.isArray(omitted) && omitted.includes(i) ? undefined : this.#codec.decode(value));
+    const values = (Object.keys(kwargs).length > 0 ? [...args, kwargs] : args).map(decode);
     const summary = job.headers[SUMMARY_HEADER];
     if (summary) values.unshift(JSON.parse(summary));
     const { handler } = task;

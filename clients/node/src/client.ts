@@ -8,6 +8,9 @@ import { type Duration, GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, encode, millisec
 
 export const REQUEST_BYTES = 1 << 20;
 export const SOCKETS_MAX = 128;
+const LOOPBACK = /^https?:\/\/(127\.[\d.]+|localhost|\[::1\])([:/]|$)/;
+/** The gateways that drmq/testing is running for this process. */
+export const testUrls = new Set<string | undefined>();
 
 export interface QueueOptions {
   /** One gateway, or a list of them. The default is DRMQ_URL, or else http://127.0.0.1:8080. */
@@ -57,7 +60,7 @@ export class Client {
   readonly #resultGroup?: string;
   readonly #timeout: number;
   readonly #own: ReturnType<typeof connect>;
-  readonly #followsTests: boolean;
+  readonly #madeInTest?: string;
   #test?: ReturnType<typeof connect>;
 
   constructor(options: QueueOptions, isApp = false) {
@@ -68,14 +71,14 @@ export class Client {
     this.#resultGroup = group;
     this.#timeout = milliseconds("timeout", timeout);
     this.#own = connect({ url: String(url ?? "") || "http://127.0.0.1:8080", token, ca });
-    // A test keeps the gateway that it chooses for a Queue itself, such as a proxy or another node.
-    this.#followsTests = isApp || !env.DRMQ_TEST_URL || (url === env.DRMQ_TEST_URL && options.token !== "");
+    // While a test lasts, a Queue keeps a local gateway that the test has chosen for it, such as a proxy.
+    if (!isApp && LOOPBACK.test(this.#own.address.url)) this.#madeInTest = env.DRMQ_TEST_URL;
   }
 
   /** drmq/testing sets DRMQ_TEST_URL. It is read for each request, because most queues are made before a test begins. */
   get connection() {
-    const url = this.#followsTests && process.env.DRMQ_TEST_URL;
-    if (!url) return this.#own;
+    const url = process.env.DRMQ_TEST_URL;
+    if (!url || testUrls.has(this.#madeInTest) || testUrls.has(this.#own.address.url)) return this.#own;
     return this.#test?.address.url === url ? this.#test : (this.#test = connect({ url }));
   }
 

@@ -68,7 +68,11 @@ async function supervise({ lease, stopTimeout, prefetch, ...options }: NonNullab
   const stop = new AbortController();
   const stopped = new Promise<undefined>((done) => stop.signal.addEventListener("abort", () => done(undefined)));
   let worker: Worker | undefined;
-  const onSignal = () => (stop.signal.aborted ? worker?.interrupt() : stop.abort());
+  const onSignal = () => {
+    if (stop.signal.aborted) return worker?.interrupt();
+    stop.abort();
+    log(`Stopping. Running jobs have ${stopTimeout / 1000} s to finish, unless a second signal comes`);
+  };
   process.on("SIGTERM", onSignal).on("SIGINT", onSignal);
   const pool = new Pool({ ...options, log });
   const timer = setInterval(() => pool.sweep(performance.now()), 1000);

@@ -9,6 +9,8 @@ import { type SentJob, checkId, sentJob } from "./results.js";
 import { type Headers, traceHeaders, traced } from "./trace.js";
 import { type Duration, KEEP_MS_MAX, encode, milliseconds, rejectOptions } from "./values.js";
 
+const BATCH_KEEP_MS = 7 * 86_400_000;
+
 /** The parts of an App that its tasks use. */
 type Owner = { client: Client; codec: Codec; hooks: ((headers: Headers, task: string) => void)[]; running: () => RunningJob };
 /** The argument of a task that can be called with exactly one. */
@@ -22,7 +24,7 @@ export interface BatchOptions {
   then?: Callback;
   /** Runs once instead, when all jobs have ended and some have failed. */
   onFailure?: Callback;
-  /** How long the results are stored, which must be longer than the batch takes. The default is 7 days. */
+  /** How long the results are stored, which must be longer than the batch takes. The default is 7 days, or a longer keepResult. */
   keep?: Duration;
 }
 
@@ -110,8 +112,10 @@ export class Task<Args extends unknown[], Result> {
   #data(first: readonly unknown[]): object {
     if (!Array.isArray(first)) throw new TypeError("The arguments of each job must be an array");
     const args = [...first, ...this.#bound];
-    while (args.length > 0 && args.at(-1) === undefined) args.pop(); // null would not select a parameter's default
-    return { task: this.name, args: this.#owner.codec.encode(args) };
+    // JSON turns undefined into null, which would not select a parameter's default.
+    while (args.length > 0 && args.at(-1) === undefined) args.pop();
+    const omitted = args.flatMap((value, i) => (value === undefined ? [i] : []));
+    return { task: this.name, args: this.#owner.codec.encode(args), omitted: omitted.length > 0 ? omitted : undefined };
   }
 
   #job(args: readonly unknown[]): NewJob<unknown> {
@@ -121,6 +125,7 @@ export class Task<Args extends unknown[], Result> {
   }
 
   #items(items: Iterable<unknown>): NewMessage[] {
+    if (typeof items === "string" || !items?.[Symbol.iterator]) throw new TypeError("The items must be an array or another iterable");
     const trace = traceHeaders();
     return Array.from(items, (item) => this.#owner.client.message({ ...this.#job([item]), id: undefined, keepResult: undefined }, trace));
   }
@@ -132,7 +137,8 @@ export class Task<Args extends unknown[], Result> {
       if (!(task instanceof Task)) throw new TypeError("The callback of a batch must be a task");
       return { ...task.#owner.client.message(task.#job([])), topic: task.queue };
     };
-    const keep_ms = keep === undefined ? undefined : milliseconds("keep", keep, 1, KEEP_MS_MAX);
+    const own = Math.max(BATCH_KEEP_MS, milliseconds("keepResult", this.#options.keepResult ?? 0, 0, KEEP_MS_MAX));
+    const keep_ms = milliseconds("keep", keep ?? own, 1, KEEP_MS_MAX);
     return { then: callback(then), on_failure: callback(onFailure), keep_ms };
   }
 }

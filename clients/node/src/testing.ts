@@ -6,6 +6,7 @@ import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { testUrls } from "./client.js";
 import { DrmqError } from "./errors.js";
 import { Gateway } from "./gateway.js";
 import { Queue } from "./queue.js";
@@ -18,6 +19,8 @@ let original: NodeJS.ProcessEnv;
 /** Points this process and its children to the newest open node, or restores the environment. */
 function redirect(): void {
   const node = [...open].at(-1);
+  testUrls.clear();
+  for (const { url } of open) testUrls.add(url);
   const values: NodeJS.ProcessEnv = node ? { DRMQ_TEST_URL: node.url, DRMQ_URL: node.url, DRMQ_BROKERS: node.brokers } : original;
   for (const name of VARIABLES) if (Reflect.deleteProperty(process.env, name) && values[name] !== undefined) process.env[name] = values[name];
 }

@@ -5,7 +5,7 @@
 // #outcomes. A job whose last worker has died is a suspect. It runs while no other job is held, so that it costs no
 // other job an attempt if it ends this worker too.
 import { hostname } from "node:os";
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { Interrupted, isRetriable } from "./errors.js";
 import { type Address, backoff } from "./gateway.js";
 import { type Message, type Outcome, type Policy, RELEASE, RESULT_BYTES_MAX, failure } from "./job.js";
@@ -97,6 +97,7 @@ export class Worker {
   readonly #taken = new Set<HeldJob>();
   readonly #outcomes = new Map<string, HeldJob[]>(); // by the request that they can share
   readonly #notices = new Map<string, string | undefined>();
+  readonly #passedOver = new Set<Source>(); // queues whose jobs were returned, because others came first
   #keeper?: Keeper;
   #suspect?: { job: HeldJob; isParked: boolean };
   #isStopping = false;
@@ -217,7 +218,8 @@ export class Worker {
   #sweep(): void {
     const now = performance.now();
     this.#keeper?.beat();
-    this.#release((job) => now > job.received + WAITING_MS && !job.isIsolated && job !== this.#suspect?.job);
+    const stale = this.#release((job) => now > job.received + WAITING_MS && !job.isIsolated && job !== this.#suspect?.job);
+    for (const job of stale) this.#passedOver.add(job.source);
     for (const job of this.#taken) {
       if (job.isSlow || now < job.begin + SLOW_MS) continue;
       job.isSlow = true;
@@ -237,12 +239,13 @@ export class Worker {
     this.#release((job) => job.isLost);
   }
 
-  #release(matches: (job: HeldJob) => boolean): void {
+  #release(matches: (job: HeldJob) => boolean): HeldJob[] {
     const jobs = this.waiting.filter(matches);
-    if (jobs.length === 0) return;
+    if (jobs.length === 0) return jobs;
     this.waiting = this.waiting.filter((job) => !matches(job));
     this.ahead = 0;
     for (const job of jobs) this.#settle(job, RELEASE);
+    return jobs;
   }
 
   /** The number of jobs to request. It is 0 until that is worth a request, and while reports lag. */
@@ -259,11 +262,16 @@ export class Worker {
     const request = { max_attempts: source.attempts, consumer_id: `${hostname().slice(0, 64)}:${process.pid}` };
     for (let failures = 0, hadSuspect = false; ; ) {
       await this.hasRoom.until(() => this.#isStopping || this.#room() > 0);
+      // Without a head start for the others, a queue with a backlog of long jobs would win every time.
+      const rank = [...this.#passedOver, source].indexOf(source);
+      if (rank > 0) await sleep(rank * AHEAD_MS);
       if (this.#isStopping) return;
+      if (this.#room() === 0) continue;
+      if (this.#passedOver.has(source)) setTimeout(() => this.#passedOver.delete(source), AHEAD_MS);
       this.#polls++;
       try {
         // A dead worker leaves many suspects, and all but one of a response would have to be returned.
-        const reply: Received = await keeper.receive(source.path, { ...request, max_messages: hadSuspect ? 1 : this.#room() || 1 });
+        const reply: Received = await keeper.receive(source.path, { ...request, max_messages: hadSuspect ? 1 : this.#room() });
         hadSuspect = reply.messages.some((message) => message.crashed);
         failures = 0;
         this.#accept(source, reply);

@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+// What the tests of tasks and workers share. Importing it starts their node.
+import assert from "node:assert/strict";
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync, readFileSync } from "node:fs";
+import http from "node:http";
+import type { AddressInfo } from "node:net";
+import { text } from "node:stream/consumers";
+import type { TestContext } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+import { startNode } from "drmq/testing";
+
+export const node = await startNode();
+export const keep = { keepResult: "1h" };
+export const wait = { timeout: "120s" };
+export const range = (length: number) => Array.from({ length }, (_, i) => i);
+export const tool = async (name: string, args: string) => (await promisify(execFile)(name, args.split(" "), { maxBuffer: 1 << 26 })).stdout;
+export const lines = (file: string) => (existsSync(file) ? readFileSync(file, "utf8").split("\n").slice(0, -1) : []);
+export const results = <T,>(jobs: { result(options: typeof wait): Promise<T> }[]) => Promise.all(jobs.map((job) => job.result(wait)));
+
+export async function until(isMet: () => unknown): Promise<void> {
+  for (const deadline = performance.now() + 120_000; !(await isMet()); await sleep(30)) assert.ok(performance.now() < deadline, `Never: ${isMet}`);
+}
+
+export function hasEnded(pid: number | string): boolean {
+  try {
+    return / Z /.test(readFileSync(`/proc/${pid}/stat`, "utf8"));
+  } catch {
+    return true;
+  }
+}
+
+/** Runs a program until it ends, or the test does. */
+export function start(t: TestContext, command: string, args: string[], env = {}) {
+  const child = spawn(command, args, { env: { ...process.env, ...env }, stdio: ["ignore", "pipe", "pipe"] });
+  const program = {
+    log: "",
+    status: once(child, "close").then(([status, signal]) => status ?? signal),
+    says: (pattern: RegExp) => until(() => pattern.test(program.log)).catch(() => assert.match(program.log, pattern)),
+    stop: (signal: NodeJS.Signals = "SIGTERM") => (child.kill(signal), program.status),
+  };
+  for (const stream of [child.stdout, child.stderr]) stream.on("data", (chunk) => (program.log += chunk));
+  t.after(() => program.stop("SIGKILL"));
+  return program;
+}
+
+export const COMMAND = "node_modules/.bin/drmq-tasks-node";
+export const supervise = (t: TestContext, args: string, env = {}) => start(t, COMMAND, ["app.mjs", "--processes=1", ...args.split(" ")], env);
+
+/** A proxy of the node's gateway. `edit` sees each request, and can change the response. */
+export async function proxy(t: TestContext, edit = (path: string, request: string, response: string) => response) {
+  const server = http.createServer(async (request, response) => {
+    const body = await text(request).catch(() => "");
+    const inner = http.request(node.url + request.url, { method: request.method, headers: request.headers, agent: false }, async (reply) => {
+      const original = await text(reply).catch(() => "");
+      response.writeHead(reply.statusCode ?? 0).end(edit(request.url ?? "", body, original));
+    });
+    inner.on("error", () => response.destroy()).end(body);
+    response.on("close", () => inner.destroy());
+  });
+  const close = () => server.close().closeAllConnections();
+  t.after(close);
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, close };
+}

@@ -1,0 +1,109 @@
+// SPDX-License-Identifier: Apache-2.0
+// Queue.work() with handlers that misbehave, and the limits of a Queue.
+import assert from "node:assert/strict";
+import { type TestContext, describe, it } from "node:test";
+import { type Handler, Interrupted, PermanentFailure, Queue, Retry, type WorkOptions } from "drmq";
+import { keep, lines, node, proxy, range, results, start, tool, until, wait } from "./support.mjs";
+
+const send = <R,>(queue: Queue<number, R>, count: number) => queue.sendMany(range(count).map((data) => ({ data, ...keep })));
+const program = (t: TestContext, code: string) =>
+  start(t, process.execPath, ["-e", `const { Queue } = require("drmq"), { appendFileSync } = require("node:fs"); ${code}`]);
+
+/** Works until the test ends, and returns the log. */
+function work<D, R>(t: TestContext, queue: Queue<D, R>, handler: Handler<D, R>, options: WorkOptions = {}): string[] {
+  const [stop, log] = [new AbortController(), [] as string[]];
+  const done = queue.work(handler, { ...options, signal: stop.signal, log: (line) => log.push(line) });
+  t.after(() => (stop.abort(), done));
+  return log;
+}
+
+await tool("drmqctl", "groups alter workers --backoff 10ms");
+
+describe("work()", { concurrency: 4 }, () => {
+  it("runs blocking handlers once", async (t) => {
+    const jobs = await send(new Queue("blocks"), 8);
+    program(t, `new Queue("blocks").work(({ data, attempt }) => {
+      appendFileSync("blocks", data + "\\n");
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, data === 0 ? 5000 : 100);
+      return attempt;
+    }, { concurrency: 8, lease: "4s" });`);
+    assert.deepEqual([await results(jobs), lines("blocks").length], [Array(8).fill(1), 8]);
+  });
+
+  it("runs a job alone after its worker has died", async (t) => {
+    const [guilty, ...healthy] = await send(new Queue("dies"), 8);
+    const code = `new Queue("dies").work(async ({ data }) => {
+      await new Promise((resolve) => setTimeout(resolve, data ? 100 : 50));
+      if (data === 0) process.kill(process.pid, "SIGKILL");
+    }, { concurrency: 8, lease: "2s", attempts: 2 });`;
+    for (let i = 0; i < 2; i++) assert.equal(await program(t, code).status, "SIGKILL");
+    program(t, code);
+    await assert.rejects(guilty.result(wait), { name: "JobFailed" });
+    assert.deepEqual(await results(healthy), Array(7).fill(null));
+  });
+
+  it("gives up a handler at its time limit", async (t) => {
+    const queue = new Queue<number>("hangs");
+    const signals: AbortSignal[] = [];
+    const log = work(t, queue, ({ attempt, signal }) => (attempt > 1 ? attempt : new Promise(() => signals.push(signal))), { timeout: 100 });
+    assert.deepEqual([await results(await send(queue, 1)), signals[0].aborted], [[2], true]);
+    assert.match(log.join(), /time limit of 100 ms/);
+  });
+
+  it("stops in spite of a hung handler, and counts no attempt for that", async (t) => {
+    const queue = new Queue<number>("stuck");
+    const [jobs, stop] = [await send(queue, 1), new AbortController()];
+    await assert.rejects(queue.work(() => new Promise(() => stop.abort()), { signal: stop.signal, stopTimeout: 10, lease: "1h" }), Interrupted);
+    work(t, queue, ({ attempt, delivery }) => [attempt, delivery]);
+    assert.deepEqual(await results(jobs), [[1, 2]]);
+  });
+
+  it("takes a back-off and delays", async (t) => {
+    const queue = new Queue<number>("delays");
+    const errors = [new Retry({ after: "5min" }), new RangeError(), new Error()];
+    await send(queue, 3);
+    const log = work(t, queue, ({ data }) => Promise.reject(errors[data]), { backoff: "1h", delays: [[RangeError, "2h"]] });
+    await until(async () => (await queue.job("0:2").status()).state === "retrying");
+    assert.deepEqual(log.map((line) => /due again in (\d+) s/.exec(line)?.[1]), ["300", "7200", "3600"]);
+  });
+
+  it("logs that the breaker has paused its queue", async (t) => {
+    const queue = new Queue<number>("breaker", { group: "tripped" });
+    await send(queue, 1100);
+    const log = work(t, queue, () => Promise.reject(new PermanentFailure("bug")), { prefetch: 100 });
+    await until(() => log.some((line) => /^Queue breaker is paused: .*(breaker|dead letters)/.test(line)));
+  });
+
+  it("chains jobs, reports progress and passes headers", async (t) => {
+    const [first, second] = [new Queue<number>("first"), new Queue<string>("second")];
+    const seen: unknown[] = [];
+    const sent = await first.send(1, { headers: { a: "b" }, ...keep });
+    work(t, second, ({ data, headers }) => seen.push(data, headers.c));
+    work(t, first, async (job) => {
+      assert.throws(() => job.progress({ message: "ü".repeat(600) }), /limit is 1024/);
+      job.progress({ done: 1 });
+      await until(async () => (await sent.status()).progress);
+      job.chain(second, job.headers.a, { headers: { c: "d" } });
+    }, { attempts: 1 });
+    await sent.result(wait);
+    await until(() => seen.length > 0);
+    assert.deepEqual(seen, ["b", "d"]);
+  });
+
+  it("counts the bytes of a result as the handler wrote them", async (t) => {
+    const queue = new Queue<number, string>("sizes");
+    work(t, queue, ({ data }) => '"'.repeat(99_999 + data));
+    const [fits, large] = await send(queue, 2);
+    assert.equal((await fits.result(wait)).length, 99_999);
+    await assert.rejects(large.result(wait), /200002 bytes, and the limit is 200000/);
+  });
+
+  it("takes a list of gateways", async (t) => {
+    const first = await proxy(t);
+    const queue = new Queue<number>("list", { url: [first.url, node.url] });
+    work(t, queue, ({ data }) => data, { lease: "4s" });
+    assert.deepEqual(await results(await send(queue, 1)), [0]);
+    first.close();
+    assert.deepEqual(await results(await send(queue, 2)), [0, 1]);
+  });
+});
