@@ -456,7 +456,7 @@ check-sqs: product
 .PHONY: clients check-clients
 clients: build/clients/built
 build/clients/built: tests/clients/install.sh tests/clients/requirements.txt \
-  $(wildcard $(addprefix clients/,python/*.toml python/drmq/*.py node/*.json node/*.mjs node/src/* node/test/*))
+  $(wildcard $(addprefix clients/,python/*.toml python/drmq/*.py node/*.* node/src/* node/test/*))
 	$(quiet)tests/clients/install.sh && touch $@
 check-clients: deps-check clients $(addprefix $(B)/bin/,$(tools))
 	$(call run_tests,$(sort $(wildcard tests/clients/*.bats)))

@@ -18,7 +18,7 @@ rm -rf "$out"/drmq-* "$out"/node/{src,test,dist,*.js}
 "$out/venv/bin/pip" wheel --quiet --no-index --no-build-isolation --wheel-dir "$out" clients/python
 
 mkdir -p "$out/node"
-cp -r LICENSE clients/node/{src,test,*.json,*.mjs,.npmrc} "$out/node/"
+cp -r LICENSE clients/node/{src,test,*.json,*.mjs,*.md,.npmrc} "$out/node/"
 cd "$out/node"
 if ! cmp -s package-lock.json installed; then
         npm ci --silent --ignore-scripts

@@ -35,8 +35,8 @@ spawn() {
         pids+=($!)
 }
 
-block() { # LANGUAGE N
-        awk -v fence="\`\`\`$1" -v n="$2" '/^```/ { inside = $0 == fence && ++i == n; next } inside' "$root/docs/clients.md"
+block() { # LANGUAGE N [FILE]
+        awk -v fence="\`\`\`$1" -v n="$2" '/^```/ { inside = $0 == fence && ++i == n; next } inside' "${3:-$root/docs/clients.md}"
 }
 
 @test "the guide's senders get results from the worker of the other language, over HTTPS with a private CA" {
@@ -70,6 +70,62 @@ block() { # LANGUAGE N
         [ "$(node send.mjs)" = small-b.png ]
         kill "${pids[1]}"
         wait "${pids[1]}"
+}
+
+@test "tasks of Python and Node call each other, with their types, chains and batches" {
+        cat >shop.py <<'END'
+import datetime, decimal, uuid, drmq
+app = drmq.App()
+values = [datetime.datetime(2030, 1, 2, 3, 4, 5, 6000, datetime.timezone.utc), b"\0\xff", 2**70, decimal.Decimal("0.10"), {"$type": "é"}]
+
+@app.task(name="check", queue="python", keep_result="1h", attempts=1)
+def check(received):
+    assert received == values, received
+    return received
+
+@app.task(name="total", queue="python")
+def total(batch, file):
+    with open(file, "a") as output:
+        print(batch.succeeded, file=output)
+
+@app.task(name="describe", queue="node", keep_result="1h")
+def describe(received, *, user): ...
+
+if __name__ == "__main__":
+    user = uuid.uuid4()
+    result = describe.send(values, user=user).result(timeout=100)
+    assert result == [["Date", "Buffer", "BigInt", "Decimal", "Object"], values, str(user)], result
+END
+        cat >shop.mjs <<'END'
+import assert from "node:assert/strict";
+import { App } from "drmq";
+export const app = new App();
+class Decimal { constructor(text) { this.text = text; } }
+app.registerType("decimal", Decimal, (value) => value.text, (text) => new Decimal(text));
+const check = app.declare("check", { queue: "python", keepResult: "1h" });
+const total = app.declare("total", { queue: "python" });
+app.task("describe", { queue: "node", attempts: 1 }, (values, { user }) => {
+  check.chainBatch([values, values], { then: total.bind("total") });
+  return [values.map((value) => value.constructor.name), values, user];
+});
+if (process.argv[2] === "send") {
+  const values = [new Date("2030-01-02T03:04:05.006Z"), Buffer.from([0, 255]), 2n ** 70n, new Decimal("0.10"), { $type: "é" }];
+  assert.deepEqual(await (await check.send(values)).result({ timeout: "100s" }), values);
+}
+END
+        spawn node_modules/.bin/drmq-tasks-node shop.mjs --processes 1
+        spawn "$python" -m drmq shop --processes 1 --queues python
+        "$python" shop.py
+        node shop.mjs send
+        patience=100 wait_until has_lines total 1
+        [ "$(cat total)" = 2 ]
+}
+
+@test "the example in the README of the Node package runs" {
+        block js 1 node_modules/drmq/README.md >tasks.mjs
+        block js 2 node_modules/drmq/README.md >greet.mjs
+        spawn node_modules/.bin/drmq-tasks-node tasks.mjs --processes 1
+        [ "$(node greet.mjs)" = 'Hello, Ada' ]
 }
 
 @test "both packages have the version of DRMQ" {

@@ -42,6 +42,33 @@ node_tests_pass() {
         node_tests_pass
 }
 
+@test "the current Node library works with the released gateway, and loses no job that needs a newer one" {
+        install_node
+        cat >old.mjs <<'END'
+import assert from "node:assert/strict";
+import { App, Queue, currentJob } from "drmq";
+import { startNode } from "drmq/testing";
+const node = await startNode();
+const [app, queue, stop, wait, log] = [new App(), new Queue("plain"), new AbortController(), { timeout: "100s" }, []];
+const options = { signal: stop.signal, log: (line) => log.push(line) };
+const progress = app.task("progress", { keepResult: "1h" }, async () => {
+  currentJob().progress({ done: 1 });
+  while (!/Progress is not stored/.test(log)) await new Promise((resolve) => setTimeout(resolve, 20));
+  return new Date(1);
+});
+const chain = app.task("chain", { keepResult: "1h", attempts: 1 }, () => progress.chain());
+const workers = [app.work(options), queue.work((job) => (job.attempt > 1 ? job.data : Promise.reject()), { ...options, backoff: 1 })];
+const [sent] = await queue.sendMany([{ data: 1, id: "a", keepResult: "1h" }, { data: 2 }]);
+assert.deepEqual([await sent.result(wait), await (await progress.send()).result(wait)], [1, new Date(1)]);
+await assert.rejects((await chain.send()).result(wait), /Cannot store the result or the further jobs/);
+await assert.rejects(progress.batch([undefined]), /newer gateway/);
+stop.abort();
+await Promise.all(workers);
+await node.close();
+END
+        PATH=$DRMQ_RELEASE/build/bin:$PATH timeout 300 node old.mjs 3>&-
+}
+
 @test "the released Node library works with the current gateway" {
         mkdir node_modules
         cp -r "$released/node" node_modules/drmq

@@ -173,7 +173,7 @@ describe("tasks", { concurrency: 4 }, () => {
     assert.equal(await (await task.options({ headers: { user: "zoë" } }).send()).result(wait), "zoë");
     await assert.rejects((await task.options({ headers: { user: "nobody" } }).send()).result(wait), /locked out/);
     assert.deepEqual(seen, ["before who who-1", "after undefined", "before who who-1", "after PermanentFailure: locked out"]);
-    assert.match(log[0], /has succeeded\nA hook failed after it: Error: a broken hook/);
+    assert.match(log.join(), /has succeeded\nA hook failed after it: Error: a broken hook/);
     await assert.rejects(task.options({ headers: { "Drmq-Batch": "0:0" } }).send(), /reserved/);
   });
 

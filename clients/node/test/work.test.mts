@@ -19,7 +19,7 @@ function work<D, R>(t: TestContext, queue: Queue<D, R>, handler: Handler<D, R>, 
 
 await tool("drmqctl", "groups alter workers --backoff 10ms");
 
-describe("work()", { concurrency: 4 }, () => {
+describe("a Queue", { concurrency: 4 }, () => {
   it("runs blocking handlers once", async (t) => {
     const jobs = await send(new Queue("blocks"), 8);
     program(t, `new Queue("blocks").work(({ data, attempt }) => {
@@ -96,6 +96,24 @@ describe("work()", { concurrency: 4 }, () => {
     const [fits, large] = await send(queue, 2);
     assert.equal((await fits.result(wait)).length, 99_999);
     await assert.rejects(large.result(wait), /200002 bytes, and the limit is 200000/);
+  });
+
+  it("evicts no id with jobs that have none", async () => {
+    await tool("drmqctl", "topics create ids --partitions 1 --dedup-ids 100");
+    const queue = new Queue<number>("ids");
+    await queue.send(0, { id: "real" });
+    await Promise.all(range(150).map((data) => queue.send(data)));
+    await queue.sendMany([{ data: 0, id: "other" }, ...range(300).map((data) => ({ data }))]);
+    assert.ok((await queue.send(0, { id: "real" })).duplicate);
+  });
+
+  it("creates a queue that deletes finished jobs, or says how", async () => {
+    for (const args of ["users add app --no-password", "acl allow app read,write --topic mail", "acl allow app read --topic foreign"])
+      await tool("drmqctl", args);
+    const token = await tool("drmqctl", "tokens create app");
+    await new Queue("mail", { token }).send(1);
+    assert.match(await tool("drmqctl", "topics describe mail"), /acked/);
+    await assert.rejects(new Queue("foreign", { token }).send(1), /drmqctl topics create foreign --partitions 1 --cleanup acked/);
   });
 
   it("takes a list of gateways", async (t) => {
