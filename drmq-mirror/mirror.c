@@ -19,7 +19,7 @@ static bool selects_topic(const char *name, void *userdata) {
 
         /* A topic brings its dead letters and results along. */
         for (; name && !patterns_exclude(&m->topics_wanted, name);
-             name = m->is_native ? dead_letter_split(name, group) ?: result_topic_origin(name)
+             name = m->is_native ? dead_letter_split(name, group) ?: result_topic_origin(name) ?: step_origin(name)
                                  : NULL)
                 if (patterns_match(&m->topics_wanted, name))
                         return true;
@@ -27,7 +27,8 @@ static bool selects_topic(const char *name, void *userdata) {
 }
 
 static bool selects_group(const char *name, void *userdata) {
-        return patterns_match(&((const struct engine *) userdata)->groups_wanted, name);
+        return patterns_match(&((const struct engine *) userdata)->groups_wanted,
+                              step_origin(name) ?: name);
 }
 
 size_t mirror_log_missing(const struct engine *m, int level) {

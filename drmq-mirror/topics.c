@@ -282,7 +282,7 @@ struct creation {
 /* Dead letters and results are placed on the shards of their topic. */
 static const struct mirrored *placement_of(const struct mirrored *t) {
         char group[TOPIC_NAME_MAX + 1];
-        const char *name = dead_letter_split(t->name, group) ?: result_topic_origin(t->name);
+        const char *name = dead_letter_split(t->name, group) ?: result_topic_origin(t->name) ?: step_origin(t->name);
 
         return name ? topic_of_node(map_find(&t->mirror->topics, name)) : NULL;
 }

@@ -635,6 +635,32 @@ int drmq_member_ack_with(drmq_member *m,
                          const struct drmq_lease *lease,
                          const struct drmq_outgoing *messages,
                          size_t n_messages);
+/* Acknowledges a job and stores its result for @keep_usec, both or neither; see drmq_result(3). Waits for the
+ * response. Return: 0; -ESTALE the lease has ended; -EMSGSIZE; -EOPNOTSUPP the cluster is too old. */
+#define DRMQ_RESULT_MAX (1u << 20)
+int drmq_member_ack_with_result(drmq_member *m,
+                                const struct drmq_lease *lease,
+                                const void *value,
+                                size_t size,
+                                uint64_t keep_usec);
+
+enum drmq_result_state {
+        DRMQ_RESULT_PENDING = 0,
+        DRMQ_RESULT_DONE = 1,
+        DRMQ_RESULT_DEAD = 2,
+        DRMQ_RESULT_CANCELLED = 3,
+        DRMQ_RESULT_GONE = 4, /* the job has ended, and there is no result */
+};
+/* Waits up to @wait_usec for a job to end. The value is its result, the last error of a dead job, or the progress of a
+ * pending one. It is valid until the next call on @c. Return: an enum drmq_result_state; a negative errno. */
+int drmq_result_wait(drmq_client *c,
+                     const char *topic,
+                     uint32_t partition,
+                     uint64_t offset,
+                     uint64_t wait_usec,
+                     const void **ret_value,
+                     size_t *ret_size);
+
 /* Waits until all that was settled is answered. Return: 0; -ESTALE some of it had gone to others since
  * the last flush (drmq_member_sums()); -ETIMEDOUT. */
 int drmq_member_flush(drmq_member *m);

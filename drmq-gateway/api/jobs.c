@@ -3,6 +3,7 @@
 /* The routes for single jobs: list, cancel and run, and retry and delete for dead letters. They run in the
  * thread pool. */
 
+#include "api/results.h"
 #include "base/alloc.h"
 #include "base/text/base64.h"
 #include "base/text/format.h"
@@ -75,6 +76,28 @@ job_to_json(const struct drmq_job *j, const char *state_name, enum drmq_job_stat
         return TAKE_PTR(job);
 }
 
+static bool set_progress(size_t i, const struct job_report *report, void *userdata) {
+        if (report->state == RESULT_PENDING && report->size > 0)
+                (void) json_object_set_new(json_array_get(userdata, i),
+                                           "progress",
+                                           json_stringn(report->value, report->size));
+        return true;
+}
+
+/* The list is complete without progress, which a node of an earlier release cannot report. It invalidates @jobs. */
+static void add_progress(struct http_request *q,
+                         drmq_client *c,
+                         const struct drmq_job *jobs,
+                         size_t n,
+                         json_t *list) {
+        struct job_query queries[DRMQ_JOBS_PAGE_MAX];
+
+        for (size_t i = 0; i < n; i++)
+                queries[i] = (struct job_query){ .partition = jobs[i].id.partition,
+                                                 .offset = jobs[i].id.offset };
+        (void) client_query_jobs(c, q->topic, q->group, queries, n, set_progress, list);
+}
+
 static int list_jobs(struct http_request *q, drmq_client *c) {
         const char *state_name = http_query(q, "state"), *from = http_query(q, "cursor");
         json_auto_t *list = json_array();
@@ -101,6 +124,8 @@ static int list_jobs(struct http_request *q, drmq_client *c) {
         for (size_t i = 0; i < n; i++)
                 if (json_array_append_new(list, job_to_json(jobs + i, state_name, state)) < 0)
                         return http_fail_errno(q, -ENOMEM, NULL);
+        if (n > 0 && state == DRMQ_JOB_RUNNING)
+                add_progress(q, c, jobs, n, list);
         r = n == 0 && state == DRMQ_JOB_DEAD ? check_group(q, c) : 0;
         if (r < 0)
                 return r;

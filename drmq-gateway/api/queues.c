@@ -13,14 +13,17 @@
 
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/backend/backend.h"
+#include "drmq-gateway/api/batches.h"
 #include "drmq-gateway/api/lease-token.h"
 #include "drmq-gateway/api/message.h"
 #include "drmq-gateway/server/server.h"
+#include "drmq-gateway/steps/relay.h"
 
 #define LEASE_MS_MIN (group_setting_defs[DRMQ_GROUP_LEASE].min)
 #define LEASE_MS_MAX (group_setting_defs[DRMQ_GROUP_LEASE].max)
 #define DELAY_MS_MAX (UINT64_C(30) * 24 * 60 * 60 * 1000)
 #define WAIT_MS_MAX 60000u
+#define PAUSE_CHECK_USEC USEC_PER_SEC
 #define TOPIC_RETRY_USEC (500 * USEC_PER_MSEC)
 
 /* ---- Operations ---- */
@@ -141,9 +144,17 @@ static void await_topic(struct http_request *q) {
                 (void) http_watch(q, MIN(wait_usec, TOPIC_RETRY_USEC), on_topic_timer);
 }
 
+static void put_notice(struct writer *w, const char *name, const char *text) {
+        if (!text)
+                return;
+        writer_put_string(w, name);
+        writer_put_tree(w, json_lossy_string(text));
+}
+
 static void on_received(void *userdata) {
         struct http_request *q = userdata;
-        const int n = drmq_operation_wait(q->userdata);
+        const int r = drmq_operation_wait(q->userdata);
+        const int n = r == -ECANCELED ? 0 : r; /* by on_pause_check() */
         size_t n_charged = 0;
         struct writer w;
         int i;
@@ -162,11 +173,19 @@ static void on_received(void *userdata) {
         for (i = 0; i < n; i++) {
                 struct drmq_receipt receipt;
                 const drmq_message *m = drmq_operation_message(q->userdata, (size_t) i, &receipt);
+                bool has_crashed;
+                const uint32_t attempt = operation_attempt(q->userdata, (size_t) i, &has_crashed);
 
                 writer_put_string(&w, i > 0 ? ",{" : "{");
                 message_put_fields(&w, m);
                 writer_put_string(&w, ",\"delivery\":");
                 writer_put_uint(&w, drmq_message_delivery(m));
+                if (attempt > 0) {
+                        writer_put_string(&w, ",\"attempt\":");
+                        writer_put_uint(&w, attempt);
+                }
+                if (has_crashed)
+                        writer_put_string(&w, ",\"crashed\":true");
                 writer_put_string(&w, ",\"lease\":\"");
                 lease_token_put(&w, q->group, q->topic, &receipt);
                 writer_put_string(&w, "\"}");
@@ -176,17 +195,33 @@ static void on_received(void *userdata) {
         }
         server_uncharge(q, n_charged); /* the reply charges them again */
         release_from(client_of(q), q->userdata, (size_t) i);
-        drop_operation(q);
         if (i == 0 && n > 0) {
+                drop_operation(q);
                 writer_done(&w);
                 (void) http_fail(q, 503, HTTP_BUFFERS_FULL);
                 return;
         }
         if (i < n)
                 w.n = n_charged;
-        writer_put_string(&w, "]}\n");
+        writer_put_byte(&w, ']');
+        put_notice(&w, ",\"paused\":", operation_why_paused(q->userdata));
+        put_notice(&w, ",\"warning\":", relay_keep(q));
+        writer_put_string(&w, "}\n");
+        drop_operation(q);
         q->gateway->n_consumed += (uint64_t) i;
         (void) http_reply_writer(q, 200, "application/json", &w);
+}
+
+/* Ends the wait if the group is paused. The operation has its own deadlines. */
+static void on_pause_check(struct http_request *q, enum http_wakeup why) {
+        if (why != HTTP_TIMED_OUT || q->gateway->is_stopping) {
+                on_receive_interrupted(q, why);
+                return;
+        }
+        if (operation_why_paused(q->userdata))
+                operation_stop_waiting(q->userdata);
+        if (http_watch(q, PAUSE_CHECK_USEC, on_pause_check) < 0)
+                drop_operation(q);
 }
 
 static int receive(struct http_request *q) {
@@ -211,6 +246,7 @@ static int receive(struct http_request *q) {
             http_json_string(q, "consumer_id", &name) < 0)
                 return -EINVAL;
 
+        (void) relay_keep(q);
         r = drmq_receive(http_client(q),
                          &(struct drmq_receive_request){
                                  .group = q->group,
@@ -226,7 +262,11 @@ static int receive(struct http_request *q) {
         if (r < 0)
                 return r;
         /* The operation ends by itself: joining, holding and leaving each take one timeout at most. */
-        r = http_watch(q, wait_usec + 4 * q->gateway->config.timeout_usec, on_receive_interrupted);
+        r = http_header(q, "Drmq-Report-Pause")
+                    ? http_watch(q, PAUSE_CHECK_USEC, on_pause_check)
+                    : http_watch(q,
+                                 wait_usec + 4 * q->gateway->config.timeout_usec,
+                                 on_receive_interrupted);
         if (r < 0)
                 drop_operation(q);
         return r;
@@ -250,7 +290,7 @@ static int parse_leases(struct http_request *q, const char *fields, struct lease
         json_t *one, *list;
 
         ret->n = 0;
-        if (http_query_allow(q, "") < 0 || http_json(q, fields) < 0)
+        if (http_query_allow(q, "") < 0 || http_json_large(q, fields) < 0)
                 return -EINVAL;
         one = json_object_get(q->json, "lease");
         if (one && json_object_get(q->json, "leases"))
@@ -276,20 +316,14 @@ static int parse_leases(struct http_request *q, const char *fields, struct lease
         return 0;
 }
 
-static void on_settled(void *userdata) {
-        struct http_request *q = userdata;
+static void reply_settled(struct http_request *q, const drmq_operation *op) {
         const json_t *list = json_object_get(q->json, "leases");
-        const int r = drmq_operation_wait(q->userdata);
         json_t *stale, *problem;
         bool has_stale = false;
 
-        if (r < 0) {
-                (void) fail_client(q, r);
-                return;
-        }
         stale = json_array();
         for (size_t i = 0; i < json_array_size(list); i++)
-                if (drmq_operation_receipt_result(q->userdata, i) < 0) {
+                if (drmq_operation_receipt_result(op, i) < 0) {
                         has_stale = true;
                         (void) json_array_append(stale, json_array_get(list, i));
                 }
@@ -304,6 +338,16 @@ static void on_settled(void *userdata) {
                                "messages. The request took effect for all other leases.");
         (void) json_object_set_new(problem, "stale", stale);
         (void) http_reply_problem(q, problem);
+}
+
+static void on_settled(void *userdata) {
+        struct http_request *q = userdata;
+        const int r = drmq_operation_wait(q->userdata);
+
+        if (r < 0)
+                (void) fail_client(q, r);
+        else
+                reply_settled(q, q->userdata);
 }
 
 static int release(struct http_request *q) {
@@ -329,6 +373,14 @@ parse_results(struct http_request *q, const json_t *list, size_t n, struct job_r
 
                 ret[i] = (struct job_result){ .value = json_string_value(value),
                                               .size = json_string_length(value) };
+                if (json_is_null(item) && json_object_get(q->json, "follow_ups"))
+                        continue;
+                if (ret[i].size > RESULT_BYTES_MAX)
+                        return http_fail(q,
+                                         413,
+                                         "Result %zu has more than %u bytes. No lease was changed.",
+                                         i + 1,
+                                         RESULT_BYTES_MAX);
                 if (!ret[i].value || json_object_size(item) != 2 ||
                     !json_get_uint(json_object_get(item, "keep_ms"), &ret[i].keep_ms) ||
                     ret[i].keep_ms == 0)
@@ -341,6 +393,82 @@ parse_results(struct http_request *q, const json_t *list, size_t n, struct job_r
         return http_check_quota(q, DRMQ_QUOTA_PRODUCE);
 }
 
+/* An acknowledgement with follow-ups. It is finished in the pool, because it may have to create their queues. */
+struct chain {
+        struct leases leases;
+        struct job_result results[DRMQ_RECEIPTS_MAX];
+        char *steps[DRMQ_RECEIPTS_MAX];
+        struct step_topics topics;
+};
+
+static void chain_free(struct http_request *q) {
+        struct chain *x = q->userdata;
+
+        for (size_t i = 0; i < x->leases.n; i++)
+                mem_free(x->steps[i]);
+        mem_free(x);
+        if (q->status == 200 || q->status == 409)
+                relays_wake(q->topic);
+}
+
+static int store_chain(struct http_request *q, drmq_client *c) {
+        const json_t *list = json_object_get(q->json, "follow_ups");
+        struct chain *x = q->userdata;
+        drmq_operation *op = NULL;
+        int r = 0;
+
+        for (size_t i = 0; i < x->leases.n; i++) {
+                const json_t *item = json_array_get(list, i);
+                struct step_check k = { .topics = &x->topics };
+
+                r = json_is_null(item) ? 0 : step_from_follow_ups(&k, item, x->steps + i);
+                if (r < 0)
+                        return steps_fail(q, r, &k, "the follow-ups");
+        }
+        r = steps_create_queues(c, &x->topics);
+        for (size_t i = 0; r >= 0 && i < x->leases.n; i++) {
+                const json_t *batches = json_object_get(json_array_get(list, i), "batches");
+
+                for (size_t j = 0; r >= 0 && j < json_array_size(batches); j++)
+                        r = batch_check_follow_up(q, c, json_array_get(batches, j));
+        }
+        if (r >= 0)
+                r = operation_complete_with_steps(c,
+                                                  x->leases.receipts,
+                                                  x->results,
+                                                  (const char *const *) x->steps,
+                                                  x->leases.n,
+                                                  &x->topics,
+                                                  &op);
+        if (r >= 0)
+                r = drmq_operation_wait(op);
+        if (r >= 0)
+                reply_settled(q, op);
+        drmq_operation_free(op);
+        return r;
+}
+
+static int
+start_chain(struct http_request *q, const struct leases *l, const struct job_result *results) {
+        struct chain *x;
+
+        if (json_array_size(json_object_get(q->json, "follow_ups")) != l->n)
+                return http_fail(
+                        q, 400, "\"follow_ups\" must be an array with one item for each lease.");
+        if (http_check_quota(q, DRMQ_QUOTA_PRODUCE) < 0)
+                return -EAGAIN;
+        x = new0(struct chain, 1);
+        if (!x)
+                return http_fail_errno(q, -ENOMEM, NULL);
+        x->leases = *l;
+        if (results)
+                memcpy(x->results, results, l->n * sizeof(*results));
+        q->userdata = x;
+        q->on_free = chain_free;
+        (void) relay_keep(q);
+        return http_work(q, store_chain);
+}
+
 static int ack(struct http_request *q) {
         struct job_result results[DRMQ_RECEIPTS_MAX];
         drmq_operation *op = NULL;
@@ -348,12 +476,14 @@ static int ack(struct http_request *q) {
         struct leases l;
         int r;
 
-        r = parse_leases(q, "lease leases results", &l);
+        r = parse_leases(q, "lease leases results follow_ups", &l);
         if (r < 0)
                 return r;
         list = json_object_get(q->json, "results");
         if (list && parse_results(q, list, l.n, results) < 0)
                 return -EINVAL;
+        if (json_object_get(q->json, "follow_ups"))
+                return start_chain(q, &l, list ? results : NULL);
         r = operation_complete(client_of(q), l.receipts, list ? results : NULL, l.n, &op);
         return await_operation(q, r, op, on_settled);
 }
@@ -361,12 +491,14 @@ static int ack(struct http_request *q) {
 static int nack(struct http_request *q) {
         drmq_operation *op = NULL;
         const char *reason = "";
-        bool is_rejected = false;
+        _cleanup_(mem_freep) char *marked = NULL;
+        bool is_rejected = false, has_crashed = false;
         uint64_t delay_ms = 0;
         struct leases l;
         int has_delay, r;
 
-        if (parse_leases(q, "lease leases delay_ms reject reason", &l) < 0 ||
+        if (parse_leases(q, "lease leases delay_ms reject reason crashed", &l) < 0 ||
+            http_json_bool(q, "crashed", &has_crashed) < 0 ||
             http_json_bool(q, "reject", &is_rejected) < 0 ||
             http_json_string(q, "reason", &reason) < 0)
                 return -EINVAL;
@@ -378,6 +510,11 @@ static int nack(struct http_request *q) {
                         q,
                         400,
                         "A rejected message is not redelivered, so it cannot have \"delay_ms\".");
+        if (has_crashed) {
+                reason = marked = mem_asprintf(CRASH_REASON "%s%s", *reason ? ": " : "", reason);
+                if (!marked)
+                        return http_fail_errno(q, -ENOMEM, NULL);
+        }
         /* To libdrmq, a delay of 0 means the group's back-off. */
         r = drmq_receipts_nack_with_reason(client_of(q),
                                            l.receipts,
@@ -390,16 +527,47 @@ static int nack(struct http_request *q) {
         return await_operation(q, r, op, on_settled);
 }
 
+static int parse_progress(struct http_request *q, const json_t *list, size_t n, const char **ret) {
+        if (json_array_size(list) != n)
+                return http_fail(
+                        q, 400, "\"progress\" must be an array with one item for each lease.");
+        for (size_t i = 0; i < n; i++) {
+                const json_t *item = json_array_get(list, i);
+
+                ret[i] = json_string_value(item);
+                if (!ret[i] && !json_is_null(item))
+                        return http_fail(q, 400, "Progress %zu must be a string or null.", i + 1);
+                if (json_string_length(item) > PROGRESS_BYTES_MAX)
+                        return http_fail(
+                                q,
+                                413,
+                                "Progress %zu has more than %u bytes. No lease was changed.",
+                                i + 1,
+                                PROGRESS_BYTES_MAX);
+        }
+        return 0;
+}
+
 static int extend(struct http_request *q) {
+        const char *progress[DRMQ_RECEIPTS_MAX];
+        const json_t *list;
         uint64_t lease_ms = 0;
         drmq_operation *op = NULL;
         struct leases l;
         int r;
 
-        if (parse_leases(q, "lease leases lease_ms", &l) < 0 ||
+        if (parse_leases(q, "lease leases lease_ms progress", &l) < 0 ||
             http_json_uint(q, "lease_ms", LEASE_MS_MIN, LEASE_MS_MAX, &lease_ms) < 0)
                 return -EINVAL;
-        r = drmq_receipts_extend(client_of(q), l.receipts, l.n, lease_ms * USEC_PER_MSEC, &op);
+        list = json_object_get(q->json, "progress");
+        if (list && parse_progress(q, list, l.n, progress) < 0)
+                return -EINVAL;
+        r = operation_report_progress(client_of(q),
+                                      l.receipts,
+                                      list ? progress : NULL,
+                                      l.n,
+                                      lease_ms * USEC_PER_MSEC,
+                                      &op);
         return await_operation(q, r, op, on_settled);
 }
 

@@ -2,7 +2,7 @@
 
 /* Waits for the result of a job. Workers store results with the route "ack" in queues.c. */
 
-#include "api/results.h"
+#include "drmq-gateway/api/results.h"
 
 #include "drmq-gateway/api/message.h"
 #include "drmq-gateway/server/areas.h"
@@ -18,43 +18,49 @@ static void on_interrupted(struct http_request *q, _unused_ enum http_wakeup why
         (void) http_fail(q, 503, "The request was interrupted before the job had ended.");
 }
 
-static void on_result(void *userdata) {
+json_t *job_report_to_json(const struct job_report *r) {
         static const char *const states[] = {
                 [RESULT_PENDING] = "pending",     [RESULT_DONE] = "done", [RESULT_DEAD] = "dead",
                 [RESULT_CANCELLED] = "cancelled", [RESULT_GONE] = "gone",
         };
+        const char *state = states[r->state];
+
+        /* clang-format off */
+        switch (r->state) {
+        case RESULT_DONE:
+                return json_pack("{ss so}", "state", state, "value", bytes_to_json(r->value, r->size));
+        case RESULT_DEAD:
+                return json_pack("{ss so so*}",
+                        "state", state,
+                        "error", bytes_to_json(r->value, r->size),
+                        "exit_status", r->exit_status > 0 ? json_integer(r->exit_status) : NULL);
+        case RESULT_PENDING:
+                return json_pack("{ss ss* so* so* so*}",
+                        "state", state,
+                        "status", r->status[0] ? r->status : NULL,
+                        "attempt", r->attempt > 0 ? json_integer(r->attempt) : NULL,
+                        "progress", r->size > 0 ? json_stringn(r->value, r->size) : NULL,
+                        "error", r->last_error[0] ? json_lossy_string(r->last_error) : NULL);
+        default:
+                return json_pack("{ss ss}",
+                        "state", state,
+                        "error", r->state == RESULT_GONE ? RESULT_GONE_TEXT : "it was cancelled");
+        }
+        /* clang-format on */
+}
+
+static void on_result(void *userdata) {
         struct http_request *q = userdata;
         const int r = drmq_operation_wait(q->userdata);
-        uint32_t exit_status;
-        const void *p;
-        json_t *json;
-        size_t n;
+        struct job_report report;
 
         if (r < 0) {
                 (void) http_fail_errno(
                         q, r == -ERANGE ? -ENOENT : r, drmq_client_error(http_client(q)));
                 return;
         }
-        p = operation_job_result(q->userdata, &n, &exit_status);
-        if (r == RESULT_DONE)
-                json = json_pack("{ss so}", "state", states[r], "value", bytes_to_json(p, n));
-        else if (r == RESULT_DEAD)
-                json = json_pack("{ss so so*}",
-                                 "state",
-                                 states[r],
-                                 "error",
-                                 bytes_to_json(p, n),
-                                 "exit_status",
-                                 exit_status > 0 ? json_integer(exit_status) : NULL);
-        else
-                json = json_pack("{ss ss*}",
-                                 "state",
-                                 states[r],
-                                 "error",
-                                 r == RESULT_GONE        ? RESULT_GONE_TEXT
-                                 : r == RESULT_CANCELLED ? "it was cancelled"
-                                                         : NULL);
-        (void) http_reply_json(q, 200, json);
+        operation_job_report(q->userdata, &report);
+        (void) http_reply_json(q, 200, job_report_to_json(&report));
 }
 
 static int get_result(struct http_request *q) {

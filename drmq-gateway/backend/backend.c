@@ -59,8 +59,7 @@ int backend_open_node(const struct http_request *q, const char *address, drmq_cl
                                                MIN(q->gateway->config.timeout_usec, NODE_USEC));
 }
 
-/* Creates another non-blocking client on the event loop. */
-static int backend_connect(struct backend *b, drmq_client **ret) {
+int backend_connect(struct backend *b, drmq_client **ret) {
         _cleanup_(drmq_client_freep) drmq_client *c = NULL;
         const struct gateway *g = b->all->gateway;
         int r;

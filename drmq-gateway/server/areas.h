@@ -28,6 +28,7 @@
         X(group_settings) \
         X(jobs) \
         X(results) \
+        X(batches) \
         X(consumer_groups) \
         X(schedules) \
         X(mirrors) \

@@ -140,6 +140,8 @@ int http_query_wait(struct http_request *q, usec_t max, usec_t *value);
 /* Parses the body as a JSON object into q->json, whatever its Content-Type. An empty body is {}.
  * Rejects fields that are not in @fields, a list separated by spaces; NULL allows any. */
 int http_json(struct http_request *q, const char *fields);
+/* Like http_json(), for a body with jobs or results. It is limited by --max-body and --max-memory instead. */
+int http_json_large(struct http_request *q, const char *fields);
 /* Fields of q->json. They return 1 if the field is present, and 0 without changing *@value if it is
  * absent or null. */
 int http_json_uint(
@@ -208,3 +210,5 @@ int http_work(struct http_request *q, http_work_t work);
 /* For long polls. Calls @on_wakeup once, unless the reply comes first: after @timeout_usec, if the
  * client disconnects, or if the gateway stops. The callback must cause a reply. */
 int http_watch(struct http_request *q, usec_t timeout_usec, http_wakeup_t on_wakeup);
+/* Cancels that, before the request continues in the pool. */
+void http_unwatch(struct http_request *q);

@@ -10,6 +10,10 @@
 #include "base/text/parse.h"
 
 #include "drmq-gateway/server/http.h"
+#include "drmq-gateway/server/server.h"
+
+/* About what a value takes in a parsed tree, without its text. */
+#define JSON_VALUE_BYTES 160u
 
 const char *http_header(const struct http_request *q, const char *name) {
         return MHD_lookup_connection_value(q->connection, MHD_HEADER_KIND, name);
@@ -175,7 +179,7 @@ int http_query_wait(struct http_request *q, usec_t max, usec_t *value) {
         return r != 0 ? r : http_query_duration(q, "wait", max, value);
 }
 
-static bool is_too_deep(const char *text, size_t n) {
+static bool is_too_deep(const char *text, size_t n, size_t *n_values) {
         bool is_in_string = false;
         size_t depth = 0;
 
@@ -184,26 +188,37 @@ static bool is_too_deep(const char *text, size_t n) {
                         is_in_string = !is_in_string;
                 else if (is_in_string)
                         i += text[i] == '\\';
-                else if (text[i] == '[' || text[i] == '{')
+                else if (text[i] == ',')
+                        ++*n_values;
+                else if (text[i] == '[' || text[i] == '{') {
+                        ++*n_values;
                         depth++;
-                else if ((text[i] == ']' || text[i] == '}') && depth > 0)
+                } else if ((text[i] == ']' || text[i] == '}') && depth > 0)
                         depth--;
         return depth > HTTP_JSON_DEPTH_MAX;
 }
 
 int http_json(struct http_request *q, const char *fields) {
-        json_error_t error = { 0 };
-
         if (q->body_size > HTTP_JSON_BYTES_MAX)
                 return http_fail(q,
                                  413,
                                  "The body of this request may have at most %zu bytes.",
                                  HTTP_JSON_BYTES_MAX);
-        if (is_too_deep(q->body, q->body_size))
+        return http_json_large(q, fields);
+}
+
+int http_json_large(struct http_request *q, const char *fields) {
+        json_error_t error = { 0 };
+        size_t n_values = 0;
+
+        if (is_too_deep(q->body, q->body_size, &n_values))
                 return http_fail(q,
                                  400,
                                  "The body is nested more than %u levels deep.",
                                  HTTP_JSON_DEPTH_MAX);
+        if (q->body_size > HTTP_JSON_BYTES_MAX &&
+            !server_charge(q, 2 * q->body_size + n_values * JSON_VALUE_BYTES))
+                return http_fail(q, 503, HTTP_BUFFERS_FULL);
 
         json_decref(q->json);
         q->json = q->body_size == 0 ? json_object()

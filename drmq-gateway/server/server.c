@@ -276,14 +276,14 @@ void server_extend(struct http_request *q, usec_t usec) {
         q->peer->deadline_usec = usec_add(now_monotonic_usec(), usec);
 }
 
-static void unwatch(struct http_request *q) {
+void http_unwatch(struct http_request *q) {
         q->hangup = sd_event_source_disable_unref(q->hangup);
         q->timer = sd_event_source_disable_unref(q->timer);
         list_remove(&q->in_watched);
 }
 
 static int wake(struct http_request *q, enum http_wakeup why) {
-        unwatch(q);
+        http_unwatch(q);
         q->on_wakeup(q, why);
         return 0;
 }
@@ -303,7 +303,7 @@ int http_watch(struct http_request *q, usec_t timeout_usec, http_wakeup_t on_wak
         struct gateway *g = q->gateway;
         int r;
 
-        unwatch(q);
+        http_unwatch(q);
         q->on_wakeup = on_wakeup;
         list_append(&g->watched, &q->in_watched);
         if (g->is_stopping)
@@ -320,14 +320,14 @@ int http_watch(struct http_request *q, usec_t timeout_usec, http_wakeup_t on_wak
         if (r >= 0)
                 return 0;
 
-        unwatch(q);
+        http_unwatch(q);
         if (q->status == 0)
                 (void) http_fail_errno(q, -ENOMEM, NULL);
         return r;
 }
 
 void server_on_reply(struct http_request *q) {
-        unwatch(q);
+        http_unwatch(q);
         q->body = mem_free(q->body);
         server_uncharge(q, q->body_capacity);
         q->body_size = q->body_capacity = 0;
@@ -384,7 +384,7 @@ static void *on_request_line(void *userdata, const char *uri, struct MHD_Connect
 }
 
 static void request_free(struct http_request *q) {
-        unwatch(q);
+        http_unwatch(q);
         if (q->on_free)
                 q->on_free(q);
         backend_release(q);

@@ -568,6 +568,23 @@ static int find_by_position(const struct view *v,
         return 0;
 }
 
+/* Returns why the group is paused on the partition, or NULL. It invalidates the client's earlier results. */
+static const char *find_pause(const struct view *v, char **args, uint32_t partition) {
+        const struct drmq_group_info *infos;
+        size_t n;
+        const int r = drmq_groups(v->client, args[0], /* with_members= */ false, &infos, &n);
+
+        if (r < 0 && r != -ENOENT && r != -EINVAL)
+                log_notice("Cannot check whether group %s is paused: %s",
+                           args[0],
+                           drmq_client_error(v->client));
+        for (size_t i = 0; r >= 0 && i < n; i++)
+                if (infos[i].is_paused && infos[i].partition == partition &&
+                    streq(infos[i].topic, args[1]))
+                        return infos[i].why_paused;
+        return NULL;
+}
+
 static int groups_why(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "Group", "group", OUTPUT_TEXT },
@@ -585,6 +602,7 @@ static int groups_why(char **args, size_t n_args, void *userdata) {
                 { "Blocked by", "blocking_offset", OUTPUT_NUMBER, "Blocking offset" },
                 { "Last error", "last_error", OUTPUT_TEXT },
                 { "Transaction", "transaction", OUTPUT_TEXT },
+                { "Paused", "paused", OUTPUT_TEXT },
         };
         struct drmq_message_order order = {};
         char text[MESSAGE_ORDER_TEXT_MAX];
@@ -673,6 +691,7 @@ static int groups_why(char **args, size_t n_args, void *userdata) {
                     : order.last_error[0] ? order.last_error
                                           : NULL);
         output_text(o, transaction[0] ? transaction : NULL);
+        output_text(o, find_pause(v, args, partition));
         return view_show(v, o);
 }
 

@@ -120,7 +120,7 @@ static int select_topics(drmq_client *client, char **args, size_t n_args, struct
         for (size_t i = 0; r >= 0 && i < n; i++) {
                 char group[TOPIC_NAME_MAX + 1];
                 const char *origin =
-                        dead_letter_split(all[i].topic, group) ?: result_topic_origin(all[i].topic);
+                        dead_letter_split(all[i].topic, group) ?: result_topic_origin(all[i].topic) ?: step_origin(all[i].topic);
 
                 if (origin && names_have(ret, origin) && !streq(all[i].state, "promoted"))
                         r = names_add(ret, all[i].topic);

@@ -829,6 +829,28 @@ int member_complete(drmq_member *m,
         return r;
 }
 
+_public_ int drmq_member_ack_with_result(drmq_member *m,
+                                         const struct drmq_lease *lease,
+                                         const void *value,
+                                         size_t size,
+                                         uint64_t keep_usec) {
+        assert_return(m && lease && (value || size == 0), -EINVAL);
+
+        if (size > DRMQ_RESULT_MAX) {
+                client_say(m->client,
+                           "the result has %zu bytes, and the limit is %u",
+                           size,
+                           DRMQ_RESULT_MAX);
+                return -EMSGSIZE;
+        }
+        if (keep_usec < USEC_PER_MSEC || keep_usec > RESULT_KEEP_MS_MAX * USEC_PER_MSEC) {
+                client_say(m->client, "a result must be kept for between 1 ms and 30 days");
+                return -EINVAL;
+        }
+        return member_complete(
+                m, lease, &(struct job_result){ value ?: "", size, keep_usec / USEC_PER_MSEC });
+}
+
 _public_ void drmq_member_sums(const drmq_member *m, struct drmq_member_sums *ret) {
         const struct sharer_sums *s;
 

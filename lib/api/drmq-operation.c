@@ -512,14 +512,15 @@ void operation_stop_waiting(drmq_operation *op) {
 
 /* ---- Receipts ---- */
 
+/* @extras: the reason, results, steps or progress; may be NULL. */
 static int receipts_start(drmq_client *c,
                           enum settle_kind kind,
                           const struct drmq_receipt *receipts,
                           size_t n,
                           uint64_t usec,
-                          const char *reason,
-                          const struct job_result *results,
+                          const struct receipts_config *extras,
                           drmq_operation **ret) {
+        struct receipts_config config = extras ? *extras : (struct receipts_config){};
         _cleanup_(mem_freep) struct receipt *converted = NULL;
         drmq_operation *op;
         int r;
@@ -556,18 +557,13 @@ static int receipts_start(drmq_client *c,
         r = operation_new(c, n, &op);
         if (r < 0)
                 return r;
-        r = receipts_new(c->roster,
-                         &(struct receipts_config){
-                                 .receipts = converted,
-                                 .n = n,
-                                 .kind = kind,
-                                 .reason = reason,
-                                 .results = results,
-                                 .n_reason = reason ? client_reason_length(reason) : 0,
-                                 .time_ms = (uint32_t) ((usec + USEC_PER_MSEC - 1) / USEC_PER_MSEC),
-                                 .deadline_usec = client_deadline(c),
-                         },
-                         &op->receipts);
+        config.receipts = converted;
+        config.n = n;
+        config.kind = kind;
+        config.n_reason = config.reason ? client_reason_length(config.reason) : 0;
+        config.time_ms = (uint32_t) ((usec + USEC_PER_MSEC - 1) / USEC_PER_MSEC);
+        config.deadline_usec = client_deadline(c);
+        r = receipts_new(c->roster, &config, &op->receipts);
         return operation_publish(op, r, ret);
 }
 
@@ -592,8 +588,7 @@ _public_ int drmq_receipts_settle(drmq_client *c,
                               receipts,
                               n,
                               delay_usec,
-                              /* reason= */ NULL,
-                              /* results= */ NULL,
+                              /* extras= */ NULL,
                               ret);
 }
 
@@ -611,8 +606,7 @@ _public_ int drmq_receipts_nack_with_reason(drmq_client *c,
                               receipts,
                               n,
                               delay_usec,
-                              reason,
-                              /* results= */ NULL,
+                              &(struct receipts_config){ .reason = reason },
                               ret);
 }
 
@@ -630,8 +624,7 @@ _public_ int drmq_receipts_extend(drmq_client *c,
                               receipts,
                               n,
                               lease_usec,
-                              /* reason= */ NULL,
-                              /* results= */ NULL,
+                              /* extras= */ NULL,
                               ret);
 }
 
@@ -639,16 +632,14 @@ int operation_delete(drmq_client *c,
                      const struct drmq_receipt *receipts,
                      size_t n,
                      drmq_operation **ret) {
-        return receipts_start(
-                c, SETTLE_DELETE, receipts, n, 0, /* reason= */ NULL, /* results= */ NULL, ret);
+        return receipts_start(c, SETTLE_DELETE, receipts, n, 0, /* extras= */ NULL, ret);
 }
 
 int operation_abandon(drmq_client *c,
                       const struct drmq_receipt *receipts,
                       size_t n,
                       drmq_operation **ret) {
-        return receipts_start(
-                c, SETTLE_ABANDON, receipts, n, 0, /* reason= */ NULL, /* results= */ NULL, ret);
+        return receipts_start(c, SETTLE_ABANDON, receipts, n, 0, /* extras= */ NULL, ret);
 }
 
 _public_ int drmq_operation_receipt_result(const drmq_operation *op, size_t i) {
@@ -664,7 +655,51 @@ int operation_complete(drmq_client *c,
                        const struct job_result *results,
                        size_t n,
                        drmq_operation **ret) {
-        return receipts_start(c, SETTLE_ACK, receipts, n, 0, /* reason= */ NULL, results, ret);
+        return receipts_start(c,
+                              SETTLE_ACK,
+                              receipts,
+                              n,
+                              0,
+                              &(struct receipts_config){ .results = results },
+                              ret);
+}
+
+int operation_complete_with_steps(drmq_client *c,
+                                  const struct drmq_receipt *receipts,
+                                  const struct job_result *results,
+                                  const char *const *steps,
+                                  size_t n,
+                                  const struct step_topics *topics,
+                                  drmq_operation **ret) {
+        const struct receipts_config extras = {
+                .results = results, .steps = steps, .topics = topics->names, .n_topics = topics->n
+        };
+
+        return receipts_start(c, SETTLE_ACK, receipts, n, 0, &extras, ret);
+}
+
+int operation_report_progress(drmq_client *c,
+                              const struct drmq_receipt *receipts,
+                              const char *const *progress,
+                              size_t n,
+                              uint64_t lease_usec,
+                              drmq_operation **ret) {
+        return receipts_start(c,
+                              SETTLE_EXTEND,
+                              receipts,
+                              n,
+                              lease_usec,
+                              &(struct receipts_config){ .progress = progress },
+                              ret);
+}
+
+uint32_t operation_attempt(const drmq_operation *op, size_t i, bool *ret_has_crashed) {
+        return op->receiver ? receiver_attempt(op->receiver, i, ret_has_crashed)
+                            : receipts_attempt_of(op->receipts, i, ret_has_crashed);
+}
+
+const char *operation_why_paused(const drmq_operation *op) {
+        return receiver_why_paused(op->receiver);
 }
 
 int operation_await_result(drmq_client *c,
@@ -690,6 +725,20 @@ int operation_await_result(drmq_client *c,
                 .timeout_usec = c->timeout_usec,
         };
         return operation_publish(op, result_wait_start(op->wait), ret);
+}
+
+void operation_job_report(const drmq_operation *op, struct job_report *ret) {
+        const struct result_wait *w = op->wait;
+
+        *ret = (struct job_report){
+                .state = (enum result_state) w->result,
+                .value = w->value.data ?: (const void *) "",
+                .size = w->value.size,
+                .exit_status = w->exit_status,
+                .attempt = w->attempt,
+                .status = w->status ?: "",
+                .last_error = w->last_error ?: "",
+        };
 }
 
 const void *

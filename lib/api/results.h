@@ -12,12 +12,48 @@ enum result_state { RESULT_PENDING, RESULT_DONE, RESULT_DEAD, RESULT_CANCELLED, 
 #define RESULT_GONE_TEXT                                                                           \
         "its worker stored none, the job or its result has expired, or the job was removed"
 
+struct job_report {
+        enum result_state state;
+        const void
+                *value; /* the result, the error of a dead job, or the progress of a pending one */
+        size_t size;
+        uint32_t exit_status;
+        uint32_t attempt; /* this and the rest are as in ResultGetResponse */
+        const char *status, *last_error;
+        uint64_t n_unfinished;
+};
+
+struct step_topics {
+        const char *names[STEP_TOPICS_MAX];
+        size_t n;
+};
+
 /* Like an acknowledgement by drmq_receipts_settle(), with a result for each receipt unless @results is NULL. */
 int operation_complete(drmq_client *c,
                        const struct drmq_receipt *receipts,
                        const struct job_result *results,
                        size_t n,
                        drmq_operation **ret);
+/* Also stores a step for each receipt, unless it is NULL. A result whose keep_ms is 0 is not stored. */
+int operation_complete_with_steps(drmq_client *c,
+                                  const struct drmq_receipt *receipts,
+                                  const struct job_result *results,
+                                  const char *const *steps,
+                                  size_t n,
+                                  const struct step_topics *topics,
+                                  drmq_operation **ret);
+/* Like drmq_receipts_extend(), with a text or NULL for each receipt. */
+int operation_report_progress(drmq_client *c,
+                              const struct drmq_receipt *receipts,
+                              const char *const *progress,
+                              size_t n,
+                              uint64_t lease_usec,
+                              drmq_operation **ret);
+/* After a receive or an extension: the attempt at job @i, and whether the worker of the previous one died. Returns 0
+ * if the node is too old to report that, or to keep progress. */
+uint32_t operation_attempt(const drmq_operation *op, size_t i, bool *ret_has_crashed);
+/* During or after a receive: why the group is paused, or NULL. */
+const char *operation_why_paused(const drmq_operation *op);
 /* Like drmq_member_ack_with(), with a result instead of messages. */
 int member_complete(drmq_member *m,
                     const struct drmq_lease *lease,
@@ -33,3 +69,33 @@ int operation_await_result(drmq_client *c,
 /* Returns the result, or the error text of a dead job. The exit status is 0 unless a command has failed. */
 const void *
 operation_job_result(const drmq_operation *op, size_t *ret_size, uint32_t *ret_exit_status);
+/* The report borrows from @op. */
+void operation_job_report(const drmq_operation *op, struct job_report *ret);
+
+struct job_query {
+        uint32_t partition;
+        uint64_t offset;
+        uint64_t n_jobs; /* not 0: only count the unfinished ones among this many jobs */
+};
+
+/* The report is valid until it returns. Return false to get no further ones. */
+typedef bool (*job_visitor_t)(size_t i, const struct job_report *report, void *userdata);
+/* Looks up jobs of @group, or of their deciding group if it is NULL, several at a time. It blocks, and calls @visit
+ * in their order. Return: 0; -ERANGE a job does not exist; another error of libdrmq. */
+int client_query_jobs(drmq_client *c,
+                      const char *topic,
+                      const char *group,
+                      const struct job_query *queries,
+                      size_t n,
+                      job_visitor_t visit,
+                      void *userdata);
+
+/* Appends a step of @group on @topic, and returns its place. A repetition of @key returns the first one's. It
+ * blocks. */
+int client_append_step(drmq_client *c,
+                       const char *group,
+                       const char *topic,
+                       const char *key,
+                       const char *step,
+                       const struct step_topics *topics,
+                       struct drmq_job_id *ret);

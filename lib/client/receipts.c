@@ -23,6 +23,7 @@ struct receipts {
         struct settle_row *rows; /* grouped by shard */
         size_t *numbers;         /* for each row, the index of its receipt */
         int *results;            /* by receipt */
+        uint64_t *attempts;      /* by receipt, as in GroupSettleResponse */
         size_t n_rows;
         size_t n_pending;
         int error;
@@ -44,18 +45,19 @@ static int result_of_code(enum settle_kind kind, uint32_t code) {
 static void on_part_done(
         struct call *c, int r, const char *text, const ProtobufCMessage *answer, void *userdata) {
         const struct settle_result *results = (const void *) c->table.data;
+        const Drmq__Proto__GroupSettleResponse *m = (const void *) answer;
         struct part *p = userdata;
         struct receipts *t = p->receipts;
 
         if (r >= 0 && c->table.size != p->n * sizeof(*results)) {
                 r = -EPROTO;
                 text = "invalid response from the node";
-        } else if (r >= 0 && t->has_reason &&
-                   !((const Drmq__Proto__GroupSettleResponse *) answer)->has_reason) {
+        } else if (r >= 0 && t->has_reason && !m->has_reason) {
                 r = -EOPNOTSUPP;
                 text = "the messages were nacked without the reason: reasons" ROSTER_LEVEL_JOBS_ERROR;
         } else if (c->code == DRMQ_ERROR_UNKNOWN_TYPE)
-                text = c->type == FRAME_RESULT_STORE
+                text = c->type == FRAME_STEP_STORE ? STEP_LEVEL_ERROR
+                       : c->type == FRAME_RESULT_STORE
                                ? "results need feature level 9 (see drmqctl nodes)"
                                : "the node does not support leases without a member; upgrade drmqd";
         else if (c->code == DRMQ_ERROR_UNKNOWN_PARTITION)
@@ -64,11 +66,17 @@ static void on_part_done(
         for (size_t i = 0; i < p->n; i++)
                 t->results[t->numbers[p->first + i]] =
                         r < 0 ? r : result_of_code(t->kind, le32_get(results[i].error));
+        for (size_t i = 0; r >= 0 && i < MIN(p->n, m->n_attempt); i++)
+                t->attempts[t->numbers[p->first + i]] = m->attempt[i];
         if (r < 0 && r != -ESTALE && t->error == 0) {
                 t->error = r;
                 (void) snprintf(t->text, sizeof(t->text), "%s", text);
         }
         t->n_pending--;
+}
+
+static void write_text(struct byte_writer *w, const char *text) {
+        byte_writer_blob(w, text ?: "", text ? strlen(text) : 0);
 }
 
 /* Sends all receipts of @shard. */
@@ -78,6 +86,7 @@ static int part_start(struct receipts *t,
                       uint64_t shard) {
         Drmq__Proto__GroupSettleRequest settle = DRMQ__PROTO__GROUP_SETTLE_REQUEST__INIT;
         Drmq__Proto__GroupHoldRequest hold = DRMQ__PROTO__GROUP_HOLD_REQUEST__INIT;
+        Drmq__Proto__StepRequest step = DRMQ__PROTO__STEP_REQUEST__INIT;
         _cleanup_(byte_writer_done) struct byte_writer results = {};
         const bool is_hold = config->kind == SETTLE_EXTEND;
         struct part *p = new0(struct part, 1);
@@ -100,6 +109,8 @@ static int part_start(struct receipts *t,
                         byte_writer_blob(
                                 &results, config->results[i].value, config->results[i].size);
                 }
+                if (config->steps || config->progress)
+                        write_text(&results, (config->steps ?: config->progress)[i]);
                 t->results[i] = -EINPROGRESS;
                 t->numbers[t->n_rows] = i;
                 t->rows[t->n_rows++] = (struct settle_row){
@@ -115,7 +126,7 @@ static int part_start(struct receipts *t,
         }
         if (results.failed)
                 return -ENOMEM;
-        if (config->results) {
+        if (results.size > 0) {
                 struct buf *b = buf_new(results.size);
 
                 if (!b)
@@ -129,13 +140,18 @@ static int part_start(struct receipts *t,
         hold.member = config->member;
         settle.reason.data = (uint8_t *) config->reason;
         settle.reason.len = config->n_reason;
+        step.topic = (char **) config->topics;
+        step.n_topic = config->n_topics;
         return call_start_with(&p->call,
                                c,
                                shard,
                                is_hold           ? FRAME_GROUP_HOLD
+                               : config->steps   ? FRAME_STEP_STORE
                                : config->results ? FRAME_RESULT_STORE
                                                  : FRAME_GROUP_SETTLE,
-                               is_hold ? (const void *) &hold : &settle,
+                               is_hold         ? (const void *) &hold
+                               : config->steps ? (const void *) &step
+                                               : &settle,
                                (struct slice){ .data = (void *) (t->rows + p->first),
                                                .size = p->n * sizeof(t->rows[0]) },
                                &drmq__proto__group_settle_response__descriptor,
@@ -156,7 +172,8 @@ int receipts_new(struct roster *c, const struct receipts_config *config, struct 
         t->rows = new (struct settle_row, config->n);
         t->numbers = new (size_t, config->n);
         t->results = new0(int, config->n);
-        r = t->rows && t->numbers && t->results ? 0 : -ENOMEM;
+        t->attempts = new0(uint64_t, config->n);
+        r = t->rows && t->numbers && t->results && t->attempts ? 0 : -ENOMEM;
         for (size_t i = 0; r >= 0 && i < config->n; i++)
                 if (t->results[i] != -EINPROGRESS)
                         r = part_start(t, c, config, config->receipts[i].shard);
@@ -180,6 +197,7 @@ struct receipts *receipts_free(struct receipts *t) {
         mem_free(t->rows);
         mem_free(t->numbers);
         mem_free(t->results);
+        mem_free(t->attempts);
         return mem_free(t);
 }
 
@@ -195,4 +213,11 @@ int receipts_result_of(const struct receipts *t, size_t i) {
         assert(i < t->n_rows);
 
         return t->results[i];
+}
+
+uint32_t receipts_attempt_of(const struct receipts *t, size_t i, bool *ret_has_crashed) {
+        assert(i < t->n_rows);
+
+        *ret_has_crashed = t->attempts[i] & 1;
+        return (uint32_t) (t->attempts[i] / 2);
 }

@@ -28,6 +28,10 @@ struct receipts_config {
         uint64_t member;    /* that has the messages, if they are to be held for the first time */
         usec_t deadline_usec;
         const struct job_result *results; /* of SETTLE_ACK: one for each receipt, or NULL */
+        /* With results, whose keep_ms may then be 0: each receipt's step or NULL, and the topics of all steps. */
+        const char *const *steps, *const *topics;
+        size_t n_topics;
+        const char *const *progress; /* of SETTLE_EXTEND, optional: each receipt's text or NULL */
 };
 
 struct receipts;
@@ -43,3 +47,6 @@ int receipts_result(const struct receipts *t);
 const char *receipts_error(const struct receipts *t);
 /* The result for receipt @i. Return: 0; -ESTALE the lease has ended; the error of its shard. */
 int receipts_result_of(const struct receipts *t, size_t i);
+/* After a hold: the attempt of receipt @i, or 0 if its node does not report that, and whether the worker of the
+ * previous attempt died. */
+uint32_t receipts_attempt_of(const struct receipts *t, size_t i, bool *ret_has_crashed);

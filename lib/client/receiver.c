@@ -41,6 +41,8 @@ struct receiver {
         struct receipt *receipts;
         size_t n_messages;
         struct receipts *holds;
+        size_t *hold_numbers; /* of each message that is held: its place in holds */
+        char *why_paused;     /* when the receiver left */
         int error;
         char text[CALL_TEXT_MAX];
 };
@@ -58,6 +60,9 @@ static void receiver_wake_at(struct receiver *v, usec_t usec) {
 
 /* I2 */
 static void receiver_leave(struct receiver *v, int error, const char *text) {
+        const char *why = sharer_why_paused(v->sharer, v->topic);
+
+        v->why_paused = why ? mem_strdup(why) : NULL;
         v->error = error;
         (void) snprintf(v->text, sizeof(v->text), "%s", error == -ENOMEM ? "out of memory" : text);
         v->stage = STAGE_LEAVING;
@@ -106,7 +111,8 @@ static int receiver_hold(struct receiver *v, size_t n) {
 
         v->messages = new (const struct consumer_message *, n);
         v->receipts = new0(struct receipt, n_chosen);
-        if (!v->messages || !v->receipts || receiver_sort(v, first, n) < 0)
+        v->hold_numbers = new (size_t, n_chosen);
+        if (!v->messages || !v->receipts || !v->hold_numbers || receiver_sort(v, first, n) < 0)
                 return -ENOMEM;
 
         for (size_t i = 0; i < n_chosen; i++) {
@@ -202,6 +208,7 @@ static void receiver_on_held(struct receiver *v) {
         for (size_t i = 0; i < v->n_messages; i++)
                 if (receipts_result_of(v->holds, i) == 0) {
                         v->messages[n] = v->messages[i];
+                        v->hold_numbers[n] = i;
                         v->receipts[n++] = v->receipts[i];
                 }
         v->n_messages = n;
@@ -288,6 +295,8 @@ struct receiver *receiver_free(struct receiver *v) {
         sharer_free(v->sharer);
         mem_free(v->messages);
         mem_free(v->receipts);
+        mem_free(v->hold_numbers);
+        mem_free(v->why_paused);
         mem_free(v->topic);
         return mem_free(v);
 }
@@ -312,4 +321,14 @@ const struct receipt *receiver_receipt(const struct receiver *v, size_t i) {
         assert(i < v->n_messages);
 
         return v->receipts + i;
+}
+
+uint32_t receiver_attempt(const struct receiver *v, size_t i, bool *ret_has_crashed) {
+        assert(i < v->n_messages);
+
+        return receipts_attempt_of(v->holds, v->hold_numbers[i], ret_has_crashed);
+}
+
+const char *receiver_why_paused(const struct receiver *v) {
+        return v->stage < STAGE_LEAVING ? sharer_why_paused(v->sharer, v->topic) : v->why_paused;
 }

@@ -42,3 +42,7 @@ const char *receiver_error(const struct receiver *v);
 /* Both are valid until receiver_free(). */
 const struct consumer_message *receiver_message(const struct receiver *v, size_t i);
 const struct receipt *receiver_receipt(const struct receiver *v, size_t i);
+/* As receipts_attempt_of(), for message @i. */
+uint32_t receiver_attempt(const struct receiver *v, size_t i, bool *ret_has_crashed);
+/* Why the group is paused on the topic, or NULL. It is valid until the loop runs. */
+const char *receiver_why_paused(const struct receiver *v);

@@ -62,6 +62,9 @@ static void on_result(struct result_wait *w, const Drmq__Proto__ResultGetRespons
         else if (m->state != DRMQ__PROTO__RESULT_STATE__RESULT_PENDING || so_far >= w->wait_usec) {
                 w->result = (int) m->state;
                 w->exit_status = m->exit_status;
+                w->attempt = m->attempt;
+                w->status = mem_strdup(m->status);
+                w->last_error = mem_strdup(m->last_error);
                 w->value = slice_ref(w->call.body);
         } else if (io_timer_set(io, &w->timer, w->begin_usec + MIN(so_far + pause, w->wait_usec)) <
                    0)
@@ -110,5 +113,7 @@ struct result_wait *result_wait_free(struct result_wait *w) {
         call_done(&w->call);
         slice_done(&w->value);
         mem_free(w->topic);
+        mem_free(w->status);
+        mem_free(w->last_error);
         return mem_free(w);
 }

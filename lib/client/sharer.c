@@ -305,6 +305,12 @@ bool sharer_next_pause(struct sharer *s, const char **ret_topic, const char **re
         return true;
 }
 
+const char *sharer_why_paused(const struct sharer *s, const char *topic) {
+        const struct claim *c = claim_find(s, topic);
+
+        return c ? c->why_paused : NULL;
+}
+
 bool sharer_next_skip(struct sharer *s, struct sharer_skip *ret) {
         for (struct share *sh; (sh = list_first(&s->skipped, struct share, in_skipped));) {
                 for (size_t i = 0; i < ELEMENTSOF(sh->skips); i++)

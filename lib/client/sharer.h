@@ -136,6 +136,8 @@ int sharer_unsubscribe(struct sharer *s, const char *topic);
 /* Tells of the topics on which the group is paused: of each once, and again when that has changed. Return:
  * whether there is one more, and in words why; borrows until the loop runs. */
 bool sharer_next_pause(struct sharer *s, const char **ret_topic, const char **ret_why);
+/* Why the group is paused on a partition of @topic, or NULL. It is valid until the loop runs. */
+const char *sharer_why_paused(const struct sharer *s, const char *topic);
 /* Reports skipped messages, each once. Returns whether there was a report; its topic is borrowed until the
  * loop runs. */
 bool sharer_next_skip(struct sharer *s, struct sharer_skip *ret);

@@ -137,6 +137,10 @@ enum frame_type {
         FRAME_MIRROR_SYNC = 88,
         FRAME_RESULT_STORE = 89,
         FRAME_RESULT_GET = 90,
+
+        /* follow-up jobs and batches */
+        FRAME_STEP_STORE = 96,
+        FRAME_STEP_APPEND = 97,
         _FRAME_TYPE_MAX,
 };
 

@@ -348,7 +348,7 @@ bool grants_cluster_right(const struct grants *g, enum access_role role, unsigne
                !(acl_rights(g, ACL_DENY, ACL_CLUSTER, ACL_CLUSTER_NAME) & right);
 }
 
-/* A deny on a topic also covers its results. Dead letters are copies of the messages of their origin, so a deny of
+/* A deny on a topic also covers its results and steps. Dead letters are copies of the messages of their origin, so a deny of
  * reading covers them. */
 static unsigned denied_rights(const struct grants *g, enum acl_resource type, const char *name) {
         unsigned denied = 0, inherited = UINT_MAX;
@@ -358,9 +358,9 @@ static unsigned denied_rights(const struct grants *g, enum acl_resource type, co
                 denied |= acl_rights(g, ACL_DENY, type, name) & inherited;
                 if (type != ACL_TOPIC)
                         break;
-                if (!result_topic_origin(name))
+                if (!result_topic_origin(name) && !step_origin(name))
                         inherited = RIGHT_READ;
-                name = result_topic_origin(name) ?: dead_letter_split(name, group);
+                name = result_topic_origin(name) ?: step_origin(name) ?: dead_letter_split(name, group);
         }
         return denied;
 }
@@ -396,6 +396,10 @@ rights_without_limit(const struct grants *g, enum access_resource resource, cons
         origin = resource == RESOURCE_TOPIC ? result_topic_origin(name) : NULL;
         if (origin)
                 rights |= expand(combine(g, 0, resource, origin) & RIGHT_READ);
+        /* The steps of a topic or a group, and the results of those steps. Only the leader writes them. */
+        origin = resource == RESOURCE_TRANSACTION ? NULL : step_origin(origin ?: name);
+        if (origin)
+                rights |= expand(combine(g, 0, resource, origin) & (RIGHT_READ | RIGHT_DESCRIBE));
         origin = resource == RESOURCE_TOPIC ? dead_letter_split(name, group) : NULL;
         if (origin && combine(g, 0, RESOURCE_TOPIC, origin) & RIGHT_READ)
                 rights |=

@@ -145,7 +145,8 @@ static int conn_become_link(struct conn *c, struct frame *f) {
 }
 
 static unsigned quotas_of(const struct request *r) {
-        if (is_produce(r) || r->type == FRAME_MIRROR_APPEND || r->type == FRAME_RESULT_STORE)
+        if (is_produce(r) || r->type == FRAME_MIRROR_APPEND || r->type == FRAME_RESULT_STORE ||
+            r->type == FRAME_STEP_STORE || r->type == FRAME_STEP_APPEND)
                 return QUOTA_BIT(QUOTA_REQUESTS) | QUOTA_BIT(QUOTA_PRODUCE);
         if (r->type == FRAME_FETCH || r->type == FRAME_GROUP_FETCH || r->type == FRAME_RESULT_GET)
                 return QUOTA_BIT(QUOTA_REQUESTS) | QUOTA_BIT(QUOTA_CONSUME);

@@ -215,6 +215,15 @@ static bool is_automatic(const struct check *k, const Drmq__Proto__NewTopic *t) 
                (with ? t->partitions <= with->n_partitions : t->if_missing && t->partitions == 0);
 }
 
+/* Whether the request is for a job queue. Without the right to create one, a sender's first job would create a
+ * topic that keeps finished jobs. */
+static bool is_automatic_queue(const struct check *k, const Drmq__Proto__NewTopic *t) {
+        return k->conn->broker->auto_create && t->partitions == 1 && t->n_setting == 1 &&
+               t->setting[0]->tag == POLICY_CLEANUP && !t->setting[0]->config[0] &&
+               t->setting[0]->value == CLEANUP_ACKED && t->replicas == 0 && !t->is_rack_aware &&
+               !t->with[0] && t->n_node_id == 0;
+}
+
 /* A redrive policy makes the broker copy messages of @topic to another one. */
 static void need_redrive(struct check *k,
                          const char *topic,
@@ -242,7 +251,7 @@ void check_topic_create(struct check *k, const void *message) {
                 if (t->mirror)
                         need(k, RIGHT_MANAGE, RESOURCE_TOPIC, t->name);
                 else if (!has_cluster_right(k, RIGHT_CREATE) &&
-                         (!is_automatic(k, t) ||
+                         (!(is_automatic(k, t) || is_automatic_queue(k, t)) ||
                           !(grants_rights(&k->grants, RESOURCE_TOPIC, t->name) & automatic)))
                         need(k, RIGHT_CREATE, RESOURCE_TOPIC, t->name);
                 if (t->with[0])
@@ -420,7 +429,8 @@ void check_group_why(struct check *k, const void *message) {
 
 /* The right to read a topic includes its results, so a denial names that topic. */
 void check_result_get(struct check *k, const void *message) {
-        const uint64_t id = ((const Drmq__Proto__ResultGetRequest *) message)->partition_id;
+        const Drmq__Proto__ResultGetRequest *q = message;
+        const uint64_t id = q->partition_id;
         const struct topic_partition *tp;
         char name[RESULT_NAME_SIZE];
 
@@ -430,6 +440,19 @@ void check_result_get(struct check *k, const void *message) {
             !(grants_rights(&k->grants, RESOURCE_TOPIC, result_topic_name(tp->topic->name, name)) &
               RIGHT_READ))
                 deny(k, RIGHT_READ, RESOURCE_TOPIC, tp->topic->name);
+        if (q->group[0])
+                need_group(k, RIGHT_DESCRIBE, q->group, id);
+}
+
+/* Another user's gateway may carry out a step, so its author needs the right to do that itself. */
+void check_step(struct check *k, const void *message) {
+        const Drmq__Proto__StepRequest *q = message;
+
+        need_settling(k, k->table.data, k->table.size);
+        if (q->partition_id != 0)
+                need_partition(k, RIGHT_WRITE, q->partition_id);
+        for (size_t i = 0; i < q->n_topic; i++)
+                need(k, RIGHT_WRITE, RESOURCE_TOPIC, q->topic[i]);
 }
 
 /* A listing shows the start of each message. */

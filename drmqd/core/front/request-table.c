@@ -23,6 +23,7 @@
 #include "drmqd/core/service/groups/ordered.h"
 #include "drmqd/core/service/schedules/scheduler.h"
 #include "drmqd/core/service/jobs/results.h"
+#include "drmqd/core/service/jobs/steps.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/transactions/transactions.h"
@@ -144,6 +145,14 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .name = "result_store", .client = handle_result_store,
                 .what = "store results", .role = ROLE_USER,
                 .check = check_group_hold },
+        [FRAME_STEP_STORE] = {
+                .name = "step_store", .client = handle_result_store,
+                .what = "send follow-up jobs", .role = ROLE_USER,
+                .descriptor = MESSAGE(step), .check = check_step },
+        [FRAME_STEP_APPEND] = {
+                .name = "step_append", .client = handle_step_append,
+                .what = "send batches", .role = ROLE_USER,
+                .descriptor = MESSAGE(step), .check = check_step },
         [FRAME_RESULT_GET] = {
                 .name = "result_get", .client = handle_result_get,
                 .what = "read results", .role = ROLE_USER,

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The invariants are those of coordinator.h. */
+#include "base/text/job-result.h"
 #include "drmqd/core/groups/coordinator.h"
 
 #include <inttypes.h>
@@ -476,6 +477,24 @@ void coordinator_recall(struct coordinator *c, struct member *m, bool is_all) {
         }
 }
 
+#define REASON_GONE "disconnected or stopped responding"
+#define REASON_LEASE "the lease of worker"
+
+static bool has_text(const struct failure *f, const char *text, bool is_at_end) {
+        const size_t n = strlen(text);
+
+        return f->n_text >= n && memcmp(f->text + (is_at_end ? f->n_text - n : 0), text, n) == 0;
+}
+
+bool coordinator_saw_crash(const struct group *g, uint64_t offset) {
+        const struct failure *f = failures_find(g, offset);
+
+        return f && f->kind == FAILURE_REASON &&
+               (has_text(f, CRASH_REASON, /* is_at_end= */ false) ||
+                has_text(f, REASON_LEASE, /* is_at_end= */ false) ||
+                has_text(f, REASON_GONE, /* is_at_end= */ true));
+}
+
 /* Gives the reason for a message of @m that fails by the next operation: "@what @m's name @how".
  * A member without a lease needs one too, because an entry that is not applied yet may give it a lease. */
 static void
@@ -495,7 +514,7 @@ write_reason(struct coordinator *c, const struct member *m, const char *what, co
 void coordinator_dismiss(struct coordinator *c, struct member *m) {
         coordinator_begin_more(c);
         coordinator_recall(c, m, /* is_all= */ true);
-        write_reason(c, m, "worker", "disconnected or stopped responding");
+        write_reason(c, m, "worker", REASON_GONE);
         group_write_leave(coordinator_write(c), m->group->id, m->id, LEAVE_GONE);
 }
 
@@ -573,7 +592,7 @@ static void write_outcome(struct coordinator *c,
         const struct group *g = l->member->group;
 
         if (outcome == OUTCOME_NACK || outcome == OUTCOME_LAPSE)
-                write_reason(c, l->member, "the lease of worker", "expired");
+                write_reason(c, l->member, REASON_LEASE, "expired");
 
         group_write_settle(coordinator_write(c),
                            &(struct group_settle){ .outcome = outcome,

@@ -83,6 +83,9 @@ void coordinator_wait(struct coordinator *c,
  */
 int coordinator_claim(struct coordinator *c, const struct group_settle *q);
 
+/* Whether the last failed attempt at a message ended because its worker died. */
+bool coordinator_saw_crash(const struct group *g, uint64_t offset);
+
 /* Whether nothing is on its way to the log: of a lease that ends, its deadline does not tell. */
 bool coordinator_is_at_rest(const struct coordinator *c);
 

@@ -4,7 +4,7 @@
 #include "auth/hmac.h"
 #include "base/alloc.h"
 #include "base/crc32c.h"
-#include "base/text/parse.h"
+#include "base/text/job-result.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "proto/id-list.h"
@@ -18,7 +18,12 @@ struct hasher {
         uint64_t topic_id;
         int64_t now_ms;
         bool tries_both;
+        bool separates_requests;
 };
+
+static bool has_prefix(const void *text, size_t n, const char *prefix) {
+        return n >= strlen(prefix) && memcmp(text, prefix, strlen(prefix)) == 0;
+}
 
 /* Each user or certificate has keys of its own. Other clients share theirs. */
 static const char *owner_name(const struct principal *p) {
@@ -72,6 +77,8 @@ static void add_key(struct produce_keys *ks, const struct hasher *h, const void 
         if ((h->tries_both && try_hash(ks, h, !is_named, text, n)) ||
             try_hash(ks, h, is_named, text, n))
                 ks->has_duplicate = true;
+        if (h->separates_requests && (!ks->is_id || has_prefix(text, n, KEY_AUTO_PREFIX)))
+                ks->owner_flags = ks->keys[ks->n].owner_flag = KEY_OWNER_REQUESTS;
         ks->n++;
 }
 
@@ -123,7 +130,9 @@ int produce_keys_new(const struct request *r,
                 mem_alloc0(sizeof(*ks) + n_max * sizeof(ks->keys[0]));
         const struct state *metadata = broker_metadata_state(r->broker);
         const char *topic = state_topic_partition(metadata, q->topic_id)->topic->name;
-        const char *user = owner_name(&r->conn->principal);
+        const bool is_of_step = metadata->cluster.feature_level >= FEATURE_LEVEL_STEPS &&
+                                !q->is_id && has_prefix(q->key.data, q->key.len, STEP_KEY_PREFIX);
+        const char *user = is_of_step ? STEP_KEY_PREFIX : owner_name(&r->conn->principal);
         const struct keys *stored = &s->state->keys;
         const le64_t id = le64_of(q->topic_id);
         struct hasher h = {
@@ -132,6 +141,7 @@ int produce_keys_new(const struct request *r,
                 .now_ms = shard_append_time_ms(s),
                 /* A key from before the upgrade may be stored or, until an owned one is applied, in flight. */
                 .tries_both = stored->n_owned == 0 || stored->n_owned < stored->n_keys,
+                .separates_requests = metadata->cluster.feature_level >= FEATURE_LEVEL_REQUEST_KEYS,
         };
 
         if (!ks)

@@ -9,12 +9,14 @@
 struct produce_key {
         struct key_hash hash;
         uint64_t fingerprint;
-        bool has_message; /* in a list of ids */
+        uint64_t owner_flag; /* KEY_OWNER_REQUESTS or 0 */
+        bool has_message;    /* in a list of ids */
 };
 
 struct produce_keys {
         uint64_t owner;
         uint32_t n_partitions, max_age_ms;
+        uint64_t owner_flags; /* of all keys */
         bool is_id, is_list;
         bool has_duplicate;
         uint64_t ticket; /* of the last duplicate that is in flight; 0: none is */

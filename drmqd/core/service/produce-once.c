@@ -141,10 +141,10 @@ static int keys_propose(struct proposal *p,
         p->keys = new (struct key_hash, ks->n);
         if (!k || !p->keys)
                 return -ENOMEM;
-        k->owner = ks->owner;
         k->n_partitions = ks->n_partitions;
         for (const struct produce_key *x = ks->keys; x < ks->keys + ks->n; x++) {
                 k->hash = p->keys[p->n_keys++] = x->hash;
+                k->owner = ks->owner | x->owner_flag;
                 k->fingerprint = x->fingerprint;
                 k->n_results = 0;
                 for (unsigned i = 0; !ks->is_list && i < n_slices; i++)
@@ -288,7 +288,9 @@ bool once_admit(struct request *r,
         }
         /* A retry would store the messages of the evicted ids again. The client halves the list. */
         if (ks && !ks->has_duplicate && ks->n > 1 &&
-            ks->n > keys_room(&s->state->keys, ks->owner, q->once->topic_id)) {
+            ks->n > MIN(keys_room(&s->state->keys, ks->owner, q->once->topic_id),
+                        keys_room(
+                                &s->state->keys, ks->owner | ks->owner_flags, q->once->topic_id))) {
                 request_fail(
                         r,
                         DRMQ_ERROR_TOO_LARGE,

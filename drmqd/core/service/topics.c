@@ -11,6 +11,7 @@
  *      that any shard knows.
  */
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -658,7 +659,7 @@ static uint32_t change_reach(struct change *c,
 
         if (!with || topic_is_mirrored(t) ||
             (strncmp(t->name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0 &&
-             !result_topic_origin(t->name) &&
+             !result_topic_origin(t->name) && !step_origin(t->name) &&
              queue_dead_target(broker_metadata_state(c->broker), with) != t))
                 return 0;
         n = partitions_to_reach(t, with);
@@ -681,6 +682,9 @@ write_settings(const struct change *c, struct byte_writer *w, const Drmq__Proto_
         if (t->with[0] && t->n_setting == 0 && result_topic_origin(t->name) &&
             broker_metadata_state(c->broker)->cluster.feature_level >= FEATURE_LEVEL_RESULTS)
                 d.policy.values[POLICY_RETENTION_MS] = RESULT_KEEP_MS_MAX;
+        if (t->with[0] && t->n_setting == 0 && step_origin(t->name) &&
+            broker_metadata_state(c->broker)->cluster.feature_level >= FEATURE_LEVEL_STEPS)
+                d.policy.values[POLICY_CLEANUP] = CLEANUP_ACKED;
         if (policy_change(c->broker, &d, t->setting, t->n_setting))
                 return;
         (void) redrive_set_owner(c->broker, &d, t->setting, t->n_setting, owner_of(&c->author));
@@ -814,21 +818,28 @@ static int dropped_compare(const void *a, const void *b) {
         return CMP(((const struct dropped *) a)->id, ((const struct dropped *) b)->id);
 }
 
-/* Deletes the results of the deleted topics, unless the request names them too. Otherwise the readers of a later
- * topic of the same name could read them. */
+/* Deletes the results and steps of the deleted topics, unless the request names them too. Otherwise the readers of a
+ * later topic of the same name could read them. */
 static void delete_results(struct change *c, struct byte_writer *w) {
+        static const char *const prefixes[] = { RESULT_PREFIX,
+                                                STEP_PREFIX,
+                                                RESULT_PREFIX STEP_PREFIX };
         const Drmq__Proto__TopicDeleteRequest *q = c->message;
         const struct state *state = broker_metadata_state(c->broker);
         const size_t n = c->n_dropped;
-        char name[RESULT_NAME_SIZE];
+        char name[RESULT_NAME_SIZE + sizeof(STEP_PREFIX)];
 
         if (n == 0 || state->cluster.feature_level < FEATURE_LEVEL_RESULTS)
                 return;
         qsort(c->dropped, n, sizeof(*c->dropped), dropped_compare);
-        for (size_t i = 0; i < q->n_name; i++) {
-                const struct topic *t = state_topic(state, result_topic_name(q->name[i], name));
-                const struct dropped key = { .id = t ? t->partitions[0]->id : 0 };
+        for (size_t k = 0; k < q->n_name * ELEMENTSOF(prefixes); k++) {
+                const size_t i = k % q->n_name;
+                const struct topic *t;
+                struct dropped key;
 
+                (void) snprintf(name, sizeof(name), "%s%s", prefixes[k / q->n_name], q->name[i]);
+                t = state_topic(state, name);
+                key = (struct dropped){ .id = t ? t->partitions[0]->id : 0 };
                 if (!t || c->errors[i] != DRMQ_ERROR_NONE ||
                     bsearch(&key, c->dropped, n, sizeof(key), dropped_compare))
                         continue;

@@ -15,6 +15,17 @@ const char *result_topic_origin(const char *name) {
         return strncmp(name, RESULT_PREFIX, n) == 0 && name[n] ? name + n : NULL;
 }
 
+char *step_name(const char *origin, char name[static STEP_NAME_SIZE]) {
+        (void) snprintf(name, STEP_NAME_SIZE, STEP_PREFIX "%s", origin);
+        return name;
+}
+
+const char *step_origin(const char *name) {
+        const size_t n = strlen(STEP_PREFIX);
+
+        return strncmp(name, STEP_PREFIX, n) == 0 && name[n] ? name + n : NULL;
+}
+
 bool result_parse_number(const void *p, size_t n, uint64_t *ret) {
         char text[sizeof("18446744073709551615")] = "";
 

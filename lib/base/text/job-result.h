@@ -7,6 +7,10 @@
  *
  * One group decides the result: the one that the job names, or else RESULT_GROUP_DEFAULT. If the job names none and its
  * partition has no group of that name, the partition's oldest group decides.
+ *
+ * A step is a message in drmq-steps.TOPIC, on the same shard, that tells gateways to send jobs or to watch a batch
+ * (drmq-gateway/steps/step.h). The leader builds it, and lists in a header the topics that its author may write to.
+ * The steps of GROUP are consumed by the group drmq-steps.GROUP, to which the settings of GROUP do not apply.
  */
 
 #include "base/text/parse.h"
@@ -25,6 +29,22 @@
 /* Also the retention of the topic. */
 #define RESULT_KEEP_MS_MAX (UINT64_C(30) * 24 * 60 * 60 * 1000)
 
+#define FEATURE_LEVEL_STEPS 10u
+#define STEP_LEVEL_ERROR "follow-up jobs and batches need feature level 10 (see drmqctl nodes)"
+#define STEP_PREFIX "drmq-steps."
+#define STEP_NAME_SIZE (sizeof(STEP_PREFIX) + TOPIC_NAME_MAX)
+/* The longest name of a topic or a group that can have steps. */
+#define STEP_ORIGIN_MAX (TOPIC_NAME_MAX + 1 - sizeof(RESULT_PREFIX STEP_PREFIX))
+/* Each name is followed by a space. */
+#define STEP_HEADER_TOPICS "drmq-step-topics"
+#define STEP_TOPICS_MAX 64u
+/* An idempotency key with this prefix is the same for all users, because any worker's gateway can repeat a step. */
+#define STEP_KEY_PREFIX "drmq-step:"
+
+#define PROGRESS_BYTES_MAX 1024u
+/* A nack whose reason starts like this reports that the job's process has died. */
+#define CRASH_REASON "worker died"
+
 struct job_result {
         const void *value;
         size_t size;
@@ -35,5 +55,8 @@ struct job_result {
 char *result_topic_name(const char *topic, char name[static RESULT_NAME_SIZE]);
 /* Returns the topic whose results the topic @name holds, or NULL. */
 const char *result_topic_origin(const char *name);
+/* Like the last two functions, for the topic or the group of steps. */
+char *step_name(const char *origin, char name[static STEP_NAME_SIZE]);
+const char *step_origin(const char *name);
 /* Parses a number in a key or a header, which is not terminated. */
 bool result_parse_number(const void *p, size_t n, uint64_t *ret);

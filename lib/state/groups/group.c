@@ -285,6 +285,7 @@ static void lease_free(struct lease *l) {
         list_remove(&l->of_member);
         list_remove(&l->by_deadline);
         map_remove(&g->leases, &l->by_offset);
+        mem_free(l->progress);
         mem_free(l);
 }
 
@@ -1132,6 +1133,7 @@ static int member_get_holder(const struct member *m, struct member **ret) {
 /* Moves one message of @l into a new, held lease. The leader then sets its deadline as for any new lease. */
 static int lease_hold(struct lease *l, uint64_t offset, int64_t until_ms) {
         const uint32_t delivery = l->delivery, n_failures = l->n_failures;
+        _cleanup_(mem_freep) char *progress = TAKE_PTR(l->progress);
         struct member *m = l->member, *holder;
         struct group *g = m->group;
 
@@ -1139,6 +1141,7 @@ static int lease_hold(struct lease *l, uint64_t offset, int64_t until_ms) {
             lease_new(holder, offset, offset, 1, delivery, n_failures, NULL) < 0)
                 return -ENOMEM;
         group_lease(g, offset)->until_ms = until_ms;
+        group_lease(g, offset)->progress = TAKE_PTR(progress);
         m->n_leased--;
         holder->n_leased++;
         list_remove(&holder->vacant);

@@ -233,6 +233,7 @@ struct lease {
         uint64_t recalled_offset; /* from here on others get it; UINT64_MAX: nothing of it */
         bool is_recalling;        /* that is on its way to the log: it was not refused */
         bool is_inherited;        /* the leader before may have sent it */
+        char *progress;           /* the worker's last report, if the lease is held; owned */
 };
 
 enum waiting_state {

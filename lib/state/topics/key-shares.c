@@ -41,7 +41,7 @@ static struct key_share *child_get(struct key_share *parent, uint64_t id) {
         return s;
 }
 
-/* Updates @s and its owner, and frees them if they become empty. */
+/* Updates @s, its owner and the root, and frees the first two if they become empty. */
 static void resize(struct key_share *s, int64_t n_keys, int64_t n_results) {
         for (struct key_share *parent; (parent = s->parent); s = parent) {
                 s->n_keys += (uint64_t) n_keys;
@@ -56,6 +56,8 @@ static void resize(struct key_share *s, int64_t n_keys, int64_t n_results) {
                         mem_free(s);
                 }
         }
+        s->n_keys += (uint64_t) n_keys;
+        s->n_results += (uint64_t) n_results;
 }
 
 int key_shares_add(struct key_share *root, struct key *k) {

@@ -15,9 +15,14 @@ static struct map *bucket_of(const struct keys *ks, const struct key_hash *hash)
         return ks->buckets + le64_load(hash->bytes + 8) % BUCKETS;
 }
 
+static size_t class_of(uint64_t owner) {
+        return (owner & KEY_OWNER_REQUESTS) != 0;
+}
+
 void keys_init(struct keys *ks) {
         *ks = (struct keys){ .window = { .n_max = KEYS_MAX, .age_ms = KEY_AGE_MS_MAX } };
-        key_shares_init(&ks->shares);
+        key_shares_init(ks->shares);
+        key_shares_init(ks->shares + 1);
         list_init(&ks->by_age);
 }
 
@@ -56,18 +61,20 @@ void keys_expire(struct keys *ks, int64_t time_ms) {
                         break;
                 key_remove(ks, k);
         }
-        while (ks->n_keys > ks->window.n_max || ks->n_results > n_results_max) {
-                key_remove(ks, key_shares_victim(&ks->shares));
-                ks->n_evicted++;
-        }
+        for (const struct key_share *s = ks->shares; s < ks->shares + ELEMENTSOF(ks->shares); s++)
+                while (s->n_keys > ks->window.n_max || s->n_results > n_results_max) {
+                        key_remove(ks, key_shares_victim(s));
+                        ks->n_evicted++;
+                }
 }
 
 uint64_t keys_room(const struct keys *ks, uint64_t owner, uint64_t topic_id) {
-        const struct key_share *user = key_shares_find(&ks->shares, owner);
+        const struct key_share *all = ks->shares + class_of(owner);
+        const struct key_share *user = key_shares_find(all, owner);
         const struct key_share *topic = user ? key_shares_find(user, topic_id) : NULL;
-        const uint64_t n_users = ks->shares.children.n_nodes + !user;
+        const uint64_t n_users = all->children.n_nodes + !user;
         const uint64_t n_topics = (user ? user->children.n_nodes : 0) + !topic;
-        const uint64_t n_free = ks->window.n_max - MIN(ks->n_keys, ks->window.n_max);
+        const uint64_t n_free = ks->window.n_max - MIN(all->n_keys, ks->window.n_max);
 
         /* A topic loses its older keys first, and none while it is within an equal share. */
         return MAX(n_free + (topic ? topic->n_keys : 0), ks->window.n_max / n_users / n_topics);
@@ -137,7 +144,7 @@ static int key_insert(struct keys *ks, struct key *k) {
                 for (size_t i = 0; ks->buckets && i < BUCKETS; i++)
                         map_init(ks->buckets + i, key_compare);
         }
-        if (!ks->buckets || key_shares_add(&ks->shares, k) < 0) {
+        if (!ks->buckets || key_shares_add(ks->shares + class_of(k->owner), k) < 0) {
                 mem_free(k);
                 return -ENOMEM;
         }
@@ -254,7 +261,7 @@ void keys_encode(const struct state *s, struct byte_writer *w) {
 int keys_decode(struct state *s, struct byte_reader *b) {
         const uint64_t n = byte_reader_uleb(b);
 
-        if (n > KEY_WINDOW_KEYS_MAX)
+        if (n > ELEMENTSOF(s->keys.shares) * KEY_WINDOW_KEYS_MAX)
                 return -EBADMSG;
         for (uint64_t i = 0; i < n; i++) {
                 _cleanup_(operation_done) struct operation op = {};
@@ -282,7 +289,7 @@ int key_owners_decode(struct state *s, struct byte_reader *b) {
                 key_shares_remove(k);
                 k->owner = byte_reader_uleb(b);
                 s->keys.n_owned += k->owner != KEY_OWNER_UNKNOWN;
-                if (key_shares_add(&s->keys.shares, k) < 0)
+                if (key_shares_add(s->keys.shares + class_of(k->owner), k) < 0)
                         return -ENOMEM;
         }
         return 0;

@@ -8,6 +8,7 @@
  *
  *  I1  by_age is ordered by time_ms. After each entry, no key is older than window.age_ms, and there are
  *      at most window.n_max keys, with KEY_RESULTS_MAX results in total or one each if that is more.
+ *      These limits hold separately for the owners with and without KEY_OWNER_REQUESTS.
  *      key-shares.h selects the keys to evict. Keys that a mirror has copied keep their times but are added last, so
  *      they may stay in memory after they have expired.
  *
@@ -32,6 +33,11 @@
 /* The owner of keys from earlier levels, and that of mirrors and of clients that are not users. */
 #define KEY_OWNER_UNKNOWN 0u
 #define KEY_OWNER_SHARED 1u
+/* A flag in the owner of idempotency keys, which clients invent for each request, and of ids with KEY_AUTO_PREFIX.
+ * They have a window of their own, so that they do not evict the ids that applications have chosen. */
+#define FEATURE_LEVEL_REQUEST_KEYS 10u
+#define KEY_OWNER_REQUESTS (UINT64_C(1) << 40)
+#define KEY_AUTO_PREFIX "drmq-auto-"
 
 /* The window of a shard that has logged none. */
 #define KEYS_MAX 100000u
@@ -95,7 +101,7 @@ struct key_window {
 struct keys {
         struct map *buckets; /* by hash; trees, because a client can choose colliding ids */
         struct list by_age;
-        struct key_share shares;
+        struct key_share shares[2]; /* without and with KEY_OWNER_REQUESTS */
         uint64_t n_keys, n_owned, n_results;
         struct key_window window;
         uint64_t n_evicted; /* keys removed before window.age_ms; in no checkpoint */

@@ -4,24 +4,52 @@
  * connection (see "held" in state/groups/group.h). The same request extends a lease that is already held.
  */
 #include "base/alloc.h"
+#include "base/text/job-result.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
 
 #define HOLD_ROWS_MAX 4096u
 
+/* Stores the row's progress, which is next in @b. Returns its attempt as GroupSettleResponse has it, or 0. */
+static uint64_t
+note_held(struct shard *s, const struct settle_row *row, bool is_held, struct byte_reader *b) {
+        const struct group *g = groups_find_id(&s->state->groups, le64_get(row->group_id));
+        const uint64_t offset = le64_get(row->first_offset);
+        struct lease *l = g && is_held ? group_lease(g, offset) : NULL;
+        size_t n = 0;
+        const uint8_t *text = byte_reader_left(b) > 0 ? byte_reader_blob(b, &n) : NULL;
+
+        if (!l || l->delivery != le32_get(row->delivery) || l->until_ms == 0)
+                return 0;
+        if (!b->failed && n > 0 && n <= PROGRESS_BYTES_MAX) {
+                mem_free(l->progress);
+                l->progress = mem_asprintf("%.*s", (int) n, (const char *) text);
+        }
+        return ((uint64_t) l->n_failures + 1) * 2 + coordinator_saw_crash(g, offset);
+}
+
 static void hold_on_done(struct group_ask *ask, int error, const uint8_t *results) {
         _cleanup_(group_call_freep) struct group_call *call =
                 CONTAINER_OF(ask, struct group_call, ask);
         Drmq__Proto__GroupSettleResponse answer = DRMQ__PROTO__GROUP_SETTLE_RESPONSE__INIT;
+        _cleanup_(mem_freep) uint64_t *attempts = new (uint64_t, call->n);
+        const struct frame *f = &call->request->frame;
+        const struct settle_row *rows = (const void *) f->table.data;
+        struct byte_reader progress;
 
-        if (error < 0) {
-                group_call_fail(call, error);
+        if (error < 0 || !attempts) {
+                group_call_fail(call, error < 0 ? error : -ENOMEM);
                 return;
         }
-        for (size_t i = 0; i < call->n; i++)
+        byte_reader_init(&progress, f->body.data, f->body.size);
+        for (size_t i = 0; i < call->n; i++) {
                 call->results[i].error = le32_of(results[i] == GROUP_DONE ? DRMQ_ERROR_NONE
                                                                           : DRMQ_ERROR_STALE_LEASE);
+                attempts[i] = note_held(call->shard, rows + i, results[i] == GROUP_DONE, &progress);
+        }
+        answer.attempt = attempts;
+        answer.n_attempt = call->n;
         request_answer(
                 call->request, &answer, call->results, call->n * sizeof(call->results[0]), NULL, 0);
 }

@@ -20,6 +20,7 @@
 #include "drmqd/core/service/jobs/result-index.h"
 #include "drmqd/core/service/jobs/results.h"
 #include "drmqd/core/shard/lag.h"
+#include "state/groups/failure-text.h"
 
 /* How many blocks on each side of the end of a binary search are searched too. */
 #define NEAR_BLOCKS UINT64_C(32)
@@ -28,7 +29,9 @@
 
 /* In job_call.extra. */
 struct search {
-        uint64_t topic_id, offset;
+        uint64_t topic_id, partition_id, offset;
+        uint64_t
+                named_group; /* job_group_hash() of the group that the request or the job names, or 0 */
         uint64_t default_group; /* job_group_hash() of the group that decides by default, or 0 */
         Drmq__Proto__ResultState fallback; /* if no message is found */
         bool is_fetching;                  /* the read is for the response, not for the index */
@@ -63,6 +66,48 @@ respond(struct job_call *call, Drmq__Proto__ResultState state, const struct job_
                        item ? &item->bytes : NULL,
                        item && item->bytes.size > 0);
         job_call_free(call);
+}
+
+/* Frees the call. @g is NULL if the group has not begun. */
+static void respond_pending(struct job_call *call, struct group *g, uint64_t offset) {
+        static const char *const names[JOBS_NONE + 1] = {
+                [JOBS_READY] = "ready",
+                [JOBS_DELAYED] = "delayed",
+                [JOBS_RETRYING] = "retrying",
+                [JOBS_RUNNING] = "running",
+        };
+        Drmq__Proto__ResultGetResponse answer = DRMQ__PROTO__RESULT_GET_RESPONSE__INIT;
+        const struct lease *l = g ? group_lease(g, offset) : NULL;
+        const struct waiting *w = g ? group_waiting(g, offset) : NULL;
+        const size_t n = l && l->progress ? strlen(l->progress) : 0;
+        struct buf *b = n > 0 ? buf_new(n) : NULL;
+        _cleanup_(slice_done) struct slice progress = {};
+        char error[FAILURE_SUMMARY_SIZE];
+
+        if (b) {
+                progress = slice_of(b, memcpy(b->data, l->progress, n), n);
+                buf_unref(b);
+        }
+        answer.attempt = 1 + (l ? l->n_failures : w ? w->n_failures : 0);
+        if (g) {
+                answer.status = (char *) (names[job_state(g, offset)] ?: "");
+                answer.last_error = failures_text(g, offset, error);
+        }
+        request_answer(call->request, &answer, NULL, 0, &progress, progress.size > 0);
+        job_call_free(call);
+}
+
+static void
+respond_count(struct request *r, struct shard *s, const Drmq__Proto__ResultGetRequest *q) {
+        Drmq__Proto__ResultGetResponse answer = DRMQ__PROTO__RESULT_GET_RESPONSE__INIT;
+        struct group *g = groups_find(&s->state->groups, q->partition_id, q->group);
+        const uint64_t end = MIN(q->offset, OFFSET_MAX) + MIN(q->n_jobs, (uint64_t) UINT32_MAX);
+        const uint64_t first = MAX(q->offset, g ? g->first_offset : 0);
+
+        if (first < end)
+                answer.n_unfinished =
+                        end - first - (g ? offsets_count(&g->done, first, end - 1) : 0);
+        request_answer(r, &answer, NULL, 0, NULL, 0);
 }
 
 /* ---- Reading ---- */
@@ -265,7 +310,11 @@ static void search_go_on(struct job_call *call) {
                              DRMQ_ERROR_DAMAGED,
                              "The result may be in a message that cannot be read");
                 job_call_free(call);
-        } else
+        } else if (x->fallback == STATE(PENDING))
+                respond_pending(call,
+                                job_deciding_group(call->shard, x->partition_id, x->named_group),
+                                x->offset);
+        else
                 respond(call, x->fallback, /* item= */ NULL);
 }
 
@@ -404,9 +453,16 @@ void handle_result_get(struct request *r) {
             !results_are_known(r, handle_result_get))
                 return;
         q = message;
-        if (!group_route(r, &q->partition_id, 1, handle_result_get, &s) ||
-            job_terms_get(r, s, q->partition_id, q->offset, handle_result_get, &terms) > 0)
+        if (!group_route(r, &q->partition_id, 1, handle_result_get, &s))
                 return;
+        if (q->n_jobs > 0) {
+                respond_count(r, s, q);
+                return;
+        }
+        if (job_terms_get(r, s, q->partition_id, q->offset, handle_result_get, &terms) > 0)
+                return;
+        if (q->group[0])
+                terms.group = job_group_hash(q->group);
         call = job_call_new(
                 r, &message, q->partition_id, /* group= */ "", RESULT_BLOCK, handle_result_get);
         if (!call)
@@ -416,6 +472,8 @@ void handle_result_get(struct request *r) {
                 job_call_fail(call, -ENOMEM);
                 return;
         }
+        x->partition_id = q->partition_id;
         x->offset = q->offset;
+        x->named_group = terms.group;
         search_begin(TAKE_PTR(call), &terms);
 }

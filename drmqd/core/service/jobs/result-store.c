@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * FRAME_RESULT_STORE: acknowledges jobs, and appends their results. The leader builds the messages, so a worker
- * needs no right to write, and can store a result only for a job that it holds.
+ * needs no right to write, and can store a result only for a job that it holds. FRAME_STEP_STORE also appends a step
+ * for each job (steps.h), to which I1 and I2 apply too.
  *
  *  I1  A result and its acknowledgement are one entry. That cannot be withdrawn, so the lease is claimed at a barrier.
  *  I2  A request for a finished job stores nothing, so it can be repeated.
@@ -22,6 +23,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/jobs/job-terms.h"
 #include "drmqd/core/service/jobs/results.h"
+#include "drmqd/core/service/jobs/steps.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "proto/table.h"
@@ -36,21 +38,32 @@ struct result_store {
         const struct settle_row *rows;
         size_t n;
         struct settle_result *outcomes;
+        char *topics; /* that the steps may send to; NULL for FRAME_RESULT_STORE */
         struct stored {
                 struct job_result result;
                 uint64_t group; /* as in struct job_terms */
                 bool is_acked;
                 uint64_t target;    /* the partition that takes it; 0: it is not stored */
                 uint32_t partition; /* the number of the job's partition */
-                struct slice batch;
+                struct slice batch, step_batch;
+                const void *step;
+                size_t step_size;
+                uint64_t step_target; /* like target */
         } items[];
 };
+
+static void free_batches(struct result_store *x) {
+        for (size_t i = 0; i < x->n; i++) {
+                slice_done(&x->items[i].batch);
+                slice_done(&x->items[i].step_batch);
+        }
+}
 
 static struct result_store *result_store_free(struct result_store *x) {
         if (!x)
                 return NULL;
-        for (size_t i = 0; i < x->n; i++)
-                slice_done(&x->items[i].batch);
+        free_batches(x);
+        mem_free(x->topics);
         mem_free(x->outcomes);
         return mem_free(x);
 }
@@ -83,37 +96,61 @@ static void finish(struct waiter *w, int error) {
                                 drmq_error_text(broker_outcome(x->shard, error)));
 }
 
-/* Returns the partition for the results of @source. If there is none, it fails the request and returns 0. */
-static uint64_t find_target(struct result_store *x, const struct topic_partition *source) {
-        struct request *r = x->request;
+const struct topic_partition *results_find_target(struct request *r,
+                                                  struct shard *s,
+                                                  const struct topic_partition *source,
+                                                  const char *prefix) {
         char name[RESULT_NAME_SIZE];
-        const struct topic *t = state_topic(broker_metadata_state(r->broker),
-                                            result_topic_name(source->topic->name, name));
+        const struct topic *t;
 
+        (void) snprintf(name, sizeof(name), "%s%s", prefix, source->topic->name);
+        t = state_topic(broker_metadata_state(r->broker), name);
         for (uint32_t i = 0; t && i < t->n_partitions; i++) {
                 const struct topic_partition *tp =
                         t->partitions[(source->number + i) % t->n_partitions];
 
                 if (tp->shard == source->shard && !mirror_rejects_writers(r->broker, tp->id))
-                        return tp->id;
+                        return tp;
         }
         if (strlen(name) > TOPIC_NAME_MAX)
-                request_fail(r,
-                             DRMQ_ERROR_INVALID_NAME,
-                             "Cannot store the result: the name " RESULT_PREFIX
-                             "TOPIC would be longer than %u characters",
-                             TOPIC_NAME_MAX);
+                request_fail(
+                        r,
+                        DRMQ_ERROR_INVALID_NAME,
+                        "Cannot store the result: the name %sTOPIC would be longer than %u characters",
+                        prefix,
+                        TOPIC_NAME_MAX);
         else if (topic_is_mirrored(t))
                 request_fail(r, DRMQ_ERROR_MIRRORED, MIRRORED_ERROR, name, name);
         else {
                 dead_letters_make_topic(
-                        coordinator_dead_letters(x->shard->coordinator), name, source->topic);
+                        coordinator_dead_letters(s->coordinator), name, source->topic);
                 request_fail(r,
                              DRMQ_ERROR_BUSY,
                              "Topic %s does not exist yet; if this lasts, check limits.partitions",
                              name);
         }
-        return 0;
+        return NULL;
+}
+
+/* Finds the partitions for the result and the step of a leased job. Returns false if the request has failed. */
+static bool place_item(struct result_store *x,
+                       struct stored *item,
+                       const struct topic_partition *source,
+                       const struct group *g) {
+        const struct topic_partition *tp;
+
+        if (item->step_size > 0) {
+                tp = step_find_target(x->request, x->shard, source, g->name);
+                if (!tp)
+                        return false;
+                item->step_target = tp->id;
+        }
+        if (item->result.keep_ms == 0 || g != job_deciding_group(x->shard, source->id, item->group))
+                return true; /* I3 */
+        tp = results_find_target(x->request, x->shard, source, RESULT_PREFIX);
+        item->partition = source->number;
+        item->target = tp ? tp->id : 0;
+        return tp;
 }
 
 /* Returns false if the request has failed. */
@@ -134,12 +171,7 @@ static bool place(struct result_store *x) {
                         x->outcomes[i].error = le32_of(DRMQ_ERROR_DUPLICATE); /* I2 */
                 else if (group_lease(g, offset)) {
                         x->items[i].is_acked = true;
-                        if (x->items[i].result.keep_ms == 0 ||
-                            g != job_deciding_group(x->shard, id, x->items[i].group))
-                                continue; /* I3 */
-                        x->items[i].partition = source->number;
-                        x->items[i].target = find_target(x, source);
-                        if (x->items[i].target == 0)
+                        if (!place_item(x, x->items + i, source, g))
                                 return false;
                 }
         }
@@ -166,7 +198,7 @@ static int claim(struct result_store *x) {
                         return r;
                 x->items[i].is_acked = r > 0;
                 if (r == 0)
-                        x->items[i].target = 0;
+                        x->items[i].target = x->items[i].step_target = 0;
                 else
                         x->outcomes[i].error = le32_of(DRMQ_ERROR_NONE);
                 n += r;
@@ -219,6 +251,21 @@ static int fill_proposal(struct result_store *x, struct proposal *p, int64_t tim
 
                 if (item->is_acked)
                         settle_row_write(&operations, x->rows + i);
+                if (item->step_target > 0 &&
+                    step_add(s,
+                             &(struct step_message){
+                                     .partition_id = item->step_target,
+                                     .group = groups_find_id(&s->state->groups,
+                                                             le64_get(x->rows[i].group_id))
+                                                      ->name,
+                                     .topics = x->topics,
+                                     .value = item->step,
+                                     .size = item->step_size,
+                             },
+                             time_ms,
+                             &item->step_batch,
+                             p->slices + n++) < 0)
+                        return -ENOMEM;
                 if (item->target == 0)
                         continue;
                 if (pack(item, x->rows + i, time_ms) < 0 ||
@@ -259,7 +306,7 @@ static void on_barrier(struct group_barrier *barrier, int error) {
                 return;
         }
         for (size_t i = 0; i < x->n; i++)
-                n_results += x->items[i].target > 0;
+                n_results += (unsigned) (x->items[i].target > 0) + (x->items[i].step_target > 0);
         policy_prepare_expiry(x->request->broker, x->shard);
         time_ms = shard_append_time_ms(x->shard);
         p = proposal_new(ENTRY_PRODUCE, n_results + 1);
@@ -269,8 +316,7 @@ static void on_barrier(struct group_barrier *barrier, int error) {
                 finish(&x->waiter, -ENOMEM);
                 return;
         }
-        for (size_t i = 0; i < x->n; i++)
-                slice_done(&x->items[i].batch); /* the proposal has a copy */
+        free_batches(x); /* the proposal has a copy */
         shard_propose(x->shard, p, time_ms, &x->waiter, finish);
 }
 
@@ -289,7 +335,9 @@ static bool parse(struct result_store *x) {
 
                 result->keep_ms = MIN(keep_ms, RESULT_KEEP_MS_MAX);
                 result->value = byte_reader_blob(&b, &result->size);
-                if (b.failed || keep_ms == 0 || result->size > RESULT_BYTES_MAX ||
+                if (x->topics)
+                        x->items[i].step = byte_reader_blob(&b, &x->items[i].step_size);
+                if (b.failed || (keep_ms == 0 && !x->topics) || result->size > RESULT_BYTES_MAX ||
                     !settle_row_is_valid(row) || row->kind != SETTLE_ACK ||
                     le64_get(row->first_offset) != le64_get(row->last_offset))
                         return false;
@@ -402,6 +450,9 @@ void handle_result_store(struct request *r) {
         x->request = r;
         x->rows = (const void *) r->frame.table.data;
         x->n = n;
+        if (r->type == FRAME_STEP_STORE &&
+            !step_request_unpack(r, handle_result_store, NULL, &x->topics))
+                return;
         if (!parse(x)) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request to store results is malformed");
                 return;
@@ -412,7 +463,7 @@ void handle_result_store(struct request *r) {
             !group_route(r, ids, n, handle_result_store, &x->shard))
                 return;
         for (size_t i = 0; i < n; i++)
-                if (!apply_terms(x, i))
+                if (x->items[i].result.keep_ms > 0 && !apply_terms(x, i))
                         return;
         coordinator_wait(x->shard->coordinator, &x->barrier, on_barrier);
         x = NULL; /* on_barrier() takes it */

@@ -1,0 +1,367 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* The routes for batches. They store steps and read their results; relays do the work (steps/step.h). */
+
+#include "drmq-gateway/api/batches.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "dlq/job-text.h"
+
+#include "drmq-gateway/api/results.h"
+#include "drmq-gateway/server/areas.h"
+#include "drmq-gateway/steps/relay.h"
+
+#define WAIT_USEC_MAX USEC_PER_MINUTE
+#define PAGE_JOBS_MAX 1000u
+#define PAGE_BYTES ((size_t) 4 << 20)
+
+int steps_fail(struct http_request *q, int error, const struct step_check *k, const char *what) {
+        return http_fail(q,
+                         http_status_of_errno(error),
+                         "Cannot accept %s: %s. Nothing was done.",
+                         what,
+                         k->problem);
+}
+
+int steps_create_queues(drmq_client *c, const struct step_topics *topics) {
+        int r = 0;
+
+        for (size_t i = 0; r >= 0 && i < topics->n; i++)
+                r = queue_ensure(c, topics->names[i]);
+        return r;
+}
+
+/* A plan has a range for each run of consecutive jobs, and must fit into a result. */
+static int
+batch_check_keys(struct http_request *q, drmq_client *c, const char *topic, const json_t *jobs) {
+        for (size_t i = 0; i < json_array_size(jobs); i++)
+                if (json_is_string(json_object_get(json_array_get(jobs, i), "key"))) {
+                        const int n = queue_ensure(c, topic);
+
+                        return n <= 1 ? n
+                                      : http_fail(
+                                                q,
+                                                400,
+                                                "The jobs of a batch cannot have keys, because topic %s has several partitions.",
+                                                topic);
+                }
+        return 0;
+}
+
+int batch_check_follow_up(struct http_request *q, drmq_client *c, const json_t *batch) {
+        const char *topic = json_string_value(json_object_get(batch, "topic"));
+
+        if (MAX(strlen(topic), json_string_length(json_object_get(batch, "group"))) >
+            STEP_ORIGIN_MAX)
+                return http_fail(
+                        q,
+                        400,
+                        "For a batch, the names of the topic and the group may have at most %zu characters.",
+                        STEP_ORIGIN_MAX);
+        return batch_check_keys(q, c, topic, json_object_get(batch, "jobs"));
+}
+
+/* ---- Sending ---- */
+
+static void wake_relays(struct http_request *q) {
+        if (q->status == 200)
+                relays_wake(q->topic);
+}
+
+static int store_part(struct http_request *q, drmq_client *c) {
+        const json_t *jobs = json_object_get(q->json, "jobs");
+        const struct step_topics topics = { .names = { q->topic }, .n = 1 };
+        char token[(PART_PIECES_MAX + 1) * JOB_ID_SIZE], key[STEP_ID_SIZE], id[JOB_ID_SIZE];
+        _cleanup_(mem_freep) char *text = NULL;
+        struct step_check k = {};
+        size_t size, n;
+        int r;
+
+        r = step_check_jobs(&k, jobs, 0);
+        if (r < 0)
+                return steps_fail(q, r, &k, "the part");
+        if (k.n_jobs == 0)
+                return http_fail(q, 400, "\"jobs\" must be an array with at least one job.");
+        text = step_dump(jobs);
+        if (!text)
+                return http_fail_errno(q, -ENOMEM, NULL);
+        size = strlen(text);
+        if (size > STEP_TEXT_BYTES_MAX)
+                return http_fail(q, 413, "The jobs have more than 7M as JSON. Send smaller parts.");
+        r = steps_create_queues(c, &topics);
+        if (r >= 0)
+                r = batch_check_keys(q, c, q->topic, jobs);
+        if (r < 0)
+                return r;
+
+        n = (size_t) snprintf(token, sizeof(token), "%zu", k.n_jobs);
+        for (size_t at = 0; at < size; at += RESULT_BYTES_MAX) {
+                _cleanup_(mem_freep) char *piece =
+                        mem_asprintf("%c%.*s", STEP_PART_MARK, (int) RESULT_BYTES_MAX, text + at);
+                struct drmq_job_id place;
+
+                if (!piece || step_make_id(key) < 0)
+                        return http_fail_errno(q, -ENOMEM, NULL);
+                r = client_append_step(c, q->group, q->topic, key, piece, &topics, &place);
+                if (r < 0)
+                        return r;
+                n += (size_t) snprintf(
+                        token + n, sizeof(token) - n, "/%s", job_id_format(place, id));
+        }
+        return http_reply_json(q, 200, json_pack("{ss}", "part", token));
+}
+
+static int store_batch(struct http_request *q, drmq_client *c) {
+        const char *key = http_header(q, "Idempotency-Key");
+        struct step_topics topics = { .names = { q->topic }, .n = 1 };
+        struct step_check k = { .topics = &topics };
+        _cleanup_(mem_freep) char *text = NULL;
+        struct drmq_job_id place;
+        char id[JOB_ID_SIZE];
+        int total, r;
+
+        if (!key || !*key || strlen(key) > DRMQ_IDEMPOTENCY_KEY_MAX)
+                return http_fail(q,
+                                 400,
+                                 "A batch needs an Idempotency-Key of 1 to %u bytes.",
+                                 DRMQ_IDEMPOTENCY_KEY_MAX);
+        total = step_check_batch(&k, q->json, /* has_queue= */ false);
+        r = total < 0 ? total : step_from_batch(&k, q->json, &text);
+        if (r < 0)
+                return steps_fail(q, r, &k, "the batch");
+        r = steps_create_queues(c, &topics);
+        if (r >= 0)
+                r = batch_check_keys(q, c, q->topic, json_object_get(q->json, "jobs"));
+        if (r >= 0)
+                r = client_append_step(c, q->group, q->topic, key, text, &topics, &place);
+        if (r < 0)
+                return r;
+        return http_reply_json(
+                q, 200, json_pack("{ss si}", "batch", job_id_format(place, id), "total", total));
+}
+
+/* The body is parsed on the event loop, which accounts for its memory. */
+static int start_storing(struct http_request *q, const char *fields, http_work_t work) {
+        if (http_check_quota(q, DRMQ_QUOTA_PRODUCE) < 0 || http_query_allow(q, "") < 0 ||
+            http_json_large(q, fields) < 0)
+                return -EINVAL;
+        q->on_free = wake_relays;
+        return http_work(q, work);
+}
+
+static int post_part(struct http_request *q) {
+        return start_storing(q, "jobs", store_part);
+}
+
+static int post_batch(struct http_request *q) {
+        return start_storing(q, "parts jobs then on_failure keep_ms", store_batch);
+}
+
+/* ---- Reading ---- */
+
+static int fail_unknown(struct http_request *q) {
+        return http_fail(q,
+                         404,
+                         "Topic %s has no batch %.40s, or it has expired.",
+                         q->topic,
+                         http_param(q, "batch"));
+}
+
+/* Returns RESULT_PENDING or RESULT_DONE, and the text as step_look_up() does. */
+static int look_up(struct http_request *q, drmq_client *c, const char *id, char **ret_text) {
+        struct job_query place;
+        const int r =
+                place_parse(id, &place) ? step_look_up(c, q->topic, &place, ret_text) : -ERANGE;
+
+        return r > RESULT_DONE || r == -ERANGE || r == -ENOENT ? fail_unknown(q) : r;
+}
+
+/* Leaves *@ret NULL while the jobs are being sent. */
+static int find_plan(struct http_request *q, drmq_client *c, json_t **ret) {
+        _cleanup_(mem_freep) char *text = NULL;
+        const int r = look_up(q, c, http_param(q, "batch"), &text);
+
+        if (r != RESULT_DONE)
+                return r;
+        *ret = plan_load(text, strlen(text));
+        return *ret ? 0 : fail_unknown(q);
+}
+
+static bool add_unfinished(_unused_ size_t i, const struct job_report *report, void *userdata) {
+        *(uint64_t *) userdata += report->n_unfinished;
+        return true;
+}
+
+static int
+reply_running(struct http_request *q, drmq_client *c, const json_t *plan, const char *reason) {
+        const uint64_t total = (uint64_t) json_integer_value(json_object_get(plan, "total"));
+        struct job_query ranges[BATCH_PARTS_MAX + 1];
+        uint64_t n_pending = 0;
+        struct memo counted;
+        size_t n;
+        int r;
+
+        memo_parse(reason, &counted);
+        n = plan_list(plan, counted.done, /* as_ranges= */ true, ranges, ELEMENTSOF(ranges));
+        r = client_query_jobs(c,
+                              q->topic,
+                              json_string_value(json_object_get(plan, "group")),
+                              ranges,
+                              n,
+                              add_unfinished,
+                              &n_pending);
+        if (r == -EPERM) /* the caller may not see the group */
+                n_pending = total - MIN(total, counted.done);
+        else if (r < 0)
+                return r;
+        return http_reply_json(
+                q, 200, plan_summary(plan, &counted, n_pending, /* has_ended= */ false));
+}
+
+static int describe(struct http_request *q, drmq_client *c) {
+        _cleanup_(mem_freep) char *text = NULL;
+        json_auto_t *plan = NULL;
+        json_t *summary;
+        int r;
+
+        r = find_plan(q, c, &plan);
+        if (r < 0)
+                return r;
+        if (!plan)
+                return http_reply_json(q,
+                                       200,
+                                       json_pack("{ss ss ss}",
+                                                 "batch",
+                                                 http_param(q, "batch"),
+                                                 "queue",
+                                                 q->topic,
+                                                 "state",
+                                                 "sending"));
+        r = look_up(q, c, json_string_value(json_object_get(plan, "watch")), &text);
+        if (r != RESULT_DONE)
+                return r < 0 ? r : reply_running(q, c, plan, text);
+        summary = json_loads(text, 0, NULL);
+        return summary ? http_reply_json(q, 200, summary) : fail_unknown(q);
+}
+
+static void drop_operation(struct http_request *q) {
+        q->userdata = drmq_operation_free(q->userdata);
+}
+
+static void on_interrupted(struct http_request *q, _unused_ enum http_wakeup why) {
+        drop_operation(q);
+        (void) http_fail(q, 503, "The request was interrupted before the batch had ended.");
+}
+
+static void on_step_ended(void *userdata);
+
+/* Waits for the step @id on the event loop. In the end, describe() replies, also with any error. */
+static int await_step(struct http_request *q, const char *id) {
+        char topic[STEP_NAME_SIZE];
+        struct job_query place;
+        drmq_operation *op;
+        usec_t wait_usec = 0;
+
+        if (http_query_wait(q, WAIT_USEC_MAX, &wait_usec) < 0)
+                return -EINVAL;
+        wait_usec = usec_sub(q->begin_usec + wait_usec, now_monotonic_usec());
+        if (wait_usec == 0 || !place_parse(id, &place) ||
+            operation_await_result(http_client(q),
+                                   step_name(q->topic, topic),
+                                   place.partition,
+                                   place.offset,
+                                   wait_usec,
+                                   &op) < 0)
+                return http_work(q, describe);
+        q->userdata = op;
+        q->on_free = drop_operation;
+        (void) drmq_operation_set_ready_callback(op, on_step_ended, q);
+        if (http_watch(q, wait_usec + 3 * q->gateway->config.timeout_usec, on_interrupted) < 0)
+                drop_operation(q);
+        return 0;
+}
+
+static void on_step_ended(void *userdata) {
+        struct http_request *q = userdata;
+        json_auto_t *plan = NULL;
+        struct job_report report;
+
+        if (drmq_operation_wait(q->userdata) == RESULT_DONE) {
+                operation_job_report(q->userdata, &report);
+                plan = plan_load(report.value, report.size);
+        }
+        drop_operation(q);
+        http_unwatch(q);
+        (void) await_step(q, json_string_value(json_object_get(plan, "watch")));
+}
+
+static int get_batch(struct http_request *q) {
+        if (http_check_quota(q, DRMQ_QUOTA_CONSUME) < 0 || http_query_allow(q, "wait wait_ms") < 0)
+                return -EINVAL;
+        return await_step(q, http_param(q, "batch"));
+}
+
+struct page {
+        struct job_query jobs[PAGE_JOBS_MAX + 1];
+        json_t *results;
+        size_t n_bytes;
+        bool lacks_memory;
+};
+
+static bool add_result(size_t i, const struct job_report *report, void *userdata) {
+        struct page *p = userdata;
+        json_auto_t *item = job_report_to_json(report);
+        char id[JOB_ID_SIZE];
+
+        job_id_format((struct drmq_job_id){ p->jobs[i].partition, p->jobs[i].offset }, id);
+        p->lacks_memory = json_object_set_new(item, "job", json_string(id)) < 0 ||
+                          json_array_append(p->results, item) < 0;
+        p->n_bytes += report->size;
+        return !p->lacks_memory && p->n_bytes < PAGE_BYTES;
+}
+
+static int list_results(struct http_request *q, drmq_client *c) {
+        json_auto_t *plan = NULL, *results = json_array();
+        uint64_t from = 0, limit = PAGE_JOBS_MAX;
+        struct page p = { .results = results };
+        size_t n, n_listed;
+        int r;
+
+        if (http_query_allow(q, "from limit") < 0 ||
+            http_query_uint(q, "from", 0, BATCH_JOBS_MAX, &from) < 0 ||
+            http_query_uint(q, "limit", 1, PAGE_JOBS_MAX, &limit) < 0)
+                return -EINVAL;
+        r = find_plan(q, c, &plan);
+        if (r < 0)
+                return r;
+        if (!plan)
+                return http_fail(q, 503, "The jobs of the batch are still being sent.");
+        n = plan_list(plan, from, /* as_ranges= */ false, p.jobs, limit + 1);
+        r = client_query_jobs(c, q->topic, NULL, p.jobs, MIN(n, (size_t) limit), add_result, &p);
+        if (r < 0)
+                return r;
+        if (p.lacks_memory)
+                return http_fail_errno(q, -ENOMEM, NULL);
+        n_listed = json_array_size(results);
+        return http_reply_json(q,
+                               200,
+                               json_pack("{sO so}",
+                                         "results",
+                                         results,
+                                         "next",
+                                         n_listed < n ? json_integer((json_int_t) (from + n_listed))
+                                                      : json_null()));
+}
+
+static const struct route routes[] = {
+        { "POST", "/consumer-groups/{group}/topics/{topic}/batches", .handle = post_batch },
+        { "POST", "/consumer-groups/{group}/topics/{topic}/batches/parts", .handle = post_part },
+        { "GET", "/topics/{topic}/batches/{batch}", .handle = get_batch },
+        { "GET", "/topics/{topic}/batches/{batch}/results", .work = list_results },
+        {},
+};
+
+const struct area batches_area = { .routes = routes, .stop = relays_stop };

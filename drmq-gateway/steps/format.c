@@ -1,0 +1,308 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* Checks, builds and parses steps. There is no I/O here. */
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/random.h>
+
+#include "base/alloc.h"
+#include "dlq/job-text.h"
+
+#include "drmq-gateway/steps/step.h"
+
+#define JOB_HEADERS_MAX 1000u
+#define JOB_DELAY_MS_MAX (INT64_C(100) * 365 * 24 * 60 * 60 * 1000)
+
+static int reject(struct step_check *k, int error, const char *problem) {
+        k->problem = problem;
+        return error;
+}
+
+/* Whether @v is an object without other fields than @names. */
+static bool has_only(const json_t *v, const char *const *names) {
+        size_t n = 0;
+
+        for (; *names; names++)
+                n += json_object_get(v, *names) != NULL;
+        return json_is_object(v) && n == json_object_size(v);
+}
+#define HAS_ONLY(v, ...) has_only(v, (const char *const[]){ __VA_ARGS__, NULL })
+
+static json_t *field(const json_t *object, const char *name) {
+        json_t *v = json_object_get(object, name);
+
+        return json_is_null(v) ? NULL : v;
+}
+
+static bool is_absent_or_within(const json_t *v, json_int_t min, json_int_t max) {
+        return !v ||
+               (json_is_integer(v) && json_integer_value(v) >= min && json_integer_value(v) <= max);
+}
+
+int step_check_topic(struct step_check *k, const char *topic) {
+        if (!topic || !topic_name_is_valid(topic))
+                return reject(k, -EINVAL, "\"topic\" must be the name of a queue");
+        for (size_t i = 0; i < k->topics->n; i++)
+                if (streq(k->topics->names[i], topic))
+                        return 0;
+        if (k->topics->n == STEP_TOPICS_MAX)
+                return reject(k, -EMSGSIZE, "one request can send to at most 64 queues");
+        k->topics->names[k->topics->n++] = topic;
+        return 0;
+}
+
+static int check_job(struct step_check *k, const json_t *job, unsigned form) {
+        json_t *headers = field(job, "headers"), *key = field(job, "key"),
+               *id = field(job, "dedup_id"), *value;
+        const char *name;
+
+        if (!HAS_ONLY(job,
+                      "value",
+                      "key",
+                      "headers",
+                      "priority",
+                      "delay_ms",
+                      "dedup_id",
+                      form & JOB_HAS_TOPIC ? "topic" : NULL))
+                return reject(
+                        k,
+                        -EINVAL,
+                        "a job must be an object with no other fields than value, key, headers, priority, delay_ms and dedup_id");
+        if (!json_is_string(field(job, "value")) || (key && !json_is_string(key)))
+                return reject(k, -EINVAL, "the \"value\" and the \"key\" of a job must be strings");
+        if (!is_absent_or_within(field(job, "priority"), 0, DRMQ_PRIORITY_MAX))
+                return reject(k, -EINVAL, "\"priority\" must be an integer from 0 to 3");
+        if (!is_absent_or_within(field(job, "delay_ms"), 0, JOB_DELAY_MS_MAX))
+                return reject(k, -EINVAL, "\"delay_ms\" must be an integer from 0 to 100 years");
+        if (id && !(form & JOB_MAY_HAVE_ID))
+                return reject(
+                        k, -EINVAL, "the jobs and callbacks of a batch cannot have a \"dedup_id\"");
+        if (id && (json_string_length(id) == 0 || json_string_length(id) > DRMQ_ID_MAX))
+                return reject(k, -EINVAL, "\"dedup_id\" must be a string of 1 to 255 bytes");
+        if (headers && (!json_is_object(headers) || json_object_size(headers) > JOB_HEADERS_MAX))
+                return reject(
+                        k, -EINVAL, "\"headers\" must be an object with at most 1000 strings");
+        json_object_foreach(headers, name, value) {
+                if (!json_is_string(value))
+                        return reject(k, -EINVAL, "the value of a header must be a string");
+                k->n_bytes += strlen(name) + json_string_length(value);
+        }
+        k->n_bytes += json_string_length(field(job, "value")) + json_string_length(key);
+        if (++k->n_jobs > STEP_JOBS_MAX || k->n_bytes > STEP_BYTES_MAX)
+                return reject(
+                        k,
+                        -EMSGSIZE,
+                        "there are more than 10000 jobs or 4000000 bytes; send a batch in parts");
+        return form & JOB_HAS_TOPIC ? step_check_topic(k, json_string_value(field(job, "topic")))
+                                    : 0;
+}
+
+int step_check_jobs(struct step_check *k, const json_t *jobs, unsigned form) {
+        int r = 0;
+
+        if (jobs && !json_is_array(jobs))
+                return reject(k, -EINVAL, "\"jobs\" must be an array");
+        for (size_t i = 0; r >= 0 && i < json_array_size(jobs); i++)
+                r = check_job(k, json_array_get(jobs, i), form);
+        return r;
+}
+
+int step_check_batch(struct step_check *k, const json_t *batch, bool has_queue) {
+        const json_t *parts = field(batch, "parts"), *then = field(batch, "then"),
+                     *on_failure = field(batch, "on_failure");
+        const char *group = json_string_value(field(batch, "group"));
+        uint64_t total = json_array_size(field(batch, "jobs"));
+        int r;
+
+        if (!HAS_ONLY(batch,
+                      "parts",
+                      "jobs",
+                      "then",
+                      "on_failure",
+                      "keep_ms",
+                      has_queue ? "topic" : NULL,
+                      "group"))
+                return reject(
+                        k,
+                        -EINVAL,
+                        "a batch must be an object with no other fields than parts, jobs, then, on_failure and keep_ms");
+        if (has_queue && (!group || !group_name_is_valid(group)))
+                return reject(k, -EINVAL, "\"group\" must be the name of a group");
+        if (!is_absent_or_within(field(batch, "keep_ms"), 1, (json_int_t) RESULT_KEEP_MS_MAX))
+                return reject(k, -EINVAL, "\"keep_ms\" must be an integer from 1 to 30 days");
+        if (parts && !json_is_array(parts))
+                return reject(k, -EINVAL, "\"parts\" must be an array");
+        for (size_t i = 0; i < json_array_size(parts); i++) {
+                struct part part;
+
+                if (!part_parse(json_string_value(json_array_get(parts, i)), &part))
+                        return reject(
+                                k, -EINVAL, "an item of \"parts\" is not the token of a part");
+                total += part.n_jobs;
+        }
+        if (json_array_size(parts) > BATCH_PARTS_MAX || total > BATCH_JOBS_MAX)
+                return reject(k, -EMSGSIZE, "a batch can have at most 1000 parts and 1000000 jobs");
+        r = step_check_jobs(k, field(batch, "jobs"), 0);
+        if (r >= 0 && has_queue)
+                r = step_check_topic(k, json_string_value(field(batch, "topic")));
+        if (r >= 0 && then)
+                r = check_job(k, then, JOB_HAS_TOPIC);
+        if (r >= 0 && on_failure)
+                r = check_job(k, on_failure, JOB_HAS_TOPIC);
+        return r < 0 ? r : (int) total;
+}
+
+/* ---- Building ---- */
+
+char *step_dump(const json_t *json) {
+        char *text = json_dumps(json, JSON_COMPACT), *copy = text ? mem_strdup(text) : NULL;
+
+        free(text);
+        return copy;
+}
+
+int step_make_id(char id[static STEP_ID_SIZE]) {
+        uint64_t random[2];
+
+        if (getrandom(random, sizeof(random), 0) != (ssize_t) sizeof(random))
+                return -EIO;
+        (void) snprintf(id, STEP_ID_SIZE, "%016" PRIx64 "%016" PRIx64, random[0], random[1]);
+        return 0;
+}
+
+/* Takes @json. */
+static int finish(struct step_check *k, json_t *json, char **ret_text) {
+        json_auto_t *step = json;
+        char id[STEP_ID_SIZE];
+
+        if (step_make_id(id) >= 0 && json_object_set_new(step, "id", json_string(id)) >= 0)
+                *ret_text = step_dump(step);
+        if (!*ret_text)
+                return reject(k, -ENOMEM, "the gateway is out of memory");
+        if (strlen(*ret_text) > STEP_TEXT_BYTES_MAX)
+                return reject(
+                        k, -EMSGSIZE, "the jobs have more than 7M as JSON; send a batch in parts");
+        return 0;
+}
+
+int step_from_batch(struct step_check *k, const json_t *batch, char **ret_text) {
+        return finish(k, json_pack("{sO}", "batch", batch), ret_text);
+}
+
+int step_from_follow_ups(struct step_check *k, const json_t *item, char **ret_text) {
+        json_t *jobs = field(item, "jobs"), *batches = field(item, "batches"), *job;
+        json_auto_t *sends = json_object();
+        size_t i;
+        int r;
+
+        if (!HAS_ONLY(item, "jobs", "batches") || (batches && !json_is_array(batches)))
+                return reject(
+                        k,
+                        -EINVAL,
+                        "it must be null, or an object with the arrays \"jobs\" and \"batches\"");
+        r = step_check_jobs(k, jobs, JOB_HAS_TOPIC | JOB_MAY_HAVE_ID);
+        for (i = 0; r >= 0 && i < json_array_size(batches); i++)
+                r = step_check_batch(k, json_array_get(batches, i), /* has_queue= */ true);
+        if (r < 0)
+                return r;
+
+        json_array_foreach(jobs, i, job) {
+                const char *topic = json_string_value(field(job, "topic"));
+                json_auto_t *copy = json_copy(job);
+
+                if (!json_object_get(sends, topic))
+                        (void) json_object_set_new(
+                                sends, topic, json_array()); /* the append notices a failure */
+                if (json_object_del(copy, "topic") < 0 ||
+                    json_array_append(json_object_get(sends, topic), copy) < 0)
+                        return reject(k, -ENOMEM, "the gateway is out of memory");
+        }
+        if (json_object_size(sends) + json_array_size(batches) > STEP_UNITS_MAX)
+                return reject(k, -EMSGSIZE, "one job can send to at most 64 queues and batches");
+        return finish(k, json_pack("{sO sO*}", "sends", sends, "batches", batches), ret_text);
+}
+
+/* ---- Parsing ---- */
+
+bool place_parse(const char *text, struct job_query *ret) {
+        struct drmq_job_id id;
+
+        if (!text || job_id_parse(text, &id) < 0 || id.partition == DRMQ_PARTITION_ANY)
+                return false;
+        *ret = (struct job_query){ .partition = id.partition, .offset = id.offset };
+        return true;
+}
+
+bool part_parse(const char *token, struct part *ret) {
+        char copy[(PART_PIECES_MAX + 1) * JOB_ID_SIZE], *rest = copy;
+
+        if (!token || strlen(token) >= sizeof(copy))
+                return false;
+        memcpy(copy, token, strlen(token) + 1);
+        if (parse_uint64_range(strsep(&rest, "/"), 1, STEP_JOBS_MAX, &ret->n_jobs) < 0)
+                return false;
+        for (ret->n_pieces = 0; rest; ret->n_pieces++)
+                if (ret->n_pieces == PART_PIECES_MAX ||
+                    !place_parse(strsep(&rest, "/"), ret->pieces + ret->n_pieces))
+                        return false;
+        return ret->n_pieces > 0;
+}
+
+void memo_parse(const char *reason, struct memo *ret) {
+        char done[21], succeeded[21];
+
+        if (sscanf(reason, "done %20[0-9], succeeded %20[0-9]", done, succeeded) != 2 ||
+            parse_uint64_range(done, 0, UINT64_MAX, &ret->done) < 0 ||
+            parse_uint64_range(succeeded, 0, ret->done, &ret->succeeded) < 0)
+                *ret = (struct memo){};
+}
+
+json_t *plan_load(const void *text, size_t size) {
+        json_auto_t *plan = json_loadb(text, size, 0, NULL);
+
+        return json_is_array(field(plan, "ranges")) && json_is_string(field(plan, "group"))
+                       ? TAKE_PTR(plan)
+                       : NULL;
+}
+
+size_t
+plan_list(const json_t *plan, uint64_t from, bool as_ranges, struct job_query *ret, size_t n_max) {
+        const json_t *ranges = field(plan, "ranges");
+        size_t n = 0;
+
+        for (size_t i = 0; i < json_array_size(ranges) && n < n_max; i++) {
+                const json_t *range = json_array_get(ranges, i);
+                const uint64_t first = (uint64_t) json_integer_value(json_array_get(range, 1));
+                const uint64_t count = (uint64_t) json_integer_value(json_array_get(range, 2));
+
+                for (uint64_t j = from; j < count && n < n_max; j = as_ranges ? count : j + 1)
+                        ret[n++] = (struct job_query){
+                                .partition =
+                                        (uint32_t) json_integer_value(json_array_get(range, 0)),
+                                .offset = first + j,
+                                .n_jobs = as_ranges ? count - j : 0,
+                        };
+                from -= MIN(from, count);
+        }
+        return n;
+}
+
+json_t *
+plan_summary(const json_t *plan, const struct memo *counted, uint64_t n_pending, bool has_ended) {
+        const uint64_t total = (uint64_t) json_integer_value(field(plan, "total"));
+        /* If a part has expired, no job was sent, and all count as failed. */
+        const uint64_t n_failed = (has_ended ? total : counted->done) - counted->succeeded;
+
+        /* clang-format off */
+        return json_pack("{sO sO sO ss sI sI sI sI}",
+                "batch", field(plan, "batch"),
+                "queue", field(plan, "queue"),
+                "group", field(plan, "group"),
+                "state", !has_ended ? "running" : n_failed > 0 ? "failed" : "succeeded",
+                "total", (json_int_t) total,
+                "pending", (json_int_t) n_pending,
+                "succeeded", (json_int_t) counted->succeeded,
+                "failed", (json_int_t) n_failed);
+        /* clang-format on */
+}
