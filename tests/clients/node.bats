@@ -29,6 +29,20 @@ setup() {
         timeout 300 "$tools/.bin/jest" --no-watchman --cacheDirectory "$app/cache" --testMatch '**/jest.test.cjs' 3>&-
 }
 
+@test "a program that is bundled as an ES module still works" {
+        cat >bundle.mjs <<'END'
+import { Queue } from "drmq";
+import { startNode } from "drmq/testing";
+const [node, queue, stop] = [await startNode(), new Queue("q"), new AbortController()];
+await queue.send("done");
+await queue.work((job) => stop.abort(console.log(job.data)), { signal: stop.signal });
+await node.close();
+END
+        "$tools/.bin/esbuild" bundle.mjs --bundle --platform=node --format=esm --outfile=out/bundle.mjs
+        [ "$(timeout 300 node out/bundle.mjs 2>bundle.log 3>&-)" = "done" ]
+        grep 'If drmq is bundled, make it external' bundle.log
+}
+
 @test "eslint finds nothing" {
         cd "$built/node"
         node_modules/.bin/eslint --max-warnings 0 src test

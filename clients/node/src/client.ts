@@ -63,7 +63,7 @@ export class Client {
   readonly #madeInTest?: string;
   #test?: ReturnType<typeof connect>;
 
-  constructor(options: QueueOptions, isApp = false) {
+  constructor(options: QueueOptions, readonly isApp = false) {
     const { env } = process;
     const { url = env.DRMQ_URL, token = env.DRMQ_TOKEN, ca = env.DRMQ_CA, group, timeout = "30s", ...unknown } = options;
     rejectOptions(unknown);
@@ -150,6 +150,8 @@ export class Client {
         ignoring(401, 403, 409)(error);
         if (status !== 404 || error.status !== 403) return;
         const fix = `drmqctl topics create ${topic} --partitions 1 --cleanup acked`;
+        // Older brokers let the send create it, which programs with a Queue rely on.
+        if (!this.isApp) return process.emitWarning(`Queue ${topic} will keep its finished jobs, unless it is created with: ${fix}`);
         throw new GatewayError(`Queue ${topic} does not exist, and this user may not create it. Run: ${fix}`, 403, error.problem);
       });
     };

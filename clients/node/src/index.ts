@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The package is CommonJS, which ES modules can import too. A program that mixes both thus has one copy of each class.
+// Only bundlers read dist/esm, because some cannot turn a require() of Node's modules into an import.
 export { App, currentJob } from "./app.js";
 export type { DeclareOptions, TaskJob, TaskOptions } from "./app.js";
 export type { BatchResult, BatchSummary, SentBatch } from "./batch.js";

@@ -6,8 +6,8 @@ import { type Handler, Interrupted, PermanentFailure, Queue, Retry, type WorkOpt
 import { keep, lines, node, proxy, range, results, start, tool, until, wait } from "./support.mjs";
 
 const send = <R,>(queue: Queue<number, R>, count: number) => queue.sendMany(range(count).map((data) => ({ data, ...keep })));
-const program = (t: TestContext, code: string) =>
-  start(t, process.execPath, ["-e", `const { Queue } = require("drmq"), { appendFileSync } = require("node:fs"); ${code}`]);
+const program = (t: TestContext, code: string, env = {}) =>
+  start(t, process.execPath, ["-e", `const { Queue } = require("drmq"), { appendFileSync } = require("node:fs"); ${code}`], env);
 
 /** Works until the test ends, and returns the log. */
 function work<D, R>(t: TestContext, queue: Queue<D, R>, handler: Handler<D, R>, options: WorkOptions = {}): string[] {
@@ -107,13 +107,17 @@ describe("a Queue", { concurrency: 4 }, () => {
     assert.ok((await queue.send(0, { id: "real" })).duplicate);
   });
 
-  it("creates a queue that deletes finished jobs, or says how", async () => {
+  it("creates a queue that deletes finished jobs, or says how", async (t) => {
     for (const args of ["users add app --no-password", "acl allow app read,write --topic mail", "acl allow app read --topic foreign"])
       await tool("drmqctl", args);
     const token = await tool("drmqctl", "tokens create app");
     await new Queue("mail", { token }).send(1);
     assert.match(await tool("drmqctl", "topics describe mail"), /acked/);
-    await assert.rejects(new Queue("foreign", { token }).send(1), /drmqctl topics create foreign --partitions 1 --cleanup acked/);
+    const code = `const task = new (require("drmq").App)().declare("a", { queue: "foreign" });
+      Promise.allSettled([task.send().catch(console.log), new Queue("foreign").send(1)]);`;
+    const sender = program(t, code, { DRMQ_TEST_URL: "", DRMQ_TOKEN: token });
+    await sender.status;
+    for (const kind of ["GatewayError", "Warning"]) assert.match(sender.log, RegExp(`${kind}: .* drmqctl topics create foreign --partitions 1 --cleanup acked`));
   });
 
   it("takes a list of gateways", async (t) => {
