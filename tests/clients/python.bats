@@ -10,6 +10,34 @@ load clients
         timeout 300 "$python" -m pytest -q --tb=short tests 3>&-
 }
 
+block() { # LANGUAGE N
+        awk -v fence="\`\`\`$1" -v n="$2" '/^```/ { inside = $0 == fence && ++i == n; next } inside' "$root/docs/tasks.md"
+}
+
+@test "the guide's tasks pass mypy and run under the installed command, and systemd accepts its unit" {
+        app=$BATS_TEST_TMPDIR PYTHONPATH=$BATS_TEST_TMPDIR/site
+        install_python "$built"/drmq-*.whl
+        cd "$app"
+        { block python 1 && block python 2; } >shop.py
+        "$python" -m mypy --strict --cache-dir "$built/mypy" shop.py
+        cat >test_shop.py <<'END'
+import subprocess, sys, shop
+def test_shop(drmq_node):
+    with subprocess.Popen(["site/bin/drmq-tasks", "shop", "--processes", "1"], stdout=subprocess.PIPE) as worker:
+        try:
+            shop.thumbnail.batch(["a", "b"], then=shop.make_zip.bind(7), on_failure=shop.alert)
+            assert worker.stdout.readline() == b"['small-a', 'small-b']\n"
+            assert subprocess.check_output([sys.executable, "shop.py"]) == b"Welcome, 42\n"
+        finally:
+            worker.terminate()
+    assert worker.returncode == 0
+END
+        timeout 120 "$python" -m pytest -q --tb=short test_shop.py 3>&-
+        block ini 1 | sed "s|/opt/shop/venv|$app/site|" >shop.service
+        output=$(systemd-analyze verify ./shop.service 2>&1)
+        [[ $output != *shop.service* ]]
+}
+
 @test "ruff and mypy find nothing" {
         cd "$root/clients/python"
         "$built/venv/bin/ruff" check --no-cache

@@ -23,7 +23,7 @@ from multiprocessing.connection import Connection
 from typing import Any, cast
 
 from ._app import App
-from ._job import ACK, Job, Process
+from ._job import ACK, Job, Process, log
 from ._keeper import LOST, RUNNING, Board
 from ._worker import exit_if_forked
 
@@ -139,6 +139,7 @@ def main(fd: int, board_fd: int, index: int) -> None:
             parent.send("error", "".join(traceback.format_exception(error)).rstrip())
             return
         logging.basicConfig(level=logging.INFO, format=LOG_FORMAT)
+        log.disabled = False  # an app's dictConfig disables the loggers that exist already
         # The parent cannot load the app's exception classes, and does not need them.
         policies = {name: task._policy._replace(delays_ms={}) for name, task in app.tasks.items()}
         default = app._policy._replace(delays_ms={})

@@ -31,6 +31,7 @@ WAITING_SECONDS = 1.0
 ALONE_SECONDS = 60.0  # how long a job that must run alone waits for the others
 SLOW_SECONDS = 300.0  # a job that runs for this long is logged
 PROGRESS_SECONDS = 0.5
+LAST_REPORT_SECONDS = 3.0  # after the limit for stopping, if the gateway is away
 
 
 class Source(NamedTuple):
@@ -340,6 +341,7 @@ class LeaseHolder:
             except GatewayError as error:
                 if self._stopping.is_set():
                     give_up = give_up or time.monotonic() + min(30, self._lease_ms / 1000)
+                    give_up = min(give_up, self._stop_deadline + LAST_REPORT_SECONDS)
                 if error.retriable and not 0 < give_up < time.monotonic():
                     self._warn(outcome.route, error)
                     time.sleep(backoff(failures))

@@ -100,7 +100,7 @@ class Supervisor(LeaseHolder):
         """Returns the exit status."""
 
         def hurry(*_: object) -> None:
-            self._stop_seconds = self._stop_deadline = 0
+            self._stop_seconds, self._stop_deadline = 0, min(self._stop_deadline, time.monotonic())
 
         with self._signals(hurry):
             threads = [self._spawn(self._serve, index) for index in range(self._concurrency)]

@@ -2,6 +2,7 @@
 """An application whose tasks misbehave. They tell the tests what they do through files in the current directory."""
 
 import ctypes
+import logging.config
 import multiprocessing
 import os
 import subprocess
@@ -11,6 +12,9 @@ from concurrent.futures import ProcessPoolExecutor
 
 import drmq
 from support import lines, note, until
+
+if "drmq._child" in sys.modules:
+    logging.config.dictConfig({"version": 1})  # this disables all loggers that exist
 
 app = drmq.App()
 numbers = drmq.Queue("numbers", url="http://127.0.0.1:1")

@@ -13,6 +13,7 @@ import pytest
 
 import drmq
 import shop
+from drmq.testing import TemporaryNode
 from support import WAIT, has_ended, lines, note, until
 
 Start = Callable[..., subprocess.Popen[bytes]]
@@ -39,7 +40,7 @@ def test_only_the_guilty_job_loses_an_attempt(start: Start) -> None:
     note("go", 1)
     assert {job.result(WAIT) for job in [neighbor, *jobs.values()]} == {1}
     assert Counter(lines("ran")) == Counter([*kinds, *errors, "wait"])
-    assert "in string_at" in log()
+    assert "in string_at" in log() and "ValueError: bad input" in log()
 
 
 def test_a_time_limit_kills_the_job_and_its_processes(start: Start) -> None:
@@ -116,6 +117,15 @@ def test_a_stop_has_a_limit_and_costs_no_attempt(start: Start, option: str) -> N
     note("go", 1)
     with shop.app.worker():
         assert job.result(WAIT) == 1
+
+
+def test_a_stop_has_a_limit_without_a_gateway(start: Start, drmq_node: TemporaryNode) -> None:
+    shop.act.send("wait")
+    worker = supervised(start, "--lease=1h --stop-timeout=1ms")
+    until(lambda: lines("pids"))
+    drmq_node.kill()
+    worker.terminate()
+    assert (worker.wait(WAIT - 5), "so they will run again" in log()) == (1, True)
 
 
 def test_children_die_with_their_parent(start: Start) -> None:

@@ -5,6 +5,7 @@ import asyncio
 import json
 import socket
 import subprocess
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import date, datetime, timezone
@@ -76,6 +77,20 @@ def test_an_unknown_task_waits_for_a_newer_worker(drmq_node: TemporaryNode) -> N
         assert unknown.status().state != "dead"
         with pytest.raises(drmq.JobFailed, match="not a task"):
             malformed.result(WAIT)
+
+
+def test_a_busy_queue_does_not_starve_another(app: drmq.App) -> None:
+    app.task(name="busy", queue="busy")(lambda n: time.sleep(0.05)).send_many(range(2000))
+    other = app.task(name="other", keep_result="1h")(lambda: time.sleep(0.05))
+    with app.worker():
+        assert [other.send().result(WAIT) for _ in range(3)] == [None] * 3
+
+
+def test_a_slow_job_is_logged(app: drmq.App, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("drmq._leases.SLOW_SECONDS", 0.01)
+    slow = app.task(name="slow", keep_result="1h", attempts=1)(lambda: until(lambda: "been running for" in caplog.text))
+    with app.worker():
+        assert slow.send().result(WAIT) is None
 
 
 def test_a_schedule_runs_a_task(app: drmq.App) -> None:
@@ -171,14 +186,14 @@ def test_the_fixture_redirects_queues_made_at_import(drmq_node: TemporaryNode, n
     assert "acked" in ctl("topics describe numbers")
 
 
-def test_sends_without_an_id_evict_no_ids(drmq_node: TemporaryNode) -> None:
-    ctl("topics create q --dedup-ids 100")
-    queue = drmq.Queue("q")
-    queue.send(1, id="real")
-    for _ in range(150):
-        queue.send(2)
-    queue.send_many([drmq.NewJob(3, id="other"), *range(300)])
-    assert queue.send(1, id="real").duplicate
+def test_sends_without_an_id_evict_no_ids() -> None:
+    with TemporaryNode("--set=limits.dedup_ids=10") as node:
+        queue = node.queue("q")
+        queue.send(1, id="real")
+        for _ in range(20):
+            queue.send(2)
+        queue.send_many([drmq.NewJob(3, id="other"), *range(20)])
+        assert queue.send(1, id="real").duplicate
 
 
 def test_a_first_send_creates_a_queue_or_says_how(drmq_node: TemporaryNode) -> None:
