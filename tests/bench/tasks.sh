@@ -26,5 +26,5 @@ pair() { # LANGUAGE TARGET NAME JOBS PEER PEER_JOBS COMMAND...
 row() { printf '%-8s %10s %10s %10s %22s %7s\n' "$@"; }
 
 row language drmq/s peer peer/s ratio target
-pair Python 10 drmq 100000 celery 1500 "$build/celery/bin/python" tasks.py
+pair Python 10 drmq 60000 celery 1000 "$build/celery/bin/python" tasks.py
 pair Node 3 drmq 100000 bullmq 3000 node tasks.mjs

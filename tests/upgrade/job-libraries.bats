@@ -32,6 +32,38 @@ node_tests_pass() {
         python_tests_pass
 }
 
+@test "the current Python library works with the released gateway, and loses no job that needs a newer one" {
+        install_python "$built"/drmq-*.whl
+        cat >test_old.py <<'END'
+import drmq, pytest, time
+def test_tasks(drmq_node, caplog):
+    app = drmq.App()
+    @app.task(keep_result="1h")
+    def progress(value):
+        drmq.current_job().progress(1)
+        while "too old to show progress" not in caplog.text:
+            time.sleep(0.02)
+        return value
+    chain = app.task(name="chain", keep_result="1h", attempts=1)(lambda: progress.chain(1))
+    with app.worker():
+        assert progress.send(b"1").result(100) == b"1"
+        with pytest.raises(drmq.JobFailed, match="Cannot store the jobs that it enqueued"):
+            chain.send().result(100)
+    with pytest.raises(drmq.GatewayError, match="newer gateway"):
+        progress.batch([1])
+
+def test_a_user_who_cannot_create_topics(drmq_node, caplog):
+    from subprocess import getoutput
+    token = getoutput("{ drmqctl users add app --no-password && drmqctl acl allow app read,write --topic q; } >/dev/null 2>&1;"
+                      "drmqctl tokens create app 2>/dev/null")
+    assert drmq.Queue("q", token=token).send(1).id.endswith(":0")
+    assert "keeps finished jobs" in caplog.text
+END
+        cp "$released/python/tests/test_jobs.py" .
+        PATH=$DRMQ_RELEASE/build/bin:$PATH timeout 300 "$python" -m pytest -q --tb=short . 3>&- \
+                --ignore site -k 'test_old or options_of_a_job or test_failures or asyncio or sigterm or schedules or lost_response'
+}
+
 @test "the released Python library works with the current gateway" {
         install_python "$released/python"
         python_tests_pass

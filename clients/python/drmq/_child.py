@@ -146,8 +146,9 @@ def main(fd: int, board_fd: int, index: int) -> None:
         parent.send("ready", (gateway.url, gateway.token, gateway.ca), group, attempts, policies, default)
         while True:
             deadline, jobs = parent.connection.recv()
+            begin = time.monotonic()
             is_large = run_jobs(app, parent, deadline, jobs, max_memory)
             for stream in (sys.stdout, sys.stderr):
                 with contextlib.suppress(Exception):
                     stream.flush()
-            parent.send("end", is_large)
+            parent.send("end", is_large, time.monotonic() - begin)

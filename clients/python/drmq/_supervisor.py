@@ -261,7 +261,9 @@ class Supervisor(LeaseHolder):
             if job:
                 self._running -= 1
                 self._settle(job, outcome)
-            self._ran(max(1, child.jobs_done - done_before), time.monotonic() - begin)
+            # The child's own time leaves out the switch of processes, which would keep lists short on a busy machine.
+            self._ran(max(1, child.jobs_done - done_before), end[2] if end else time.monotonic() - begin)
+            self._has_room.notify_all()
         if end and end[1]:
             log.info("Process %d uses more than --max-memory, and is replaced", child.process.pid)
         return bool(end and not end[1] and not how)
