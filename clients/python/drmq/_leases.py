@@ -25,7 +25,7 @@ from ._keeper import EXTENDED_UNTIL, HEARTBEAT, LEASES_MAX, Board, Keeper, now_m
 from ._values import Duration, encode, milliseconds
 
 REPORT_SIZE_MAX = 400_000  # characters of results and follow-ups in a request for several jobs
-# A worker fetches the jobs for this much time ahead, and returns those that have waited for much longer.
+# A worker fetches the jobs for this much time ahead, or for two round trips. It returns those that wait much longer.
 AHEAD_SECONDS = 0.05
 WAITING_SECONDS = 1.0
 ALONE_SECONDS = 60.0  # how long a job that must run alone waits for the others
@@ -63,7 +63,7 @@ class LeaseHolder:
         self._passed_over: str | None = None  # a queue whose job was returned because others took too long
         self._running = self._ahead = self._interrupted = 0
         self._job_seconds = self._next_warning = self._stall_end = 0.0
-        self._stop_deadline = math.inf
+        self._ahead_seconds, self._stop_deadline = AHEAD_SECONDS, math.inf
         self._sends_progress = True
         self._error: BaseException | None = None
 
@@ -204,6 +204,8 @@ class LeaseHolder:
                 failures += 1
                 continue
             failures, messages = 0, reply["messages"]
+            if len(messages) == min(room, most) > 1:  # the jobs were there, so this was the time of a round trip
+                self._ahead_seconds = min(max(AHEAD_SECONDS, 2 * (time.monotonic() - begin)), WAITING_SECONDS / 2)
             self._log_notices(queue, notices, reply.get("paused"), reply.get("warning"))
             if messages and "attempt" not in messages[0] and "old" not in notices:
                 notices["old"] = None
@@ -271,7 +273,7 @@ class LeaseHolder:
         """Records that `count` jobs ran, one after the other. The caller has the lock."""
         weight = min(1, count / 16) if self._job_seconds else 1
         self._job_seconds += (max(seconds / count, 1e-9) - self._job_seconds) * weight
-        fitting = int(self._concurrency * AHEAD_SECONDS / self._job_seconds)
+        fitting = int(self._concurrency * self._ahead_seconds / self._job_seconds)
         self._ahead = min(self._prefetch, self._ahead + count, fitting)
 
     def _is_overdue(self, job: Job, now: float) -> bool:

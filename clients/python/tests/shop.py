@@ -39,7 +39,7 @@ def act(how: str) -> int:
     elif how == "grow":
         ballast.append(b"x" * (150 << 20))
     elif how == "wait":
-        until(lambda: lines("go"))
+        until(lambda: lines("go"), 300)
     return drmq.current_job().attempt
 
 

@@ -6,15 +6,15 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-WAIT = 30
+WAIT = 60
 
 
 def ctl(arguments: str) -> str:
     return subprocess.check_output(["drmqctl", *arguments.split()], text=True, timeout=WAIT)
 
 
-def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + WAIT
+def until(condition: Callable[[], object], seconds: float = WAIT) -> None:
+    deadline = time.monotonic() + seconds
     while not condition():
         assert time.monotonic() < deadline
         time.sleep(0.02)

@@ -98,10 +98,10 @@ def test_one_signal_stops_all_queues_after_their_running_jobs(start: Start) -> N
     for pid in (worker.pid, int(lines("pids")[0])):  # as systemd and a terminal do
         os.kill(pid, signal.SIGTERM)
     until(lambda: "Stopping" in log())
-    later = shop.mail.send(8)
+    later = shop.act.send("later")
     note("go", 1)
     assert (worker.wait(WAIT), running.result(WAIT)) == (0, 1)
-    assert later.status().state == "ready"
+    assert (lines("ran"), later.status().attempt) == (["wait"], 1)
 
 
 @pytest.mark.parametrize("option", ["--stop-timeout=100ms", "--stop-timeout=1h"])
@@ -125,7 +125,7 @@ def test_a_stop_has_a_limit_without_a_gateway(start: Start, drmq_node: Temporary
     until(lambda: lines("pids"))
     drmq_node.kill()
     worker.terminate()
-    assert (worker.wait(WAIT - 5), "so they will run again" in log()) == (1, True)
+    assert (worker.wait(25), "so they will run again" in log()) == (1, True)
 
 
 def test_children_die_with_their_parent(start: Start) -> None:
@@ -147,7 +147,7 @@ def test_children_are_replaced(start: Start) -> None:
     os.kill(int(lines("pids")[-1]), signal.SIGKILL)
     until(lambda: has_ended(lines("pids")[-1]))
     assert shop.act.send("after an idle child was killed").result(WAIT) == 1
-    assert (worker.poll(), unserved.status().state) == (None, "ready")
+    assert (worker.poll(), unserved.status().state) == (None, "pending")
 
 
 def test_errors_at_the_start(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -80,7 +80,7 @@ def test_an_unknown_task_waits_for_a_newer_worker(drmq_node: TemporaryNode) -> N
 
 
 def test_a_busy_queue_does_not_starve_another(app: drmq.App) -> None:
-    app.task(name="busy", queue="busy")(lambda n: time.sleep(0.05)).send_many(range(2000))
+    app.task(name="busy", queue="busy")(lambda n: time.sleep(0.05)).send_many(range(4000))
     other = app.task(name="other", keep_result="1h")(lambda: time.sleep(0.05))
     with app.worker():
         assert [other.send().result(WAIT) for _ in range(3)] == [None] * 3
@@ -155,7 +155,7 @@ def test_plain_work_has_a_backoff_and_true_attempts(drmq_node: TemporaryNode) ->
 
 
 def test_the_log_says_when_the_breaker_pauses_a_queue(app: drmq.App, caplog: pytest.LogCaptureFixture) -> None:
-    app.task(name="broken", attempts=1)(lambda n: 1 / 0).send_many(range(200))
+    app.task(name="broken", attempts=1)(lambda n: 1 / 0).send_many(range(520))
     with app.worker():
         until(lambda: any("Queue tasks is paused" in text and "dead letters" in text for text in caplog.messages))
 
