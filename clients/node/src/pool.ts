@@ -95,7 +95,7 @@ export class Pool implements Runner {
     const children = [...this.#children].filter((child) => child.isAvailable).sort((a, b) => a.load - b.load);
     const startBy = clock() + START_MS;
     const orders = children.map((): Extract<Order, { jobs: unknown }> => ({ startBy, jobs: [] }));
-    const extra = Math.min(BATCH_MAX, Math.floor(worker.ahead / children.length));
+    const extra = Math.floor(Math.min(BATCH_MAX, worker.ahead / children.length, (concurrency * AHEAD_MS) / worker.jobMs));
     const limits = children.map((child) => {
       const [first] = child.running.values();
       if (first?.isIsolated || child.queued.values().next().value?.job.isIsolated) return 0;

@@ -14,7 +14,8 @@ import { type Keeper, type KeeperEvent, LEASES_MAX, LeaseKeeper, type Received }
 import { type Duration, milliseconds, rejectOptions, takeBatch } from "./values.js";
 
 export const LEASE_RANGE = [1000, 12 * 3_600_000] as const;
-// A worker fetches the jobs for this much time ahead, and returns those that have waited for much longer.
+// A worker fetches the jobs for this much time ahead, or for two requests if those are slow. It returns jobs that have
+// waited for much longer.
 export const AHEAD_MS = 50;
 const WAITING_MS = 1000;
 const SWEEP_MS = 100;
@@ -88,6 +89,8 @@ class Condition {
 export class Worker {
   /** The number of jobs to hold beyond those that run. */
   ahead = 0;
+  /** The average duration of a job. */
+  jobMs = 0;
   waiting: HeldJob[] = [];
   readonly options;
   readonly #stopper = new AbortController();
@@ -104,7 +107,7 @@ export class Worker {
   #isReceiving = true;
   #interruptAt = Infinity;
   #polls = 0;
-  #jobMs = 0;
+  #aheadMs = AHEAD_MS;
   #nextWarning = 0;
   #error: unknown;
 
@@ -169,8 +172,8 @@ export class Worker {
     this.#settle(job, outcome);
     this.hasRoom.notify();
     if (ms === undefined) return;
-    this.#jobMs += this.#jobMs ? (ms - this.#jobMs) / 16 : ms;
-    this.ahead = Math.min(this.options.prefetch, this.ahead + 1, Math.floor(((this.runner.capacity || 1) * AHEAD_MS) / this.#jobMs));
+    this.jobMs += this.jobMs ? (ms - this.jobMs) / 16 : ms;
+    this.ahead = Math.min(this.options.prefetch, this.ahead + 3, Math.floor(((this.runner.capacity || 1) * this.#aheadMs) / this.jobMs));
   }
 
   progress(job: HeldJob, text: string): void {
@@ -271,7 +274,10 @@ export class Worker {
       this.#polls++;
       try {
         // A dead worker leaves many suspects, and all but one of a response would have to be returned.
-        const reply: Received = await keeper.receive(source.path, { ...request, max_messages: hadSuspect ? 1 : this.#room() });
+        const [count, begin] = [hadSuspect ? 1 : this.#room(), performance.now()];
+        const reply: Received = await keeper.receive(source.path, { ...request, max_messages: count });
+        // Only a full response to a request for several jobs is unlikely to have waited for them.
+        if (count > 1 && reply.messages.length === count) this.#aheadMs = Math.min(WAITING_MS / 2, Math.max(AHEAD_MS, 2 * (performance.now() - begin)));
         hadSuspect = reply.messages.some((message) => message.crashed);
         failures = 0;
         this.#accept(source, reply);

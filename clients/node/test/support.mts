@@ -12,7 +12,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { startNode } from "drmq/testing";
 
-export const node = await startNode();
+export const node = await startNode("--set=limits.dedup_ids=1000");
 export const keep = { keepResult: "1h" };
 export const wait = { timeout: "120s" };
 export const range = (length: number) => Array.from({ length }, (_, i) => i);

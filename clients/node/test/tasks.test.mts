@@ -18,15 +18,16 @@ function work(t: TestContext, app: App): string[] {
 
 describe("tasks", { concurrency: 4 }, () => {
   it("keep the types of their arguments and results", async (t) => {
+    const empty = await tasks.find.send([]);
+    assert.equal(await tool("drmq-recv", "types -e"), '{"task":"find","args":[[]]}\n');
     supervise(t, "--queues=types");
     const price = new tasks.Money("0.10");
     const result: { at: Date; price?: tasks.Money } = await (await tasks.later.send(new Date(0), undefined, price)).result(wait);
     assert.deepEqual(result, { at: new Date(864e5), price });
-    const found: string | null = await (await tasks.find.send([])).result(wait);
+    const found: string | null = await empty.result(wait);
     assert.equal(found, null);
     for (const value of [2n ** 70n, Buffer.from([0, 255]), { $type: "datetime", value: [new Date(1)] }, JSON.parse('{"__proto__":1}'), '"'.repeat(99_000)])
       assert.deepEqual(await (await tasks.echo.send(value)).result(wait), value);
-    assert.equal((await tool("drmq-recv", "types -e")).split("\n")[1], '{"task":"find","args":[[]]}');
     for (const value of [new Map(), NaN, () => {}]) await assert.rejects(tasks.echo.send(value), TypeError);
     void (async () => {
       // @ts-expect-error: a wrong argument
@@ -79,7 +80,7 @@ describe("tasks", { concurrency: 4 }, () => {
       const { leases, delay_ms, reject, max_attempts } = JSON.parse(request);
       if (path.endsWith("/nack")) for (const lease of leases) delays.set(lease, reject ? undefined : delay_ms);
       if (!path.endsWith("/receive") || max_attempts !== 35) return response;
-      const messages = JSON.parse(response).messages.filter((message: { delivery: number; attempt: number }) => message.attempt === 1);
+      const messages = JSON.parse(response).messages.filter((message: { attempt: number }) => message.attempt === 1);
       return JSON.stringify({ messages: messages.map((message: { offset: number }) => ({ ...message, attempt: message.offset + 1 })) });
     });
     const jobs = await tasks.outage.sendMany(Array(35).fill([]));
@@ -111,7 +112,7 @@ describe("tasks", { concurrency: 4 }, () => {
   });
 
   it("run one callback of a batch, once", async (t) => {
-    const count = Number(process.env.BATCH_JOBS ?? 2500);
+    const count = 2500;
     const callbacks = (file: string) => ({ then: tasks.sum.bind(file), onFailure: tasks.sum.bind(`${file}-failed`) });
     const send = () => tasks.square.options({ id: "once" }).batch(Array(count).fill(3), callbacks("large"));
     const large = await send();
@@ -135,11 +136,12 @@ describe("tasks", { concurrency: 4 }, () => {
   });
 
   it("show their state and progress to the sender", async (t) => {
-    assert.equal((await (await tasks.slow.options({ delay: "1h" }).send()).status()).state, "delayed");
+    const delayed = await tasks.slow.options({ delay: "1h" }).send();
     const job = tasks.slow.job((await tasks.slow.send()).id);
     supervise(t, "--queues=progress");
     const running = { state: "running", attempt: 1, progress: { done: 3, total: 10 }, error: undefined };
     await until(async () => isDeepStrictEqual(await job.status(), running));
+    assert.equal((await delayed.status()).state, "delayed");
     writeFileSync("progress.go", "");
     await job.result(wait);
     assert.equal((await job.status()).state, "done");

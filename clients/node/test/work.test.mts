@@ -35,7 +35,7 @@ describe("a Queue", { concurrency: 4 }, () => {
     const code = `new Queue("dies").work(async ({ data }) => {
       await new Promise((resolve) => setTimeout(resolve, data ? 100 : 50));
       if (data === 0) process.kill(process.pid, "SIGKILL");
-    }, { concurrency: 8, lease: "2s", attempts: 2 });`;
+    }, { concurrency: 8, lease: "3s", attempts: 2 });`;
     for (let i = 0; i < 2; i++) assert.equal(await program(t, code).status, "SIGKILL");
     program(t, code);
     await assert.rejects(guilty.result(wait), { name: "JobFailed" });
@@ -99,11 +99,10 @@ describe("a Queue", { concurrency: 4 }, () => {
   });
 
   it("evicts no id with jobs that have none", async () => {
-    await tool("drmqctl", "topics create ids --partitions 1 --dedup-ids 100");
     const queue = new Queue<number>("ids");
     await queue.send(0, { id: "real" });
-    await Promise.all(range(150).map((data) => queue.send(data)));
-    await queue.sendMany([{ data: 0, id: "other" }, ...range(300).map((data) => ({ data }))]);
+    await Promise.all(range(1100).map((data) => queue.send(data)));
+    await queue.sendMany([{ data: 0, id: "other" }, ...range(1100).map((data) => ({ data }))]);
     assert.ok((await queue.send(0, { id: "real" })).duplicate);
   });
 
