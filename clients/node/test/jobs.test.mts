@@ -68,7 +68,8 @@ await test("a lost response stores the job once", async () => {
   const queue = new Queue("lossy", { url: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}` });
   await queue.send(0);
   await queue.sendMany([{ data: 1 }, { data: 2, id: "x" }]);
-  proxy.close().closeAllConnections();
+  proxy.close();
+  proxy.closeAllConnections();
   assert.equal(tool("drmq-recv", "lossy -e"), "0\n1\n2\n");
 });
 
@@ -153,7 +154,10 @@ await test("the next gateway of a list takes over", async () => {
   const silent = http.createServer().on("clientError", () => {});
   await new Queue("several", { url: `http://${await listen(failing)}, https://${await listen(silent)},${node.url}` }).send(1);
   assert.equal(tool("drmq-recv", "several -e"), "1\n");
-  for (const server of [failing, silent]) server.close().closeAllConnections();
+  for (const server of [failing, silent]) {
+    server.close(); // which returns nothing in Node 18
+    server.closeAllConnections();
+  }
 });
 
 await node.close();

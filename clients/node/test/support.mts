@@ -60,7 +60,7 @@ export async function proxy(t: TestContext, edit = (path: string, request: strin
     inner.on("error", () => response.destroy()).end(body);
     response.on("close", () => inner.destroy());
   });
-  const close = () => server.close().closeAllConnections();
+  const close = () => (server.close(), server.closeAllConnections());
   t.after(close);
   await once(server.listen(0, "127.0.0.1"), "listening");
   return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, close };

@@ -50,6 +50,25 @@ describe("a Queue", { concurrency: 4 }, () => {
     assert.match(log.join(), /time limit of 100 ms/);
   });
 
+  it("lets the lease run out if a handler blocks beyond its time limit", async (t) => {
+    const queue = new Queue<number>("frozen");
+    const jobs = await send(queue, 1);
+    await program(t, `new Queue("frozen").work(() => {
+      console.log("begun");
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+    }, { lease: "1s", timeout: 100 });`).says(/begun/);
+    work(t, queue, () => "other");
+    assert.deepEqual(await results(jobs), ["other"]);
+  });
+
+  it("logs a job that runs for minutes", async (t) => {
+    await send(new Queue("long"), 1);
+    await program(t, `new Queue("long").work(() => new Promise(() => {
+      const later = performance.now() + 301_000;
+      performance.now = () => later;
+    }));`).says(/Job 0:0 of queue long has been running for 5 minutes/);
+  });
+
   it("stops in spite of a hung handler, and counts no attempt for that", async (t) => {
     const queue = new Queue<number>("stuck");
     const [jobs, stop] = [await send(queue, 1), new AbortController()];
