@@ -7,7 +7,9 @@ load clients
         install_python "$built"/drmq-*.whl
         cp -r "$root/clients/python/tests" "$app"
         cd "$app"
-        timeout 300 "$python" -m pytest -q --tb=short tests 3>&-
+        for file in tests/test_*.py; do
+                timeout 300 "$python" -m pytest -q --tb=short "$file" 3>&-
+        done
 }
 
 block() { # LANGUAGE N

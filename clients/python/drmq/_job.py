@@ -131,7 +131,7 @@ class Job:
             raise ValueError(f"The progress has {size} bytes, and the limit is {PROGRESS_BYTES_MAX}")
         self._progress = encode(text)
 
-    def enqueue(self, queue: "Queue", data: Any, **options: Any) -> None:
+    def chain(self, queue: "Queue", data: Any, **options: Any) -> None:
         """Like `Queue.send`, but the job is stored atomically with this job's acknowledgement, or not at all."""
         queue._chain(self, queue.name, data, options)
 

@@ -238,7 +238,7 @@ def test_headers_and_hooks(app: drmq.App) -> None:
 
 def test_a_plain_handler_enqueues_with_its_acknowledgement(drmq_node: TemporaryNode) -> None:
     def handler(job: drmq.Job) -> None:
-        job.enqueue(drmq.Queue(job.data), job.attempt)
+        job.chain(drmq.Queue(job.data), job.attempt)
         if job.attempt == 1:
             raise drmq.Retry(after=0)
 
