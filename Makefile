@@ -336,6 +336,7 @@ $(B)/tests/unit/tools/test-live $(B)/tests/fuzz/replay-live-meter: $(B)/obj/drmq
 $(B)/tests/unit/tools/test-pool: $(call objects,drmq-gateway/server/pool.c drmq-gateway/backend/credential.c)
 $(B)/tests/fuzz/replay-cursor: $(B)/obj/drmq-gateway/api/cursor.o
 $(B)/tests/unit/tools/test-lease-token $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/api/lease-token.o
+$(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/steps/format.o
 $(B)/tests/fuzz/replay-signature: $(B)/obj/drmq-gateway/backend/signature.o
 $(B)/tests/fuzz/replay-sqs-query: $(B)/obj/drmq-gateway/sqs/query.o $(B)/obj/drmq-gateway/sqs/request.o
 $(B)/tests/fuzz/replay-sqs-attributes: $(B)/obj/drmq-gateway/sqs/attributes.o $(B)/obj/drmq-gateway/sqs/request.o
@@ -612,7 +613,7 @@ $(F)/fuzz-%: $(F)/obj/tests/fuzz/fuzz-%.o $(F)/obj/tests/fuzz/driver/plant.o $(F
 	$(call say,LINK)$(CLANG) $(our_ldflags) $(fuzz_flags) $(fuzz_link) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(libs)
 $(F)/fuzz-credential: $(F)/obj/drmq-gateway/backend/credential.o
 $(F)/fuzz-cursor: $(F)/obj/drmq-gateway/api/cursor.o
-$(F)/fuzz-lease-token: $(F)/obj/drmq-gateway/api/lease-token.o
+$(F)/fuzz-lease-token: $(F)/obj/drmq-gateway/api/lease-token.o $(F)/obj/drmq-gateway/steps/format.o
 $(F)/fuzz-signature: $(F)/obj/drmq-gateway/backend/signature.o
 $(F)/fuzz-sqs-query: $(F)/obj/drmq-gateway/sqs/query.o $(F)/obj/drmq-gateway/sqs/request.o
 $(F)/fuzz-sqs-attributes: $(F)/obj/drmq-gateway/sqs/attributes.o $(F)/obj/drmq-gateway/sqs/request.o

@@ -635,7 +635,7 @@ int drmq_member_ack_with(drmq_member *m,
                          const struct drmq_lease *lease,
                          const struct drmq_outgoing *messages,
                          size_t n_messages);
-/* Acknowledges a job and stores its result for @keep_usec, both or neither; see drmq_result(3). Waits for the
+/* Acknowledges a job and stores its result for @keep_usec, both or neither; see drmq_member(3). Waits for the
  * response. Return: 0; -ESTALE the lease has ended; -EMSGSIZE; -EOPNOTSUPP the cluster is too old. */
 #define DRMQ_RESULT_MAX (1u << 20)
 int drmq_member_ack_with_result(drmq_member *m,

@@ -18,7 +18,7 @@
 #define POLL_USEC_MIN (50 * USEC_PER_MSEC)
 #define POLL_USEC_MAX (2 * USEC_PER_SEC)
 #define RETRY_USEC_MAX (10 * USEC_PER_SEC)
-#define COUNT_JOBS 1000u
+#define COUNT_JOBS 4096u
 
 struct run {
         struct round *round;
@@ -554,14 +554,48 @@ static int start_batch(struct run *x, struct step *s, const json_t *batch) {
         return complete(x, s, text, RESULT_KEEP_MS_MAX);
 }
 
-static bool count_job(_unused_ size_t i, const struct job_report *report, void *userdata) {
-        struct memo *memo = userdata;
+/* Consecutive jobs of a batch. Those that are known to have a result are skipped. */
+struct count {
+        usec_t until_usec;
+        struct job_query jobs[COUNT_JOBS];
+        bool has_failed[COUNT_JOBS];
+        size_t n;
+};
+
+static bool count_job(size_t i, const struct job_report *report, void *userdata) {
+        struct count *k = userdata;
 
         if (report->state == RESULT_PENDING)
                 return false;
-        memo->done++;
-        memo->succeeded += report->state == RESULT_DONE;
-        return true;
+        k->jobs[i].is_skipped |= report->state == RESULT_DONE;
+        k->has_failed[i] = report->state != RESULT_DONE;
+        for (size_t j = 0; j < report->n_neighbors; j++) {
+                const uint64_t offset = le64_get(report->neighbors[j]),
+                               at = i + (offset - k->jobs[i].offset);
+
+                if (at < k->n && k->jobs[at].offset == offset &&
+                    k->jobs[at].partition == k->jobs[i].partition)
+                        k->jobs[at].is_skipped = true;
+        }
+        return now_monotonic_usec() < k->until_usec;
+}
+
+/* Adds the next jobs to the memo, up to the first one that has not ended. Return: 0 none are left; 1 there may be
+ * more; -EINPROGRESS one has not ended; an error of libdrmq. */
+static int count_jobs(struct run *x, const json_t *plan, struct memo *memo) {
+        struct count k = { .until_usec = x->until_usec };
+        int r;
+
+        k.n = plan_list(plan, memo->done, /* as_ranges= */ false, k.jobs, COUNT_JOBS);
+        r = client_query_jobs(
+                x->client, x->round->topic, x->round->group, k.jobs, k.n, count_job, &k);
+        for (size_t i = 0; i < k.n; i++) {
+                if (!k.jobs[i].is_skipped && !k.has_failed[i])
+                        return r < 0 ? r : now_monotonic_usec() < k.until_usec ? -EINPROGRESS : 1;
+                memo->done++;
+                memo->succeeded += k.jobs[i].is_skipped;
+        }
+        return k.n == COUNT_JOBS;
 }
 
 static int send_callback(struct run *x, struct step *s, json_t *job, const char *summary) {
@@ -592,42 +626,27 @@ static int send_callback(struct run *x, struct step *s, json_t *job, const char 
         return r == -EEXIST ? 0 : r; /* it was sent before some of the results expired */
 }
 
-/* Counts the jobs in order, up to the first one that has not ended. So each is looked up about once. */
+/* The memo keeps the count, so that each job is looked up about once. */
 static int watch_batch(struct run *x, struct step *s, const json_t *plan) {
         const usec_t age_usec =
                 (usec_t) MAX(now_wall_ms() - s->time_ms, (int64_t) 0) * USEC_PER_MSEC;
         _cleanup_(mem_freep) char *text = NULL;
-        struct job_query queries[COUNT_JOBS];
         json_auto_t *summary = NULL;
         json_t *callback;
-        size_t n;
         int r;
 
-        while ((n = plan_list(plan, s->memo.done, /* as_ranges= */ false, queries, COUNT_JOBS)) >
-               0) {
-                const uint64_t end = s->memo.done + n;
-
-                r = client_query_jobs(x->client,
-                                      x->round->topic,
-                                      x->round->group,
-                                      queries,
-                                      n,
-                                      count_job,
-                                      &s->memo);
-                if (r < 0)
-                        return r;
-                if (s->memo.done < end) {
-                        retry(x,
-                              s,
-                              MIN(POLL_USEC_MIN + age_usec / 10, POLL_USEC_MAX),
-                              "waiting for the jobs of the batch");
-                        return 0;
-                }
-                if (n == COUNT_JOBS && now_monotonic_usec() >= x->until_usec) {
-                        retry(x, s, USEC_PER_MSEC, "counting the jobs of the batch");
-                        return 0;
-                }
+        do
+                r = count_jobs(x, plan, &s->memo);
+        while (r > 0 && now_monotonic_usec() < x->until_usec);
+        if (r > 0 || r == -EINPROGRESS) {
+                retry(x,
+                      s,
+                      r > 0 ? USEC_PER_MSEC : MIN(POLL_USEC_MIN + age_usec / 10, POLL_USEC_MAX),
+                      "waiting for the jobs of the batch");
+                return 0;
         }
+        if (r < 0)
+                return r;
         summary = plan_summary(plan, &s->memo, 0, /* has_ended= */ true);
         text = step_dump(summary);
         if (!text)

@@ -3,6 +3,7 @@
 
 /* The results of jobs, for the tools and drmq-gateway. libdrmq does not export these functions. */
 
+#include "base/bytes.h"
 #include "base/text/job-result.h"
 #include "drmq.h"
 
@@ -21,6 +22,9 @@ struct job_report {
         uint32_t attempt; /* this and the rest are as in ResultGetResponse */
         const char *status, *last_error;
         uint64_t n_unfinished;
+        /* If the query names a group: the offsets of some other jobs of the partition that have had a result. */
+        const le64_t *neighbors;
+        size_t n_neighbors;
 };
 
 struct step_topics {
@@ -76,6 +80,7 @@ struct job_query {
         uint32_t partition;
         uint64_t offset;
         uint64_t n_jobs; /* not 0: only count the unfinished ones among this many jobs */
+        bool is_skipped; /* a visitor may set it for later jobs */
 };
 
 /* The report is valid until it returns. Return false to get no further ones. */

@@ -40,6 +40,13 @@ await scenario("topics", async (page) => {
   await act(page, entry(page, "0:3"), "Cancel job");
   await eventually(async () => assert.equal(await list("ready"), "0:0"));
 
+  const post = async (route, body) => (await fetch(`${process.env.url}/consumer-groups/workers/topics/mail/${route}`, { method: "POST", body: JSON.stringify(body) })).json();
+  const { lease } = (await post("receive", { wait_ms: 30_000, lease_ms: 600_000 })).messages[0];
+  await post("extend", { lease, lease_ms: 600_000, progress: [JSON.stringify({ done: 3, total: 10, message: "<u>sending</u>" })] });
+  await button(jobs, "Running 1").click();
+  await shows(jobs, /3 of 10\s+<u>sending<\/u>/);
+  await post("release", { lease });
+
   assert.match(await shell("drmqctl groups list"), /drmqctl-redrive/);
   await go("groups");
   await shows(page.getByRole("main"), /^(?!.*drmqctl-redrive).*Work queue/s);

@@ -263,7 +263,7 @@ static void check_dedup(const struct broker *b, struct problem_list *l) {
                 if (!shard_is_leader(s) || !oldest || ks->n_evicted == 0 ||
                     keys_oldest_ms(ks, io_wall_ms(b->io)) >= ks->window.age_ms)
                         continue;
-                if (ks->n_keys >= ks->window.n_max ||
+                if (keys_fullest(ks) >= ks->window.n_max ||
                     ks->n_results + oldest->n_results >
                             MAX(ks->window.n_max, (uint64_t) KEY_RESULTS_MAX))
                         problem_add(l,

@@ -682,7 +682,7 @@ static void report_states(struct report *r) {
                   "drmq_dedup_ids",
                   GAUGE,
                   "De-duplication ids and idempotency keys that the shard remembers.",
-                  MAX(s->state->keys.shares[0].n_keys, s->state->keys.shares[1].n_keys));
+                  keys_fullest(&s->state->keys));
         PER_SHARD(r,
                   "drmq_dedup_ids_limit",
                   GAUGE,

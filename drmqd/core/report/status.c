@@ -56,7 +56,7 @@ static void fill_shard(const struct shard *s, Drmq__Proto__ShardStatus *a) {
 
 static void fill_window(const struct keys *ks, int64_t now_ms, Drmq__Proto__DedupWindow *a) {
         drmq__proto__dedup_window__init(a);
-        a->n_ids = ks->n_keys;
+        a->n_ids = keys_fullest(ks);
         a->max_ids = ks->window.n_max;
         a->oldest_ms = (uint64_t) keys_oldest_ms(ks, now_ms);
         a->max_age_ms = (uint64_t) ks->window.age_ms;

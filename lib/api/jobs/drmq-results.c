@@ -55,12 +55,14 @@ struct lookup {
         struct call call;
         int result;
         struct job_report report;
-        struct slice value;
+        size_t number; /* of its query */
+        struct slice value, table;
         char *status, *last_error;
 };
 
 static void lookup_clear(struct lookup *l) {
         slice_done(&l->value);
+        slice_done(&l->table);
         l->status = mem_free(l->status);
         l->last_error = mem_free(l->last_error);
 }
@@ -79,6 +81,7 @@ static void on_looked_up(struct call *call,
                 return;
         }
         l->value = slice_ref(call->body);
+        l->table = slice_ref(call->table);
         l->status = mem_strdup(m->status);
         l->last_error = mem_strdup(m->last_error);
         if (!l->status || !l->last_error)
@@ -94,6 +97,8 @@ static void on_looked_up(struct call *call,
                 .status = l->status,
                 .last_error = l->last_error,
                 .n_unfinished = m->n_unfinished,
+                .neighbors = (const le64_t *) l->table.data,
+                .n_neighbors = l->table.size / sizeof(le64_t),
         };
 }
 
@@ -141,7 +146,7 @@ int client_query_jobs(drmq_client *c,
                       void *userdata) {
         struct lookup lookups[QUERIES_IN_FLIGHT] = {};
         struct drmq_topic_info *t;
-        size_t n_started = 0;
+        size_t n_started = 0, next = 0;
         int r;
 
         client_forget(c);
@@ -150,19 +155,23 @@ int client_query_jobs(drmq_client *c,
                 l->client = c;
                 call_init(&l->call, on_looked_up, l);
         }
-        for (size_t i = 0; r >= 0 && i < n; i++) {
-                struct lookup *l = lookups + i % QUERIES_IN_FLIGHT;
+        for (size_t n_ended = 0; r >= 0; n_ended++) {
+                struct lookup *l;
 
-                for (; r >= 0 && n_started < MIN(n, i + QUERIES_IN_FLIGHT); n_started++)
-                        r = lookup_start(lookups + n_started % QUERIES_IN_FLIGHT,
-                                         t,
-                                         group,
-                                         queries + n_started);
-                if (r >= 0)
-                        r = await_call(c, &l->call);
+                for (; r >= 0 && next < n && n_started < n_ended + QUERIES_IN_FLIGHT; next++) {
+                        if (queries[next].is_skipped)
+                                continue;
+                        l = lookups + n_started++ % QUERIES_IN_FLIGHT;
+                        l->number = next;
+                        r = lookup_start(l, t, group, queries + next);
+                }
+                if (r < 0 || n_ended == n_started)
+                        break;
+                l = lookups + n_ended % QUERIES_IN_FLIGHT;
+                r = await_call(c, &l->call);
                 if (r >= 0)
                         r = l->result;
-                if (r >= 0 && !visit(i, &l->report, userdata))
+                if (r >= 0 && !visit(l->number, &l->report, userdata))
                         break;
         }
         for (struct lookup *l = lookups; l < lookups + QUERIES_IN_FLIGHT; l++) {

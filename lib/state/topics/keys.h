@@ -107,6 +107,11 @@ struct keys {
         uint64_t n_evicted; /* keys removed before window.age_ms; in no checkpoint */
 };
 
+/* The number of keys in the fuller of the two windows. */
+static inline uint64_t keys_fullest(const struct keys *ks) {
+        return MAX(ks->shares[0].n_keys, ks->shares[1].n_keys);
+}
+
 void keys_init(struct keys *ks);
 /* Removes all keys. @ks stays usable. */
 void keys_clear(struct keys *ks);

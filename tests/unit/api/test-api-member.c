@@ -178,6 +178,38 @@ TEST(many_members_share) {
         server_end(&s, SIGTERM);
 }
 
+TEST(a_result_is_stored_with_the_acknowledgement_and_awaited) {
+        struct drmq_lease lease;
+        struct server s = { 0 };
+        const void *value;
+        drmq_client *c;
+        drmq_member *m;
+        size_t size;
+
+        server_start(&s);
+        c = client_of(&s);
+        send_numbers(c, "a", 0, 2);
+        m = member_of(c, "g", "a");
+        ASSERT_EQ(drmq_member_poll(m, 1, WAIT_USEC), 1);
+        drmq_member_lease(m, 0, &lease);
+        ASSERT_EQ(drmq_result_wait(c, "a", 0, 0, 0, &value, &size), DRMQ_RESULT_PENDING);
+        ASSERT_ERROR(drmq_member_ack_with_result(m, &lease, "a\0b", 3, 0), EINVAL);
+        ASSERT_OK(drmq_member_ack_with_result(m, &lease, "a\0b", 3, USEC_PER_HOUR));
+        ASSERT_EQ(drmq_result_wait(c, "a", 0, 0, WAIT_USEC, &value, &size), DRMQ_RESULT_DONE);
+        ASSERT_EQ(size, 3);
+        ASSERT_EQ(memcmp(value, "a\0b", 3), 0);
+
+        ASSERT_EQ(drmq_member_poll(m, 1, WAIT_USEC), 1);
+        drmq_member_lease(m, 0, &lease);
+        ASSERT_OK(drmq_member_ack(m, &lease));
+        ASSERT_OK(drmq_member_flush(m));
+        ASSERT_EQ(drmq_result_wait(c, "a", 0, 1, WAIT_USEC, &value, &size), DRMQ_RESULT_GONE);
+        ASSERT_ERROR(drmq_result_wait(c, "a", 0, 2, 0, &value, &size), ERANGE);
+        drmq_member_free(m);
+        drmq_client_free(c);
+        server_end(&s, SIGTERM);
+}
+
 TEST(an_acknowledgement_and_what_it_led_to_are_one) {
         struct drmq_outgoing out = { .partition = DRMQ_PARTITION_ANY,
                                      .topic = "b",

@@ -155,6 +155,8 @@ static const struct operation operations[] = {
         { &native, FRAME_GROUP_SETTLE, ROLE_USER, R, R, REQUEST(GroupSettle, group_settle), TABLE(settled) },
         { &native, FRAME_GROUP_HOLD, ROLE_USER, R, R, REQUEST(GroupHold, group_hold), TABLE(settled) },
         { &native, FRAME_RESULT_STORE, ROLE_USER, R, R, REQUEST(GroupSettle, group_settle), TABLE(settled) },
+        { &native, FRAME_STEP_STORE, ROLE_USER, R, R, REQUEST(Step, step), TABLE(settled) },
+        { &native, FRAME_STEP_APPEND, ROLE_USER, W, 0, REQUEST(Step, step, .partition_id = ACCESS_PARTITION) },
         { &native, FRAME_RESULT_GET, ROLE_USER, R, 0, REQUEST(ResultGet, result_get, .partition_id = ACCESS_PARTITION) },
         { &native, FRAME_GROUP_LEAVE, ROLE_USER, R, R, REQUEST(GroupLeave, group_leave, .group = "g", PARTITION) },
         { &native, FRAME_GROUPS, ROLE_USER, 0, 0, REQUEST(Groups, groups, .shard = 1) },

@@ -5,6 +5,7 @@ import { DialogButton } from "../components/DialogButton";
 import { Entry } from "../components/Entry";
 import { bytes, dateTime, plural } from "../format";
 import { deadLetterTopic, type Need } from "../permissions";
+import { JobProgress } from "./JobProgress";
 
 interface Props {
   group: string;
@@ -56,6 +57,7 @@ export function JobEntry({ group, topic, job, onChange }: Props) {
         );
       })}
     >
+      {job.progress && <JobProgress text={job.progress} />}
       <pre>{job.unreadable ? "The message cannot be read now." : `${shown(job.value, job.value_base64) ?? "(no value)"}${job.truncated ? "…" : ""}`}</pre>
     </Entry>
   );

@@ -35,7 +35,9 @@ struct search {
         uint64_t default_group; /* job_group_hash() of the group that decides by default, or 0 */
         Drmq__Proto__ResultState fallback; /* if no message is found */
         bool is_fetching;                  /* the read is for the response, not for the index */
-        bool has_unreadable;
+        bool has_unreadable, lists_neighbors;
+        le64_t neighbors[RESULT_BLOCK]; /* offsets of other jobs that have a result */
+        size_t n_neighbors;
         size_t at, n_places;
         struct place {
                 uint64_t partition_id;
@@ -56,13 +58,14 @@ static uint64_t job_number(uint32_t partition, uint64_t offset) {
 static void
 respond(struct job_call *call, Drmq__Proto__ResultState state, const struct job_item *item) {
         Drmq__Proto__ResultGetResponse answer = DRMQ__PROTO__RESULT_GET_RESPONSE__INIT;
+        const struct search *x = call->extra;
 
         answer.state = state;
         answer.exit_status = item ? item->row.exit_status : 0;
         request_answer(call->request,
                        &answer,
-                       NULL,
-                       0,
+                       x->neighbors,
+                       x->n_neighbors * sizeof(x->neighbors[0]),
                        item ? &item->bytes : NULL,
                        item && item->bytes.size > 0);
         job_call_free(call);
@@ -192,6 +195,17 @@ static void start_read(struct job_call *call, uint64_t partition_id, uint64_t fi
         job_call_read(call);
 }
 
+/* Saves a client that counts a batch from asking about each job. These results may have expired since. */
+static void list_neighbors(struct job_call *call, const struct result_block *b) {
+        struct search *x = call->extra;
+
+        for (unsigned i = 0; b && b->jobs && i < b->n; i++)
+                if (b->jobs[i] != RESULT_NO_JOB &&
+                    b->jobs[i] % PARTITIONS_PER_TOPIC_MAX == call->partition)
+                        x->neighbors[x->n_neighbors++] =
+                                le64_of(b->jobs[i] / PARTITIONS_PER_TOPIC_MAX);
+}
+
 static void on_read(struct job_call *call) {
         struct search *x = call->extra;
         struct place *place = x->places + x->at;
@@ -213,6 +227,8 @@ static void on_read(struct job_call *call) {
                         found = item;
         }
         if (found) {
+                if (x->lists_neighbors && place->group == 0)
+                        list_neighbors(call, b);
                 respond(call, place->group != 0 ? STATE(DEAD) : STATE(DONE), found);
                 return;
         }
@@ -475,5 +491,6 @@ void handle_result_get(struct request *r) {
         x->partition_id = q->partition_id;
         x->offset = q->offset;
         x->named_group = terms.group;
+        x->lists_neighbors = q->group[0];
         search_begin(TAKE_PTR(call), &terms);
 }

@@ -1,0 +1,335 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# What job libraries need of the HTTP API: attempts, pauses, progress, follow-up jobs and batches.
+
+load gateway
+load ../lib/access
+
+patience=60
+
+setup_file() { start_drmqd && start_gateway; }
+teardown_file() { stop_gateway && stop_drmqd; }
+setup() {
+        topic=t$BATS_TEST_NUMBER
+        next=next$BATS_TEST_NUMBER
+        queue=/consumer-groups/g/topics/$topic
+        drmqctl topics create "$topic" --partitions 1 --cleanup acked
+}
+teardown() {
+        stop_gateway other
+        [ ! -e "$(drmqd_dir "$topic")/pid" ] || stop_drmqd "$topic" KILL
+}
+own_node() { # [OPTION]...
+        start_drmqd_as "$topic" "$@"
+        DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$topic/socket
+        start_gateway_as other
+}
+
+receive() { # [CURL OPTION]...
+        http POST "$queue/receive" -d "{\"wait_ms\":30000,\"lease_ms\":${lease_ms:-600000},\"max_messages\":${max:-1}}" "$@"
+        lease=$(jq -e '.messages[0].lease' "$reply")
+}
+settle() { http POST "$queue/$1" -d "{\"lease\":$lease${2:+,$2}}" "${@:3}"; } # ROUTE [FIELDS [CURL OPTION]...]
+succeed() { settle ack "\"results\":[{\"value\":\"$1\",\"keep_ms\":600000}]" "${@:2}" && replies 200; }
+state() { http GET "/topics/$topic/partitions/0/results/$1"; }
+holds() { [ "$(all_of "$1" 2>/dev/null | paste -sd ' ')" = "$2" ]; } # TOPIC VALUES
+post_batch() { http POST "$queue/batches" -H "Idempotency-Key: ${key:-k}" -d "$@"; }
+post_part() { http POST "$queue/batches/parts" -d "$@" && jq -e .part "$reply"; }
+batch_is() { http GET "/topics/$topic/batches/$batch" && replies 200 "$1"; }
+callbacks() { echo "\"then\":{\"topic\":\"$next\",\"value\":\"then\"},\"on_failure\":{\"topic\":\"$next\",\"value\":\"alert\"}"; }
+poll_says() { http POST "$queue/receive" "${@:2}" && replies 200 "$1"; }
+allow() { http POST "/users/$1/rules/allow" -u 'boss:the secret of boss' -d "{\"rights\":[\"$2\"],\"resource\":\"$3\",\"pattern\":\"$4\"}"; }
+
+@test "a release is no attempt, and a dead worker marks the job until its next failure" {
+        drmq-send "$topic" job
+        receive
+        settle release
+        lease_ms=1000 receive
+        replies 200 '.messages[0] | .attempt == 1 and .delivery == 2 and (has("crashed") | not)'
+        receive
+        replies 200 '.messages[0] | .attempt == 2 and .crashed'
+        settle release
+        receive
+        replies 200 '.messages[0] | .attempt == 2 and .crashed'
+        settle nack '"delay_ms":0,"reason":"no"'
+        receive
+        replies 200 '.messages[0] | .attempt == 3 and (has("crashed") | not)'
+        settle nack '"delay_ms":0,"crashed":true'
+        receive
+        replies 200 '.messages[0] | .attempt == 4 and .crashed'
+}
+
+@test "a receive and groups why report that the breaker has paused the group" {
+        seq 700 | drmq-send "$topic"
+        for ((n = 0; n <= 500; )); do
+                max=$((501 - n)) receive
+                n=$((n + $(jq '.messages | length' "$reply")))
+                http POST "$queue/nack" -d "$(jq -c '{leases: [.messages[].lease], reject: true}' "$reply")"
+        done
+        wait_until poll_says '.paused // "" | test("dead")'
+        # Without the header, this would outlast the time limit of http().
+        poll_says '.messages == [] and .paused' -H 'Drmq-Report-Pause: 1' -d '{"wait_ms":60000}'
+        drmqctl groups why g "$topic" 699 --json | jq -e '.paused | test("dead")'
+        drmqctl groups resume g
+        poll_says 'has("paused") | not'
+        drmqctl groups why g "$topic" 699 --json | jq -e '.paused == null'
+}
+
+@test "the sender sees the state and the progress of a job" {
+        drmq-send "$topic" job
+        receive
+        settle extend '"progress":["{\"done\":3}"]'
+        settle extend '"progress":[null]'
+        state 0
+        replies 200 '. == {state: "pending", status: "running", attempt: 1, progress: "{\"done\":3}"}'
+        http GET "$queue/jobs?state=running"
+        replies 200 '.jobs[0].progress == "{\"done\":3}"'
+        settle extend "\"progress\":[\"$(printf '%01025d' 0)\"]"
+        problem 413
+        settle nack '"delay_ms":600000,"reason":"no mail"'
+        state 0
+        replies 200 '. == {state: "pending", status: "retrying", attempt: 2, error: "no mail"}'
+}
+
+@test "follow-ups are stored once, with the acknowledgement or not at all" {
+        follow() { settle ack "\"follow_ups\":[{\"jobs\":[$1]}]"; }
+        drmq-send "$topic" job
+        receive
+        settle release
+        follow "{\"topic\":\"$next\",\"value\":\"stale\"}"
+        problem 409
+        receive
+        for bad in '"value":1' '"value":"","priority":9' '"value":"","headers":{"a":1}' '"value":"","other":1'; do
+                follow "{\"topic\":\"$next\",$bad}"
+                problem 400 'Nothing was done'
+        done
+        for _ in 1 2; do
+                follow "{\"topic\":\"$next\",\"value\":\"a\"},{\"topic\":\"$next\",\"value\":\"b\",\"headers\":{\"h\":\"1\"}},
+                        {\"topic\":\"$next.ids\",\"value\":\"c\",\"dedup_id\":\"x\"},{\"topic\":\"$next.ids\",\"value\":\"c\",\"dedup_id\":\"x\"},
+                        {\"topic\":\"$topic\",\"value\":\"later\",\"delay_ms\":600000}"
+                replies 200
+        done
+        wait_until holds "drmq-steps.$topic" ''
+        holds "$next" 'a b'
+        holds "$next.ids" c
+        state 1
+        replies 200 '.status == "delayed"'
+        drmqctl topics describe "$next" | grep -q acked
+        drmqctl topics delete "$topic" --yes
+        http GET "/topics/drmq-steps.$topic"
+        problem 404
+}
+
+@test "a follow-up that cannot be delivered is reported, and another gateway delivers it later" {
+        drmqctl topics create "$next" --partitions 1 --max-message-bytes 1K
+        drmq-send "$topic" job
+        start_gateway_as other
+        receive
+        big=$(printf '%02000d' 0)
+        settle ack "\"follow_ups\":[{\"jobs\":[{\"topic\":\"$next\",\"value\":\"$big\"},{\"topic\":\"$next.ok\",\"value\":\"a\"}]}]"
+        replies 200
+        wait_until poll_says '.warning // "" | test("Follow-up jobs")'
+        holds "$next.ok" a
+        stop_gateway other
+        drmqctl topics alter "$next" --max-message-bytes 1M
+        url=$(cat "$BATS_FILE_TMPDIR/gateway/url")
+        poll_says '.messages == []'
+        wait_until holds "drmq-steps.$topic" ''
+        holds "$next" "$big"
+        holds "$next.ok" a
+}
+
+@test "a result of 1 MiB fits into an acknowledgement, however it is escaped" {
+        drmq-send "$topic" job
+        receive
+        for size in 1048577 1048576; do
+                jq -n "{lease: $lease, results: [{value: (\"\\\"\" * $size), keep_ms: 600000}]}" >"$BATS_TEST_TMPDIR/ack"
+                http POST "$queue/ack" -d "@$BATS_TEST_TMPDIR/ack"
+                replies $((size > 1048576 ? 413 : 200))
+        done
+        state 0
+        replies 200 '.value | length == 1048576'
+}
+
+@test "a batch runs its callback once, when all of its jobs have ended" {
+        # The second part is larger than a result may be.
+        jq -n '{jobs: [{value: "b", headers: {pad: ("é" * 700000)}}]}' >"$BATS_TEST_TMPDIR/large"
+        parts=$(post_part '{"jobs":[{"value":"a"}]}'),$(post_part "@$BATS_TEST_TMPDIR/large")
+        post_part '{"jobs":[{"value":"unused"}]}'
+        post_batch "{\"parts\":[$parts],\"jobs\":[{\"value\":\"c\"}],$(callbacks)}"
+        replies 200 '.total == 3'
+        batch=$(jq -r .batch "$reply")
+        post_batch "{\"parts\":[$parts],\"jobs\":[{\"value\":\"c\"}],$(callbacks)}"
+        replies 200 ".batch == \"$batch\""
+        batch_is '.state == "sending"'
+
+        receive
+        replies 200 ".messages[0] | .value == \"a\" and .headers.\"drmq-batch\" == \"$batch\""
+        first=$lease
+        for value in B C; do
+                receive
+                succeed $value
+        done
+        wait_until batch_is '.state == "running" and .pending == 1'
+        holds "$next" ''
+        lease=$first succeed A
+        http GET "/topics/$topic/batches/$batch?wait_ms=30000"
+        replies 200 '.state == "succeeded" and .succeeded == 3 and .failed == 0'
+        summary=$body
+        wait_until holds "drmq-steps.$topic" ''
+        queue=/consumer-groups/g/topics/$next max=9 receive
+        replies 200 "[.messages[] | .value, (.headers.\"drmq-batch-summary\" | fromjson)] == [\"then\", $summary]"
+        http GET "/topics/$topic/batches/$batch/results?limit=2"
+        replies 200 '[.results[].value] == ["A", "B"] and .next == 2'
+        http GET "/topics/$topic/batches/$batch/results?from=2"
+        replies 200 '[.results[].value] == ["C"] and .next == null'
+        poll_says '.messages == []'
+}
+
+@test "a large batch is counted exactly, although its jobs end out of order" {
+        tokens=
+        for from in 0 2500; do
+                jq -n "{jobs: [range($from; $from + 2500) | {value: tostring}]}" >"$BATS_TEST_TMPDIR/part"
+                tokens+=${tokens:+,}$(post_part "@$BATS_TEST_TMPDIR/part")
+        done
+        post_batch "{\"parts\":[$tokens],$(callbacks)}"
+        batch=$(jq -r .batch "$reply")
+        # Every hundredth job is acknowledged without a result.
+        for ((n = 0; n < 5000; )); do
+                max=1000 receive
+                n=$((n + $(jq '.messages | length' "$reply")))
+                jq -c '.messages | reverse | {leases: map(.lease), follow_ups: map(null),
+                        results: map(if .offset % 100 == 7 then null else {value, keep_ms: 600000} end)}' "$reply" >"$BATS_TEST_TMPDIR/ack"
+                http POST "$queue/ack" -d "@$BATS_TEST_TMPDIR/ack"
+                replies 200
+        done
+        wait_until batch_is '.state == "failed" and .succeeded == 4950 and .failed == 50'
+        holds "$next" alert
+}
+
+@test "a dead or cancelled job fails its batch, and a missing part runs no job" {
+        post_batch "{\"jobs\":[{\"value\":\"a\"},{\"value\":\"b\"},{\"value\":\"c\"}],$(callbacks)}"
+        batch=$(jq -r .batch "$reply")
+        receive
+        succeed A
+        receive
+        settle nack '"reject":true,"reason":"broken"'
+        drmqctl jobs cancel "$topic" 2
+        wait_until batch_is '.state == "failed" and .succeeded == 1 and .failed == 2'
+        holds "$next" alert
+        http GET "/topics/$topic/batches/$batch/results"
+        replies 200 '.results[1] == {job: "0:1", state: "dead", error: "broken"}'
+
+        key=lost post_batch "{\"parts\":[\"5/0:999\"],\"jobs\":[{\"value\":\"d\"}],$(callbacks)}"
+        batch=$(jq -r .batch "$reply")
+        wait_until batch_is '.state == "failed" and .failed == 6'
+        holds "$next" 'alert alert'
+        poll_says '.messages == []'
+
+        for bad in '"parts":["x"]' '"jobs":[{"value":"","dedup_id":"x"}]' '"keep_ms":0' '"then":{"value":""}'; do
+                key=bad post_batch "{$bad}"
+                problem 400
+        done
+        http GET "/topics/$topic/batches/0:999"
+        problem 404 'no batch'
+}
+
+@test "a job starts a batch on another queue, and an empty batch runs its callback" {
+        drmq-send "$topic" job
+        receive
+        settle ack "\"results\":[null],\"follow_ups\":[{\"batches\":[{\"topic\":\"$topic.b\",\"group\":\"h\",$(callbacks)}]}]"
+        replies 200
+        queue=/consumer-groups/h/topics/$topic.b poll_says '.messages == []'
+        wait_until holds "$next" 'then'
+}
+
+@test "follow-ups and batches need the right to write to their queues, and no other" {
+        worker=(-u 'worker:the secret of worker') sender=(-u 'sender:the secret of sender')
+        add_user boss --admin
+        add_user worker
+        add_user sender
+        allow worker read topic "$topic"
+        allow worker read group g
+        allow sender write topic "$topic"
+        drmqctl topics create "$next" --partitions 1
+        allow worker read topic "$next"
+        drmq-send "$topic" job
+        receive "${worker[@]}"
+        follow_ups="\"follow_ups\":[{\"jobs\":[{\"topic\":\"$next\",\"value\":\"a\"}]}]"
+        settle ack "$follow_ups" "${worker[@]}"
+        problem 403
+        post_batch "{$(callbacks)}" "${sender[@]}"
+        problem 403
+        allow worker write topic "$next"
+        settle ack "$follow_ups" "${worker[@]}"
+        replies 200
+        wait_until holds "$next" a
+        http POST "/topics/drmq-steps.$topic/produce" -d '{"value":"x"}' "${worker[@]}"
+        problem 403
+
+        allow worker write topic "$topic"
+        allow sender write topic "$next"
+        post_batch "{\"jobs\":[{\"value\":\"b\"}],$(callbacks)}" "${sender[@]}"
+        batch=$(jq -er .batch "$reply")
+        receive "${worker[@]}"
+        succeed B "${worker[@]}"
+        http GET "/topics/$topic/batches/$batch" "${sender[@]}"
+        problem 403
+        allow sender read topic "$topic"
+        http GET "/topics/$topic/batches/$batch?wait=30s" "${sender[@]}"
+        replies 200 '.state == "succeeded"'
+
+        # Whoever may create a topic by sending to it may also create it as a queue, but not with other settings.
+        allow sender write topic "$topic.new"
+        http POST "/topics/$topic.new" -d '{"num_partitions":2,"cleanup":"acked"}' "${sender[@]}"
+        problem 403
+        http POST "/topics/$topic.new" -d '{"num_partitions":1,"cleanup":"acked"}' "${sender[@]}"
+        replies 201
+}
+
+@test "idempotency keys and invented ids evict no id of the application" {
+        own_node --set limits.dedup_ids=10
+        drmq-send jobs --id real first
+        for n in $(seq 12); do
+                http POST /topics/jobs/produce -H "Idempotency-Key: $n" -d '{"value":"keyed"}'
+                replies 200
+                http POST /topics/jobs/produce -d "{\"value\":\"auto\",\"dedup_id\":\"drmq-auto-$n\"}"
+        done
+        http POST /topics/jobs/produce -H 'Idempotency-Key: 12' -d '{"value":"keyed"}'
+        [ "$(header Idempotent-Replayed)" = true ]
+        drmqctl dedup --json | jq -e '.ids == 10'
+        stop_gateway other
+        stop_drmqd "$topic"
+        own_node --set limits.dedup_ids=10
+        drmq-send jobs --id real again
+        [ "$(all_of jobs | grep -c 'first\|again')" = 1 ]
+}
+
+@test "below feature level 10, follow-ups and batches are rejected and change nothing" {
+        own_node --set cluster.feature_level=9
+        drmq-send "$topic" job
+        receive
+        settle ack "\"follow_ups\":[{\"jobs\":[{\"topic\":\"$topic\",\"value\":\"a\"}]}]"
+        problem 501 'level 10'
+        post_batch '{}'
+        problem 501 'level 10'
+        state 0
+        replies 200 '.status == "running"'
+}
+
+@test "the steps and keys of the golden fixture are carried on, across shards" {
+        mkdir "$(drmqd_dir "$topic")"
+        tar -C "$(drmqd_dir "$topic")" -xzf "$BATS_TEST_DIRNAME/../golden/steps/stopped.tar.gz"
+        own_node
+        queue=/consumer-groups/g/topics/jobs
+        for value in a b; do
+                receive
+                replies 200 ".messages[0].value == \"$value\""
+                succeed "$value"
+        done
+        wait_until holds drmq-steps.jobs ''
+        holds next 'then'
+        key=fixture post_batch '{}'
+        replies 200 '.batch == "0:1"'
+}
