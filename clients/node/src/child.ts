@@ -102,7 +102,7 @@ async function main(): Promise<void> {
   const orders = new Socket({ fd: 3, writable: false });
   readLines<Order>(orders, (lines) => {
     for (const order of lines) {
-      if ("jobs" in order) for (const [ticket, queue, message] of order.jobs) queued.push({ ticket, queue, message, startBy: order.startBy });
+      if ("jobs" in order) for (const [ticket, queue, message, startBy] of order.jobs) queued.push({ ticket, queue, message, startBy });
       else {
         running.get(order.lost)?.abort("has lost its lease");
         for (const entry of queued) if (entry.ticket === order.lost) entry.startBy = 0;

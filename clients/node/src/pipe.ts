@@ -10,7 +10,7 @@ export type ChildOptions = { file: string; concurrency: number; maxMemory: numbe
 /** Describes the application to the parent, which never loads it. */
 export type Manifest = { address: Address; sources: Source[]; tasks: [string, Policy][] };
 /** From the parent, on descriptor 3. A job gets a new ticket each time it is sent to a child. */
-export type Order = { startBy: number; jobs: [ticket: number, queue: string, message: Message][] } | { lost: number };
+export type Order = { jobs: [ticket: number, queue: string, message: Message, startBy: number][] } | { lost: number };
 
 /** From the child, on descriptor 4. "late" takes back a "start". */
 export type Report =

@@ -17,6 +17,8 @@ import { AHEAD_MS, type HeldJob, type Runner, type Worker } from "./worker.js";
 // A child must not start a job later than this after it was sent. The parent can therefore take jobs back from behind
 // a slow one, even if the child's event loop is blocked.
 const START_MS = 250;
+// An idle child has longer, so that jobs also start on an overloaded machine.
+const IDLE_START_MS = 10_000;
 const BATCH_MAX = 200;
 const LOAD_MS = 300_000;
 const EXIT_MS = 5000;
@@ -93,8 +95,8 @@ export class Pool implements Runner {
     const worker = this.worker;
     if (!worker?.waiting.length) return;
     const children = [...this.#children].filter((child) => child.isAvailable).sort((a, b) => a.load - b.load);
-    const startBy = clock() + START_MS;
-    const orders = children.map((): Extract<Order, { jobs: unknown }> => ({ startBy, jobs: [] }));
+    const now = clock();
+    const orders = children.map((): Extract<Order, { jobs: unknown }> => ({ jobs: [] }));
     const extra = Math.floor(Math.min(BATCH_MAX, worker.ahead / children.length, (concurrency * AHEAD_MS) / worker.jobMs));
     const limits = children.map((child) => {
       const [first] = child.running.values();
@@ -108,11 +110,12 @@ export class Pool implements Runner {
         const job = worker.waiting.at(0);
         if (!job || child.load > round || child.load >= limits[i] || (job.isIsolated && child.load > 0)) continue;
         const ticket = ++this.#tickets;
+        const startBy = now + (child.load === 0 ? IDLE_START_MS : START_MS);
         worker.take();
         if (job.isIsolated) limits[i] = 0;
         job.onLost = () => child.send({ lost: ticket });
         child.queued.set(ticket, { job, startBy });
-        orders[i].jobs.push([ticket, job.source.name, job.message]);
+        orders[i].jobs.push([ticket, job.source.name, job.message, startBy]);
       }
     }
     for (const [i, child] of children.entries()) if (orders[i].jobs.length > 0) child.send(orders[i]);

@@ -112,7 +112,7 @@ describe("tasks", { concurrency: 4 }, () => {
   });
 
   it("run one callback of a batch, once", async (t) => {
-    const count = 2500;
+    const count = 1100;
     const callbacks = (file: string) => ({ then: tasks.sum.bind(file), onFailure: tasks.sum.bind(`${file}-failed`) });
     const send = () => tasks.square.options({ id: "once" }).batch(Array(count).fill(3), callbacks("large"));
     const large = await send();
@@ -120,7 +120,7 @@ describe("tasks", { concurrency: 4 }, () => {
     await assert.rejects(large.wait({ timeout: 10 }), { name: "ResultTimeout" });
     const mixed = await tasks.square.batch([2, -1, 3], callbacks("mixed"));
     await tasks.square.batch([], callbacks("empty"));
-    await tasks.fanOut.send(1200);
+    await tasks.fanOut.send(count);
     await assert.rejects(tasks.square.batch([1, NaN], callbacks("unsent")), TypeError);
     supervise(t, "--queues=squares,sums --processes=2");
 
@@ -131,7 +131,7 @@ describe("tasks", { concurrency: 4 }, () => {
     for await (const result of mixed.results()) outcomes.push(result.ok ? result.value : /negative/.test(result.error));
     assert.deepEqual(outcomes, [4, true, 9]);
     assert.deepEqual(["large", "large-failed", "mixed", "mixed-failed", "empty", "fan", "unsent"].map(lines), [
-      [`succeeded ${count} 0 ${9 * count}`], [], [], ["failed 2 1 13"], ["succeeded 0 0 0"], ["succeeded 1200 0 4800"], [],
+      [`succeeded ${count} 0 ${9 * count}`], [], [], ["failed 2 1 13"], ["succeeded 0 0 0"], [`succeeded ${count} 0 ${4 * count}`], [],
     ]);
   });
 

@@ -65,7 +65,7 @@ describe("a Queue", { concurrency: 4 }, () => {
     await send(new Queue("long"), 1);
     await program(t, `new Queue("long").work(() => new Promise(() => {
       const later = performance.now() + 301_000;
-      performance.now = () => later;
+      Object.defineProperty(performance, "now", { value: () => later });
     }));`).says(/Job 0:0 of queue long has been running for 5 minutes/);
   });
 
