@@ -201,7 +201,7 @@ TEST(a_result_is_stored_with_the_acknowledgement_and_awaited) {
 
         ASSERT_EQ(drmq_member_poll(m, 1, WAIT_USEC), 1);
         drmq_member_lease(m, 0, &lease);
-        ASSERT_OK(drmq_member_ack(m, &lease));
+        ASSERT_OK(drmq_member_ack(m, &lease, 1));
         ASSERT_OK(drmq_member_flush(m));
         ASSERT_EQ(drmq_result_wait(c, "a", 0, 1, WAIT_USEC, &value, &size), DRMQ_RESULT_GONE);
         ASSERT_ERROR(drmq_result_wait(c, "a", 0, 2, 0, &value, &size), ERANGE);

@@ -417,7 +417,8 @@ TEST(every_frame_type_has_a_complete_row_in_the_request_table) {
         for (unsigned type = 0; type <= _FRAME_TYPE_MAX; type++) {
                 const struct request_type *t = request_type_find((uint16_t) type);
                 const bool is_unassigned = type == _FRAME_TYPE_MAX ||
-                                           (type > FRAME_GROUP_WHY && type < FRAME_PEER_HELLO);
+                                           (type > FRAME_GROUP_WHY && type < FRAME_PEER_HELLO) ||
+                                           (type > FRAME_RESULT_GET && type < FRAME_STEP_STORE);
 
                 if (!t != is_unassigned)
                         printf("# check frame type %u in front/request-table.c\n", type);
