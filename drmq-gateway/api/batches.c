@@ -186,7 +186,7 @@ static int find_plan(struct http_request *q, drmq_client *c, json_t **ret) {
 
         if (r != RESULT_DONE)
                 return r;
-        *ret = plan_load(text, strlen(text));
+        *ret = text ? plan_load(text, strlen(text)) : NULL;
         return *ret ? 0 : fail_unknown(q);
 }
 
@@ -346,14 +346,15 @@ static int list_results(struct http_request *q, drmq_client *c) {
         if (p.lacks_memory)
                 return http_fail_errno(q, -ENOMEM, NULL);
         n_listed = json_array_size(results);
-        return http_reply_json(q,
-                               200,
-                               json_pack("{sO so}",
-                                         "results",
-                                         results,
-                                         "next",
-                                         n_listed < n ? json_integer((json_int_t) (from + n_listed))
-                                                      : json_null()));
+        return http_reply_json(
+                q,
+                200,
+                json_pack("{sO so}",
+                          "results",
+                          results,
+                          "next",
+                          n_listed < n ? json_integer((json_int_t) from + (json_int_t) n_listed)
+                                       : json_null()));
 }
 
 static const struct route routes[] = {

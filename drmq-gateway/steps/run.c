@@ -510,7 +510,7 @@ static int start_batch(struct run *x, struct step *s, const json_t *batch) {
         struct step_topics topics = {};
         struct step_check k = { .topics = &topics };
         char id[JOB_ID_SIZE], key[KEY_SIZE];
-        struct drmq_job_id place;
+        struct drmq_job_id place = {};
         const int total = step_check_batch(&k, batch, /* has_queue= */ false);
         int r;
 
