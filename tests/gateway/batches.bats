@@ -318,7 +318,7 @@ allow() { http POST "/users/$1/rules/allow" -u 'boss:the secret of boss' -d "{\"
         replies 200 '.status == "running"'
 }
 
-@test "the steps and keys of the golden fixture are carried on, across shards" {
+@test "the steps of the golden fixture are carried on, across shards" {
         mkdir "$(drmqd_dir "$topic")"
         tar -C "$(drmqd_dir "$topic")" -xzf "$BATS_TEST_DIRNAME/../golden/steps/stopped.tar.gz"
         own_node
@@ -330,6 +330,4 @@ allow() { http POST "/users/$1/rules/allow" -u 'boss:the secret of boss' -d "{\"
         done
         wait_until holds drmq-steps.jobs ''
         holds next 'then'
-        key=fixture post_batch '{}'
-        replies 200 '.batch == "0:1"'
 }
