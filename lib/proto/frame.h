@@ -142,6 +142,10 @@ enum frame_type {
         FRAME_SPLIT_REPORT = 93, /* between nodes */
         FRAME_REPLICAS = 94,
         FRAME_REPLICAS_CHANGE = 95,
+
+        /* follow-up jobs and batches */
+        FRAME_STEP_STORE = 96,
+        FRAME_STEP_APPEND = 97,
         _FRAME_TYPE_MAX,
 };
 

@@ -1,15 +1,46 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
+#
+# The tests of the Node library run against the installed package, and are first checked against its types.
 
 load clients
 
-@test "the installed package passes its tests, which are checked against its types" {
+tools=$built/node/node_modules
+
+setup_file() {
         install_node
-        cp "$root"/clients/node/test/*.mts "$app"
+        ln -s "$tools/@opentelemetry" "$app/node_modules/"
+        cp "$root"/clients/node/test/* "$app"
         cd "$app"
-        "$built/node/node_modules/.bin/tsc" --strict --module nodenext --target es2022 --lib es2022 --skipLibCheck \
-                --typeRoots "$built/node/node_modules/@types" --types node jobs.test.mts
-        timeout 300 node jobs.test.mjs 3>&-
+        "$tools/.bin/tsc" --strict --module node16 --target es2022 --lib es2022 --skipLibCheck \
+                --typeRoots "$tools/@types" --types node ./*.mts ./*.cts
+}
+setup() {
+        cd "$app"
+        ulimit -c 0
+}
+
+@test "queues, results and schedules" { timeout 300 node jobs.test.mjs 3>&-; }
+@test "work() survives its handlers" { timeout 300 node work.test.mjs 3>&-; }
+@test "tasks, retries, chains, batches and traces" { timeout 300 node tasks.test.mjs 3>&-; }
+@test "the supervised worker" { timeout 300 node supervisor.test.mjs 3>&-; }
+
+@test "Jest loads the package, and its jobs reach only the test's node" {
+        timeout 300 "$tools/.bin/jest" --no-watchman --cacheDirectory "$app/cache" --testMatch '**/jest.test.cjs' 3>&-
+}
+
+@test "a program that is bundled as an ES module still works" {
+        cat >bundle.mjs <<'END'
+import { Queue } from "drmq";
+import { startNode } from "drmq/testing";
+const [node, queue, stop] = [await startNode(), new Queue("q"), new AbortController()];
+await queue.send("done");
+await queue.work((job) => stop.abort(console.log(job.data)), { signal: stop.signal });
+await node.close();
+END
+        "$tools/.bin/esbuild" bundle.mjs --bundle --platform=node --format=esm --outfile=out/bundle.mjs
+        [ "$(timeout 300 node out/bundle.mjs 2>bundle.log 3>&-)" = "done" ]
+        grep 'If drmq is bundled, make it external' bundle.log
 }
 
 @test "eslint finds nothing" {

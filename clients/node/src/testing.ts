@@ -6,11 +6,24 @@ import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { testUrls } from "./client.js";
 import { DrmqError } from "./errors.js";
 import { Gateway } from "./gateway.js";
 import { Queue } from "./queue.js";
 
 const START_MS = 30_000;
+const VARIABLES = ["DRMQ_TEST_URL", "DRMQ_URL", "DRMQ_BROKERS", "DRMQ_TOKEN", "DRMQ_TOKEN_FILE", "DRMQ_USER", "DRMQ_PASSWORD_FILE"];
+const open = new Set<TemporaryNode>();
+let original: NodeJS.ProcessEnv;
+
+/** Points this process and its children to the newest open node, or restores the environment. */
+function redirect(): void {
+  const node = [...open].at(-1);
+  testUrls.clear();
+  for (const { url } of open) testUrls.add(url);
+  const values: NodeJS.ProcessEnv = node ? { DRMQ_TEST_URL: node.url, DRMQ_URL: node.url, DRMQ_BROKERS: node.brokers } : original;
+  for (const name of VARIABLES) if (Reflect.deleteProperty(process.env, name) && values[name] !== undefined) process.env[name] = values[name];
+}
 
 class TemporaryNode {
   readonly #directory = mkdtempSync(join(tmpdir(), "drmq-"));
@@ -44,7 +57,7 @@ class TemporaryNode {
       "--port=0", `--listen=${this.brokers}`, "--set=log.segment_size=1M", ...this.options,
     ]);
     this.url = `http://${await this.#spawn("drmq-gateway", ["-b", address, "--listen", new URL(this.url).host])}`;
-    await new Gateway(this.url, undefined, 1).retry({ method: "GET", path: "/health" }, START_MS);
+    await new Gateway({ url: this.url }, 1).retry({ method: "GET", path: "/health" }, START_MS);
   }
 
   /** Stops them, and deletes the data. */
@@ -55,6 +68,7 @@ class TemporaryNode {
 
   readonly #remove = (): void => {
     process.off("exit", this.#remove);
+    if (open.delete(this)) redirect();
     for (const child of this.#children) child.kill("SIGKILL");
     rmSync(this.#directory, { recursive: true, force: true, maxRetries: 3 });
   };
@@ -79,7 +93,7 @@ class TemporaryNode {
 
 export type { TemporaryNode };
 
-/** Starts an empty node. `options` are passed to drmqd. */
+/** Starts an empty node, passing `options` to drmqd. Until it is closed, every App uses it, and so does a Queue made at import. */
 export async function startNode(...options: string[]): Promise<TemporaryNode> {
   const node = new TemporaryNode(options);
   try {
@@ -88,5 +102,8 @@ export async function startNode(...options: string[]): Promise<TemporaryNode> {
     await node.close();
     throw error;
   }
+  if (open.size === 0) original = { ...process.env };
+  open.add(node);
+  redirect();
   return node;
 }

@@ -105,7 +105,7 @@ int split_units_find(const struct state *metadata, uint64_t shard, struct split_
                         state_topic_partition(metadata, t->with_id & ~TIE_WHOLE);
                 char group[TOPIC_NAME_MAX + 1];
                 const char *source =
-                        dead_letter_split(t->name, group) ?: result_topic_origin(t->name);
+                        dead_letter_split(t->name, group) ?: result_topic_origin(t->name) ?: step_origin(t->name);
 
                 tie(&u, source ? state_topic(metadata, source) : NULL, t, /* is_exact= */ false);
                 tie(&u, t, queue_dead_target(metadata, t), /* is_exact= */ false);
