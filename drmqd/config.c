@@ -149,8 +149,8 @@ const struct config_key config_keys[] = {
         { "limits.idle", CONFIG_DURATION, MEMBER(broker.idle_usec),
           100 * USEC_PER_MSEC, USEC_PER_DAY, "30s", true,
           "timeout for a stalled handshake, request or response", {} },
-        { "limits.peer_window_bytes", CONFIG_SIZE, MEMBER(broker.peer_window_bytes), 65536, GIB, "4M", false,
-          "maximum in-flight replication data per shard and follower", {} },
+        { "limits.peer_window_bytes", CONFIG_SIZE, MEMBER(broker.peer_window_bytes), 65536, GIB, "auto", false,
+          "maximum in-flight replication data per shard and follower", { { "auto", 0 } } },
         { "limits.tail_bytes", CONFIG_SIZE, MEMBER(broker.tail_bytes), 1024 * 1024, GIB, "16M", false,
           "per-shard cache of recent entries for replication", {} },
 

@@ -124,7 +124,6 @@ void broker_config_init(struct broker_config *c) {
                 .clean_bytes_per_second = CLEAN_RATE_DEFAULT,
                 .compact_memory_bytes = KEY_MAP_BYTES_DEFAULT,
                 .log_lag_bytes = CLEAN_LAG_BYTES_DEFAULT,
-                .peer_window_bytes = PEER_WINDOW_BYTES_DEFAULT,
                 .peer_whole_bytes = PEER_WHOLE_BYTES_DEFAULT,
                 .tail_bytes = TAIL_BYTES_DEFAULT,
                 .metrics_partitions = METRICS_PARTITIONS_DEFAULT,

@@ -340,6 +340,12 @@ static bool transport_has_room(void *userdata, uint64_t node_id, uint64_t incarn
         return peers_has_room(b->peers, node_id, incarnation);
 }
 
+static usec_t transport_round_trip_usec(void *userdata, uint64_t node_id) {
+        const struct broker *b = userdata;
+
+        return peers_round_trip_usec(b->peers, node_id);
+}
+
 static usec_t transport_full_since(void *userdata, uint64_t node_id, uint64_t incarnation) {
         const struct broker *b = userdata;
 
@@ -420,6 +426,7 @@ int peering_open(struct broker *b, const struct broker_config *config, char **re
                 .userdata = b,
                 .send = transport_send,
                 .has_room = transport_has_room,
+                .round_trip_usec = transport_round_trip_usec,
                 .full_since = transport_full_since,
                 .send_append = transport_send_append,
         };

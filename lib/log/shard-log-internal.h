@@ -219,7 +219,8 @@ struct shard_log {
         struct journal_member *member; /* NULL without a journal */
         struct direct_choice direct;
         struct sync_job sync;
-        bool sync_is_due;     /* by time, or asked for: with the next group write, or for itself */
+        bool sync_is_due; /* by time, or asked for: with the next group write, or for itself */
+        usec_t usual_sync_usec;
         usec_t unsynced_usec; /* when the oldest write above durable_index began */
         uint64_t unsynced_bytes;
         struct io_timer sync_timer;

@@ -299,6 +299,8 @@ bool shard_log_gathers(const struct shard_log *l,
                        uint64_t index,
                        size_t max_bytes,
                        usec_t *ret_usec);
+/* How long a synced write usually takes; 0: unknown, or acknowledgements do not wait for one. */
+usec_t shard_log_write_usec(const struct shard_log *l);
 /* Whether small writes, too, are left to a thread, so that a disk that turns slow holds up nothing
  * else; from the next one on. */
 void shard_log_set_off_loop(struct shard_log *l, bool off_loop);

@@ -38,6 +38,9 @@
 #define GREETING_BYTES 8u
 #define PROTOCOL_VERSION 1u
 #define FRAME_PRELUDE_BYTES 32u
+/* From this round trip on, the other end of a connection is distant: waiting for it costs more than a further
+ * request does. */
+#define DISTANT_USEC 500u
 /* A request may be so large: 16 MiB; an answer may hold one batch of that size and its tables
  * besides. */
 #define REQUEST_BYTES_MAX (UINT32_C(16) << 20)

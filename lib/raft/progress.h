@@ -51,6 +51,8 @@ struct progress {
         unsigned first;
         unsigned n_inflight;
         uint64_t inflight_bytes;
+        uint64_t window_bytes; /* this and the next: raft_set_link(); 0: as configured */
+        bool is_distant;
 };
 
 void progress_done(struct progress *p);

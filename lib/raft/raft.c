@@ -1134,4 +1134,5 @@ void raft_member_status(const struct raft *r, unsigned i, struct raft_member_sta
         ret->wants_snapshot = p->wants_snapshot;
         ret->votes = p->votes;
         ret->inflight_bytes = p->inflight_bytes;
+        ret->window_bytes = p->window_bytes ?: r->config.window_bytes;
 }

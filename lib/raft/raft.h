@@ -280,6 +280,9 @@ struct raft_next {
 };
 /* What member @i (of raft_n_members()) is to be sent next. False: nothing now. */
 bool raft_next_append(const struct raft *r, unsigned i, struct raft_next *ret);
+/* Adapts this leadership to the link to member @i. @window_bytes replaces the configured window. If a member is
+ * distant, commits are announced at once instead of with the next append. */
+void raft_set_link(struct raft *r, unsigned i, uint64_t window_bytes, bool is_distant);
 /**
  * raft_append_sent() - that was handed to the link
  * @prev_index: as raft_next_append() named it
@@ -418,6 +421,7 @@ struct raft_member_status {
         bool wants_snapshot;   /* it says so itself: it is damaged */
         bool votes;            /* it says so itself: not less than it may have acknowledged (I9) */
         uint64_t inflight_bytes;
+        uint64_t window_bytes;
 };
 /* Of the latest membership, in its order. */
 unsigned raft_n_members(const struct raft *r);

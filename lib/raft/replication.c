@@ -49,6 +49,15 @@ void raft_send_heartbeats(struct raft *r) {
                               : MIN(deadline, raft_next_multiple(r, r->config.heartbeat_usec));
 }
 
+static void plan_notices(struct raft *r) {
+        usec_t delay_usec = NOTICE_USEC;
+
+        for (unsigned i = 0; i < raft_latest_membership(r)->n; i++)
+                if (r->progress[i].is_distant)
+                        delay_usec = 0;
+        r->notice_deadline_usec = MIN(r->notice_deadline_usec, usec_add(r->now_usec, delay_usec));
+}
+
 void raft_send_notices(struct raft *r) {
         const struct raft_membership *m = raft_latest_membership(r);
         int self = raft_self_position(r);
@@ -79,7 +88,7 @@ bool raft_next_append(const struct raft *r, unsigned i, struct raft_next *ret) {
         assert(ret);
 
         if (r->role != RAFT_LEADER || (int) i == raft_self_position(r) ||
-            !progress_can_send(p, r->log.last_index, r->config.window_bytes))
+            !progress_can_send(p, r->log.last_index, p->window_bytes ?: r->config.window_bytes))
                 return false;
 
         assert(p->match_index < p->next_index); /* P1 */
@@ -91,6 +100,14 @@ bool raft_next_append(const struct raft *r, unsigned i, struct raft_next *ret) {
                 .is_probe = p->state == RAFT_PROBE,
         };
         return true;
+}
+
+void raft_set_link(struct raft *r, unsigned i, uint64_t window_bytes, bool is_distant) {
+        assert(r);
+        assert(i < raft_latest_membership(r)->n);
+
+        r->progress[i].window_bytes = window_bytes;
+        r->progress[i].is_distant = is_distant;
 }
 
 void raft_append_sent(struct raft *r,
@@ -224,8 +241,7 @@ void raft_advance_commit(struct raft *r) {
                 r->slow_index = index;
         }
         if (m->n > 1)
-                r->notice_deadline_usec =
-                        MIN(r->notice_deadline_usec, usec_add(r->now_usec, NOTICE_USEC));
+                plan_notices(r);
         raft_reads_on_commit(r);
         raft_change_on_commit(r);
 }
@@ -512,8 +528,7 @@ static void matched(struct raft *r, struct progress *p, uint64_t index) {
         if (index >= p->match_index)
                 p->is_unconfirmed = false;
         if (MIN(r->commit_index, p->match_index) > p->told_commit_index)
-                r->notice_deadline_usec =
-                        MIN(r->notice_deadline_usec, usec_add(r->now_usec, NOTICE_USEC));
+                plan_notices(r);
         raft_advance_commit(r);
         if (r->role == RAFT_LEADER) /* it may have been its own removal */
                 raft_transfer_on_progress(r);

@@ -31,7 +31,6 @@
 #define IDLE_USEC_DEFAULT (30 * USEC_PER_SEC)
 #define ELECTION_TIMEOUT_USEC_DEFAULT (600 * USEC_PER_MSEC)
 #define HEARTBEAT_USEC_DEFAULT (150 * USEC_PER_MSEC)
-#define PEER_WINDOW_BYTES_DEFAULT (UINT64_C(4) << 20)
 #define METRICS_PARTITIONS_DEFAULT 1000u
 /* A report of so many is one step of the event loop, and one frame. */
 #define METRICS_PARTITIONS_MAX 5000u
@@ -167,7 +166,7 @@ struct broker_config {
                 catch_up_bytes_per_second; /* files, to who is sent them (core/repair/ship.h); 0: no limit */
         usec_t replace_after_usec; /* this and the next: cluster/balancer.h; 0: never */
         uint64_t moves_per_node;
-        uint64_t peer_window_bytes; /* appends to a follower that it has not answered */
+        uint64_t peer_window_bytes; /* unanswered appends to a follower; 0: by the round trip */
         uint32_t
                 peer_whole_bytes; /* an append that is longer travels in parts (core/peer/peer.h) */
         uint64_t tail_bytes;      /* of a shard: entries that are kept in memory for followers */

@@ -128,7 +128,8 @@ struct broker {
         struct budget answers;   /* that wait to be sent, without what fetches brought */
         struct budget polls;     /* fetches that wait for messages: they hold nothing of requests */
         struct list all_fetches; /* fetch.c */
-        struct hint *hints;      /* where fetches ended, by partition and offset; NULL: none did */
+        struct chain_end *chain_ends; /* service/fetch-chain.h; NULL: none yet */
+        struct hint *hints; /* where fetches ended, by partition and offset; NULL: none did */
         struct map fetch_sessions;
         struct excerpts *excerpts;   /* service/excerpts.c; NULL: no batch is cached */
         struct list waiting_fetches; /* for the fetch budget, oldest first */

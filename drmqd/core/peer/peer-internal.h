@@ -107,7 +107,7 @@ struct peer {
         char error[PEER_REFUSAL_MAX];
         struct peer_traffic traffic[_PEER_LANE_MAX];
         uint64_t n_links, n_dropped;
-        usec_t heard_usec, rtt_usec;
+        usec_t heard_usec, rtt_usec, min_rtt_usec;
         usec_t cloned_usec;     /* when two copies of it were last found; 0: never */
         uint64_t ping_usec;     /* what its last ping said, by its clock */
         usec_t ping_heard_usec; /* when that came */

@@ -566,7 +566,7 @@ int peers_on_up(struct link *l) {
         if (l->lane == PEER_CONTROL) {
                 peer->n_links++;
                 peer->n_idle_pings = 0;
-                peer->ping_usec = peer->ping_heard_usec = peer->rtt_usec = 0;
+                peer->ping_usec = peer->ping_heard_usec = peer->rtt_usec = peer->min_rtt_usec = 0;
                 peer->has_hears = false;
                 if (p->next_ping_usec <= l->up_usec)
                         p->next_ping_usec = usec_add(l->up_usec, PEER_PING_USEC);
@@ -676,8 +676,10 @@ void peers_on_ping(struct link *l, const struct frame *f) {
         peer->ping_usec = le64_get(ping->sent_usec);
         peer->ping_heard_usec = now;
         /* what is not possible is a lie, or of another life */
-        if (echo > 0 && echo <= now && echoed <= now - echo)
+        if (echo > 0 && echo <= now && echoed <= now - echo) {
                 peer->rtt_usec = MAX(now - echo - echoed, (usec_t) 1);
+                peer->min_rtt_usec = MIN(peer->min_rtt_usec ?: USEC_INFINITY, peer->rtt_usec);
+        }
         clone_on_echo(peer, echo);
 
         if (n > 0) {
@@ -713,6 +715,12 @@ void peers_send(struct peers *p, const struct raft_message *m) {
         l = peers_control(p, m->to, m->to_incarnation);
         if (l)
                 link_send_row(l, m);
+}
+
+usec_t peers_round_trip_usec(const struct peers *p, uint64_t node_id) {
+        const struct peer *peer = peers_find(p, node_id);
+
+        return peer ? peer->min_rtt_usec : 0;
 }
 
 bool peers_has_room(const struct peers *p, uint64_t node_id, uint64_t incarnation) {

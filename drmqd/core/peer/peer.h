@@ -192,6 +192,8 @@ void peers_ping_node(struct peers *p, uint64_t node_id, enum peer_lane lane);
 void peers_send(struct peers *p, const struct raft_message *m);
 /* Whether an append may be handed over now. */
 bool peers_has_room(const struct peers *p, uint64_t node_id, uint64_t incarnation);
+/* The shortest round trip of a ping on the current link, which leaves out the time in queues; 0: not measured. */
+usec_t peers_round_trip_usec(const struct peers *p, uint64_t node_id);
 /* Since when none may; 0: one may, or there is no link. */
 usec_t peers_full_since(const struct peers *p, uint64_t node_id, uint64_t incarnation);
 /* @m: RAFT_APPEND; @entries: encoded, shares. Return: 0; -ENOTCONN no link; -ENOMEM; -EMSGSIZE longer

@@ -32,6 +32,11 @@
 #define STORED_BYTES_MAX (UINT64_C(8) << 30)
 #define MANIFEST_BYTES_MAX (UINT64_C(1) << 30)
 #define CHECKPOINT_BYTES_MAX (UINT64_C(64) << 30)
+/* One more chunk is requested ahead for each multiple of this in the round trip, up to READS_MAX. That stops when
+ * a chunk takes SLOW_READ_USEC, because requests that queue for a slow link would time out. */
+#define READ_AHEAD_USEC (4 * USEC_PER_MSEC)
+#define READS_MAX 4u
+#define SLOW_READ_USEC USEC_PER_SEC
 /* Jobs of a shard that is received run in a queue of their own: neither group writes nor zeroing
  * ahead wait for them. */
 #define QUEUE_OF(shard) (UINT64_MAX - (shard))
@@ -56,6 +61,14 @@ struct chunk {
         struct slice bytes; /* shares; empty: none */
         uint64_t pos;
         uint32_t crc;
+};
+
+/* A chunk that was requested, until its write begins. */
+struct chunk_read {
+        struct peer_call call;
+        bool is_pending;
+        usec_t sent_usec;
+        struct chunk chunk;
 };
 
 struct ship_sink {
@@ -89,9 +102,11 @@ struct ship_sink {
         size_t n_unsynced, n_unsynced_allocated;
         uint64_t unsynced_bytes;
 
-        struct peer_call call;
+        struct peer_call call; /* opens or closes the hold */
         bool is_asking;
-        struct chunk chunk; /* arrived, waits to be written */
+        struct chunk_read reads[READS_MAX]; /* a ring, in the order of the file */
+        unsigned first_read, n_reads;
+        bool is_quick; /* the last chunk took less than SLOW_READ_USEC */
         struct chunk writing;
         struct io_job job; /* one at a time */
         void (*then)(struct ship_sink *s, int r);
@@ -584,10 +599,12 @@ static void on_prepared(struct ship_sink *s, int r) {
 static void on_chunk(struct peer_call *c, int error, const struct frame *answer) {
         struct ship_sink *s = c->userdata;
         _cleanup_(message_freep) Drmq__Proto__CatchUpReadResponse *m = NULL;
+        struct chunk_read *read = CONTAINER_OF(c, struct chunk_read, call);
         const struct sink_file *f = s->files + s->file_i;
         int r;
 
-        s->is_asking = false;
+        read->is_pending = false;
+        s->is_quick = io_now(s->io) < usec_add(read->sent_usec, SLOW_READ_USEC);
         r = unpack_answer(error,
                           answer,
                           FRAME_CATCH_UP_READ,
@@ -597,18 +614,14 @@ static void on_chunk(struct peer_call *c, int error, const struct frame *answer)
                 sink_wire_failed(s, r, "reading the leader's files");
                 return;
         }
-        if (answer->body.size != MIN((uint64_t) SHIP_CHUNK_BYTES, f->n_bytes - s->asked_pos) ||
+        if (answer->body.size != MIN((uint64_t) SHIP_CHUNK_BYTES, f->n_bytes - read->chunk.pos) ||
             crc32c(0, answer->body.data, answer->body.size) != m->crc32c) { /* S1 */
                 sink_fail(s, -EPROTO, "a received chunk has the wrong size or checksum");
                 return;
         }
 
-        s->chunk = (struct chunk){
-                .bytes = slice_ref(answer->body),
-                .pos = s->asked_pos,
-                .crc = m->crc32c,
-        };
-        s->asked_pos += answer->body.size;
+        read->chunk.bytes = slice_ref(answer->body);
+        read->chunk.crc = m->crc32c;
         s->done_bytes += answer->body.size;
         sink_go_on(s);
 }
@@ -633,30 +646,57 @@ static void ask_close(struct ship_sink *s) {
                 0;
 }
 
-static void ask_chunk(struct ship_sink *s) {
+static int ask_chunk(struct ship_sink *s) {
         Drmq__Proto__CatchUpReadRequest q = DRMQ__PROTO__CATCH_UP_READ_REQUEST__INIT;
+        struct chunk_read *read = s->reads + (s->first_read + s->n_reads) % READS_MAX;
         int r;
 
         q.hold = s->hold;
         q.file = (uint32_t) s->file_i;
         q.position = s->asked_pos;
         q.max_bytes = SHIP_CHUNK_BYTES;
-        s->call = (struct peer_call){ .on_done = on_chunk, .userdata = s };
-        r = s->events->call(s->userdata, &s->call, FRAME_CATCH_UP_READ, &q, SHIP_CALL_USEC);
+        *read = (struct chunk_read){
+                .call = { .on_done = on_chunk, .userdata = s },
+                .sent_usec = io_now(s->io),
+                .chunk.pos = s->asked_pos,
+        };
+        r = s->events->call(s->userdata, &read->call, FRAME_CATCH_UP_READ, &q, SHIP_CALL_USEC);
         if (r < 0)
-                sink_wire_failed(s, r, "requesting data from the leader");
-        else
-                s->is_asking = true;
+                return r;
+        read->is_pending = true;
+        s->n_reads++;
+        s->asked_pos += SHIP_CHUNK_BYTES;
+        return 0;
 }
 
-/* One chunk is asked for while the one before is written. */
+static unsigned sink_depth(const struct ship_sink *s) {
+        if (!s->is_quick || !s->events->round_trip_usec)
+                return 1;
+        return (unsigned) MIN(1 + s->events->round_trip_usec(s->userdata) / READ_AHEAD_USEC,
+                              (usec_t) READS_MAX);
+}
+
+static void sink_cancel_calls(struct ship_sink *s) {
+        if (s->is_asking)
+                s->events->cancel(s->userdata, &s->call);
+        s->is_asking = false;
+        for (struct chunk_read *read = s->reads; read < s->reads + READS_MAX; read++) {
+                if (read->is_pending)
+                        s->events->cancel(s->userdata, &read->call);
+                read->is_pending = false;
+        }
+}
+
+/* The next chunks are requested while one is written. */
 static void sink_go_on(struct ship_sink *s) {
+        struct chunk *next = &s->reads[s->first_read].chunk;
         const struct sink_file *f = s->files + s->file_i;
+        int r = 0;
 
         if (s->has_ended)
                 return;
         if (!io_job_is_pending(&s->job)) {
-                if (s->wire_error < 0 && s->chunk.bytes.size == 0) {
+                if (s->wire_error < 0 && next->bytes.size == 0) {
                         if (s->n_unsynced > 0)
                                 start_job(s, run_sync, on_synced);
                         else
@@ -672,15 +712,19 @@ static void sink_go_on(struct ship_sink *s) {
                         start_job(s, run_open, on_opened);
                         return;
                 }
-                if (s->chunk.bytes.size > 0) {
-                        s->writing = s->chunk;
-                        s->chunk = (struct chunk){};
+                if (next->bytes.size > 0) {
+                        s->writing = *next;
+                        *next = (struct chunk){};
+                        s->first_read = (s->first_read + 1) % READS_MAX;
+                        s->n_reads--;
                         start_job(s, run_write, on_written);
                 }
         }
-        if (s->file && !s->is_asking && s->wire_error == 0 && s->chunk.bytes.size == 0 &&
-            s->asked_pos < f->n_bytes)
-                ask_chunk(s);
+        while (r >= 0 && s->file && s->wire_error == 0 && s->n_reads < sink_depth(s) &&
+               s->asked_pos < f->n_bytes)
+                r = ask_chunk(s);
+        if (r < 0)
+                sink_wire_failed(s, r, "requesting data from the leader");
 }
 
 /* S4, for a file of the store. The manifest is the last of them. */
@@ -858,10 +902,10 @@ struct ship_sink *ship_sink_free(struct ship_sink *s) {
                 return NULL;
 
         s->has_ended = true;
-        if (s->is_asking)
-                s->events->cancel(s->userdata, &s->call);
+        sink_cancel_calls(s);
         io_cancel(s->io, &s->job);
-        slice_done(&s->chunk.bytes);
+        for (size_t i = 0; i < READS_MAX; i++)
+                slice_done(&s->reads[i].chunk.bytes);
         slice_done(&s->writing.bytes);
         io_file_unref(s->file);
         io_file_unref(s->received);
@@ -884,9 +928,7 @@ bool ship_sink_stop(struct ship_sink *s) {
         if (!io_job_is_pending(&s->job))
                 return true;
 
-        if (s->is_asking)
-                s->events->cancel(s->userdata, &s->call);
-        s->is_asking = false;
+        sink_cancel_calls(s);
         if (s->wire_error == 0) {
                 s->wire_error = -ECANCELED;
                 s->wire_what = "the leader changed";

@@ -67,6 +67,8 @@ struct ship_sink_events {
                     const void *message,
                     usec_t timeout_usec);
         void (*cancel)(void *userdata, struct peer_call *c);
+        /* Optional. To the leader: as peers_round_trip_usec(). */
+        usec_t (*round_trip_usec)(void *userdata);
         /* The end of every event that came from io. */
         void (*on_event_done)(void *userdata);
 };

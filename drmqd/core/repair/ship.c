@@ -463,11 +463,18 @@ static void sink_cancel(void *userdata, struct peer_call *call) {
         peers_call_cancel(call);
 }
 
+static usec_t sink_round_trip_usec(void *userdata) {
+        const struct receipt *c = userdata;
+
+        return peers_round_trip_usec(c->ships->broker->peers, c->from);
+}
+
 static const struct ship_sink_events sink_events = {
         .on_received = on_received,
         .on_failed = on_failed,
         .call = sink_call,
         .cancel = sink_cancel,
+        .round_trip_usec = sink_round_trip_usec,
         .on_event_done = on_event_done,
 };
 

@@ -91,6 +91,20 @@ static void report_quorum(struct report *r) {
         }
 }
 
+static uint64_t largest_window_bytes(const struct broker *b) {
+        uint64_t n_bytes = b->shard_config.window_bytes ?: RAFT_WINDOW_BYTES_DEFAULT;
+
+        for (size_t i = 0; i < b->n_shards; i++)
+                for (unsigned k = 0; b->shards[i]->raft && k < raft_n_members(b->shards[i]->raft);
+                     k++) {
+                        struct raft_member_status m;
+
+                        raft_member_status(b->shards[i]->raft, k, &m);
+                        n_bytes = MAX(n_bytes, m.window_bytes);
+                }
+        return n_bytes;
+}
+
 static void report_memory(struct report *r) {
         char shard[NUMBER_MAX];
 
@@ -125,7 +139,7 @@ static void report_memory(struct report *r) {
                 "drmq_member_window_limit_bytes",
                 GAUGE,
                 "Limit on unacknowledged bytes sent to one replica (limits.peer_window_bytes).");
-        exposition_number(r->e, NULL, 0, r->b->shard_config.window_bytes);
+        exposition_number(r->e, NULL, 0, largest_window_bytes(r->b));
 }
 
 /* A node may be a member in two lives of it, while it comes back with another disk. Return: whether

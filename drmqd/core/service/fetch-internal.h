@@ -47,6 +47,7 @@ struct fetch {
         struct broker *broker;
         bool from_leader; /* nobody else answers it */
         uint64_t member;  /* of groups; 0: it reads by offsets */
+        uint64_t chain;   /* fetch-chain.h; 0: none */
         bool accepts_excerpts;
         bool is_uncommitted;
         bool with_envelopes;

@@ -36,6 +36,7 @@
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/excerpts.h"
+#include "drmqd/core/service/fetch-chain.h"
 #include "drmqd/core/service/fetch-internal.h"
 #include "drmqd/core/service/groups/group-starts.h"
 #include "drmqd/core/service/service.h"
@@ -222,6 +223,7 @@ static void fetch_fill_header(const struct fetch *f,
                         f->is_uncommitted ? p->end_offset
                                           : MAX(p->stable_offset, MIN(item->offset, p->end_offset));
                 p->next_good_offset = item->next_good_offset;
+                p->chain_offset = f->chain != 0 ? item->offset : 0;
                 p->is_cut_off = fetch_is_in_vain(f, item);
                 if (item->entry && !item_has_news(item, p))
                         continue;
@@ -475,6 +477,7 @@ static void fetch_answer(struct fetch *f) {
                 member_answer(f, rows, body, n);
                 return;
         }
+        fetch_chain_record(f, rows, body, n);
         fetch_fill_header(f, partitions, pointers, errors, &answer.n_partition);
         answer.session = fetch_keep_session(f);
         r = fetch_let_go(f);
@@ -1076,6 +1079,7 @@ static void fetch_try(struct fetch *f) {
         f->missing_bytes = 0;
         f->appended_bytes = f->min_bytes > 1 ? fetch_appended_bytes(f) : 0;
         c->is_fetching = true;
+        fetch_chain_advance(f);
         fetch_read(f);
 }
 
@@ -1117,6 +1121,7 @@ void fetch_free_all(struct broker *b) {
         }
         fetch_sessions_done(b);
         b->hints = mem_free(b->hints);
+        b->chain_ends = mem_free(b->chain_ends);
         excerpts_clear(b);
 }
 
@@ -1277,7 +1282,8 @@ static void serve_fetch(struct request *r, bool has_waited) {
                 return;
         continues = q->session != 0 && !q->opens_session;
         if (r->frame.table.size % sizeof(struct fetch_want) != 0 || (n == 0 && !continues) ||
-            n > FETCH_WANTS_MAX || r->frame.body.size > 0) {
+            n > FETCH_WANTS_MAX || r->frame.body.size > 0 ||
+            (q->chain != 0 && (q->session != 0 || q->opens_session))) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The fetch request is malformed");
                 return;
         }
@@ -1306,6 +1312,7 @@ static void serve_fetch(struct request *r, bool has_waited) {
         if (!f)
                 return;
         f->from_leader = q->from_leader;
+        f->chain = q->chain;
         f->is_uncommitted = q->uncommitted;
         f->with_envelopes = q->with_envelopes;
         f->min_bytes = MIN((size_t) q->min_bytes, f->max_bytes);

@@ -144,9 +144,13 @@ static void produce_count(const struct produce *p) {
 
 static void produce_answer(struct produce *p) {
         Drmq__Proto__ProduceResponse answer = DRMQ__PROTO__PRODUCE_RESPONSE__INIT;
+        const struct shard *s =
+                p->n_parts > 0 ? broker_find_shard(p->request->broker, p->parts[0].shard_number)
+                               : NULL;
 
         answer.bad_records.data = p->request->bad_records.data;
         answer.bad_records.len = p->request->bad_records.size;
+        answer.write_usec = s ? (uint32_t) MIN(shard_log_write_usec(s->log), USEC_PER_SEC) : 0;
         produce_count(p);
         if (p->is_silent)
                 request_drop(p->request);

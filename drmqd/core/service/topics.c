@@ -423,6 +423,7 @@ static void metadata_answer(struct request *r, const Drmq__Proto__MetadataReques
         answer.topic = m.topic_pointers;
         answer.n_topic = m.n_topics;
         answer.feature_level = (uint32_t) state->cluster.feature_level;
+        answer.batch_bytes_max = (uint32_t) r->broker->batch_bytes_max;
         answer.tls_ca = (char *) conn_tls_ca(r->conn);
         metadata_fill_cluster(&m, b, &answer);
         for (size_t i = 0; r->conn && i < answer.n_node; i++)

@@ -10,6 +10,7 @@
 
 #include "base/alloc.h"
 #include "base/messages.h"
+#include "proto/frame.h"
 
 /* Of one append. */
 #define SEND_BYTES_MAX (UINT32_C(512) << 10)
@@ -18,6 +19,9 @@
 /* The limits of shard_holds_back(). */
 #define HOLD_BYTES_MAX (UINT32_C(64) << 10)
 #define HOLD_USEC USEC_PER_MSEC
+#define HOLD_DISTANT_ENTRIES_MIN 16u
+/* A window is large enough for this rate. */
+#define WINDOW_BYTES_PER_USEC 1024u
 
 /* A member that lags: what was read for it, until it is sent. */
 struct sender {
@@ -245,10 +249,16 @@ static bool shard_send_stored(struct shard *s, unsigned i, const struct raft_nex
 
 /* Entries are not acknowledged before the leader has written them too. So while a small group waits for
  * the leader's disk, its entries stay here, and then travel in one append. The time limit keeps a slow
- * disk from delaying the followers. */
-static bool shard_holds_back(struct shard *s, uint64_t index) {
+ * disk from delaying the followers.
+ *
+ * The acknowledgement waits for a distant follower rather than for the leader's disk, so there the delay adds to
+ * the latency. It is worth that only if so many entries are in flight that an append for each would load the node. */
+static bool shard_holds_back(struct shard *s, uint64_t index, bool is_distant) {
         usec_t begun_usec;
 
+        if (is_distant && shard_log_last_index(s->log) <
+                                  shard_log_written_index(s->log) + HOLD_DISTANT_ENTRIES_MIN)
+                return false;
         return shard_log_gathers(s->log, index, HOLD_BYTES_MAX, &begun_usec) &&
                io_now(s->io) < begun_usec + HOLD_USEC &&
                io_timer_set(s->io, &s->release, begun_usec + HOLD_USEC) >= 0;
@@ -261,19 +271,36 @@ void shard_on_release(_unused_ struct io_timer *t, void *userdata) {
         s->events->on_event_done(s->userdata);
 }
 
+/* Fits member @i's window to its round trip. A follower accepts tail_bytes that it has yet to write, so half of that
+ * leaves room for the append that exceeds the window. Returns whether the member is distant. */
+static bool shard_adapt_to_link(struct shard *s, unsigned i, uint64_t node_id) {
+        const struct shard_transport *t = s->transport;
+        const usec_t usec = t->round_trip_usec ? t->round_trip_usec(t->userdata, node_id) : 0;
+        const uint64_t n_bytes =
+                MIN(MIN(usec, USEC_PER_SEC) * WINDOW_BYTES_PER_USEC, s->tail_bytes / 2);
+
+        raft_set_link(s->raft,
+                      i,
+                      s->window_bytes ?: MAX(n_bytes, RAFT_WINDOW_BYTES_DEFAULT),
+                      usec >= DISTANT_USEC);
+        return usec >= DISTANT_USEC;
+}
+
 /* Return: whether there may be more for this member now. */
 static bool shard_send_to(struct shard *s, unsigned i) {
         _cleanup_(wire_done) struct wire w = {};
         struct raft_next next;
+        bool is_distant;
         uint64_t term;
 
         if (!raft_next_append(s->raft, i, &next) ||
             !s->transport->has_room(s->transport->userdata, next.to, next.to_incarnation))
                 return false;
 
+        is_distant = shard_adapt_to_link(s, i, next.to);
         if (is_copying(s, i, &next) && !s->events->may_copy(s->userdata))
                 return false;
-        if (!next.is_probe && shard_holds_back(s, next.prev_index + 1))
+        if (!next.is_probe && shard_holds_back(s, next.prev_index + 1, is_distant))
                 return false;
 
         w.last_index = next.prev_index;

@@ -775,6 +775,7 @@ int shard_new(struct io *io,
         s->node_id = config->node_id;
         s->incarnation = config->incarnation;
         s->checkpoint_bytes = config->checkpoint_bytes;
+        s->window_bytes = config->window_bytes;
         s->tail_bytes = config->tail_bytes != 0 ? config->tail_bytes : TAIL_BYTES_DEFAULT;
         s->transport = config->transport;
         s->clock = config->clock;

@@ -125,6 +125,8 @@ struct shard_transport {
         bool (*has_room)(void *userdata, uint64_t node_id, uint64_t incarnation);
         /* Since when there has been none; 0: there is. */
         usec_t (*full_since)(void *userdata, uint64_t node_id, uint64_t incarnation);
+        /* Optional. The round trip of the idle link; 0: not measured. */
+        usec_t (*round_trip_usec)(void *userdata, uint64_t node_id);
         /* @m: RAFT_APPEND; @entries: encoded, shares. Return: 0, or why it was not sent. */
         int (*send_append)(void *userdata,
                            const struct raft_message *m,
@@ -149,7 +151,7 @@ struct shard_config {
         struct cleaner_config cleaner;
         usec_t election_timeout_usec; /* see struct raft_config; 0: the default, and so with the next */
         usec_t heartbeat_usec;
-        uint64_t window_bytes;
+        uint64_t window_bytes; /* 0: it follows the round trip */
         uint64_t tail_bytes; /* entries that are kept in memory; past it the leader takes no more */
         /* Who has the log where neither it nor its state names a membership: a directory of an
          * older build is its node's alone. False: nobody is known; it waits to be told. */
@@ -187,6 +189,7 @@ struct shard {
         char *dir;
         uint64_t checkpoint_bytes;
         uint64_t tail_bytes;
+        uint64_t window_bytes; /* as configured */
         const struct shard_transport *transport;
         struct clock *clock;
         const struct tracer *tracer;

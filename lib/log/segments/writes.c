@@ -423,6 +423,10 @@ bool shard_log_gathers(const struct shard_log *l,
                g->size <= max_bytes;
 }
 
+usec_t shard_log_write_usec(const struct shard_log *l) {
+        return l->config.sync_usec == 0 ? l->usual_sync_usec : 0;
+}
+
 void shard_log_set_idle_timer(struct shard_log *l) {
         int r;
 
@@ -485,6 +489,10 @@ static void set_sync_timer(struct shard_log *l) {
 }
 
 static void note_sync(struct shard_log *l, usec_t usec) {
+        const usec_t usual_usec = l->usual_sync_usec ?: usec;
+
+        /* A moving average, which one stall raises by an eighth at most. */
+        l->usual_sync_usec = (7 * usual_usec + MIN(usec, 2 * usual_usec) + 7) / 8;
         l->stats.n_syncs++;
         l->stats.last_sync_usec = usec;
         histogram_add(&l->stats.sync_usec, usec);

@@ -556,13 +556,16 @@ static void check_queues(struct sim_cluster_check *c, unsigned server) {
         check_queue(c, server, "polls", b->polls.used_bytes, config->poll_budget_bytes);
         for (size_t i = 0; i < b->n_shards; i++) {
                 const struct shard *s = b->shards[i];
+                const uint64_t window_bytes =
+                        config->peer_window_bytes
+                                ?: MAX(s->tail_bytes / 2, RAFT_WINDOW_BYTES_DEFAULT);
 
                 /* A follower besides has what a leader may have sent and its disk has not yet. */
                 check_queue(c,
                             server,
                             "entries for followers",
                             s->tail.n_bytes,
-                            s->tail_bytes + config->peer_window_bytes);
+                            s->tail_bytes + window_bytes);
                 check_queue(c, server, "entries of the leader's", s->arrived_bytes, s->tail_bytes);
                 for (unsigned k = 0; s->raft && k < raft_n_members(s->raft); k++) {
                         struct raft_member_status m;
@@ -572,7 +575,7 @@ static void check_queues(struct sim_cluster_check *c, unsigned server) {
                                     server,
                                     "entries under way to a follower",
                                     m.inflight_bytes,
-                                    config->peer_window_bytes);
+                                    window_bytes);
                 }
         }
 }
