@@ -15,6 +15,10 @@
 #include "drmq-bench/native.h"
 #include "drmq-bench/report.h"
 
+/* The default window fills a link with this round trip. On a longer one it is multiplied, up to the factor. */
+#define WINDOW_ROUND_TRIP_USEC (5 * USEC_PER_MSEC)
+#define WINDOW_FACTOR_MAX UINT64_C(6)
+
 static inline void drmq_consumer_freep(drmq_consumer **k) {
         drmq_consumer_free(*k);
 }
@@ -49,13 +53,31 @@ static int prepare_reading(drmq_client *c, struct load *l) {
         return 0;
 }
 
-static int prepare_sending(drmq_client *c, const struct plan *p) {
+static void widen_window(drmq_client *c, struct plan *p) {
+        uint64_t factor = WINDOW_FACTOR_MAX;
+
+        for (unsigned i = 0; i < 3 && factor > 1; i++) {
+                const usec_t begun_usec = now_monotonic_usec();
+                const struct drmq_topic_info *topic;
+
+                if (drmq_topic_describe(c, p->topic, &topic) < 0)
+                        return;
+                factor = MIN(factor, (now_monotonic_usec() - begun_usec) / WINDOW_ROUND_TRIP_USEC);
+        }
+        p->in_flight *= MAX(factor, UINT64_C(1));
+}
+
+static int prepare_sending(drmq_client *c, struct plan *p) {
         const struct drmq_topic_info *topic;
         int r = drmq_topic_describe(c, p->topic, &topic);
 
         if (r == -ENOENT)
                 r = drmq_topic_create(c, p->topic, 0, /* if_missing= */ true);
-        return r < 0 ? connect_error(c, r, "Cannot send to %s", p->topic) : 0;
+        if (r < 0)
+                return connect_error(c, r, "Cannot send to %s", p->topic);
+        if (p->has_default_window)
+                widen_window(c, p);
+        return 0;
 }
 
 /* A single node serves a reader that asks for any ID, so a wrong --node could go unnoticed. */
@@ -131,9 +153,8 @@ static int finish_failover(drmq_client *c, const struct load *l, struct audit *a
         return EXIT_PARTLY;
 }
 
-static int run(struct load *l, struct native *native) {
+static int run(struct plan *p, struct load *l, struct native *native) {
         _cleanup_(drmq_client_freep) drmq_client *c = NULL;
-        const struct plan *p = l->plan;
         int r;
 
         if (getrandom(&l->run_id, sizeof(l->run_id), 0) < 0)
@@ -178,7 +199,7 @@ int main(int argc, char **argv) {
         if (r < 0)
                 return options_exit_code(r);
 
-        r = run(&load, &native);
+        r = run(&plan, &load, &native);
         load_done(&load);
         audit_done(&native.audit);
         /* A failed check keeps its status. */

@@ -224,6 +224,7 @@ static void set_defaults(const struct options *o, struct plan *p) {
         if (p->rate == 0 &&
             (w == WORKLOAD_FAILOVER || (w == WORKLOAD_LATENCY && p->in_flight == 0)))
                 p->rate = 1000;
+        p->has_default_window = p->in_flight == 0;
         if (p->in_flight == 0)
                 p->in_flight =
                         MAX(WINDOW_BYTES_DEFAULT / MAX(p->size, UINT64_C(100)) / p->n_producers,

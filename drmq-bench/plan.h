@@ -31,6 +31,7 @@ struct plan {
         uint64_t node_id;     /* to read from; 0: any */
         bool is_shared;       /* the consumers are members of one group */
         bool acks_in_batches;
+        bool has_default_window; /* the producers' in_flight was not given */
         enum progress_when progress;
         enum output_form form;
 };

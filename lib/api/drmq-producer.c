@@ -124,8 +124,10 @@ _public_ int drmq_producer_set_batch_bytes(drmq_producer *p, size_t n_bytes) {
         assert_return(p, -EINVAL);
 
         r = producer_may_set(p, n_bytes >= 1024 && n_bytes <= MESSAGE_BYTES_MAX, "the batch size");
-        if (r >= 0)
-                p->config.batch_bytes = n_bytes;
+        if (r < 0)
+                return r;
+        p->config.batch_bytes = n_bytes;
+        p->config.has_fixed_batches = true;
         return r;
 }
 

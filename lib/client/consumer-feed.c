@@ -155,6 +155,34 @@ bool subscription_return_to_rack(struct subscription *sub) {
         return is_waiting;
 }
 
+void source_prefer_leader(struct source *s) {
+        struct consumer *k = s->subscription->consumer;
+        const uint64_t leader = roster_leader(k->roster, s->shard);
+        const struct session *session;
+        struct feed *f;
+        bool is_failing;
+
+        if (k->config.read_from != CONSUMER_READ_ANY || k->config.rack[0] || s->has_end ||
+            leader == 0 || leader == s->tried_leader || s->feed->node_id == 0)
+                return;
+        if (leader == s->feed->node_id) {
+                s->tried_leader = leader; /* it does not return there after a failure */
+                return;
+        }
+        /* It stays until the connection is up, and if the leader is further away. */
+        session = roster_node_session(k->roster, leader, &is_failing);
+        if (!session ||
+            session_round_trip_usec(session) > 2 * session_round_trip_usec(s->fetch->session))
+                return;
+        f = feed_get(k, leader);
+        if (!f)
+                return;
+        s->tried_leader = leader;
+        source_leave_fetch(s);
+        s->feed = f;
+        source_place(s);
+}
+
 size_t source_n_choices(const struct source *s) {
         const struct consumer *k = s->subscription->consumer;
         const uint64_t *replicas;

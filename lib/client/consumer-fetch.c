@@ -13,6 +13,10 @@
 
 /* How far one partition is read ahead, in fetches. */
 #define PREFETCH 2u
+/* Each request of a chain lists all of its partitions. */
+#define CHAIN_SOURCES_MAX 1024u
+/* Chains add nothing to a connection with this many requests, so that it stays well below limits.requests. */
+#define CHAIN_SESSION_REQUESTS_MAX 32u
 /* So long after a fetch should have been answered, and without a byte from its node, others are asked. */
 #define SILENCE_USEC (2 * USEC_PER_SEC)
 /* A leader that was replaced knows it after that time at the latest. */
@@ -246,6 +250,24 @@ static struct source *fetch_source(const struct fetch *f, uint64_t partition_id)
         return n ? CONTAINER_OF(n, struct source, in_fetch) : NULL;
 }
 
+static bool fetch_is_distant(const struct fetch *f) {
+        return session_round_trip_usec(f->session) >= DISTANT_USEC;
+}
+
+/* How many requests the fetch should keep in flight, to judge by the last response of its node. A reader of many
+ * partitions that has caught up is better served by a session. */
+static unsigned fetch_depth(const struct fetch *f) {
+        const struct consumer *k = f->consumer;
+        const size_t n_bytes = f->feed->response_bytes;
+
+        if (n_bytes == 0 || f->n > CHAIN_SOURCES_MAX || !fetch_is_distant(f) ||
+            roster_feature_level(k->roster) < ROSTER_LEVEL_CHAINS)
+                return 0;
+        if (n_bytes >= k->config.fetch_bytes / 2)
+                return CONSUMER_CHAIN_MAX;
+        return f->n < FETCH_SESSION_PARTITIONS_MIN ? CONSUMER_CHAIN_WAITING : 0;
+}
+
 static bool source_lags(const struct source *s);
 static bool fetch_continue(struct fetch *f, bool has_data);
 
@@ -300,6 +322,27 @@ source_on_leadership(struct source *s, const struct frame *answer, const struct 
         source_send_on(s);
 }
 
+/* I5. A source leaves its chain if the node did not continue exactly where the source stands. */
+static void chain_check(struct fetch *f, const Drmq__Proto__FetchResponse *m) {
+        for (size_t i = 0; i < m->n_partition; i++) {
+                struct source *s = fetch_source(f, m->partition[i]->partition_id);
+
+                if (s && m->partition[i]->chain_offset != s->fetch_offset) {
+                        f->feed->response_bytes = 0; /* a plain fetch is sure to make progress */
+                        source_leave_fetch(s);
+                        source_place(s);
+                }
+        }
+}
+
+/* If @s moves to its leader, the other sources go too, so that they go on sharing fetches. */
+static void fetch_prefer_leaders(struct fetch *f, struct source *s) {
+        source_prefer_leader(s);
+        for (size_t i = 0; s->fetch != f && i < f->n; i++)
+                if (f->sources[i] && f->sources[i]->error == 0)
+                        source_prefer_leader(f->sources[i]);
+}
+
 static void fetch_take_answer(struct fetch *f, const struct frame *answer) {
         bool is_leadership;
         _cleanup_(message_freep) Drmq__Proto__FetchResponse *m = NULL;
@@ -314,6 +357,8 @@ static void fetch_take_answer(struct fetch *f, const struct frame *answer) {
                           &code,
                           text);
         is_leadership = r >= 0 && roster_error_is_leadership(code);
+        if (r >= 0 && f->chain != 0)
+                chain_check(f, m);
         if (r >= 0 && code == DRMQ_ERROR_NONE)
                 r = fetch_take_batches(f, answer);
         else if (r >= 0 && !is_leadership && !drmq_error_is_retriable(code))
@@ -356,6 +401,9 @@ static void fetch_take_answer(struct fetch *f, const struct frame *answer) {
                         s->is_cut_off = m->partition[i]->is_cut_off;
                         f->is_changed =
                                 f->is_changed || ((s->is_ahead || s->is_cut_off) && source_lags(s));
+                        if (m->partition[i]->high_watermark == s->fetch_offset &&
+                            answer->body.size > 0 && fetch_is_distant(f))
+                                fetch_prefer_leaders(f, s);
                 }
         }
 }
@@ -387,10 +435,18 @@ on_fetch_done(struct session_request *q, int r, const struct frame *answer, void
         bool goes_on;
 
         (void) q;
+        k->n_ahead -= --f->n_requests > 0;
+        feed->response_bytes = r >= 0 ? answer->body.size : 0;
         if (r >= 0)
                 fetch_take_answer(f, answer);
         if (r >= 0 && answer->body.size > 0)
                 long_poll_on_data(&feed->poll);
+        if (f->n_requests > 0) {
+                f->depth = fetch_depth(f);
+                if (r >= 0)
+                        consumer_pump(k);
+                return;
+        }
         if (r >= 0 && fetch_continue(f, answer->body.size > 0))
                 return;
         long_poll_on_end(&feed->poll, f->session_id, r >= 0 ? answer->body.size : 0);
@@ -513,13 +569,23 @@ static void fetch_write_want(struct fetch *f, struct source *s, struct byte_writ
 static int fetch_send(struct fetch *f) {
         Drmq__Proto__FetchRequest m = DRMQ__PROTO__FETCH_REQUEST__INIT;
         _cleanup_(byte_writer_done) struct byte_writer wants = {};
+        struct session_request *q = f->requests;
         struct consumer *k = f->consumer;
         struct byte_writer w;
         int r;
 
-        for (size_t i = 0; f->session_id == 0 && i < f->n; i++)
-                fetch_write_want(f, f->sources[i], &wants);
-        for (struct source *s; (s = list_pop(&f->served, struct source, in_served));) {
+        if (f->session_id == 0)
+                f->n_behind = 0;
+        /* The requests of a chain begin with different sources, so that all are served. */
+        for (size_t i = 0; f->session_id == 0 && i < f->n; i++) {
+                struct source *s = f->sources[(f->turn + i) % f->n];
+
+                if (s)
+                        fetch_write_want(f, s, &wants);
+        }
+        f->turn++;
+        for (struct source *s;
+             f->session_id != 0 && (s = list_pop(&f->served, struct source, in_served));) {
                 f->n_behind -= s->is_behind;
                 fetch_write_want(f, s, &wants);
         }
@@ -527,17 +593,21 @@ static int fetch_send(struct fetch *f) {
                 return -ENOMEM;
 
         m.session = f->session_id;
-        m.opens_session =
-                m.session == 0 && long_poll_opens_session(&f->feed->poll, f->n, &m.session);
+        m.chain = f->chain;
+        m.opens_session = m.session == 0 && m.chain == 0 &&
+                          long_poll_opens_session(&f->feed->poll, f->n, &m.session);
         m.wait_ms = feed_wait_ms(f->feed, f->n_behind > 0);
         f->due_usec = usec_add(io_now(k->io), m.wait_ms * USEC_PER_MSEC);
         m.max_bytes = (uint32_t) k->config.fetch_bytes;
         m.from_leader = k->config.read_from == CONSUMER_READ_LEADER;
+        while (q->session)
+                q++;
+        *q = (struct session_request){ .on_done = on_fetch_done, .userdata = f };
         byte_writer_init(&w, 0);
         r = message_pack(&m, &w);
         if (r >= 0)
                 r = session_send(f->session,
-                                 &f->request,
+                                 q,
                                  FRAME_FETCH,
                                  /* flags= */ 0,
                                  w.data,
@@ -547,7 +617,27 @@ static int fetch_send(struct fetch *f) {
                                  /* body= */ NULL,
                                  0);
         byte_writer_done(&w);
+        if (r >= 0)
+                k->n_ahead += f->n_requests++ > 0;
         return r;
+}
+
+/* Sends further requests of a chain while their responses would fit into the buffer. */
+static void chain_extend(struct fetch *f) {
+        const struct consumer *k = f->consumer;
+        const size_t n_bytes = MAX(f->feed->response_bytes, k->config.fetch_bytes);
+
+        while (f->n_requests > 0 && f->n_requests < f->depth && !f->is_changed &&
+               session_n_requests(f->session) < CHAIN_SESSION_REQUESTS_MAX &&
+               k->buffered_bytes + (k->n_ahead + 2) * n_bytes <= k->config.buffer_bytes) {
+                for (size_t i = 0; i < f->n; i++)
+                        if (!f->sources[i] || f->sources[i]->is_paused)
+                                return;
+                f->feed->n_fetches--; /* as in fetch_continue() */
+                if (fetch_send(f) < 0)
+                        f->depth = 0;
+                f->feed->n_fetches++;
+        }
 }
 
 /* Sends the next request of the fetch's session, unless its set of sources should change. An idle fetch also
@@ -558,7 +648,7 @@ static bool fetch_continue(struct fetch *f, bool has_data) {
         int r;
 
         if (f->session_id == 0 || f->is_changed || !list_is_empty(&feed->idle) ||
-            (!has_data && (feed->n_fetches > 1 || f->n_behind > 0)) ||
+            fetch_depth(f) > 0 || (!has_data && (feed->n_fetches > 1 || f->n_behind > 0)) ||
             feed_session(feed, &is_failing) != f->session)
                 return false;
         LIST_FOREACH(&f->served, s, struct source, in_served)
@@ -597,7 +687,6 @@ static void feed_pump(struct feed *feed) {
         f = mem_alloc(sizeof(struct fetch) + n * sizeof(f->sources[0]));
         if (f) {
                 *f = (struct fetch){
-                        .request = { .on_done = on_fetch_done, .userdata = f },
                         .consumer = k,
                         .feed = feed,
                         .session = session,
@@ -607,6 +696,8 @@ static void feed_pump(struct feed *feed) {
                 LIST_FOREACH(&feed->idle, s, struct source, in_state)
                         if (source_has_room(s))
                                 f->sources[f->n++] = s;
+                f->depth = fetch_depth(f);
+                f->chain = f->depth > 0 ? io_random_u64(k->io) | 1 : 0;
         }
         if (!f || fetch_send(f) < 0) {
                 mem_free(f);
@@ -633,6 +724,8 @@ static void feed_pump(struct feed *feed) {
 void consumer_pump(struct consumer *k) {
         LIST_FOREACH(&k->feeds, f, struct feed, link)
                 feed_pump(f);
+        LIST_FOREACH(&k->fetches, f, struct fetch, link)
+                chain_extend(f);
         if (!list_is_empty(&k->delayed) && !heap_node_is_linked(&k->delay_timer.node))
                 (void) io_timer_set(k->io, &k->delay_timer, io_now(k->io)); /* else with the next */
 }
@@ -642,7 +735,9 @@ void consumer_drop_fetches(struct consumer *k) {
                 for (size_t i = 0; i < f->n; i++)
                         if (f->sources[i])
                                 source_leave_fetch(f->sources[i]);
-                session_cancel(&f->request);
+                for (size_t i = 0; i < ELEMENTSOF(f->requests); i++)
+                        session_cancel(f->requests + i);
+                k->n_ahead -= f->n_requests - 1;
                 fetch_free(f);
         }
 }

@@ -43,7 +43,10 @@ struct chunk {
 
 struct fetch {
         struct list link;
-        struct session_request request;
+        struct session_request requests[CONSUMER_CHAIN_MAX]; /* without a chain, only the first */
+        unsigned n_requests;                                 /* in flight */
+        uint64_t chain; /* core/service/fetch-chain.h; 0: none */
+        unsigned depth; /* of a chain: the number of requests to keep in flight */
         struct consumer *consumer;
         struct feed *feed;
         struct session *session;
@@ -54,6 +57,7 @@ struct fetch {
         struct list served;  /* the sources that have received batches */
         struct map by_id;    /* the sources */
         size_t n;
+        size_t turn;              /* the source that the next request lists first */
         size_t last;              /* that the answer had something of */
         struct source *sources[]; /* NULL: it is not wanted for this one any more */
 };
@@ -65,6 +69,7 @@ struct feed {
         struct list idle;
         unsigned n_fetches;
         struct long_poll poll;
+        size_t response_bytes;         /* of the last response */
         struct io_timer silence_timer; /* is the node still there? */
         usec_t silence_usec;           /* when that is looked at */
 };
@@ -83,6 +88,7 @@ struct source {
         struct feed *feed;
         usec_t failing_usec;      /* since when its one node cannot be reached; 0: it can */
         usec_t refused_usec;      /* since when it answers that others serve it; 0: it does not */
+        uint64_t tried_leader;    /* by source_prefer_leader() */
         uint64_t position;        /* next to be handed out */
         uint64_t position_before; /* the same before the last take */
         uint64_t committed;
@@ -187,6 +193,7 @@ struct consumer {
         struct io_timer delay_timer;
         usec_t replicas_usec; /* from then on it may be asked again where replicas are */
         size_t buffered_bytes;
+        unsigned n_ahead; /* requests of chains, besides the first of each */
         size_t unpacked_bytes; /* of what is spent and had to be decompressed: kept until the next take */
         struct consumer_message *messages;
         size_t n_messages, n_messages_allocated;
@@ -271,6 +278,8 @@ void subscription_ask_metadata(struct subscription *s, uint64_t target);
 int source_choose(struct source *s, bool is_other);
 /* Its node cannot be asked, or does not want to be: it goes on elsewhere, or after a while. */
 void source_move(struct source *s);
+/* It has caught up with its distant node. Moves it to the leader, unless that was tried or is not wanted. */
+void source_prefer_leader(struct source *s);
 /* How many nodes it may be read from. */
 size_t source_n_choices(const struct source *s);
 /* Moves the sources that had to leave the consumer's rack back to it, if a replica there works.

@@ -12,7 +12,9 @@
  *
  * It reads from any node that has a replica: a random one, then the same as long as that answers,
  * then the next; or from the leader, which makes sure each time that it still leads; or from one
- * node. Where to begin, and where the end is, the leader says, once. From there on an offset is all
+ * node. A follower learns of a commit half a round trip after the leader, so a reader without a rack
+ * moves from a distant follower to the leader once it has caught up.
+ * Where to begin, and where the end is, the leader says, once. From there on an offset is all
  * there is to a reader: one that moves goes on where it was, and waits for a replica that has not
  * come so far.
  *
@@ -31,6 +33,10 @@
 #define CONSUMER_LAST_WAIT_MS 500u
 /* Of each node. */
 #define CONSUMER_REQUESTS_MAX 8u
+/* A fetch from a distant node is a chain of requests in flight: up to this many for a backlog, as far as
+ * buffer_bytes allows, and otherwise enough that one of them is usually waiting at the node. */
+#define CONSUMER_CHAIN_MAX 7u
+#define CONSUMER_CHAIN_WAITING 3u
 /* Topics are looked at again this often; the more there are the more seldom each. */
 #define CONSUMER_METADATA_USEC (30 * USEC_PER_SEC)
 #define CONSUMER_METADATA_MAX_USEC (5 * USEC_PER_MINUTE)

@@ -81,6 +81,7 @@ struct lane {
         int64_t open_not_before_ms, open_expires_at_ms; /* of all its messages */
         uint8_t open_priority;
         bool is_due;        /* the open batch need not wait any longer */
+        bool is_grown;      /* the open batch may exceed config.batch_bytes */
         bool is_delayed;    /* in ->delayed */
         bool is_rewinding;  /* I1 */
         bool needs_id;      /* its sequence has a gap */
@@ -135,7 +136,13 @@ struct outlet {
         size_t n_transfers, n_out; /* batches in them */
         struct session *session;   /* I8; of no meaning where there are none */
         uint64_t connection;       /* of it, that the last request went over */
-        struct io_timer silence_timer;
+        usec_t round_trip_usec;    /* of that connection; 0: none yet */
+        usec_t ack_usec;           /* the fastest acknowledgement on it; 0: none yet */
+        usec_t write_usec;         /* of the leader's log, as last reported */
+        usec_t sent_usec;          /* of the last request */
+        struct io_timer silence_timer, pace_timer;
+        bool is_urgent;  /* since that request, a batch has filled or was flushed */
+        bool is_distant; /* its delay is long (producer.h) */
         bool is_waiting; /* for a leader; told */
 };
 
@@ -172,6 +179,9 @@ struct producer {
         unsigned in_flight_max;
         size_t charged_bytes;
         size_t builder_bytes_max;
+        /* From the last metadata response. The limit is 0 if it is unknown, and then no batch grows. */
+        size_t node_batch_bytes;
+        usec_t round_trip_usec;
         size_t n_open; /* open batches */
         bool is_blocked;
         bool is_flushing;       /* atomic: what is there may go */
@@ -222,6 +232,9 @@ int lane_append(struct lane *lane, const struct producer_message *m, uint64_t n_
 int lane_seal(struct lane *lane);
 /* The open batch need not linger: it goes with the next transfer that has room. */
 void lane_set_due(struct lane *lane);
+/* The open batch is full. If the shard's delay calls for larger ones, makes it due, lets it grow until it is sent,
+ * and returns true. */
+bool lane_grow(struct lane *lane);
 /* Whether a batch of it could go out now. */
 bool lane_has_work(const struct lane *lane);
 /* The one that goes next, where one is READY. */
@@ -268,5 +281,7 @@ void producer_pump(struct producer *p);
 void producer_look(struct producer *p);
 /* The one of the shard. NULL: no memory. */
 struct outlet *outlet_get(struct producer *p, uint64_t shard);
+/* The size to which its batches, and its requests, may grow; 0: they do not. */
+size_t outlet_grown_bytes(const struct outlet *o);
 /* Its transfers are dropped; no lane is in its list. */
 void outlet_free(struct outlet *o);

@@ -47,15 +47,17 @@ bool lane_has_work(const struct lane *lane) {
         if (lane->n_ready > 0)
                 return n_out < in_flight_max;
         /* Without linger what comes while something is under way goes together, when that has come
-         * back. */
+         * back, unless that takes long. */
         return lane->open && lane->is_due && !p->config.is_atomic &&
-               n_out < (p->config.linger_usec > 0 ? in_flight_max : 1u);
+               n_out < (p->config.linger_usec > 0 || lane->outlet->is_distant ? in_flight_max : 1u);
 }
 
 /* Puts the lane where it belongs (I4). */
 void lane_enqueue(struct lane *lane) {
         if (lane->is_delayed)
                 return;
+        if (lane->n_ready > 0 || lane->is_grown)
+                lane->outlet->is_urgent = true;
         if (!lane_has_work(lane))
                 list_remove(&lane->in_queue);
         else if (list_is_empty(&lane->in_queue))
@@ -155,6 +157,9 @@ static void batch_close(struct pending_batch *b) {
         lane->open = NULL;
         lane->open_bytes = 0;
         lane->is_due = false;
+        if (lane->is_grown)
+                lane->builder.batch_bytes = lane->route->producer->config.batch_bytes;
+        lane->is_grown = false;
         lane->route->producer->n_open--;
 }
 
@@ -545,6 +550,17 @@ void lane_set_due(struct lane *lane) {
         lane_stop_lingering(lane);
         lane->is_due = true;
         lane_enqueue(lane);
+}
+
+bool lane_grow(struct lane *lane) {
+        const size_t n_bytes = outlet_grown_bytes(lane->outlet);
+
+        if (n_bytes <= lane->builder.batch_bytes)
+                return false;
+        lane->builder.batch_bytes = n_bytes;
+        lane->is_grown = true;
+        lane_set_due(lane);
+        return true;
 }
 
 struct pending_batch *lane_next_batch(struct lane *lane) {

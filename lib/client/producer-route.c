@@ -123,6 +123,8 @@ static void on_metadata(
                 return;
         }
 
+        p->node_batch_bytes = m->batch_bytes_max;
+        p->round_trip_usec = session_round_trip_usec(route->call->session);
         topic = m->n_topic == 1 ? m->topic[0] : NULL;
         if (topic && !is_fresh && route_would_lose(route, topic) &&
             !roster_is_sure(p->roster, route->call->target)) {

@@ -17,6 +17,10 @@
 #define SMALL_BATCH_BYTES 4096u
 /* Without acks: how often something is asked that is answered, while there is something to send. */
 #define PROBE_USEC USEC_PER_SEC
+/* If no acknowledgement is faster, the followers are distant or the disk is slow. */
+#define DISTANT_ACK_USEC (2 * USEC_PER_MSEC)
+/* The pace is slower by this fraction, so that a delay in one write does not carry over to all later ones. */
+#define PACE_MARGIN 16u
 
 static_assert((int) PRODUCER_ACKS_ALL == DRMQ__PROTO__ACKS__ACKS_ALL, "the same numbers");
 static_assert((int) PRODUCER_ACKS_LEADER == DRMQ__PROTO__ACKS__ACKS_LEADER, "the same numbers");
@@ -66,6 +70,8 @@ static void batch_on_answer(struct pending_batch *b,
                 return;
         }
 
+        if (code == DRMQ_ERROR_TOO_LARGE)
+                p->node_batch_bytes = 0; /* this node's limit may be lower */
         if (!text[0])
                 text = code == DRMQ_ERROR_TOO_LARGE
                                ? "a message is larger than the topic's max-message-bytes, or the batch is larger than the node's limit (limits.batch_size)"
@@ -132,6 +138,30 @@ static uint32_t transfer_cause(const struct transfer *t, const struct produce_re
         return cause;
 }
 
+size_t outlet_grown_bytes(const struct outlet *o) {
+        const struct producer *p = o->producer;
+        /* An acknowledgement takes two round trips, of which the leader's may be the longer one. */
+        const usec_t usec = MAX(o->ack_usec / 2, o->round_trip_usec ?: p->round_trip_usec);
+        const size_t limit = MIN(MIN(p->node_batch_bytes, PRODUCER_GROWN_BYTES_MAX),
+                                 p->config.buffer_bytes / (PRODUCER_IN_FLIGHT_MAX + 1));
+
+        return p->config.has_fixed_batches
+                       ? 0
+                       : (size_t) MIN(usec * PRODUCER_GROWN_BYTES_PER_USEC, (uint64_t) limit);
+}
+
+/* Updates the shard's delay with an acknowledgement. */
+static void outlet_measure(struct outlet *o, usec_t ack_usec) {
+        const bool was_distant = o->is_distant;
+
+        o->ack_usec = MIN(o->ack_usec ?: USEC_INFINITY, MAX(ack_usec, (usec_t) 1));
+        o->round_trip_usec = session_round_trip_usec(o->session);
+        o->is_distant = o->round_trip_usec >= DISTANT_USEC || o->ack_usec >= DISTANT_ACK_USEC;
+        if (o->is_distant != was_distant)
+                LIST_FOREACH(&o->producer->lanes, lane, struct lane, all)
+                        lane_enqueue(lane); /* I4 */
+}
+
 static void transfer_on_rows(struct transfer *t, const struct frame *answer) {
         const struct produce_result *rows = (const void *) answer->table.data;
         uint32_t cause = DRMQ_ERROR_NONE;
@@ -150,6 +180,8 @@ static void transfer_on_rows(struct transfer *t, const struct frame *answer) {
                                         le64_get(rows[i].base_offset),
                                         /* text= */ "");
         }
+        if (code_is_success(le32_get(rows[0].error)))
+                outlet_measure(t->outlet, io_now(t->producer->io) - t->sent_usec);
         if (is_refused)
                 transfer_on_refused(t, answer);
 }
@@ -206,6 +238,7 @@ static void transfer_end(struct transfer *t, int r, const struct frame *answer) 
         }
 
         if (code == DRMQ_ERROR_NONE) {
+                t->outlet->write_usec = ((const Drmq__Proto__ProduceResponse *) m)->write_usec;
                 transfer_on_rows(t, answer);
                 return;
         }
@@ -256,13 +289,14 @@ on_transfer_done(struct session_request *q, int r, const struct frame *answer, v
  * producer_append() sees to it that it fits. Return: how many; -ENOMEM. */
 static int outlet_gather(struct outlet *o) {
         struct producer *p = o->producer;
+        const size_t request_bytes = MAX(outlet_grown_bytes(o), PRODUCER_REQUEST_BYTES);
         bool is_atomic = p->config.is_atomic;
         size_t n = 0, n_bytes = 0;
         struct list later;
         int r = 0;
 
         list_init(&later);
-        while (is_atomic || (n < TRANSFER_BATCHES_MAX && n_bytes < PRODUCER_REQUEST_BYTES)) {
+        while (is_atomic || (n < TRANSFER_BATCHES_MAX && n_bytes < request_bytes)) {
                 struct lane *lane = list_first(&o->ready, struct lane, in_queue);
                 struct pending_batch *b;
 
@@ -431,6 +465,8 @@ static int outlet_send_one(struct outlet *o) {
         sent_ms = io_wall_ms(p->io);
         list_append(&o->transfers, &t->link);
         o->n_transfers++;
+        o->sent_usec = t->sent_usec;
+        o->is_urgent = false;
         o->n_out += (size_t) n;
         for (int i = 0; i < n; i++) {
                 struct pending_batch *b = p->gathered[i];
@@ -465,6 +501,26 @@ static bool outlet_has_window(const struct outlet *o) {
                (o->n_transfers < PRODUCER_REQUESTS_MAX && o->n_out < PRODUCER_BATCHES_MAX);
 }
 
+/* Whether the next request should wait, and a timer is set for it (producer.h). */
+static bool outlet_paces(struct outlet *o) {
+        struct producer *p = o->producer;
+        const struct lane *lane = list_first(&o->ready, struct lane, in_queue);
+        usec_t usec = MIN(o->write_usec, o->ack_usec);
+
+        if (!o->is_distant || o->is_urgent || o->n_transfers == 0 || p->config.linger_usec > 0 ||
+            !lane || lane->n_ready > 0)
+                return false;
+        /* The last requests of the window are spread over the time until the first one returns. */
+        if (o->n_transfers > PRODUCER_REQUESTS_MAX / 2)
+                usec = MAX(usec, o->ack_usec / PRODUCER_REQUESTS_MAX);
+        usec = o->sent_usec + usec + usec / PACE_MARGIN;
+        return io_now(p->io) < usec && io_timer_set(p->io, &o->pace_timer, usec) >= 0;
+}
+
+static void on_pace(_unused_ struct io_timer *t, void *userdata) {
+        outlet_pump(userdata);
+}
+
 /* The leader's session, if it may be sent something. */
 static struct session *outlet_session(struct outlet *o) {
         struct roster *c = o->producer->roster;
@@ -488,6 +544,8 @@ static void outlet_set_session(struct outlet *o, struct session *s) {
 
         o->session = s;
         o->connection = session_n_connections(s);
+        o->round_trip_usec = session_round_trip_usec(s);
+        o->ack_usec = 0;
         if (p->config.acks != PRODUCER_ACKS_ALL)
                 LIST_FOREACH(&p->lanes, lane, struct lane, all)
                         if (lane->outlet == o)
@@ -509,7 +567,7 @@ static void outlet_pump(struct outlet *o) {
 
         if (s != o->session || session_n_connections(s) != o->connection)
                 outlet_set_session(o, s);
-        while (r > 0 && !session_is_full(s) && outlet_has_window(o))
+        while (r > 0 && !session_is_full(s) && outlet_has_window(o) && !outlet_paces(o))
                 r = outlet_send_one(o);
 
         if (r < 0 && !heap_node_is_linked(&p->retry_timer.node))
@@ -592,6 +650,7 @@ struct outlet *outlet_get(struct producer *p, uint64_t shard) {
         o->producer = p;
         o->shard = shard;
         o->silence_timer = (struct io_timer){ .on_timer = on_silence, .userdata = o };
+        o->pace_timer = (struct io_timer){ .on_timer = on_pace, .userdata = o };
         list_init(&o->ready);
         list_init(&o->transfers);
         list_append(&p->outlets, &o->link);
@@ -606,6 +665,7 @@ void outlet_free(struct outlet *o) {
                 transfer_free(t);
         }
         io_timer_cancel(o->producer->io, &o->silence_timer);
+        io_timer_cancel(o->producer->io, &o->pace_timer);
         list_remove(&o->link);
         mem_free(o);
 }

@@ -401,7 +401,7 @@ int producer_append(struct producer *p, const struct producer_message *m) {
                 r = lane_has_times_of(lane, m) ? lane_append(lane, m, n_bytes) : -ERANGE;
                 if ((r != -ENOBUFS && r != -ERANGE) || !lane->open || p->config.is_atomic)
                         break;
-                r = lane_seal(lane);
+                r = r == -ENOBUFS && lane_grow(lane) ? 0 : lane_seal(lane);
                 if (r < 0)
                         return r;
                 is_sealed = true;

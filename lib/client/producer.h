@@ -10,6 +10,12 @@
  * which a few are under way at a time; of one partition up to PRODUCER_IN_FLIGHT_MAX batches, each
  * in a request of its own.
  *
+ * A shard's delay is the shortest time that an acknowledgement takes. If it is short, a producer without linger keeps
+ * one batch of a partition in flight, because the next one then grows at little cost. If it is long, all
+ * PRODUCER_IN_FLIGHT_MAX are used. Nodes remember no more batches than that, so a long link is filled by larger ones.
+ * Batches that are neither full nor flushed are then paced, one request for each write of the log. A request that came
+ * sooner would only wait for a follower's disk, and the messages after it for room in the window.
+ *
  * Once, in order: every batch has a producer id and a sequence, numbered on in its partition. What
  * is not answered, or answered by an error that may pass, is sent again as it is: all batches of
  * that partition that are under way come back first, then they go out again from the oldest on, so
@@ -42,6 +48,9 @@
 
 #define PRODUCER_REQUEST_BYTES ((size_t) 1 << 20)
 #define PRODUCER_IN_FLIGHT_MAX 5u
+/* A batch that cannot be sent yet grows by this much for each microsecond of the round trip, up to the maximum. */
+#define PRODUCER_GROWN_BYTES_PER_USEC 128u
+#define PRODUCER_GROWN_BYTES_MAX ((size_t) 2 << 20)
 /* Of a shard: requests, and batches in them, that are under way. Past either, batches
  * stay open and fill: so thousands of partitions are written to in larger batches the busier the
  * node is. */
@@ -100,7 +109,8 @@ struct producer_config {
         int level;
         usec_t linger_usec;
         size_t batch_bytes;
-        size_t buffer_bytes; /* of messages that have not ended */
+        bool has_fixed_batches; /* they never grow beyond batch_bytes */
+        size_t buffer_bytes;    /* of messages that have not ended */
         usec_t timeout_usec; /* from a batch's opening, atomic: from the flush; USEC_INFINITY: none */
         bool is_idempotent;
         bool is_atomic;

@@ -47,12 +47,14 @@ struct session {
         bool is_reading; /* inside on_stream(): it writes when it is done */
         bool is_full;
         bool is_single;
+        bool is_greeted;  /* the node's greeting has arrived */
         bool is_rejected; /* the connection before was of no use to its owner */
         struct map requests;
         struct list unanswered;
         uint64_t next_correlation;
         uint64_t written_pos, queued_pos; /* bytes of this connection */
         usec_t heard_usec;
+        usec_t greeted_usec, round_trip_usec;
         usec_t awaited_usec; /* when the socket last took bytes without which nothing can be answered */
         usec_t backoff_usec;
         usec_t tried_usec; /* first attempt of a session that was never up */
@@ -61,7 +63,7 @@ struct session {
         struct list watches;
         struct credentials *credentials;
         struct throttle *throttle;
-        struct login *login; /* GREETING: the greeting has arrived, and a login is in progress */
+        struct login *login; /* GREETING: a login is in progress */
         int denial;          /* negative errno */
         char denial_text[LOGIN_TEXT_MAX];
 };
@@ -208,6 +210,14 @@ usec_t session_heard_usec(const struct session *s) {
         return s->heard_usec;
 }
 
+size_t session_n_requests(const struct session *s) {
+        return s->requests.n_nodes;
+}
+
+usec_t session_round_trip_usec(const struct session *s) {
+        return s->state == SESSION_STANDS ? s->round_trip_usec : 0;
+}
+
 uint64_t session_n_connections(const struct session *s) {
         return s->n_connections;
 }
@@ -221,7 +231,7 @@ static void session_drop_stream(struct session *s) {
         buf_spares_clear(&s->spares);
         frame_queue_done(&s->queue);
         s->wanted = 0;
-        s->is_full = false;
+        s->is_full = s->is_greeted = false;
         s->written_pos = s->queued_pos = 0;
 }
 
@@ -411,6 +421,7 @@ static int session_take_frame(struct session *s) {
                         frame_done(&f);
                         return -EPROTO;
                 }
+                s->round_trip_usec = MIN(s->round_trip_usec, usec_sub(s->heard_usec, q->sent_usec));
                 map_remove(&s->requests, n);
                 q->session = NULL;
                 q->on_done(q, 0, &f, q->userdata);
@@ -420,7 +431,7 @@ static int session_take_frame(struct session *s) {
         return 1;
 }
 
-/* Return: as login_continue(); 1 also if no login is needed. */
+/* Takes the next step of the login. Return: as login_continue(); 1 also if no login is needed. */
 static int session_log_in(struct session *s) {
         const size_t n_queued = s->queue.n_bytes;
         char text[LOGIN_TEXT_MAX];
@@ -449,9 +460,11 @@ static int session_take_greeting(struct session *s) {
         uint8_t greeting[GREETING_BYTES];
         int r;
 
-        if (!s->login) {
+        if (!s->is_greeted) {
                 if (frame_reader_take(&s->reader, greeting, sizeof(greeting)) == 0)
                         return 0;
+                s->round_trip_usec = s->heard_usec - s->greeted_usec;
+                s->is_greeted = true;
                 r = greeting_check(greeting);
                 if (r < 0)
                         return r;
@@ -508,8 +521,8 @@ static int session_read(struct session *s) {
                 if (s->state == SESSION_CONNECTING)
                         return -EPROTO; /* a node never speaks first */
                 if (s->state == SESSION_GREETING) {
-                        r = !s->login && session_has_tls_alert(s) ? -ENOPROTOOPT
-                                                                  : session_take_greeting(s);
+                        r = !s->is_greeted && session_has_tls_alert(s) ? -ENOPROTOOPT
+                                                                       : session_take_greeting(s);
                         if (r < 0)
                                 return r;
                 }
@@ -530,8 +543,8 @@ static usec_t session_patience(const struct session *s) {
         if (s->state == SESSION_STANDS)
                 return usec_add(MAX(s->heard_usec, s->awaited_usec), SESSION_SILENCE_USEC);
         return usec_add(s->heard_usec,
-                        s->login || session_is_patient(s) ? SESSION_GREETING_USEC
-                                                          : SESSION_GREETING_SOON_USEC);
+                        s->is_greeted || session_is_patient(s) ? SESSION_GREETING_USEC
+                                                               : SESSION_GREETING_SOON_USEC);
 }
 
 /* The connection stands: greet. */
@@ -547,7 +560,13 @@ static int session_greet(struct session *s) {
         frame_reader_expect(&s->reader, sizeof(greeting));
         s->queued_pos += sizeof(greeting);
         s->state = SESSION_GREETING;
-        s->heard_usec = io_now(s->io); /* of its machine, which may be far away */
+        s->heard_usec = s->greeted_usec = io_now(s->io); /* of its machine, which may be far away */
+        /* The first step of a password login holds no secret, so it need not wait for the node's greeting. */
+        if (s->credentials && s->credentials->kind == CREDENTIALS_PASSWORD) {
+                r = session_log_in(s);
+                if (r < 0)
+                        return r;
+        }
         /* Only now it is known whether the name has more addresses. */
         return io_timer_set(s->io, &s->timer, session_patience(s));
 }
@@ -706,6 +725,7 @@ int session_send(struct session *s,
         q->session = s;
         q->correlation = s->next_correlation++;
         q->type = type;
+        q->sent_usec = io_now(s->io);
         q->has_answer = !(flags & SESSION_NO_ANSWER);
         q->end_pos = s->queued_pos;
         if (q->has_answer) {

@@ -86,6 +86,7 @@ struct session_request {
         struct list link;
         uint64_t correlation;
         uint64_t end_pos; /* bytes of this connection when it is written */
+        usec_t sent_usec;
         uint16_t type;
         bool has_answer;
 };
@@ -149,6 +150,10 @@ const struct address *session_address(const struct session *s);
 int session_describe(const struct session *s, char *dest, size_t n_dest);
 /* When the last byte came from there. */
 usec_t session_heard_usec(const struct session *s);
+/* Requests that await their responses. */
+size_t session_n_requests(const struct session *s);
+/* The shortest time that a response has taken on this connection; 0: it is not up. */
+usec_t session_round_trip_usec(const struct session *s);
 /* Connections that stood, in all: more than 1 says that it was set up again. */
 uint64_t session_n_connections(const struct session *s);
 

@@ -11,6 +11,8 @@
 #include "base/alloc.h"
 #include "batch/excerpt.h"
 
+#define FETCH_BYTES_PER_USEC 256u
+
 static int fetch_send(struct sharer_fetch *f);
 
 static struct share *fetch_share(const struct sharer_fetch *f, uint64_t partition_id) {
@@ -410,7 +412,11 @@ static int fetch_send(struct sharer_fetch *f) {
         m.accepts_excerpts = true;
         m.wait_ms =
                 long_poll_wait_ms(&f->seat->poll, io_now(s->io), f->seat->n_fetches - continues);
-        m.max_bytes = (uint32_t) s->config.fetch_bytes;
+        /* A member has one fetch of a partition in flight, so on a long link that one must be larger. */
+        m.max_bytes =
+                (uint32_t) MAX(s->config.fetch_bytes,
+                               MIN(session_round_trip_usec(f->seat->session) * FETCH_BYTES_PER_USEC,
+                                   MIN(s->config.buffer_bytes / 2, REQUEST_BYTES_MAX)));
         f->due_usec = usec_add(io_now(s->io), m.wait_ms * USEC_PER_MSEC);
         byte_writer_init(&w, 0);
         r = message_pack(&m, &w);

@@ -481,6 +481,9 @@ static void on_seat_call(
 
 /* ---- How much ---- */
 
+/* Leasing and settling a window takes this many round trips, however fast the caller is. */
+#define WINDOW_ROUND_TRIPS 4u
+
 void share_on_settled(struct share *sh, uint64_t n) {
         struct seat *t = sh->seat;
         struct sharer *s = t->sharer;
@@ -495,6 +498,8 @@ void share_on_settled(struct share *sh, uint64_t n) {
 
         now = io_now(s->io);
         took = usec_sub(now, sh->round_usec);
+        if (t->session)
+                took = usec_sub(took, WINDOW_ROUND_TRIPS * session_round_trip_usec(t->session));
         if (took <= quick_usec && sh->has_run_dry)
                 window *= 2;
         window = MIN(window, t->has_priorities ? SHARER_URGENT_WINDOW_MAX : SHARER_WINDOW_MAX);
