@@ -3,6 +3,9 @@
 /*
  * Appends fetched batches to the target. Each shard of the target has a lane: a queue of requests, of which the
  * first is in flight while the last one fills. A full lane pauses only its own partitions.
+ *
+ * The requests between them are sent ahead. One of those can fail only because an earlier one did, so unless it
+ * succeeds as a whole, it is sent again when it is the first (M2).
  */
 
 #include <inttypes.h>
@@ -14,6 +17,7 @@
 #include "drmq-mirror/mirror.h"
 
 #define CHUNK_BYTES ((size_t) 4 << 20)
+#define DISTANT_CHUNK_BYTES ((size_t) 1 << 20)
 /* A lane is full at LANE_BYTES_MAX, or at LANE_BYTES_MIN while all lanes together hold LANES_BYTES_MAX.
  * Fetches in flight are not counted. */
 #define LANE_BYTES_MIN ((size_t) 256 << 10)
@@ -26,6 +30,11 @@
 
 struct chunk {
         struct list link;
+        struct lane *lane;
+        struct call call;
+        bool was_sent;        /* it must not change any more */
+        bool is_ahead;        /* it was not the first when it was last sent */
+        struct slice results; /* if it has succeeded ahead of its turn */
         bool is_start;
         struct slice body;
         struct mirror_slice *rows;
@@ -41,14 +50,21 @@ struct lane {
         size_t n_bytes;
         bool is_paused;
         bool is_isolating; /* after a rejected request: send one topic per request to find the cause */
-        struct call call;
         struct io_timer retry;
-        bool is_retrying; /* the first chunk has been sent, and must not change */
+        bool is_retrying; /* the first chunk has failed */
         char problem[CALL_TEXT_MAX];
 };
 
+static void on_appended(struct call *call,
+                        int r,
+                        const char *text,
+                        const ProtobufCMessage *response,
+                        void *userdata);
+
 static void chunk_free(struct chunk *c) {
         list_remove(&c->link);
+        call_done(&c->call);
+        slice_done(&c->results);
         slice_done(&c->body);
         mem_free(c->rows);
         mem_free((void *) c->pairs);
@@ -69,13 +85,18 @@ static void lane_update(struct lane *l) {
                 mirror_want(m, p->source, !is_full && !p->is_rewinding);
 }
 
+/* Each node passes a request on only when it has all of it, so small ones fill a long link better. */
+static size_t lane_chunk_bytes(const struct lane *l) {
+        const struct session *s = roster_session(native_roster(l->mirror->target), l->shard);
+
+        return s && session_round_trip_usec(s) >= DISTANT_USEC ? DISTANT_CHUNK_BYTES : CHUNK_BYTES;
+}
+
 static struct chunk *lane_room(const struct pair *p, bool is_start, size_t n_bytes) {
         struct lane *l = p->lane;
         struct chunk *c = list_last(&l->chunks, struct chunk, link);
-        const bool is_sent =
-                c && c->link.prev == &l->chunks && (call_is_pending(&l->call) || l->is_retrying);
 
-        if (!c || is_sent || c->is_start != is_start || c->n == MIRROR_ROWS_MAX ||
+        if (!c || c->was_sent || c->is_start != is_start || c->n == MIRROR_ROWS_MAX ||
             (l->is_isolating && c->pairs[0]->topic != p->topic) ||
             c->body.size + n_bytes > c->body.buf->capacity) {
                 c = new0(struct chunk, 1);
@@ -83,9 +104,11 @@ static struct chunk *lane_room(const struct pair *p, bool is_start, size_t n_byt
                         return NULL;
                 assert(l->chunks.prev);
                 list_append(&l->chunks, &c->link);
+                c->lane = l;
+                call_init(&c->call, on_appended, c);
                 c->is_start = is_start;
-                c->body.buf =
-                        buf_new(is_start || l->is_isolating ? n_bytes : MAX(n_bytes, CHUNK_BYTES));
+                c->body.buf = buf_new(
+                        is_start || l->is_isolating ? n_bytes : MAX(n_bytes, lane_chunk_bytes(l)));
         }
         if (c->body.buf && grow(c->rows, c->n_rows_allocated, c->n + 1) &&
             grow(c->pairs, c->n_pairs_allocated, c->n + 1))
@@ -224,7 +247,7 @@ static void take_result(struct pair *p,
 }
 
 /* @results is NULL if the request has failed as a whole. */
-static void lane_complete(struct lane *l, const struct mirror_result *results) {
+static void lane_complete_first(struct lane *l, const struct mirror_result *results) {
         struct chunk *c = list_first(&l->chunks, struct chunk, link);
         const size_t n_bytes = c->body.size + c->n * sizeof(c->rows[0]);
         const uint8_t *batch = c->body.data;
@@ -251,6 +274,26 @@ static void lane_complete(struct lane *l, const struct mirror_result *results) {
         lane_update(l);
 }
 
+/* Completes the first chunk, and those after it that have already succeeded. */
+static void lane_complete(struct lane *l, const struct mirror_result *results) {
+        const struct chunk *c;
+
+        do {
+                lane_complete_first(l, results);
+                c = list_first(&l->chunks, struct chunk, link);
+                results = c ? (const struct mirror_result *) c->results.data : NULL;
+        } while (results);
+}
+
+static bool has_succeeded(const struct chunk *c) {
+        const struct mirror_result *results = (const void *) c->call.table.data;
+
+        for (size_t i = 0; i < c->n; i++)
+                if (le32_get(results[i].error) != DRMQ_ERROR_NONE)
+                        return false;
+        return true;
+}
+
 /* Stops the topic of a rejected request. If it had several, the next requests find the one that caused it. */
 static void lane_reject(struct lane *l, const char *text) {
         const struct chunk *c = list_first(&l->chunks, struct chunk, link);
@@ -271,13 +314,21 @@ static void lane_retry(struct lane *l) {
 
 static void on_appended(
         struct call *c, int r, const char *text, const ProtobufCMessage *response, void *userdata) {
-        struct lane *l = userdata;
-        const struct chunk *chunk = list_first(&l->chunks, struct chunk, link);
+        struct chunk *chunk = userdata;
+        struct lane *l = chunk->lane;
 
         (void) response;
         if (r >= 0 && c->table.size != chunk->n * sizeof(struct mirror_result)) {
                 r = -EPROTO;
                 text = "invalid response from the node";
+        }
+        if (chunk->is_ahead && (r < 0 || !has_succeeded(chunk))) {
+                mirror_kick(l->mirror);
+                return;
+        }
+        if (chunk != list_first(&l->chunks, struct chunk, link)) {
+                chunk->results = slice_ref(c->table);
+                return;
         }
         if (r < 0 && c->code != DRMQ_ERROR_NONE) {
                 /* The main loop handles a deleted topic. */
@@ -301,24 +352,42 @@ static void on_appended(
                 lane_retry(l);
 }
 
-static void lane_send(struct lane *l) {
+/* @n_before: the chunks in front of it, whose time on the link it is allowed too. */
+static int chunk_send(struct chunk *c, unsigned n_before) {
         Drmq__Proto__MirrorAppendRequest q = DRMQ__PROTO__MIRROR_APPEND_REQUEST__INIT;
-        const struct chunk *c = list_first(&l->chunks, struct chunk, link);
+        const struct lane *l = c->lane;
 
-        if (!c || call_is_pending(&l->call))
-                return;
         q.is_start = c->is_start;
-        l->call.sent_body = c->body;
-        if (call_start_with(&l->call,
-                            native_roster(l->mirror->target),
-                            l->shard,
-                            FRAME_MIRROR_APPEND,
-                            &q,
-                            (struct slice){ .data = (const uint8_t *) c->rows,
-                                            .size = c->n * sizeof(c->rows[0]) },
-                            &drmq__proto__mirror_append_response__descriptor,
-                            now_monotonic_usec() + APPEND_USEC) < 0)
+        c->was_sent = true;
+        c->is_ahead = n_before > 0;
+        c->call.sent_body = c->body;
+        return call_start_with(&c->call,
+                               native_roster(l->mirror->target),
+                               l->shard,
+                               FRAME_MIRROR_APPEND,
+                               &q,
+                               (struct slice){ .data = (const uint8_t *) c->rows,
+                                               .size = c->n * sizeof(c->rows[0]) },
+                               &drmq__proto__mirror_append_response__descriptor,
+                               now_monotonic_usec() + (n_before + 1) * APPEND_USEC);
+}
+
+static void lane_send(struct lane *l) {
+        struct chunk *first = list_first(&l->chunks, struct chunk, link);
+        unsigned n = 0;
+
+        if (first && !call_is_pending(&first->call) && chunk_send(first, 0) < 0)
                 lane_retry(l);
+        if (l->is_retrying || l->is_isolating)
+                return;
+        LIST_FOREACH(&l->chunks, c, struct chunk, link) {
+                /* A new first offset keeps its place in the order, and nothing follows a chunk that has failed. */
+                if (c->is_start || c->link.next == &l->chunks ||
+                    (c->was_sent && !call_is_pending(&c->call) && !c->results.data) ||
+                    (!c->was_sent && chunk_send(c, n) < 0))
+                        return;
+                n++;
+        }
 }
 
 static void on_retry(struct io_timer *t, void *userdata) {
@@ -346,7 +415,6 @@ static struct lane *lane_get(struct engine *m, uint64_t shard) {
         added->retry = (struct io_timer){ .on_timer = on_retry, .userdata = added };
         list_init(&added->pairs);
         list_init(&added->chunks);
-        call_init(&added->call, on_appended, added);
         list_append(&m->lanes, &added->link);
         return added;
 }
@@ -431,7 +499,6 @@ const char *copy_problem(const struct pair *p) {
 
 void copy_done(struct engine *m) {
         for (struct lane *l; (l = list_pop(&m->lanes, struct lane, link));) {
-                call_done(&l->call);
                 io_timer_cancel(io_loop_io(m->target->loop), &l->retry);
                 LIST_FOREACH(&l->chunks, c, struct chunk, link)
                         chunk_free(c);

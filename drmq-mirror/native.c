@@ -14,14 +14,25 @@
 #define FETCH_PARTITIONS_MAX 65536u
 #define QUEUES_PER_REQUEST 128u
 #define RETRY_USEC (100 * USEC_PER_MSEC)
+/* The limits of a fetch chain (drmq-protocol(7)). */
+#define CHAIN_MAX 7u
+#define CHAIN_BYTES (2 * (size_t) SOURCE_FETCH_BYTES)
+#define CHAIN_PARTITIONS_MAX 1024u
+
+struct native_fetch {
+        struct call call;
+        struct slice wants;
+};
 
 struct native_shard {
         struct list link;
         struct native *native;
         uint64_t number;
         struct list partitions; /* those that were served last are at the end */
-        struct call fetch;
-        struct slice wants;
+        struct native_fetch fetches[CHAIN_MAX];
+        unsigned n_fetches; /* in flight */
+        unsigned depth;     /* how many the last response calls for; 0: one, without a chain */
+        uint64_t chain;     /* of those in flight; 0: none */
         struct io_timer retry;
         int error;           /* of the last fetch */
         uint32_t session_id; /* of the node's fetch session; 0: none */
@@ -231,15 +242,18 @@ static bool is_fetched(const struct native_partition *p) {
 }
 
 /* Returns false if the next fetch should wait a moment. */
-static bool take_response(struct native_shard *shard, const Drmq__Proto__FetchResponse *m) {
+static bool take_response(struct native_shard *shard,
+                          const struct call *c,
+                          const Drmq__Proto__FetchResponse *m) {
         struct source *s = &shard->native->base;
         struct byte_reader table, body;
         bool is_clean = true;
 
-        shard->session_id = m->session;
+        if (shard->chain == 0)
+                shard->session_id = m->session;
         shard->n_served = 0;
-        byte_reader_init(&table, shard->fetch.table.data, shard->fetch.table.size);
-        byte_reader_init(&body, shard->fetch.body.data, shard->fetch.body.size);
+        byte_reader_init(&table, c->table.data, c->table.size);
+        byte_reader_init(&body, c->body.data, c->body.size);
         for (size_t i = 0; i < m->n_partition; i++) {
                 const Drmq__Proto__FetchPartition *row = m->partition[i];
                 struct native_partition *p = native_partition_find(s, row->partition_id);
@@ -261,6 +275,13 @@ static bool take_response(struct native_shard *shard, const Drmq__Proto__FetchRe
                 p->base.start_offset = (int64_t) row->first_offset;
                 p->base.end_offset = (int64_t) row->high_watermark;
                 p->base.high_watermark = (int64_t) MAX(row->end_offset, row->high_watermark);
+                if (shard->chain != 0)
+                        p->asked_offset = (int64_t) row->chain_offset;
+                if (shard->chain != 0 && p->asked_offset != p->base.offset) {
+                        /* The batches are dropped, but a new connection must still be reported. */
+                        p->asked_offset = p->is_stale ? p->base.offset : -1;
+                        shard->depth = 0; /* the next chain begins at the right offset */
+                }
                 f.next = p->asked_offset;
                 f.error = drmq_error_to_errno(code)
                                   ?: take_batches(shard->native, p, &table, &body, &f);
@@ -283,30 +304,33 @@ static bool take_response(struct native_shard *shard, const Drmq__Proto__FetchRe
 
 static void shard_retry(struct native_shard *shard) {
         shard->is_changed = true;
+        shard->depth = 0;
         (void) io_timer_set(
                 shard->native->client->io, &shard->retry, now_monotonic_usec() + RETRY_USEC);
 }
 
-static void shard_fetch(struct native_shard *shard) {
+/* Returns whether it has sent a fetch. */
+static bool shard_fetch_one(struct native_shard *shard) {
         Drmq__Proto__FetchRequest q = DRMQ__PROTO__FETCH_REQUEST__INIT;
-        const bool continues = shard->session_id != 0 && !shard->is_changed;
+        const bool continues = shard->session_id != 0 && !shard->is_changed && shard->chain == 0;
         const struct source *s = &shard->native->base;
         struct list *first = &shard->partitions;
+        struct native_fetch *f = shard->fetches;
         struct fetch_want *wants;
         size_t n = 0;
 
-        if (call_is_pending(&shard->fetch))
-                return;
+        while (call_is_pending(&f->call))
+                f++;
         for (; first->prev != &shard->partitions && (!continues || n < shard->n_served); n++)
                 first = first->prev;
-        slice_done(&shard->wants);
-        shard->wants.buf = buf_new((n + 1) * sizeof(*wants));
-        if (!shard->wants.buf) {
+        slice_done(&f->wants);
+        f->wants.buf = buf_new((n + 1) * sizeof(*wants));
+        if (!f->wants.buf) {
                 shard_retry(shard);
-                return;
+                return false;
         }
 
-        wants = (struct fetch_want *) shard->wants.buf->data;
+        wants = (struct fetch_want *) f->wants.buf->data;
         n = 0;
         for (struct list *i = first; i != &shard->partitions; i = i->next) {
                 struct native_partition *p = list_entry(i, struct native_partition, link);
@@ -321,26 +345,49 @@ static void shard_fetch(struct native_shard *shard) {
                         };
         }
         if (n == 0 && !continues)
-                return;
+                return false;
         /* A partition beyond the limit gets its turn only in a later complete fetch. */
-        q.opens_session =
-                !continues && n >= FETCH_SESSION_PARTITIONS_MIN && n < FETCH_PARTITIONS_MAX;
+        q.opens_session = !continues && shard->chain == 0 && n >= FETCH_SESSION_PARTITIONS_MIN &&
+                          n < FETCH_PARTITIONS_MAX;
         q.session = continues || q.opens_session ? shard->session_id : 0;
-        shard->is_changed = false;
-        shard->wants.data = shard->wants.buf->data;
-        shard->wants.size = n * sizeof(*wants);
-        q.wait_ms = s->wait_ms;
+        shard->is_changed = shard->chain != 0; /* the session misses what a chain reads */
+        f->wants.data = f->wants.buf->data;
+        f->wants.size = n * sizeof(*wants);
+        q.chain = shard->chain;
+        q.wait_ms = shard->chain != 0 ? 0 : s->wait_ms;
         q.max_bytes = SOURCE_FETCH_BYTES;
         q.from_leader = q.with_envelopes = true;
-        if (call_start_with(&shard->fetch,
+        if (call_start_with(&f->call,
                             native_roster(s),
                             shard->number,
                             FRAME_FETCH,
                             &q,
-                            shard->wants,
+                            f->wants,
                             &drmq__proto__fetch_response__descriptor,
-                            USEC_INFINITY) < 0)
+                            USEC_INFINITY) < 0) {
                 shard_retry(shard);
+                return false;
+        }
+        shard->n_fetches++;
+        return true;
+}
+
+static void shard_fetch(struct native_shard *shard) {
+        if (shard->n_fetches == 0)
+                shard->chain = shard->depth > 0 ? io_random_u64(shard->native->client->io) | 1 : 0;
+        while (shard->n_fetches < (shard->chain != 0 ? shard->depth : 1) && shard_fetch_one(shard))
+                ;
+}
+
+/* A backlog on a distant node is read by a chain. One that has stopped stays so until its fetches have returned. */
+static unsigned shard_depth(const struct native_shard *shard, const struct call *c) {
+        if (c->body.size < SOURCE_PARTITION_BYTES / 2 ||
+            (shard->n_fetches > 0 && shard->depth == 0) ||
+            session_round_trip_usec(c->session) < DISTANT_USEC ||
+            shard->native->partitions.n_nodes > CHAIN_PARTITIONS_MAX ||
+            roster_feature_level(shard->native->client->roster) < ROSTER_LEVEL_CHAINS)
+                return 0;
+        return (unsigned) MIN(MAX(CHAIN_BYTES / c->body.size, (size_t) 1), (size_t) CHAIN_MAX);
 }
 
 static void on_retry(struct io_timer *t, void *userdata) {
@@ -352,6 +399,7 @@ static void on_fetched(
         struct call *c, int r, const char *text, const ProtobufCMessage *response, void *userdata) {
         struct native_shard *shard = userdata;
 
+        shard->n_fetches--;
         if (r < 0) {
                 /* A denied partition fails the whole request. refresh_topics() finds out which one it is. */
                 if (shard->error != r)
@@ -371,7 +419,8 @@ static void on_fetched(
         shard->session = c->session;
         shard->n_connections = session_n_connections(c->session);
 
-        if (take_response(shard, (const Drmq__Proto__FetchResponse *) response))
+        shard->depth = shard_depth(shard, c);
+        if (take_response(shard, c, (const Drmq__Proto__FetchResponse *) response))
                 shard_fetch(shard);
         else
                 shard_retry(shard);
@@ -399,7 +448,8 @@ static struct native_shard *shard_get(struct native *n, uint64_t number) {
         added->number = number;
         added->retry = (struct io_timer){ .on_timer = on_retry, .userdata = added };
         list_init(&added->partitions);
-        call_init(&added->fetch, on_fetched, added);
+        for (size_t i = 0; i < CHAIN_MAX; i++)
+                call_init(&added->fetches[i].call, on_fetched, added);
         list_append(&n->shards, &added->link);
         return added;
 }
@@ -667,9 +717,11 @@ static void native_free(struct source *s) {
 
         for (struct native_shard *shard;
              (shard = list_pop(&n->shards, struct native_shard, link));) {
-                call_done(&shard->fetch);
+                for (size_t i = 0; i < CHAIN_MAX; i++) {
+                        call_done(&shard->fetches[i].call);
+                        slice_done(&shard->fetches[i].wants);
+                }
                 io_timer_cancel(n->client->io, &shard->retry);
-                slice_done(&shard->wants);
                 mem_free(shard);
         }
         source_done(s);

@@ -14,6 +14,7 @@
  *  S4  Topics and partitions live as long as the source. A recreated topic is a new struct source_topic, and
  *      its messages are never delivered for the old one.
  *  S5  It has at most one fetch in flight per broker or shard, of at most SOURCE_FETCH_BYTES plus one batch.
+ *      For a backlog on a distant DRMQ node, the fetches in flight may add up to twice that.
  */
 
 #include "base/list.h"

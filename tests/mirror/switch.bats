@@ -293,9 +293,31 @@ start_far() {
 
         mapfile -t ports < <(cluster_ports 2)
         start_drmqd_as far --listen "127.0.0.1:${ports[1]}" --set "node.advertise_on=far:${ports[1]}=127.0.0.1:${ports[0]}"
-        python3 "$BATS_TEST_DIRNAME/slow-link.py" "${ports[@]}" 100 3>&- &
+        python3 "$BATS_TEST_DIRNAME/slow-link.py" "${ports[@]}" 100 >in-flight 3>&- &
         followers+=("$!")
         A=unix:$(drmqd_dir far)/socket far=127.0.0.1:${ports[0]}
+}
+
+send_backlog() { seq -f '%01000.0f' 24000 | a drmq-send "$topic"; }
+digest() { "$1" drmq-recv "$topic" -e -f '%o %v\n' | cksum; }
+
+@test "a backlog on a distant source is read by several fetches at once" {
+        start_far
+        send_backlog
+        mirror --from "drmq://$far" --exit
+        [ "$(digest a)" = "$(digest b)" ]
+        grep -qx '3 4' in-flight # fetches
+}
+
+@test "a backlog goes to a distant target in several requests at once" {
+        local near=$A
+
+        start_far
+        B=$A A=$near
+        send_backlog
+        B=$far mirror --exit
+        [ "$(digest a)" = "$(digest b)" ]
+        grep -qx '86 2' in-flight # appends
 }
 
 # With one round trip for each group, the promotion gives up.
