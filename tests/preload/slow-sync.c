@@ -7,6 +7,7 @@
 #include <dlfcn.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/prctl.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -21,6 +22,7 @@ static void wait_as_told(void) {
         if (fscanf(f, "%u", &ms) == 1)
                 t = (struct timespec){ .tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000L };
         (void) fclose(f);
+        (void) prctl(PR_SET_TIMERSLACK, 1); /* the default would add 5% to a millisecond */
         while (nanosleep(&t, &t) < 0)
                 ;
 }
