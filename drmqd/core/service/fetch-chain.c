@@ -3,6 +3,7 @@
 
 #include "base/alloc.h"
 #include "batch/batch.h"
+#include "drmqd/core/service/fetch-internal.h"
 
 static struct chain_end *end_of(const struct fetch *f, uint64_t partition_id) {
         const uint64_t spread = UINT64_C(0x9e3779b97f4a7c15);

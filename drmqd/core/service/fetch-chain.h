@@ -10,9 +10,12 @@
  * offset in its request. A response reports where it started, and the client checks that.
  */
 
-#include "drmqd/core/service/fetch-internal.h"
+#include "base/buf.h"
+#include "proto/table.h"
 
 #define CHAIN_ENDS_BITS 12u
+
+struct fetch;
 
 struct chain_end {
         uint64_t conn_serial, chain, partition_id;
