@@ -296,6 +296,7 @@ start_far() {
         python3 "$BATS_TEST_DIRNAME/slow-link.py" "${ports[@]}" 100 >in-flight 3>&- &
         followers+=("$!")
         A=unix:$(drmqd_dir far)/socket far=127.0.0.1:${ports[0]}
+        wait_until bash -c ": </dev/tcp/${far/://}"
 }
 
 send_backlog() { seq -f '%01000.0f' 24000 | a drmq-send "$topic"; }
