@@ -13,7 +13,6 @@ setup() {
 }
 teardown() { cluster_teardown; }
 
-preload() { cc -shared -fPIC -D_GNU_SOURCE -o "$1.so" "$BATS_TEST_DIRNAME/../preload/$1.c" && echo "$PWD/$1.so"; }
 refuses() { # TEXT [ARGUMENT]...
         local status=0
 

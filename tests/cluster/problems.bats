@@ -81,10 +81,6 @@ everywhere() { # CODE TEXT [NODE]
         in_node "$@"
 }
 
-preload() { # NAME: builds that library, and prints its path
-        cc -shared -fPIC -D_GNU_SOURCE -o "$1.so" "$BATS_TEST_DIRNAME/../preload/$1.c" && echo "$PWD/$1.so"
-}
-
 restart() { # NODE [OPTION]...
         cluster_kill "$1" TERM
         cluster_node_start "$@"

@@ -321,7 +321,7 @@ allow() { http POST "/users/$1/rules/allow" -u 'boss:the secret of boss' -d "{\"
 @test "the steps of the golden fixture are carried on, across shards" {
         mkdir "$(drmqd_dir "$topic")"
         tar -C "$(drmqd_dir "$topic")" -xzf "$BATS_TEST_DIRNAME/../golden/steps/stopped.tar.gz"
-        own_node
+        as_of "$(drmqd_dir "$topic")" own_node
         queue=/consumer-groups/g/topics/jobs
         for value in a b; do
                 receive

@@ -44,6 +44,21 @@ start_drmqd_as() {
         sed -n 's/.*Listening on \(127\.0\.0\.1:[0-9]*\).*/\1/p' "$dir/log" | tail -n 1 >"$dir/address"
 }
 
+# preload NAME: builds that library of tests/preload, and prints its path.
+preload() {
+        cc -shared -fPIC -D_GNU_SOURCE -o "$1.so" "$(dirname "${BASH_SOURCE[0]}")/../preload/$1.c" && echo "$PWD/$1.so"
+}
+
+# as_of DIRECTORY COMMAND...: runs COMMAND with the wall clock set to just after the last write in DIRECTORY, so that
+# nothing in an old fixture has expired.
+as_of() {
+        local written
+
+        written=$(find "$1" -type f -printf '%Ts\n' | sort -n | tail -n 1)
+        EARLIER_SECONDS=$((EPOCHSECONDS - written - 2)) LD_PRELOAD=$(preload earlier-clock) \
+                ASAN_OPTIONS=${ASAN_OPTIONS:-}:verify_asan_link_order=0 "${@:2}"
+}
+
 # The suite's daemon, which the tools find by $DRMQ_BROKERS.
 start_drmqd() {
         start_drmqd_as d "$@"

@@ -131,7 +131,7 @@ window_is() { drmqctl dedup --json 2>/dev/null | jq -e "$1" >/dev/null; }
 @test "the ids of the golden fixture are evicted from the larger topic" {
         mkdir "$(drmqd_dir "$topic")"
         tar -C "$(drmqd_dir "$topic")" -xzf "$BATS_TEST_DIRNAME/../../golden/key-owners/stopped.tar.gz"
-        own_daemon --set limits.dedup_ids=10
+        as_of "$(drmqd_dir "$topic")" own_daemon --set limits.dedup_ids=10
         wait_until window_is '.ids == 10'
         drmq-send small --id a first
         [ "$(drmq-recv small -e)" = first ]
