@@ -1,5 +1,6 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
+# shellcheck disable=SC2154 # the loaded files set them
 #
 # Native clients while partitions move to new shards. tests/upgrade/moves.bats has the released ones.
 

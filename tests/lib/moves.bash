@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # SPDX-License-Identifier: Apache-2.0
-# shellcheck disable=SC2154,SC2016 # lib/cluster sets the variables; the workers' shells expand the commands
+# shellcheck disable=SC2154,SC2016,SC2119,SC2120 # lib/cluster sets the variables; the workers' shells expand the commands
 #
 # Clients that keep running while their partitions move to new shards. Load drmq and cluster first.
 
