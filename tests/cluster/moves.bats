@@ -36,9 +36,9 @@ shows() { [ "$(drmq-recv "$1" -e | sort | xargs)" = "$2" ]; }
         client ids drmq-send ids --json --offsets < <(numbers id 3>&-)
         client reader drmq-recv orders --read-from leader
         client member drmq-recv orders -g members
-        advance reader member ids
+        advance reader member
         move 1 2 orders:1 ids:0 ids:2
-        cluster_until 60 relays_nothing reader member ids
+        cluster_until 60 relays_nothing reader member
 
         touch stop
         finish sender ids

@@ -16,7 +16,7 @@ moves_setup() {
 moves_teardown() {
         touch stop
         kill -KILL "${clients[@]}" 2>/dev/null || true
-        [ -n "${BATS_TEST_COMPLETED:-}" ] || tail -n 5 ./*.err
+        [ -n "${BATS_TEST_COMPLETED:-}" ] || tail -n 5 ./*.out ./*.err
         cluster_teardown
 }
 
@@ -51,18 +51,20 @@ move() {
         cluster_until 30 drmqctl transfer-leader "$child" --to "$2"
 }
 
-# advance CLIENT...: waits until each has printed 30 more lines.
+has_news() { [ "$(awk -v n="$2" 'NR > n { print $1 % 3 }' "$1.out" | sort -u | wc -l)" = 3 ]; } # CLIENT LINES
+
+# advance CLIENT...: waits until each has printed another message of every partition.
 advance() {
         local name
 
-        for name; do cluster_until 60 has_lines "$name" $(($(wc -l <"$name.out") + 30)); done
+        for name; do cluster_until 60 has_news "$name" "$(wc -l <"$name.out")"; done
 }
 
 # Prints messages 1, 2, 3 and so on for three partitions in turn, until the file "stop" exists. With "id" they have ids.
 numbers() {
         perl -e '$| = 1; for ($i = 1; !-e "stop"; $i++) {
                 printf "{\"partition\":%d,\"value\":\"%d\"%s}\n", $i % 3, $i, @ARGV ? ",\"dedup_id\":\"$i\"" : "";
-                select undef, undef, undef, 0.05 unless $i % 6 }' "$@"
+                select undef, undef, undef, 0.2 unless $i % 4 }' "$@"
 }
 
 # has_all CLIENT N: it has printed 1 to N once each, and those of each partition in order.

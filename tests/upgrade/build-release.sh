@@ -19,7 +19,7 @@ rm -rf "$dir"
 mkdir -p "$dir"
 git archive "$commit" | tar -x -C "$dir"
 targets=(build/bin/{drmqd,drmqctl,drmq-send,drmq-recv,drmq-snapshot} build/lib/libdrmq.so)
-for tool in drmq-gateway drmq-bench; do
+for tool in drmq-gateway drmq-bench drmq-mirror; do
         [ ! -e "$dir/$tool/main.c" ] || targets+=("build/bin/$tool")
 done
 # The caller's make variables describe the current build. Optimization would only take time.

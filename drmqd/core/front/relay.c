@@ -117,6 +117,12 @@ void relay_fail_no_memory(struct relay *x) {
 
 /* ---- Other nodes ---- */
 
+static bool leads(const struct broker *b, uint64_t shard) {
+        const struct shard *s = broker_find_shard(b, shard);
+
+        return s && broker_refusal(b, s) == DRMQ_ERROR_NONE;
+}
+
 static void
 on_told(_unused_ struct peer_call *c, _unused_ int error, _unused_ const struct frame *answer) {}
 
@@ -370,6 +376,11 @@ void relay_send(struct relay_part *p, const void *message) {
         p->is_pending = true;
         p->relay->n_pending++;
         p->node_id = p->shard == 0 ? self : find_leader(c, p->shard);
+        if (p->shard != 0 && p->node_id == self && !leads(c->broker, p->shard)) {
+                note_refusal(p, 0);
+                part_end(p);
+                return;
+        }
         relay_pack_part(p, message, w);
         if (p->node_id == 0 || w[0].failed || w[1].failed || w[2].failed ||
             (p->node_id == self ? send_local(p, w) : send_remote(p, w)) < 0)
@@ -409,12 +420,6 @@ static void on_timer(_unused_ struct io_timer *t, void *userdata) {
 }
 
 /* ---- Planning ---- */
-
-static bool leads(const struct broker *b, uint64_t shard) {
-        const struct shard *s = broker_find_shard(b, shard);
-
-        return s && broker_refusal(b, s) == DRMQ_ERROR_NONE;
-}
 
 /* Whether this node leads a shard that has had the partition, and is giving it away or has done so. */
 static bool was_here(const struct broker *b, uint64_t partition_id) {

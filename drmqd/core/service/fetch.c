@@ -208,12 +208,17 @@ static void fetch_fill_header(const struct fetch *f,
         size_t n = 0;
 
         for (size_t i = 0; i < f->n_items; i++) {
-                const struct fetch_item *item = f->items + i;
+                struct fetch_item *item = f->items + i;
                 Drmq__Proto__FetchPartition *p = partitions + n;
+                struct shard *s;
 
                 if (item->error == DRMQ_ERROR_NONE && !item->read && item->n_dead == 0 &&
                     f->n_slices > 0 && !item->entry)
                         continue;
+                /* A split may have taken the partition during the read, and its bounds with it. */
+                if (item->error == DRMQ_ERROR_NONE &&
+                    broker_route(f->broker, item->partition_id, &s) == DRMQ_ERROR_NOT_LEADER)
+                        item->error = DRMQ_ERROR_NOT_LEADER;
                 drmq__proto__fetch_partition__init(p);
                 p->partition_id = item->partition_id;
                 partition_bounds(f->broker, item->partition_id, &p->first_offset, &p->end_offset);
