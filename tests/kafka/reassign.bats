@@ -19,6 +19,7 @@ teardown() { cluster_teardown; }
 }
 
 @test "a reassignment is listed until it is cancelled" {
+        drmqctl balance pause
         cluster_kill 3
         cluster_ask
         cluster_until 60 eval 'drmqctl balance --json | jq -en "input | .nodes[2].state == \"down\""'

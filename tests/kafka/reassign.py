@@ -56,7 +56,8 @@ def cancellation() -> None:
     """Node 3 is down, so the change cannot finish."""
     before = replicas("single")
     assert reassign("single", [3, 1, 2]) == [0]
-    assert moves("single") == [([3, 1, 2], [n for n in (3, 1, 2) if n not in before[0]], [])]
+    listed = moves("single")
+    assert listed == [([3, 1, 2], [n for n in (3, 1, 2) if n not in before[0]], [])], (before, listed)
     assert reassign("single", None) == [0]
     until(lambda: moves("single") == [])
     assert replicas("single") == before

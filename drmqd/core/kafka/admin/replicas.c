@@ -345,28 +345,35 @@ static int describe_move(struct kafka_call *call,
                 cluster_shard(&broker_metadata_state(call->broker)->cluster, shard);
         const Drmq__Proto__ShardView *v =
                 kafka_shard_view(q->reply, shard) ?: kafka_remote_shard_view(call, shard);
+        const struct cluster_shard *to = s;
         struct cluster_shard assigned = {};
 
         if (wish && wish->n_nodes > 0) {
                 assigned.n_nodes = wish->n_nodes;
                 memcpy(assigned.nodes, wish->nodes, sizeof(assigned.nodes));
-                s = &assigned;
+                to = &assigned;
         }
-        ret->replicas = kafka_new(call, int32_t, SHARD_REPLICAS_MAX + (v ? v->n_member : 0));
+        ret->replicas = kafka_new(call, int32_t, 2 * SHARD_REPLICAS_MAX + (v ? v->n_member : 0));
         ret->adding = kafka_new(call, int32_t, SHARD_REPLICAS_MAX);
         if (!ret->replicas || !ret->adding)
                 return -ENOMEM;
         if (!s)
                 return 0;
-        for (unsigned i = 0; i < s->n_nodes; i++) {
-                ret->replicas[ret->n_replicas++] = (int32_t) s->nodes[i];
-                if (v && !is_voter(v, s->nodes[i]))
-                        ret->adding[ret->n_adding++] = (int32_t) s->nodes[i];
+        /* If no replica has reported the members, the placement stands for them. */
+        if (v && v->n_member == 0)
+                v = NULL;
+        for (unsigned i = 0; i < to->n_nodes; i++) {
+                ret->replicas[ret->n_replicas++] = (int32_t) to->nodes[i];
+                if (v ? !is_voter(v, to->nodes[i]) : !cluster_shard_has(s, to->nodes[i]))
+                        ret->adding[ret->n_adding++] = (int32_t) to->nodes[i];
         }
         ret->removing = ret->replicas + ret->n_replicas;
-        for (size_t i = 0; v && i < v->n_member; i++)
-                if (!cluster_shard_has(s, v->member[i]->node_id))
-                        ret->removing[ret->n_removing++] = (int32_t) v->member[i]->node_id;
+        for (size_t i = 0; i < (v ? v->n_member : s->n_nodes); i++) {
+                const uint64_t id = v ? v->member[i]->node_id : s->nodes[i];
+
+                if (!cluster_shard_has(to, id))
+                        ret->removing[ret->n_removing++] = (int32_t) id;
+        }
         ret->n_replicas += ret->n_removing;
         return 0;
 }
