@@ -126,7 +126,7 @@ struct balancer {
         size_t n_summed_shards; /* of the cluster, at summed_usec; 0: the sums must be renewed */
         size_t n_summed_partitions;
         usec_t summed_usec;
-        usec_t uneven_usec; /* since when the plans have had a split; 0: the last had none */
+        usec_t uneven_usec; /* since when the plans have had a step of I6; 0: the last had none */
         usec_t split_usec;  /* when this node last started one */
 
         /* The last entry of balancer_next(): moves, or something else with an optional event. */
@@ -144,6 +144,11 @@ struct balancer {
         } proposed[BALANCE_MOVES_MAX];
         uint64_t n_started[_BALANCE_REASON_MAX];
 };
+
+/* I6 */
+static inline bool balancer_is_fine_tuning(const struct balance_move *m) {
+        return !m->is_leadership && (m->reason == BALANCE_SIZE || m->reason == BALANCE_LOAD);
+}
 
 /* balancer-poll.c */
 void records_init(struct balancer *x);

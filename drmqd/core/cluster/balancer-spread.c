@@ -143,6 +143,7 @@ static int find_split(struct balancer *x, const struct balance_input *in) {
 
 int spread_make_plan(struct balancer *x, const struct balance_input *in) {
         struct balancer_plan *p = &x->plan;
+        bool is_uneven;
         int r;
 
         p->notes = new0(struct spread_note, in->n_shards + 1);
@@ -157,7 +158,10 @@ int spread_make_plan(struct balancer *x, const struct balance_input *in) {
 
         p->has_split = r > 0 && x->spread_after_usec > 0;
         p->lacks_split = r > 0 && x->spread_after_usec == 0;
-        x->uneven_usec = p->has_split ? x->uneven_usec ?: io_now(x->broker->io) : 0;
+        is_uneven = p->has_split;
+        for (size_t i = 0; i < p->n_moves; i++)
+                is_uneven = is_uneven || balancer_is_fine_tuning(p->moves + i);
+        x->uneven_usec = is_uneven ? x->uneven_usec ?: io_now(x->broker->io) : 0;
         return 0;
 }
 

@@ -329,6 +329,10 @@ static bool may_start(struct balancer *x, const struct balance_move *m) {
         if ((x->plan.has_split || x->plan.is_splitting) && m->reason > BALANCE_RACK &&
             m->reason != BALANCE_DISK && (!m->is_leadership || m->is_chained))
                 return false; /* I5 */
+        if (balancer_is_fine_tuning(m) &&
+            (x->uneven_usec == 0 ||
+             is_recent(x, x->uneven_usec, x->spread_after_usec ?: MEASURE_USEC)))
+                return false; /* I6 */
         if (m->is_leadership)
                 return !is_recent(x, x->since_usec, MEASURE_USEC);
         return m->reason == BALANCE_CANCEL || balancer_has_slot(x, m->from, m->to);

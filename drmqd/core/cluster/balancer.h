@@ -16,6 +16,7 @@
  *  I4  A node is dead if neither this node nor any shard's leader has heard it for cluster.replace_after.
  *      Time during which more than a third of the nodes are unreachable restarts that clock.
  *  I5  Splits come before the moves that only improve the balance, so that no data is copied twice.
+ *  I6  Splits, and copies for size or load, start only when the plans have had one for cluster.spread_after.
  */
 
 #include "drmqd/core/cluster/balance.h"
