@@ -536,6 +536,8 @@ static bool outlet_paces(struct outlet *o) {
         return io_now(p->io) < usec && io_timer_set(p->io, &o->pace_timer, usec) >= 0;
 }
 
+static void outlet_pump(struct outlet *o);
+
 static void on_pace(_unused_ struct io_timer *t, void *userdata) {
         outlet_pump(userdata);
 }
