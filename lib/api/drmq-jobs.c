@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "api/api.h"
-#include "api/job-outlines.h"
+#include "api/jobs/job-outlines.h"
 #include "api/letter-copy.h"
 #include "api/topics.h"
 #include "base/alloc.h"

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "api/job-outlines.h"
+#include "api/jobs/job-outlines.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "base/text/plural.h"
