@@ -15,6 +15,7 @@ moves_setup() {
 
 moves_teardown() {
         touch stop
+        echo 1<>gate
         kill -KILL "${clients[@]}" 2>/dev/null || true
         [ -n "${BATS_TEST_COMPLETED:-}" ] || tail -n 5 ./*.out ./*.err
         cluster_teardown
@@ -81,6 +82,7 @@ tools_notice_nothing() {
 
         drmqctl topics create orders piped --partitions 3
         drmq-send jobs long
+        mkfifo gate
         client sender "$1/drmq-send" orders --json --offsets < <(numbers 3>&-)
         client any "$recv" orders
         client leader "$recv" orders --read-from leader
@@ -92,7 +94,7 @@ tools_notice_nothing() {
         fi
         client piped drmq-recv piped
         client pipe "$recv" orders -g pipe --to piped --exec 'read -r n; printf %s "$n"'
-        client job "$recv" jobs -g workers --lease 10s -n 1 --exec 'echo ran >>runs; until [ -e stop ]; do sleep 0.2; done'
+        client job "$recv" jobs -g workers --lease 10s -n 1 --exec 'echo ran >>runs; read -r _ <gate'
         cluster_until 60 test -s runs
         advance "${readers[@]}"
 
@@ -105,6 +107,7 @@ tools_notice_nothing() {
         [ "$(shard_of piped 2)" = 3 ] # the pipe has tied it to its input
 
         touch stop
+        echo 1<>gate
         finish sender job
         n=$(wc -l <sender.out)
         for name in "${readers[@]}"; do has_all "$name" "$n"; done

@@ -1,10 +1,11 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
-# shellcheck disable=SC2154 # the loaded files set them
+# shellcheck disable=SC2154,SC2317 # the loaded files set the variables, and call the functions
 #
 # Released clients never learn that a partition has moved to another shard, so the nodes relay their requests.
 
 load ../gateway/gateway
+load ../lib/access
 load ../lib/moves
 
 setup() { moves_setup; }
@@ -22,11 +23,11 @@ send_to_both() { for p in 0 1; do seq -f "$1-$p-%.0f" 5 | drmq-send jobs --parti
 }
 
 @test "a released gateway takes leases across a split" {
-        local queue=/consumer-groups/workers/topics/jobs
+        local path=/consumer-groups/workers/topics/jobs
 
         [ -e "$DRMQ_RELEASE/build/bin/drmq-gateway" ] || skip "this release has no gateway"
         receive() {
-                http POST $queue/receive -d '{"max_messages":20,"lease_ms":600000,"wait_ms":2000}'
+                http POST "$path/receive" -d '{"max_messages":20,"lease_ms":600000,"wait_ms":2000}'
                 replies 200 && jq -c '.messages[]' "$reply" >>received && [ "$(wc -l <received)" = "$1" ]
         }
         drmqctl topics create jobs --partitions 2
@@ -38,9 +39,9 @@ send_to_both() { for p in 0 1; do seq -f "$1-$p-%.0f" 5 | drmq-send jobs --parti
         cluster_until 60 receive 20
         [ "$(jq .value received | sort -u | wc -l)" = 20 ]
 
-        http POST $queue/extend -d "$(jq -s '{leases: map(.lease), lease_ms: 60000}' received)"
+        http POST "$path/extend" -d "$(jq -s '{leases: map(.lease), lease_ms: 60000}' received)"
         replies 200
-        http POST $queue/ack -d "$(jq -s '{leases: map(.lease)}' received)"
+        http POST "$path/ack" -d "$(jq -s '{leases: map(.lease)}' received)"
         replies 200
         [ "$(drmqctl groups list --json | jq .lag)" = 0 ]
 }
@@ -67,4 +68,51 @@ send_to_both() { for p in 0 1; do seq -f "$1-$p-%.0f" 5 | drmq-send jobs --parti
         done
         drmq-recv -b "$far" back -g readers -n 37
         cluster_until 60 lag_is 3
+}
+
+@test "an SQS receipt handle and a de-duplication id outlast a split" {
+        [ -e "$DRMQ_RELEASE/drmq-gateway/sqs" ] || skip "this release has no SQS"
+        sqs() { # ACTION FIELDS
+                http POST / -H "X-Amz-Target: AmazonSQS.$1" -H 'Content-Type: application/x-amz-json-1.0' \
+                        -d "{${queue:+\"QueueUrl\":\"$queue\",}$2}"
+                replies 200
+        }
+        send() { sqs SendMessage "\"MessageBody\":\"$1\",\"MessageGroupId\":\"g\",\"MessageDeduplicationId\":\"$1\""; }
+        receive() { sqs ReceiveMessage '"WaitTimeSeconds":20,"VisibilityTimeout":600,"MaxNumberOfMessages":10' && replies 200 "[.Messages[].Body] == [\"$1\"]"; }
+        old start_gateway_as old-gateway
+        sqs CreateQueue '"QueueName":"q.fifo","Attributes":{"FifoQueue":"true"}'
+        queue=$(jq -r .QueueUrl "$reply")
+        send first
+        receive first
+        handle=$(jq '.Messages[0].ReceiptHandle' "$reply")
+
+        move 1 2 q.fifo
+        send first
+        send second
+        sqs ChangeMessageVisibility "\"ReceiptHandle\":$handle,\"VisibilityTimeout\":300"
+        sqs DeleteMessage "\"ReceiptHandle\":$handle"
+        receive second
+}
+
+@test "the relayed requests of a user are served" {
+        local ann=(env DRMQ_USER=ann "DRMQ_PASSWORD_FILE=$(password_file ann)" "$DRMQ_RELEASE/build/bin")
+
+        [ -e "$DRMQ_RELEASE/build/bin/drmq-gateway" ] || skip "this release has no users"
+        drmqctl topics create orders --partitions 3
+        add_user ann
+        drmqctl acl allow ann read,write --topic orders --group members
+        client sender "${ann[@]::3}" "${ann[3]}/drmq-send" orders --json --offsets < <(numbers 3>&-)
+        client member "${ann[@]::3}" "${ann[3]}/drmq-recv" orders -g members
+        advance member
+        move 1 2 orders:1
+        advance member
+        drmqctl -b "$(cluster_address 2)" connections --json | jq -se 'any(.user == "ann" and .protocol == "relayed")'
+
+        touch stop
+        finish sender
+        has_all member "$(wc -l <sender.out)"
+        kill "${clients[member]}"
+        finish member
+        has_no_guests() { ! drmqctl -b "$(cluster_address 2)" connections | grep -q relayed; }
+        cluster_until 30 has_no_guests
 }
