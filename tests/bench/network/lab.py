@@ -146,19 +146,28 @@ class Lab(contextlib.ExitStack):
         subprocess.run([ROOT / "tests/lib/fetch-jars.sh", ROOT / "tests/reference/kafka.pom.xml", jars],
                        stdout=sys.stderr, check=True)
         # The full compiler would take the cores for the whole of a short run.
-        java = ["java", "-Xmx1g", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-cp", f"{jars}/*"]
+        java = ["java", "-Xmx1g", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-cp", f"{jars}/*",
+                "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
         voters = ",".join(f"{i + 1}@{address(i)}:9093" for i in NODES)
+        files = [self.directory / f"kafka-{i}.properties" for i in NODES]
         for i in NODES:
-            properties = self.directory / f"kafka-{i}.properties"
-            properties.write_text(
+            files[i].write_text(
                 f"process.roles=broker,controller\nnode.id={i + 1}\ncontroller.quorum.voters={voters}\n"
                 f"listeners=PLAINTEXT://{address(i)}:9092,CONTROLLER://{address(i)}:9093\n"
                 f"controller.listener.names=CONTROLLER\nlog.dirs={self.directory}/kafka-{i}\nmin.insync.replicas=2\n"
-                "transaction.state.log.num.partitions=1\n")
-            self.run(*java, "kafka.tools.StorageTool", "format", "--config", properties, "--cluster-id", "A" * 21 + "w",
-                     host=i)
-            self.spawn_broker(i, *java, "kafka.Kafka", properties)
-        wait_for(lambda: self.load("kafka_brokers", self.brokers) == len(NODES), "Kafka")
+                "transaction.state.log.num.partitions=1\noffsets.topic.num.partitions=1\n")
+        formats = [self.spawn(i, *java, "kafka.tools.StorageTool", "format", "--config", files[i],
+                              "--cluster-id", "A" * 21 + "w") for i in NODES]
+        if any(process.wait() for process in formats):
+            raise RuntimeError("cannot format Kafka's directories:\n" + self.log())
+        nodes = [self.spawn_broker(i, *java, "kafka.Kafka", files[i]) for i in NODES]
+
+        def is_up() -> bool:
+            if any(node.poll() is not None for node in nodes):
+                raise RuntimeError("Kafka has exited:\n" + self.log())
+            return self.load("kafka_brokers", self.brokers) == len(NODES)
+
+        wait_for(is_up, "Kafka")
 
     def copy_rate(self, n_bytes: int, start: Callable[[], Any]) -> float:
         """The rate at which the first host receives n_bytes. It leaves out the steps before and after the copy."""

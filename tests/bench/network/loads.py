@@ -154,14 +154,15 @@ def job_start(where: str, name: str, seconds: str) -> float:
     return statistics.median(times)
 
 
-def job_rate(where: str, name: str, n_jobs: str) -> float:
-    """One worker takes a backlog of jobs of 1 KiB."""
+def job_rate(where: str, name: str, n_jobs: str, seconds: str) -> float:
+    """One worker takes a backlog of jobs of 1 KiB, until it is empty or the time is up."""
     queue, done = job_queue(where, name), itertools.count(1)
     queue.send_many(["x" * 1022] * int(n_jobs))
-    worker: Any = queue.worker(lambda job: next(done) == int(n_jobs) and worker.stop())
+    worker: Any = queue.worker(
+        lambda job: (next(done) == int(n_jobs) or now() > start + float(seconds)) and worker.stop())
     start = now()
     worker.run()
-    return int(n_jobs) * 1024 / (now() - start)
+    return (next(done) - 1) * 1024 / (now() - start)
 
 
 def kafka_brokers(brokers: str) -> float:
@@ -193,15 +194,18 @@ def kafka_latency(brokers: str, topic: str, seconds: str, until: str) -> float:
     times: list[float] = []
 
     def note(error: Any, message: Any) -> None:
-        if not error and message.value():
+        if error:
+            print(f"A message has failed: {error}", file=sys.stderr, flush=True)
+            os._exit(1)  # the main thread would wait for it
+        if message.value():
             times.append(now() - struct.unpack("d", message.value())[0])
 
     def collect() -> None:
         while len(times) < n:
             if until == "ack":
                 producer.poll(0.1)
-            elif message := consumer.poll(0.1):
-                note(message.error(), message)
+            elif (message := consumer.poll(0.1)) is not None and not message.error():
+                note(None, message)
 
     if until != "ack":
         consumer.assign([kafka.TopicPartition(topic, 0, 0)])

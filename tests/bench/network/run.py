@@ -5,19 +5,24 @@ physical limit. Needs root.
 """
 import argparse
 import collections
+import contextlib
 import fnmatch
 import functools
 import os
 import signal
 import statistics
+import subprocess
 import sys
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
 sys.dont_write_bytecode = True
 from lab import CLIENT, ROOT, SYNC_MS, Lab, address, addresses, compile_helpers, wait_for  # noqa: E402
+
+ERRORS = (RuntimeError, subprocess.SubprocessError)
+failures: list[str] = []
 
 
 class Row(NamedTuple):
@@ -116,9 +121,20 @@ ROWS = [
     Row("catch-up", 30, catch_up, None),
     Row("send", 30, send, None),
     Row("gateway-send", 30, lambda lab: lab.load("http_rate", gateway(lab), lab.new_topic(), options.n * 1024), None),
-    Row("job-backlog", 30, lambda lab: lab.load("job_rate", gateway(lab), lab.new_name(), options.n // 20), None),
+    Row("job-backlog", 30,
+        lambda lab: lab.load("job_rate", gateway(lab), lab.new_name(), options.n // 20, 6 * options.t), None),
     Row("mirror-to", 30, mirror_to_cluster, None),
 ]
+
+
+@contextlib.contextmanager
+def noting_failure(what: str) -> Iterator[None]:
+    """The other rows are still measured, and the run fails at its end."""
+    try:
+        yield
+    except ERRORS as error:
+        print(f"# {what} failed: {error}", file=sys.stderr)
+        failures.append(what)
 
 
 def take_turn(helpers: Path, side: str, rows: list[Row], results: dict[tuple[str, str], list]) -> None:
@@ -133,8 +149,9 @@ def take_turn(helpers: Path, side: str, rows: list[Row], results: dict[tuple[str
         tcp_rate = 0.0 if all(row.limit for row in rows) else lab.load("tcp_rate", address(0), options.n * 1024)
         for row in rows:
             limit = row.limit[0] * lab.round_trip + row.limit[1] * SYNC_MS / 1000 if row.limit else tcp_rate
-            results[row.name, side].append((row.measure(lab), limit))
-            print(f"# {describe(row, side, results[row.name, side][-1:])}", file=sys.stderr)
+            with noting_failure(f"{row.name} of {side}"):
+                results[row.name, side].append((row.measure(lab), limit))
+                print(f"# {describe(row, side, results[row.name, side][-1:])}", file=sys.stderr)
 
 
 def describe(row: Row, side: str, turns: list[tuple[float, float]]) -> str:
@@ -163,12 +180,15 @@ def main() -> None:
                     chosen = [row for row in rows
                               if row.round_trip_ms == ms and (side != "Kafka" or row.name.startswith("kafka-"))]
                     if chosen:
-                        take_turn(Path(helpers), side, chosen, results)
+                        with noting_failure(f"the turn of {side} at {ms} ms"):
+                            take_turn(Path(helpers), side, chosen, results)
     print(f"{'row':14}{'round trip':10} {'limit':>11} {'measured':>11} {'ratio':>6}")
     for row in rows:
         for side in sides:
             if results[row.name, side]:
                 print(describe(row, side, results[row.name, side]))
+    if failures:
+        sys.exit("Failed: " + ", ".join(failures))
 
 
 parser = argparse.ArgumentParser(description=__doc__)
@@ -180,6 +200,6 @@ parser.add_argument("-d", metavar="FOLDER", default="/dev/shm", help="for the da
 parser.add_argument("-n", metavar="MESSAGES", type=int, default=200000, help="of 1 KiB in a transfer (default 200000)")
 parser.add_argument("-r", metavar="ROUNDS", type=int, default=3, help="of which the median is shown (default 3)")
 parser.add_argument("-t", metavar="SECONDS", type=float, default=1.5, help="the length of a latency row (default 1.5)")
-parser.add_argument("-w", metavar="SECONDS", type=float, default=20, help="Kafka's warm-up (default 20)")
+parser.add_argument("-w", metavar="SECONDS", type=float, default=12, help="Kafka's warm-up (default 12)")
 options = parser.parse_args()
 main()
