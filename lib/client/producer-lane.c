@@ -552,9 +552,18 @@ void lane_set_due(struct lane *lane) {
         lane_enqueue(lane);
 }
 
+/* Partitions that are written together fill the link together, so they share the growth. Smaller batches cost a
+ * group less, because a node reads a whole batch for each lease that it has not cached. */
 bool lane_grow(struct lane *lane) {
-        const size_t n_bytes = outlet_grown_bytes(lane->outlet);
+        const size_t total_bytes = outlet_grown_bytes(lane->outlet);
+        size_t n_bytes = total_bytes, n_busy = 1;
 
+        LIST_FOREACH(&lane->route->producer->lanes, other, struct lane, all) {
+                if (n_bytes <= lane->builder.batch_bytes)
+                        break;
+                if (other != lane && (other->open || other->n_ready + other->n_sent > 0))
+                        n_bytes = total_bytes / ++n_busy;
+        }
         if (n_bytes <= lane->builder.batch_bytes)
                 return false;
         lane->builder.batch_bytes = n_bytes;

@@ -388,6 +388,22 @@ on_fetch_done(struct session_request *q, int r, const struct frame *answer, void
 
 /* ---- Requests ---- */
 
+/* A member has one fetch of a partition in flight, so on a long link that one must be larger. The fetches of all
+ * shards share the size of the buffer. */
+static size_t seat_fetch_bytes(const struct seat *t) {
+        struct sharer *s = t->sharer;
+        const uint64_t wanted = MIN(session_round_trip_usec(t->session) * FETCH_BYTES_PER_USEC,
+                                    (uint64_t) REQUEST_BYTES_MAX);
+        const size_t room = s->config.buffer_bytes;
+        size_t n_fetches = 0;
+
+        if (wanted <= s->config.fetch_bytes || room <= 2 * s->config.fetch_bytes)
+                return s->config.fetch_bytes;
+        LIST_FOREACH(&s->seats, i, struct seat, link)
+                n_fetches += i->n_fetches ?: 1;
+        return MAX(s->config.fetch_bytes, MIN((size_t) wanted, room / MAX(n_fetches, (size_t) 1)));
+}
+
 static int fetch_send(struct sharer_fetch *f) {
         Drmq__Proto__GroupFetchRequest m = DRMQ__PROTO__GROUP_FETCH_REQUEST__INIT;
         const bool continues = f->session_id != 0;
@@ -412,11 +428,7 @@ static int fetch_send(struct sharer_fetch *f) {
         m.accepts_excerpts = true;
         m.wait_ms =
                 long_poll_wait_ms(&f->seat->poll, io_now(s->io), f->seat->n_fetches - continues);
-        /* A member has one fetch of a partition in flight, so on a long link that one must be larger. */
-        m.max_bytes =
-                (uint32_t) MAX(s->config.fetch_bytes,
-                               MIN(session_round_trip_usec(f->seat->session) * FETCH_BYTES_PER_USEC,
-                                   MIN(s->config.buffer_bytes / 2, REQUEST_BYTES_MAX)));
+        m.max_bytes = (uint32_t) seat_fetch_bytes(f->seat);
         f->due_usec = usec_add(io_now(s->io), m.wait_ms * USEC_PER_MSEC);
         byte_writer_init(&w, 0);
         r = message_pack(&m, &w);

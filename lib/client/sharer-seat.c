@@ -481,8 +481,8 @@ static void on_seat_call(
 
 /* ---- How much ---- */
 
-/* Leasing and settling a window takes this many round trips, however fast the caller is. */
-#define WINDOW_ROUND_TRIPS 4u
+/* Leasing, fetching and settling a window takes up to this many round trips, however fast the caller is. */
+#define WINDOW_ROUND_TRIPS 6u
 
 void share_on_settled(struct share *sh, uint64_t n) {
         struct seat *t = sh->seat;

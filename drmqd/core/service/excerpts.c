@@ -7,7 +7,7 @@
 
 /* Batches of other sizes are sent whole. */
 #define CACHED_BYTES_MIN 4096u
-#define CACHED_BYTES_MAX (EXCERPTS_BYTES_MAX / 2)
+#define CACHED_BYTES_MAX ((size_t) 2 << 20) /* a distant producer's batches grow to this */
 /* The list is searched for each lease. */
 #define CACHED_MAX 128u
 

@@ -15,7 +15,7 @@
 
 #include "log/reader.h"
 
-#define EXCERPTS_BYTES_MAX ((size_t) 4 << 20)
+#define EXCERPTS_BYTES_MAX ((size_t) 16 << 20)
 #define EXCERPTS_USEC USEC_PER_SEC
 
 struct broker;

@@ -3086,7 +3086,7 @@ TEST(a_small_lease_of_a_large_batch_is_sent_as_an_excerpt_on_request) {
 }
 
 TEST(the_cache_of_batches_has_a_limit) {
-        enum { N = 10, BATCH_BYTES = 500000 };
+        enum { N = 10, BATCH_BYTES = 2000000 };
         struct broker_fixture f;
         struct broker_client c;
         uint64_t id, groups[N];

@@ -3,12 +3,14 @@
 /* Real brokers and real clients on links with a delay, against the physical limit. All times are the simulator's. */
 
 #include "base/alloc.h"
+#include "base/bytes.h"
 #include "client/consumer-internal.h"
 #include "client/login.h"
 #include "client/producer.h"
-#include "client/sharer.h"
+#include "client/sharer-internal.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/repair/ship.h"
 #include "drmqd/core/service/fetch-chain.h"
 #include "tests/lib/access-fixture.h"
 #include "tests/lib/cluster-fixture.h"
@@ -33,6 +35,7 @@ struct lab {
         struct producer *producer;
         struct consumer *consumer;
         struct sharer *workers[N_WORKERS];
+        bool checks_values; /* with one partition, the reader must get them in the order of sending */
         uint64_t n_sent, n_acked, n_batches, n_read, next_offset[2];
         usec_t sent_usec[N_TIMED], acked_usec[N_TIMED],
                 read_usec[N_TIMED]; /* of the last messages */
@@ -76,7 +79,7 @@ static struct roster *new_roster(struct lab *l) {
 /* Members that are 0 have their defaults. */
 struct setup {
         uint64_t seed;
-        uint32_t n_partitions;
+        uint32_t n_partitions, n_shards;
         uint64_t feature_level, batch_bytes_max, segment_bytes;
 };
 
@@ -104,6 +107,14 @@ static void lab_begin(struct lab *l, usec_t round_trip_usec, struct setup setup)
         l->f.address = (struct address){ .host = cluster_fixture_leader(&l->f, 0)->name,
                                          .port = SIM_SERVER_PORT };
         broker_client_connect(&c, &l->f.wire);
+        for (unsigned i = 1; i < setup.n_shards; i++) {
+                const Drmq__Proto__ShardAddRequest q = DRMQ__PROTO__SHARD_ADD_REQUEST__INIT;
+
+                broker_reply_free(broker_client_wait(
+                        &c, broker_client_send(&c, FRAME_SHARD_ADD, &q, NULL, 0, NULL, 0)));
+                cluster_fixture_run(&l->f, 2 * USEC_PER_SEC);
+                ASSERT_NOT_NULL(cluster_fixture_leader(&l->f, i + 1));
+        }
         (void) broker_client_topic(&c, "t", setup.n_partitions ?: 1);
         broker_client_end(&c);
         cluster_fixture_run(&l->f, USEC_PER_SEC);
@@ -169,6 +180,8 @@ static void step(struct lab *l, usec_t usec) {
                                 consumer_message(l->consumer, (size_t) i);
 
                         ASSERT_EQ((uint64_t) m->record.offset, l->next_offset[m->partition]);
+                        if (l->checks_values)
+                                ASSERT_EQ(le64_load(m->record.value), l->n_read);
                         l->next_offset[m->partition]++;
                         l->read_usec[l->n_read++ % N_TIMED] = now(l);
                 }
@@ -185,13 +198,14 @@ static void step(struct lab *l, usec_t usec) {
 }
 
 static void send_one(struct lab *l, size_t n_bytes) {
-        static const char value[VALUE_BYTES];
+        static uint8_t value[VALUE_BYTES];
         const struct producer_message m = { .topic = "t",
                                             .partition = PRODUCER_PARTITION_ANY,
                                             .value = value,
                                             .value_size = n_bytes };
         int r;
 
+        le64_store(value, l->n_sent);
         while ((r = producer_append(l->producer, &m)) == -EAGAIN)
                 step(l, USEC_PER_MSEC);
         ASSERT_OK(r);
@@ -216,12 +230,17 @@ static uint64_t send_bulk(struct lab *l, uint64_t n) {
         return percent_of_stream(l, n, begun_usec);
 }
 
-static uint64_t read_bulk(struct lab *l) {
-        const usec_t begun_usec = now(l);
+/* Reads everything. The time runs from the arrival of message @first, so it leaves out connecting. */
+static uint64_t read_bulk(struct lab *l, uint64_t first) {
+        usec_t begun_usec;
 
+        while (l->n_read <= first)
+                step(l, USEC_PER_MSEC);
+        begun_usec = now(l);
+        first = l->n_read;
         while (l->n_read < l->n_sent)
                 step(l, USEC_PER_MSEC);
-        return percent_of_stream(l, l->n_read, begun_usec);
+        return percent_of_stream(l, l->n_read - first, begun_usec);
 }
 
 static int compare_usec(const void *a, const void *b) {
@@ -337,44 +356,107 @@ TEST(a_producer_and_a_reader_fill_a_long_link, .timeout_sec = 120) {
         raft_member_status(leader(&l)->raft, follower(&l)->number - 1, &m);
         ASSERT_EQ(m.window_bytes, leader(&l)->tail_bytes / 2);
         add_consumer(&l, CONSUMER_CONFIG_DEFAULT);
-        ASSERT_GE(read_bulk(&l), 70u);
+        ASSERT_GE(read_bulk(&l, /* first= */ 0), 80u);
         lab_end(&l);
 }
 
-/* Here a window takes longer than SHARER_QUICK_USEC even if the work takes no time. */
+/* On the longer link, a window takes more than SHARER_QUICK_USEC even if the work takes no time. The time runs when
+ * the window has opened. A batch in which one lease ends and the next begins is sent twice, which costs a seventh. */
 TEST(a_worker_widens_its_window_and_its_fetches_on_a_long_link, .timeout_sec = 120) {
-        struct lab l;
-        usec_t begun_usec;
+        for (usec_t usec = FAR_USEC; usec <= 2 * FAR_USEC; usec += FAR_USEC) {
+                struct lab l;
 
-        lab_begin(&l, 2 * FAR_USEC, (struct setup){});
+                lab_begin(&l, usec, (struct setup){});
+                add_producer(&l, PRODUCER_CONFIG_DEFAULT);
+                (void) send_bulk(&l, 6000);
+                add_workers(&l, 1);
+                ASSERT_GE(read_bulk(&l, /* first= */ 3500), 62u);
+                lab_end(&l);
+        }
+}
+
+TEST(the_larger_fetches_of_a_worker_share_its_buffer_among_the_shards, .timeout_sec = 120) {
+        struct sharer_config config = SHARER_CONFIG_DEFAULT;
+        const unsigned n_shards = 4;
+        struct lab l;
+
+        lab_begin(&l, FAR_USEC, (struct setup){ .n_partitions = n_shards, .n_shards = n_shards });
         add_producer(&l, PRODUCER_CONFIG_DEFAULT);
-        (void) send_bulk(&l, 4000);
-        add_workers(&l, 1);
-        while (l.n_read < 2000)
-                step(&l, USEC_PER_MSEC);
-        begun_usec = now(&l);
-        (void) read_bulk(&l);
-        ASSERT_GE(percent_of_stream(&l, 2000, begun_usec), 45u);
+        (void) send_bulk(&l, 2500);
+        config.group = "g";
+        config.window = SHARER_WINDOW_MAX;
+        ASSERT_OK(sharer_new(new_roster(&l), &config, l.workers));
+        ASSERT_OK(sharer_subscribe(l.workers[0], "t", CONSUMER_FROM_BEGINNING, 0));
+        cluster_fixture_run(&l.f, 2 * USEC_PER_SEC); /* nothing is taken meanwhile */
+        ASSERT_GE(l.workers[0]->buffered_bytes, config.buffer_bytes);
+        ASSERT_LE(l.workers[0]->buffered_bytes, 2 * config.buffer_bytes);
         lab_end(&l);
 }
 
-/* With so many closed segments, the replica is sent files. */
-TEST(a_new_replica_requests_several_chunks_at_once, .timeout_sec = 120) {
-        struct sim_server *s;
-        struct lab l;
-        usec_t begun_usec;
+static uint64_t shipped_bytes(const struct lab *l) {
+        uint64_t n_bytes = 0;
 
-        lab_begin(&l, FAR_USEC, (struct setup){ .segment_bytes = 16 << 20 });
-        add_producer(&l, PRODUCER_CONFIG_DEFAULT);
-        (void) send_bulk(&l, 5000);
-        s = follower(&l);
-        sim_server_wipe(s, USEC_PER_MSEC);
-        while (!s->broker || !broker_find_shard(s->broker, 1))
-                step(&l, USEC_PER_MSEC);
-        for (begun_usec = now(&l); last_index(s) < shard_log_last_index(leader(&l)->log) - 5;)
-                step(&l, USEC_PER_MSEC);
-        ASSERT_GE(percent_of_stream(&l, l.n_sent, begun_usec), 31u);
-        lab_end(&l);
+        for (const struct sim_server *s = l->f.servers; s < l->f.servers + l->f.n_servers; s++)
+                n_bytes += s->broker ? ships_sent_bytes(s->broker->ships) : 0;
+        return n_bytes;
+}
+
+/* With many closed segments, the replica is sent files, and otherwise entries. The time leaves out the change of
+ * membership that comes first. */
+TEST(the_catch_up_of_a_new_replica_fills_a_long_link, .timeout_sec = 120) {
+        for (uint64_t n_bytes = 16 << 20; n_bytes <= 64 << 20; n_bytes *= 4) {
+                struct sim_server *s;
+                struct lab l;
+                usec_t begun_usec;
+                uint64_t index;
+
+                lab_begin(&l, FAR_USEC, (struct setup){ .segment_bytes = n_bytes });
+                add_producer(&l, PRODUCER_CONFIG_DEFAULT);
+                (void) send_bulk(&l, 5000);
+                index = shard_log_last_index(leader(&l)->log);
+                s = follower(&l);
+                sim_server_wipe(s, USEC_PER_MSEC);
+                while (shipped_bytes(&l) < 1 << 20)
+                        step(&l, USEC_PER_MSEC);
+                for (begun_usec = now(&l); last_index(s) < index;)
+                        step(&l, USEC_PER_MSEC);
+                ASSERT_GE(percent_of_stream(&l, l.n_sent, begun_usec), 70u);
+                lab_end(&l);
+        }
+}
+
+TEST(nothing_is_lost_or_doubled_while_leaders_fail_and_the_delay_changes, .timeout_sec = 120) {
+        static const usec_t delays[] = { FAR_USEC, 100, 3 * FAR_USEC, NEAR_USEC };
+
+        for (uint64_t seed = 1; seed <= 4; seed++) {
+                struct producer_config config = PRODUCER_CONFIG_DEFAULT;
+                struct lab l;
+
+                lab_begin(&l, FAR_USEC, (struct setup){ .seed = seed });
+                l.checks_values = true;
+                config.linger_usec = seed % 2 * config.linger_usec;
+                add_producer(&l, config);
+                add_consumer(&l, CONSUMER_CONFIG_DEFAULT);
+                for (unsigned round = 0; round < 6; round++) {
+                        struct sim_server *s = cluster_fixture_leader(&l.f, 1);
+
+                        for (unsigned i = 0; i < 400; i++) {
+                                send_one(&l, round % 2 ? 100 : VALUE_BYTES);
+                                step(&l, 100 * seed);
+                        }
+                        l.round_trip_usec = delays[(seed + round) % ELEMENTSOF(delays)];
+                        set_links(&l);
+                        if (round % 3 == 2)
+                                (void) sim_port_break(sim_process_port(l.process));
+                        else
+                                sim_server_end(s, /* power_cut= */ true, USEC_PER_SEC);
+                        while (l.n_acked < l.n_sent || l.n_read < l.n_sent || !s->broker)
+                                step(&l, 5 * USEC_PER_MSEC);
+                }
+                step(&l, USEC_PER_SEC);
+                ASSERT_EQ(l.n_read, l.n_sent);
+                lab_end(&l);
+        }
 }
 
 TEST(batches_grow_beyond_neither_a_given_size_nor_the_limit_of_the_nodes) {
@@ -391,6 +473,16 @@ TEST(batches_grow_beyond_neither_a_given_size_nor_the_limit_of_the_nodes) {
                 ASSERT_GE(l.n_batches, l.n_sent * VALUE_BYTES / config.batch_bytes);
                 lab_end(&l);
         }
+}
+
+TEST(partitions_that_are_written_together_share_the_growth, .timeout_sec = 120) {
+        struct lab l;
+
+        lab_begin(&l, FAR_USEC, (struct setup){ .n_partitions = 4 });
+        add_producer(&l, PRODUCER_CONFIG_DEFAULT);
+        ASSERT_GE(send_bulk(&l, 4000), 70u);
+        ASSERT_GE(l.n_batches, l.n_sent * VALUE_BYTES / (PRODUCER_GROWN_BYTES_MAX / 3));
+        lab_end(&l);
 }
 
 /* The node forgets the ends, or is ahead of the client, as if that had failed to take a response. */
@@ -440,7 +532,7 @@ TEST(a_cluster_with_older_nodes_gets_no_chains) {
         add_producer(&l, PRODUCER_CONFIG_DEFAULT);
         (void) send_bulk(&l, 400);
         add_consumer(&l, CONSUMER_CONFIG_DEFAULT);
-        (void) read_bulk(&l);
+        (void) read_bulk(&l, /* first= */ 0);
         for (unsigned i = 0; i < l.f.n_servers; i++)
                 ASSERT_NULL(l.f.servers[i].broker->chain_ends);
         lab_end(&l);
