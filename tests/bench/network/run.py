@@ -122,7 +122,7 @@ ROWS = [
     Row("send", 30, send, None),
     Row("gateway-send", 30, lambda lab: lab.load("http_rate", gateway(lab), lab.new_topic(), options.n * 1024), None),
     Row("job-backlog", 30,
-        lambda lab: lab.load("job_rate", gateway(lab), lab.new_name(), options.n // 20, 6 * options.t), None),
+        lambda lab: lab.load("job_rate", gateway(lab), lab.new_name(), options.n // 20, 4 * options.t), None),
     Row("mirror-to", 30, mirror_to_cluster, None),
 ]
 
@@ -200,6 +200,6 @@ parser.add_argument("-d", metavar="FOLDER", default="/dev/shm", help="for the da
 parser.add_argument("-n", metavar="MESSAGES", type=int, default=200000, help="of 1 KiB in a transfer (default 200000)")
 parser.add_argument("-r", metavar="ROUNDS", type=int, default=3, help="of which the median is shown (default 3)")
 parser.add_argument("-t", metavar="SECONDS", type=float, default=1.5, help="the length of a latency row (default 1.5)")
-parser.add_argument("-w", metavar="SECONDS", type=float, default=12, help="Kafka's warm-up (default 12)")
+parser.add_argument("-w", metavar="SECONDS", type=float, default=10, help="Kafka's warm-up (default 10)")
 options = parser.parse_args()
 main()
