@@ -18,6 +18,7 @@ setup() {
 }
 teardown() {
         stop_gateway other
+        cluster_teardown
         [ ! -e "$(drmqd_dir "$topic")/pid" ] || stop_drmqd "$topic" KILL
 }
 own_node() { # [OPTION]...
@@ -233,6 +234,44 @@ allow() { http POST "/users/$1/rules/allow" -u 'boss:the secret of boss' -d "{\"
         done
         http GET "/topics/$topic/batches/0:999"
         problem 404 'no batch'
+}
+
+@test "leases, progress, follow-ups and a batch continue after a split and a failover" {
+        moved() { [ "$(drmqctl topics describe "$topic" --json | jq -c '[.partitions[].shard]')" = '[2,1]' ]; }
+        cluster_setup
+        cluster_start 3 --set log.segment_size=1M
+        drmqctl balance pause
+        start_gateway_as other
+        drmqctl topics create "$topic" --partitions 2 --cleanup acked
+        post_batch "{\"jobs\":[{\"value\":\"a\"}],$(callbacks)}"
+        batch=$(jq -r .batch "$reply")
+        receive
+        of_batch=$lease
+        # The leases alternate between the partitions, and name the shard that had both.
+        leases=()
+        for partition in 0 1 0; do
+                drmq-send "$topic" --partition "$partition" job
+                receive
+                leases+=("$lease")
+        done
+        list=$(IFS=, && echo "${leases[*]}")
+        drmqctl shards split 1 "$topic:0"
+        cluster_until 60 moved
+        cluster_until 60 drmqctl transfer-leader 2 --to "$(cluster_follower 1)"
+
+        http POST "$queue/extend" -d "{\"leases\":[$list],\"progress\":[\"a\",null,\"c\"]}"
+        replies 200
+        http GET "$queue/jobs?state=running"
+        replies 200 '[.jobs[].progress | values] == ["a", "c"]'
+        http POST "$queue/ack" -d "$(jq -cn --arg topic "$next.jobs" "{leases: [$list], follow_ups: [range(3) | {jobs: [{\$topic, value: tostring}]}]}")"
+        replies 200
+        cluster_kill "$(cluster_leader 2)"
+        lease=$of_batch
+        wait_until succeed result
+        wait_until holds "$next" 'then'
+        wait_until holds "drmq-steps.$topic" ''
+        [ "$(all_of "$next.jobs" | sort | xargs)" = '0 1 2' ]
+        batch_is '.state == "succeeded"'
 }
 
 @test "a job starts a batch on another queue, and an empty batch runs its callback" {

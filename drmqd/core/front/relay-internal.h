@@ -7,8 +7,9 @@
 #include "drmqd/core/front/relay.h"
 
 enum {
-        RELAY_SPANS = 1u << 0, /* one handler serves all shards that its node leads */
-        RELAY_POLLS = 1u << 1, /* a fetch, which may wait */
+        RELAY_SPANS = 1u << 0,    /* one handler serves all shards that its node leads */
+        RELAY_POLLS = 1u << 1,    /* a fetch, which may wait */
+        RELAY_ONE_BODY = 1u << 2, /* the request has one row, to which the whole body belongs */
 };
 
 struct relay_type {

@@ -14,14 +14,29 @@ static size_t mirror_bytes(const uint8_t *row, _unused_ struct slice rest) {
         return le32_get(((const struct mirror_slice *) row)->batch_bytes);
 }
 
-static size_t result_bytes(_unused_ const uint8_t *row, struct slice rest) {
+/* Returns the size of the next @n_blobs blobs, and of a number before them if there is one. */
+static size_t blob_bytes(struct slice rest, bool has_number, unsigned n_blobs) {
         struct byte_reader b;
         size_t size;
 
         byte_reader_init(&b, rest.data, rest.size);
-        (void) byte_reader_uleb(&b);
-        (void) byte_reader_blob(&b, &size);
+        if (has_number)
+                (void) byte_reader_uleb(&b);
+        for (unsigned i = 0; i < n_blobs; i++)
+                (void) byte_reader_blob(&b, &size);
         return b.failed ? SIZE_MAX : rest.size - byte_reader_left(&b);
+}
+
+static size_t progress_bytes(_unused_ const uint8_t *row, struct slice rest) {
+        return rest.size > 0 ? blob_bytes(rest, /* has_number= */ false, 1) : 0;
+}
+
+static size_t result_bytes(_unused_ const uint8_t *row, struct slice rest) {
+        return blob_bytes(rest, /* has_number= */ true, 1);
+}
+
+static size_t step_bytes(_unused_ const uint8_t *row, struct slice rest) {
+        return blob_bytes(rest, /* has_number= */ true, 2);
 }
 
 #define PAIR(q, a)                                                                                 \
@@ -47,11 +62,13 @@ static const struct relay_type types[_FRAME_TYPE_MAX] = {
         [FRAME_GROUP_JOIN] = { TYPE(group_join), .rows = "partition" },
         [FRAME_GROUP_FETCH] = { TYPE(group_fetch), .row_bytes = sizeof(struct group_want), .flags = RELAY_SPANS | RELAY_POLLS },
         [FRAME_GROUP_SETTLE] = { TYPE(group_settle), SETTLES },
-        [FRAME_GROUP_HOLD] = { PAIR(group_hold, group_settle), SETTLES },
+        [FRAME_GROUP_HOLD] = { PAIR(group_hold, group_settle), SETTLES, .body_bytes = progress_bytes, .results = "attempt" },
         [FRAME_GROUP_LEAVE] = { TYPE(group_leave), .rows = "partition_id" },
         [FRAME_GROUP_CHANGE] = { TYPE(group_change), .rows = "partition" },
         [FRAME_GROUP_WHY] = { TYPE(group_why), .rows = "partition_id" },
         [FRAME_RESULT_STORE] = { PAIR(group_settle, group_settle), SETTLES, .body_bytes = result_bytes },
+        [FRAME_STEP_STORE] = { PAIR(step, group_settle), SETTLES, .body_bytes = step_bytes },
+        [FRAME_STEP_APPEND] = { PAIR(step, step_append), .rows = "partition_id", .flags = RELAY_ONE_BODY },
         [FRAME_RESULT_GET] = { TYPE(result_get), .rows = "partition_id" },
         [FRAME_JOB_LIST] = { TYPE(job_list), .rows = "partition_id" },
         [FRAME_JOB_CHANGE] = { TYPE(job_change), .rows = "partition_id" },
@@ -135,7 +152,7 @@ int relay_read_rows(struct relay *x) {
                         rest = (struct slice){ .data = rest.data + n, .size = rest.size - n };
                 x->ids[i] = le64_get(*(const le64_t *) row);
         }
-        return rest.size == 0 ? 0 : -EBADMSG;
+        return rest.size == 0 || t->flags & RELAY_ONE_BODY ? 0 : -EBADMSG;
 }
 
 static bool has_row(const struct relay_part *p, size_t i) {
@@ -165,6 +182,8 @@ void relay_pack_part(const struct relay_part *p,
         byte_writer_done(lists);
         byte_writer_done(lists + 1);
 
+        if (t->flags & RELAY_ONE_BODY && rest.size > 0)
+                byte_writer_bytes(w + 2, rest.data, rest.size);
         for (size_t i = 0; t->row_bytes > 0 && i < x->n_rows; i++) {
                 const uint8_t *row = x->request->frame.table.data + i * t->row_bytes;
                 const size_t n = t->body_bytes ? t->body_bytes(row, rest) : 0;
