@@ -18,6 +18,7 @@
 #define POLL_USEC_MIN (50 * USEC_PER_MSEC)
 #define POLL_USEC_MAX (2 * USEC_PER_SEC)
 #define RETRY_USEC_MAX (10 * USEC_PER_SEC)
+#define STUCK_ATTEMPT 3u
 #define COUNT_JOBS 4096u
 
 struct run {
@@ -71,18 +72,24 @@ int step_look_up(drmq_client *c,
 
 /* ---- Ending a lease. If that fails, the lease runs out (I1). ---- */
 
-static void retry(struct run *x, struct step *s, usec_t delay_usec, const char *why) {
+static void
+nack(struct run *x, struct step *s, usec_t delay_usec, const char *mark, const char *why) {
         char reason[STEP_PROBLEM_SIZE];
 
         (void) snprintf(reason,
                         sizeof(reason),
-                        MEMO_FORMAT ": %.400s",
+                        MEMO_FORMAT "%s%.400s",
                         s->memo.done,
                         s->memo.succeeded,
+                        mark,
                         why);
         (void) drmq_receipts_nack_with_reason(
                 x->client, &s->receipt, 1, false, delay_usec, reason, &s->settling);
         s->is_settled = true;
+}
+
+static void retry(struct run *x, struct step *s, usec_t delay_usec, const char *why) {
+        nack(x, s, delay_usec, ": ", why);
 }
 
 static void release(struct run *x, struct step *s) {
@@ -105,7 +112,11 @@ static void note_problem(struct run *x, const struct step *s) {
 
 /* I3 */
 static void fail(struct run *x, struct step *s, const char *why) {
-        retry(x, s, MIN(s->attempt * USEC_PER_SEC, RETRY_USEC_MAX), why);
+        nack(x,
+             s,
+             MIN(s->attempt * USEC_PER_SEC, RETRY_USEC_MAX),
+             s->attempt >= STUCK_ATTEMPT ? STEP_STUCK_MARK : ": ",
+             why);
 }
 
 static int complete(struct run *x, struct step *s, const char *value, uint64_t keep_ms) {

@@ -68,6 +68,8 @@ const struct problem_type problem_types[_PROBLEM_MAX] = {
                 "Run \"drmqctl schedules list\" for the cause." },
         [PROBLEM_REDRIVE_DENIED] = { "redrive-denied", SEVERITY_DEGRADED, LOCAL,
                 "Run \"drmqctl groups describe sqs\" for the queue, and set its RedrivePolicy again." },
+        [PROBLEM_FOLLOW_UPS_STUCK] = { "follow-ups-stuck", SEVERITY_DEGRADED, LOCAL,
+                "The logs of the gateways and the workers name the queue and the reason. Remove the cause; no job is lost meanwhile." },
         [PROBLEM_TRANSACTION_OVERDUE] = { "transaction-overdue", SEVERITY_DEGRADED, 0,
                 "Bring back the nodes of the shard that has no leader. The transaction then ends by itself." },
         [PROBLEM_TRANSACTION_IDS_LIMIT] = { "transaction-ids-limit", SEVERITY_DEGRADED, 0,

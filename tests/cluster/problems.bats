@@ -131,6 +131,21 @@ overwrite() {
         cluster_wait_healthy
 }
 
+@test "a follow-up job that its queue rejects" {
+        queue=/consumer-groups/g/topics/work
+        cluster_start 1
+        drmqctl topics create next --partitions 1 --max-message-bytes 1K
+        drmq-send work job
+        NOTIFY_SOCKET='' start_gateway
+        http POST "$queue/receive" -d '{"wait_ms":30000}'
+        http POST "$queue/ack" -d "$(jq -c '{lease: .messages[0].lease, follow_ups: [{jobs: [{topic: "next", value: ("x" * 2000)}]}]}' "$reply")"
+        in_tools follow-ups-stuck 'follow-up jobs or batches cannot be sent'
+        in_node follow-ups-stuck 'follow-up jobs or batches cannot be sent'
+        drmqctl topics alter next --max-message-bytes 1M
+        http POST "$queue/receive"
+        cluster_wait_healthy
+}
+
 @test "dead letters wait for the rights and the quota of the user who set the redrive policy" {
         sqs() { http POST / -H "X-Amz-Target: AmazonSQS.$1" -H "X-Amz-Security-Token: $token" -d "$2" && replies 200; }
         group_has() { drmqctl groups describe sqs --json | jq -se "any($1)"; }

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/text/job-result.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/node/core.h"
@@ -261,6 +262,36 @@ static void check_redrives(const struct broker *b, struct problem_list *l) {
         }
 }
 
+static bool has_stuck_step(const struct group *g) {
+        if (!step_origin(g->name))
+                return false;
+        for (uint64_t at = 0; (at = failures_next(g, at)) != UINT64_MAX; at++) {
+                const struct failure *f = failures_find(g, at);
+
+                if (f && memmem(f->text, f->n_text, STEP_STUCK_MARK, strlen(STEP_STUCK_MARK)))
+                        return true;
+        }
+        return false;
+}
+
+static void check_steps(const struct broker *b, struct problem_list *l) {
+        for (size_t i = 0; i < b->n_shards; i++) {
+                const struct shard *s = b->shards[i];
+
+                if (!shard_is_writable(s) || s->state->groups.failures.n_bytes == 0)
+                        continue;
+                MAP_FOREACH(&s->state->groups.by_id, k)
+                        if (has_stuck_step(CONTAINER_OF(k, struct group, by_id))) {
+                                problem_add(l,
+                                            PROBLEM_FOLLOW_UPS_STUCK,
+                                            b->shard_config.node_id,
+                                            PROBLEM_NO_SHARD,
+                                            "follow-up jobs or batches cannot be sent");
+                                return;
+                        }
+        }
+}
+
 static void check_mirrors(const struct broker *b, struct problem_list *l) {
         struct mirror_status status;
         uint64_t n = 0;
@@ -338,17 +369,12 @@ static void check_process(const struct broker *b, struct problem_list *l) {
 }
 
 static void (*const checks[])(const struct broker *b, struct problem_list *l) = {
-        check_placement,
-        check_schedules,
-        check_splits,
-        check_redrives,
-        check_mirrors,
-        check_dedup,
-        transactions_find_problems,
-        cold_find_problems,
-        broker_security_problems,
-        check_process,
-        backups_find_problems,
+        check_placement,    check_schedules,
+        check_splits,       check_redrives,
+        check_steps,        check_mirrors,
+        check_dedup,        transactions_find_problems,
+        cold_find_problems, broker_security_problems,
+        check_process,      backups_find_problems,
         check_clones,
 };
 

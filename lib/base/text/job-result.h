@@ -40,6 +40,8 @@
 #define STEP_TOPICS_MAX 64u
 /* An idempotency key with this prefix is the same for all users, because any worker's gateway can repeat a step. */
 #define STEP_KEY_PREFIX "drmq-step:"
+/* The reason of a step's nack contains this if the step keeps failing. The leader then reports a problem. */
+#define STEP_STUCK_MARK " (stuck): "
 
 #define PROGRESS_BYTES_MAX 1024u
 /* A nack whose reason starts like this reports that the job's process has died. */
