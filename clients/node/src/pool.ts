@@ -142,6 +142,10 @@ export class Pool implements Runner {
     for (const child of this.#children) child.kill();
   }
 
+  attemptsOf(job: HeldJob): number {
+    return this.#policy(job).attempts ?? Infinity;
+  }
+
   #policy(job: HeldJob): Policy {
     try {
       return (job.policy ??= this.#tasks.get(JSON.parse(job.message.value ?? "").task) ?? DEFAULT_POLICY);

@@ -65,7 +65,8 @@ export async function awaitEnd<T extends { state: string }>(client: Client, name
     });
     if (!reply) continue;
     if (!["pending", "sending", "running"].includes(reply.state)) return reply;
-    if (left() === 0) throw new ResultTimeout(`${name} has not ended in time`);
+    const hint = reply.state === "sending" ? ". It starts when a worker of that queue asks for jobs" : "";
+    if (left() === 0) throw new ResultTimeout(`${name} has not ended in time${hint}`);
     await sleep(Math.min(1000, 25 * 2 ** round, left()));
   }
 }

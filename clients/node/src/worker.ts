@@ -22,6 +22,11 @@ const SWEEP_MS = 100;
 const SLOW_MS = 300_000;
 // A suspect waits no longer for the running jobs, which might be waiting for its result.
 const PARKED_MS = 60_000;
+// A dead worker leaves many jobs that it had only fetched, after those that it was running. If this many have run alone,
+// or two for each that runs at once, the others run normally while they have attempts to spare.
+const ALONE_JOBS = 16;
+// A job that arrives from a dead worker in a later attempt always runs alone.
+const SPARE_ATTEMPTS = 3;
 
 export type Source = { name: string; path: string; attempts?: number };
 
@@ -35,6 +40,8 @@ export interface Runner {
   sweep(now: number): void;
   /** Gives up the running jobs. */
   interrupt(): void;
+  /** Only a runner with child processes has this. */
+  attemptsOf?(job: HeldJob): number;
 }
 
 export interface WorkerOptions {
@@ -107,6 +114,8 @@ export class Worker {
   #isReceiving = true;
   #interruptAt = Infinity;
   #polls = 0;
+  #ranAlone = 0;
+  #lastCrash = -Infinity;
   #aheadMs = AHEAD_MS;
   #nextWarning = 0;
   #error: unknown;
@@ -278,9 +287,9 @@ export class Worker {
         const reply: Received = await keeper.receive(source.path, { ...request, max_messages: count });
         // Only a full response to a request for several jobs is unlikely to have waited for them.
         if (count > 1 && reply.messages.length === count) this.#aheadMs = Math.min(WAITING_MS / 2, Math.max(AHEAD_MS, 2 * (performance.now() - begin)));
-        hadSuspect = reply.messages.some((message) => message.crashed);
         failures = 0;
         this.#accept(source, reply);
+        hadSuspect = this.#suspect !== undefined;
       } catch (error) {
         if (this.#isStopping) return;
         if (!isRetriable(error)) throw error;
@@ -295,12 +304,23 @@ export class Worker {
     }
   }
 
+  /** Decides about a job whose last worker has died. */
+  #mustRunAlone(job: HeldJob): boolean {
+    const { attempt = 0 } = job.message;
+    const attempts = this.runner.attemptsOf?.(job);
+    if (job.received > this.#lastCrash + PARKED_MS) this.#ranAlone = 0;
+    this.#lastCrash = job.received;
+    // A job rarely ends more than its own child, so it is isolated only before its attempts run out.
+    if (attempts) return attempt >= Math.min(attempts, SPARE_ATTEMPTS + 1) && attempt <= attempts;
+    return this.#ranAlone < Math.max(ALONE_JOBS, 2 * this.runner.capacity) || attempt >= Math.min(job.source.attempts ?? 3, SPARE_ATTEMPTS + 1);
+  }
+
   #accept(source: Source, { messages, paused, warning }: Received): void {
     const now = performance.now();
     for (const message of messages) {
       const job = new HeldJob(message, source, now);
       this.#held.add(job);
-      if (message.crashed && !this.#suspect && !this.#isStopping) {
+      if (message.crashed && !this.#suspect && !this.#isStopping && this.#mustRunAlone(job)) {
         this.#suspect = { job, isParked: true };
         this.#keeper?.cancel();
       } else this.waiting.push(job);
@@ -319,6 +339,7 @@ export class Worker {
     suspect.isParked = false;
     if (suspect.job.isLost) return this.#settle(suspect.job, RELEASE);
     this.#notice("Some jobs run alone", "their last worker has died");
+    this.#ranAlone++;
     this.waiting.push(suspect.job);
     this.runner.dispatch();
   }

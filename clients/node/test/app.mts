@@ -61,7 +61,7 @@ export const forking = app.task("forking", on("forking"), async () => {
   return a + b;
 });
 
-export const holds = Object.fromEntries(["stop1", "stop2", "hung", "twice", "orphan", "failover"].map((name) => [name, app.task(name, on(name), hold)]));
+export const holds = Object.fromEntries(["stop1", "stop2", "hung", "twice", "orphan", "failover", "fetched"].map((name) => [name, app.task(name, on(name), hold)]));
 export const turns = ["turn1", "turn2"].map((name) => app.task(name, on(name), () => (note("turns", name), sleep(1300))));
 export const pid = app.task("pid", on("pid"), () => process.pid);
 export const deployed = app.task("deployed", on("deployed"), () => process.pid);

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { rmSync, writeFileSync } from "node:fs";
 import { describe, it } from "node:test";
 import * as tasks from "./app.mjs";
-import { COMMAND, hasEnded, lines, node, proxy, range, results, start, supervise, until, wait } from "./support.mjs";
+import { COMMAND, crash, hasEnded, lines, node, proxy, range, results, start, supervise, until, wait } from "./support.mjs";
 
 const go = (name: string) => writeFileSync(`${name}.go`, "");
 const started = (name: string, count = 1) => until(() => lines(name).length >= count);
@@ -32,6 +32,15 @@ describe("the supervised worker", { concurrency: 4 }, () => {
     go("neighbour");
     await assert.rejects(guilty.result(wait), { name: "JobFailed", message: /SIGSEGV/ });
     assert.deepEqual(await results(jobs), Array(7).fill(1));
+  });
+
+  it("does not isolate the jobs of a dead worker while they have attempts to spare", async (t) => {
+    const jobs = await tasks.holds.fetched.sendMany(Array(4).fill(["fetched"]));
+    await crash("fetched", 4);
+    supervise(t, "--queues=fetched --concurrency=4");
+    await started("fetched", 4);
+    go("fetched");
+    assert.deepEqual(await results(jobs), Array(4).fill(2));
   });
 
   it("runs the short jobs around a crash once", async (t) => {

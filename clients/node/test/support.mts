@@ -24,6 +24,17 @@ export async function until(isMet: () => unknown): Promise<void> {
   for (const deadline = performance.now() + 120_000; !(await isMet()); await sleep(30)) assert.ok(performance.now() < deadline, `Never: ${isMet}`);
 }
 
+/** Fails the next attempt of each job, as a worker does that is killed after fetching them. */
+export async function crash(queue: string, count: number): Promise<void> {
+  const post = (route: string, body: object) => fetch(`${node.url}/consumer-groups/workers/topics/${queue}/${route}`, { method: "POST", body: JSON.stringify(body) });
+  const leases: string[] = [];
+  await until(async () => {
+    const { messages } = (await (await post("receive", { max_messages: count, lease_ms: 600_000 })).json()) as { messages: { lease: string }[] };
+    return leases.push(...messages.map((message) => message.lease)) === count;
+  });
+  assert.ok((await post("nack", { leases, crashed: true, delay_ms: 0 })).ok);
+}
+
 export function hasEnded(pid: number | string): boolean {
   try {
     return / Z /.test(readFileSync(`/proc/${pid}/stat`, "utf8"));

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, describe, it } from "node:test";
 import { type Handler, Interrupted, PermanentFailure, Queue, Retry, type WorkOptions } from "drmq";
-import { keep, lines, node, proxy, range, results, start, tool, until, wait } from "./support.mjs";
+import { crash, keep, lines, node, proxy, range, results, start, tool, until, wait } from "./support.mjs";
 
 const send = <R,>(queue: Queue<number, R>, count: number) => queue.sendMany(range(count).map((data) => ({ data, ...keep })));
 const program = (t: TestContext, code: string, env = {}) =>
@@ -40,6 +40,21 @@ describe("a Queue", { concurrency: 4 }, () => {
     program(t, code);
     await assert.rejects(guilty.result(wait), { name: "JobFailed" });
     assert.deepEqual(await results(healthy), Array(7).fill(null));
+  });
+
+  it("runs few of the jobs alone that a dead worker had fetched", async (t) => {
+    const queue = new Queue<number>("fetched");
+    const jobs = await send(queue, 40);
+    let running = 0;
+    const seen: number[] = [];
+    await crash("fetched", 40);
+    work(t, queue, async () => {
+      seen.push(++running);
+      await until(() => seen.length !== 17); // the first job after those that run alone waits for company
+      running--;
+    }, { concurrency: 4 });
+    await results(jobs);
+    assert.deepEqual(seen.slice(0, 18), [...Array(17).fill(1), 2]);
   });
 
   it("gives up a handler at its time limit", async (t) => {

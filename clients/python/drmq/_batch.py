@@ -81,7 +81,8 @@ class Batch(Generic[R_co]):
                 if not error.retriable or time.monotonic() >= deadline:
                     raise
             if self.state not in ("succeeded", "failed") and time.monotonic() >= deadline:
-                raise ResultTimeout(f"Batch {self.id} of queue {self.queue.name} has not ended in time")
+                hint = ". It starts when a worker of that queue asks for jobs" if self.state == "sending" else ""
+                raise ResultTimeout(f"Batch {self.id} of queue {self.queue.name} has not ended in time{hint}")
         return self
 
     def results(self) -> Iterator[R_co]:

@@ -29,6 +29,10 @@ REPORT_SIZE_MAX = 400_000  # characters of results and follow-ups in a request f
 AHEAD_SECONDS = 0.05
 WAITING_SECONDS = 1.0
 ALONE_SECONDS = 60.0  # how long a job that must run alone waits for the others
+# A dead worker leaves many jobs that it had only fetched, after those that it was running. If this many have run alone,
+# or two for each that runs at once, the others run normally while they have attempts to spare.
+ALONE_JOBS = 16
+SPARE_ATTEMPTS = 3  # a job that arrives from a dead worker in a later attempt always runs alone
 SLOW_SECONDS = 300.0  # a job that runs for this long is logged
 PROGRESS_SECONDS = 0.5
 LAST_REPORT_SECONDS = 3.0  # after the limit for stopping, if the gateway is away
@@ -60,6 +64,7 @@ class LeaseHolder:
         self._outcomes: dict[tuple[str, Outcome], deque[Job]] = {}
         self._alone: Job | None = None  # a job whose last worker died; no other job starts while it is held
         self._is_alone_due = False
+        self._ran_alone, self._last_crash = 0, -math.inf
         self._passed_over: str | None = None  # a queue whose job was returned because others took too long
         self._running = self._ahead = self._interrupted = 0
         self._job_seconds = self._next_warning = self._stall_end = 0.0
@@ -76,6 +81,12 @@ class LeaseHolder:
 
     def _policy_of(self, job: Job) -> Policy:
         return job._policy
+
+    def _must_run_alone(self, job: Job) -> bool:
+        """Decides about a job whose last worker died."""
+        if self._ran_alone < max(ALONE_JOBS, 2 * self._concurrency):
+            return True
+        return job.attempt >= min(self._source.attempts[job.queue] or 3, SPARE_ATTEMPTS + 1)
 
     def stop(self) -> None:
         """Starts no more jobs. It does not wait, so a handler may call it."""
@@ -234,8 +245,13 @@ class LeaseHolder:
         if (self._is_stalled() or self._stall_end > begin) and not self._extend(queue, jobs):
             for job in jobs:
                 job._deadline = 0
-        crashed = next((job for job in jobs if job._message.get("crashed")), None)
+        suspects = [job for job in jobs if job._message.get("crashed")]
         with self._lock:
+            if suspects:
+                if now > self._last_crash + ALONE_SECONDS:
+                    self._ran_alone = 0
+                self._last_crash = now
+            crashed = next(filter(self._must_run_alone, suspects), None)
             self._held.update(jobs)
             if self._passed_over == queue:
                 self._passed_over = None
@@ -266,6 +282,7 @@ class LeaseHolder:
             elif len(self._held) == 1 or time.monotonic() > alone._since + ALONE_SECONDS:
                 log.warning("Job %s runs alone, because its last worker died or lost its lease", alone)
                 self._is_alone_due, alone._since = False, time.monotonic()
+                self._ran_alone += 1
                 self._waiting.append(alone)
         self._dispatch()
 

@@ -20,7 +20,7 @@ from ._errors import Error
 from ._gateway import Gateway
 from ._job import ACK, RELEASE, Job, Outcome, Policy, log
 from ._keeper import LOST, PID, RUNNING, Board
-from ._leases import AHEAD_SECONDS, LeaseHolder, Source
+from ._leases import AHEAD_SECONDS, SPARE_ATTEMPTS, LeaseHolder, Source
 from ._values import Duration
 
 LIST_SECONDS = 0.01  # a child gets the jobs for this much time at once, and starts none of them after AHEAD_SECONDS
@@ -124,6 +124,11 @@ class Supervisor(LeaseHolder):
             with contextlib.suppress(ValueError, LookupError, TypeError, RecursionError):
                 job._policy = self._policies[json.loads(job._message["value"])["task"]]
         return job._policy
+
+    def _must_run_alone(self, job: Job) -> bool:
+        """A job rarely ends more than its own child, so it is isolated only before its attempts run out."""
+        attempts = self._policy_of(job).attempts or 0
+        return min(attempts, SPARE_ATTEMPTS + 1) <= job.attempt <= attempts
 
     def _serve(self, index: int) -> None:
         failures, most = 0, 1

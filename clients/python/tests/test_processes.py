@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Workers in processes of their own, with handlers that crash, hang, fork or hold the GIL."""
 
+import json
 import os
 import signal
 import subprocess
@@ -82,6 +83,32 @@ drmq.Queue("q").work(handler, concurrency=4, lease=5, attempts=2)"""
         jobs.pop(1).result(WAIT)
     assert [job.result(WAIT) for job in jobs] == [2, 2, 2]
     assert "runs alone" in log()
+
+
+def crash(queue: drmq.Queue, count: int) -> None:
+    """Fails the next attempt of each job, as a worker does that is killed after fetching them."""
+    path = f"/consumer-groups/workers/topics/{queue.name}"
+    leases: list[str] = []
+    while len(leases) < count:
+        reply = queue._request("POST", f"{path}/receive", '{"max_messages":1000,"wait_ms":1000,"lease_ms":600000}')
+        leases += [message["lease"] for message in reply["messages"]]
+    queue._request("POST", f"{path}/nack", json.dumps({"leases": leases, "crashed": True, "delay_ms": 0}))
+
+
+def test_few_of_the_jobs_that_a_dead_worker_had_fetched_run_alone(start: Start) -> None:
+    plain = drmq.Queue("plain")
+    jobs = plain.send_many(drmq.NewJob(n, keep_result="1h") for n in range(100))
+    crash(plain, 100)
+    start("-c", "import drmq; drmq.Queue('plain').work(lambda job: job.attempt)")
+    assert {job.result(WAIT) for job in jobs} == {2}
+    assert log().count("runs alone") == 16
+
+    mails, last_attempt = shop.mail.send_many(range(100)), shop.act.send("last")
+    crash(drmq.Queue("mail"), 100)
+    crash(drmq.Queue("tasks"), 1)
+    supervised(start)
+    assert len({job.result(WAIT) for job in mails}) == 100 and last_attempt.result(WAIT) == 2
+    assert log().count("runs alone") == 17
 
 
 def test_handlers_can_fork_and_use_pools(start: Start) -> None:
