@@ -856,7 +856,7 @@ static enum drmq_error judge_split(struct decision *d, struct byte_writer *w) {
                 return refuse(
                         d, DRMQ_ERROR_BUSY, "The cluster is about to enable splits; try again");
         d->id = DRMQ_MESSAGE_SHARD_SPLIT;
-        return split_decide_request(broker_metadata_state(d->broker), d->message, w, d->text);
+        return split_decide_request(d->broker, d->message, w, d->text);
 }
 
 /* A node is to lead a shard from now on, where it can. */
@@ -1115,6 +1115,17 @@ static void write_new_labels(const struct broker *b, struct byte_writer *w) {
         }
 }
 
+#define SPREAD_AFTER_KEY "cluster.spread_after"
+
+/* Before splits existed, nothing recorded which partitions programs write together atomically. A released libdrmq
+ * cannot do that across shards, and shards never merge, so an upgraded cluster leaves the decision to its operator. */
+static bool must_not_spread(const struct state *metadata, uint64_t next_level) {
+        const struct cluster *c = &metadata->cluster;
+
+        return c->feature_level < FEATURE_LEVEL_SPLITS && next_level >= FEATURE_LEVEL_SPLITS &&
+               metadata->topic_partitions.n_nodes > 1 && !cluster_setting(c, SPREAD_AFTER_KEY);
+}
+
 /* One thing that is to be decided because of what is so. */
 static void plan_one(struct decision *d, struct byte_writer *w) {
         struct broker *b = d->broker;
@@ -1144,12 +1155,19 @@ static void plan_one(struct decision *d, struct byte_writer *w) {
 
         level = common_level(b, c);
         if (level > c->feature_level) {
+                const bool holds_back = must_not_spread(broker_metadata_state(b), level);
+
                 cluster_write_feature_level(w, level);
+                if (holds_back)
+                        cluster_write_setting(w, SPREAD_AFTER_KEY, "off");
                 (void) decide(d,
                               DRMQ_MESSAGE_FEATURE_LEVEL,
                               "All nodes support feature level %" PRIu64
-                              ", so the cluster now uses it",
-                              level);
+                              ", so the cluster now uses it%s",
+                              level,
+                              holds_back ? ". " SPREAD_AFTER_KEY
+                                           " was set to off; see drmq.conf(5) for when to unset it"
+                                         : "");
                 return;
         }
 

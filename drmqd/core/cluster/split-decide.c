@@ -168,10 +168,18 @@ bool split_decide_next(struct broker *b,
 
 /* ---- Requests ---- */
 
-enum drmq_error split_decide_request(const struct state *metadata,
+static bool is_rolled_back(const struct broker *b, const struct split *x) {
+        struct split_progress progress;
+
+        split_progress(b, x, &progress);
+        return progress.obstacle == SPLIT_OBSTACLE_ROLLED_BACK;
+}
+
+enum drmq_error split_decide_request(const struct broker *b,
                                      const Drmq__Proto__SplitRequest *q,
                                      struct byte_writer *w,
                                      char ret_text[static SPLIT_PROBLEM_MAX]) {
+        const struct state *metadata = broker_metadata_state(b);
         const struct split *x = split_of_parent(&metadata->cluster, q->shard);
         const struct split_order order = {
                 .parent = q->shard,
@@ -197,6 +205,9 @@ enum drmq_error split_decide_request(const struct state *metadata,
                 code = split_plan(metadata, &order, w, &(uint64_t){ 0 }, ret_text);
         else if (x && x->phase != SPLIT_PLACED)
                 split_write_step(w, SPLIT_OP_CANCEL, q->shard);
+        else if (x &&
+                 is_rolled_back(b, x)) /* the parent's old copy may be the last one, so it stays */
+                split_write_step(w, SPLIT_OP_END, q->shard);
         else {
                 (void) snprintf(ret_text,
                                 SPLIT_PROBLEM_MAX,

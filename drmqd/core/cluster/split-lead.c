@@ -12,6 +12,7 @@
 #define GATE_USEC (700 * USEC_PER_MSEC)
 /* A member that has not created the child after this time gets it from the child's leader. */
 #define CHILD_WAIT_USEC (30 * USEC_PER_SEC)
+#define ROLLED_BACK_USEC (5 * USEC_PER_SEC)
 
 /* From the fence until SPLIT_OP_DIVIDE is applied, or never will be. It frees itself. */
 struct fence {
@@ -209,6 +210,13 @@ enum split_obstacle split_lead(struct split_work *w, const struct split *x, stru
                 return divide(w, x, s);
 
         s->gate_usec = 0;
+        if (m->split_id < x->id) {
+                /* A leader that has been replaced finds that out in the meantime. */
+                w->placed_usec = w->placed_usec ?: io_now(s->io);
+                return io_now(s->io) >= usec_add(w->placed_usec, ROLLED_BACK_USEC)
+                               ? SPLIT_OBSTACLE_ROLLED_BACK
+                               : SPLIT_OBSTACLE_NONE;
+        }
         if (m->seed && m->seed->child == x->child && x->phase == SPLIT_PLACED) /* I2 */
                 release(w, x, s);
         return SPLIT_OBSTACLE_NONE;

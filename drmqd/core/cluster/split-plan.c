@@ -11,7 +11,6 @@
 #include "base/text/job-result.h"
 #include "drmqd/core/cluster/classes.h"
 #include "drmqd/core/cluster/plan.h"
-#include "log/datadir.h"
 #include "state/groups/dead-letter.h"
 #include "state/groups/group-stored.h"
 #include "state/groups/queues.h"
@@ -251,13 +250,14 @@ static enum drmq_error check_parent(const struct cluster *c, uint64_t number, ch
                               DRMQ_ERROR_TOO_MANY,
                               "The cluster has reached the maximum number of shards");
         for (unsigned i = 0; i < parent->n_nodes; i++)
-                if (count_replicas(c, parent->nodes[i]) >= DATADIR_SHARDS_MAX)
-                        return reject(problem,
-                                      DRMQ_ERROR_TOO_MANY,
-                                      "Node %" PRIu64
-                                      " has reached the limit of %u replicas; add a node",
-                                      parent->nodes[i],
-                                      DATADIR_SHARDS_MAX);
+                if (count_replicas(c, parent->nodes[i]) >= SPLIT_REPLICAS_MAX)
+                        return reject(
+                                problem,
+                                DRMQ_ERROR_TOO_MANY,
+                                "Node %" PRIu64
+                                " has %u replicas, and keeps its other places for repairs. Add a node, and change many topics in one command",
+                                parent->nodes[i],
+                                SPLIT_REPLICAS_MAX);
         return DRMQ_ERROR_NONE;
 }
 

@@ -10,10 +10,13 @@
  * that are tied to each other, directly or not.
  */
 
+#include "log/datadir.h"
 #include "proto/error.h"
 #include "state/state.h"
 
 #define SPLIT_PROBLEM_MAX 400u
+/* Splits use only half of the replicas that a node can hold, so that it can still take over those of a dead node. */
+#define SPLIT_REPLICAS_MAX (DATADIR_SHARDS_MAX / 2)
 
 /* The partitions of one shard. */
 struct split_units {

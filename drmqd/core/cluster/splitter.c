@@ -253,6 +253,31 @@ static uint64_t foreign_bytes(const struct shard *s) {
         return n_bytes;
 }
 
+/* Whether the extent may have messages that a user has purged or deleted. */
+static bool may_be_purged(const struct broker *b, const struct pack_extent *e) {
+        const struct shard *owner = broker_find_shard(b, broker_shard_number(b, e->partition_id));
+        const struct partition *p = owner ? state_partition(owner->state, e->partition_id) : NULL;
+
+        return e->partition_id != PARTITION_OUTCOMES &&
+               (!p || e->first_offset < p->policy.purge_offset);
+}
+
+bool splitter_purge_is_overdue(const struct broker *b, const struct shard *s) {
+        const struct store *store = shard_log_store(s->log);
+        const struct split *x = split_of_shard(&broker_metadata_state(b)->cluster, s->number);
+        struct cleaner_status status;
+
+        cleaner_status(s->cleaner, &status);
+        if (!status.is_overdue || !x || x->phase != SPLIT_PLACED)
+                return status.is_overdue;
+
+        for (size_t i = 0; i < store->n_packs; i++)
+                for (size_t k = 0; k < store->packs[i]->n_extents; k++)
+                        if (may_be_purged(b, store->packs[i]->extents + k))
+                                return true;
+        return false;
+}
+
 static enum split_obstacle obstacle_of_error(int error) {
         return error == -ENOSPC || error == -EDQUOT ? SPLIT_OBSTACLE_DISK_FULL
                : error == -EBADMSG                  ? SPLIT_OBSTACLE_DAMAGE
@@ -316,6 +341,8 @@ const char *split_obstacle_text(enum split_obstacle obstacle) {
                 [SPLIT_OBSTACLE_STALLED] = "a replica makes no progress",
                 [SPLIT_OBSTACLE_DAMAGE] = "a replica is corrupt",
                 [SPLIT_OBSTACLE_DISK_FULL] = "a disk is too full",
+                [SPLIT_OBSTACLE_ROLLED_BACK] =
+                        "the shard was recovered from before the split; end it with drmqctl shards split --cancel",
         };
 
         return texts[obstacle];

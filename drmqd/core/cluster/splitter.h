@@ -40,6 +40,7 @@ enum split_obstacle {
         SPLIT_OBSTACLE_STALLED, /* this one and those below are of a single replica */
         SPLIT_OBSTACLE_DAMAGE,
         SPLIT_OBSTACLE_DISK_FULL,
+        SPLIT_OBSTACLE_ROLLED_BACK, /* the child exists, but the parent's log has lost SPLIT_OP_DIVIDE */
         _SPLIT_OBSTACLE_MAX,
 };
 
@@ -67,6 +68,8 @@ void splitter_look(struct splitter *sp);
 void splitter_on_child(struct splitter *sp, uint64_t parent, int error);
 /* What postpones a split on this node's replica of @parent. */
 enum split_obstacle splitter_local_obstacle(const struct splitter *sp, uint64_t parent);
+/* cleaner_status.is_overdue, unless the replica is only late in dropping messages that a running split has moved. */
+bool splitter_purge_is_overdue(const struct broker *b, const struct shard *s);
 /* FRAME_SPLIT_REPORT */
 void handle_split_report(struct request *r);
 
@@ -76,7 +79,7 @@ bool split_decide_next(struct broker *b,
                        struct byte_writer *w,
                        char ret_text[static SPLIT_PROBLEM_MAX]);
 /* Validates a FRAME_SPLIT. After an error, @ret_text has the reason. */
-enum drmq_error split_decide_request(const struct state *metadata,
+enum drmq_error split_decide_request(const struct broker *b,
                                      const Drmq__Proto__SplitRequest *q,
                                      struct byte_writer *w,
                                      char ret_text[static SPLIT_PROBLEM_MAX]);

@@ -12,9 +12,6 @@
 #include "drmqd/core/cluster/plan.h"
 #include "log/datadir.h"
 
-/* Each order of nodes needs a shard, so assignments could otherwise use up all that a node can hold. */
-#define ASSIGNED_SHARDS_MAX (DATADIR_SHARDS_MAX / 2)
-
 #define REJECT(d, code, ...)                                                                       \
         ((void) snprintf((d)->problem, TARGET_PROBLEM_MAX, __VA_ARGS__), DRMQ_ERROR_##code)
 
@@ -307,7 +304,7 @@ static enum drmq_error write_units(struct draft *d,
                         continue;
                 if (named[i] ? !replica_wish_equal(&named[i]->wish, &item->wish)
                              : strncmp(name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0 &&
-                                       !result_topic_origin(name) &&
+                                       !result_topic_origin(name) && !step_origin(name) &&
                                        (target_pending(d->metadata, p->id) ||
                                         !target_is_met(d->cluster, s, &item->wish)))
                         return REJECT(d,
@@ -387,8 +384,6 @@ static enum drmq_error plan_shard_items(struct draft *d, const struct item *item
 
 /* A new shard begins on the nodes of its parent. */
 static enum drmq_error check_limits(struct draft *d) {
-        const unsigned limit =
-                d->request->n_partition > 0 ? ASSIGNED_SHARDS_MAX : DATADIR_SHARDS_MAX;
         uint64_t n_new = 0;
         bool fits;
 
@@ -406,7 +401,7 @@ static enum drmq_error check_limits(struct draft *d) {
                         n += cluster_shard_has(s, id);
                         n_added += cluster_shard_has(s, id) ? d->n_children[s->number] : 0;
                 }
-                fits = fits && (n_added == 0 || n + n_added < limit);
+                fits = fits && (n_added == 0 || n + n_added < SPLIT_REPLICAS_MAX);
         }
         return fits ? DRMQ_ERROR_NONE
                     : REJECT(d,
@@ -414,7 +409,7 @@ static enum drmq_error check_limits(struct draft *d) {
                              "The change needs %" PRIu64
                              " new shards, but is limited to %u shards on a node and %u in the cluster. Give more partitions the same replicas",
                              n_new,
-                             limit,
+                             SPLIT_REPLICAS_MAX,
                              SHARD_NUMBER_MAX);
 }
 

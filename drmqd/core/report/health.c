@@ -1,5 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/report/health.h"
 
 #include <inttypes.h>
@@ -9,6 +8,7 @@
 #include "base/text/job-result.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/groups/redrive-owner.h"
+#include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
@@ -87,7 +87,6 @@ add_own(struct problem_list *l, enum problem_id id, const struct shard *s, const
 }
 
 static void check_storage(const struct broker *b, const struct shard *s, struct problem_list *l) {
-        struct cleaner_status cleaner;
         struct shard_log_stats stats;
 
         if (s->has_failed || !s->raft) {
@@ -119,8 +118,7 @@ static void check_storage(const struct broker *b, const struct shard *s, struct 
                 add_own(l, PROBLEM_REPLICAS_DIFFER, s, "differs from another replica");
         if (raft_is_rolled_back(s->raft))
                 add_own(l, PROBLEM_REPLICA_ROLLED_BACK, s, "was rolled back, so it does not vote");
-        cleaner_status(s->cleaner, &cleaner);
-        if (cleaner.is_overdue)
+        if (splitter_purge_is_overdue(b, s))
                 add_own(l,
                         PROBLEM_PURGE_OVERDUE,
                         s,

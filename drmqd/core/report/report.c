@@ -13,6 +13,7 @@
 #include "base/text/format.h"
 #include "log/journal/journal.h"
 #include "drmqd/core/backup/snapshot.h"
+#include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
@@ -426,7 +427,7 @@ static void report_store(struct report *r) {
                   "drmq_cleaner_overdue",
                   GAUGE,
                   "1 if purged messages have been on disk for longer than log.clean_within.",
-                  cleaner_of(s).is_overdue);
+                  splitter_purge_is_overdue(r->broker, s));
         PER_SHARD(r,
                   "drmq_cleaner_read_bytes_total",
                   COUNTER,

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/node/route.h"
 #include "state/cluster/shortfall.h"
 
@@ -27,11 +28,9 @@ static struct row *add_row(Drmq__Proto__ShardsResponse *answer, uint64_t shard) 
 
 static int add_overdue(const struct broker *b, Drmq__Proto__ShardsResponse *answer) {
         for (size_t i = 0; i < b->n_shards; i++) {
-                struct cleaner_status cleaner;
                 struct row *row;
 
-                cleaner_status(b->shards[i]->cleaner, &cleaner);
-                if (!cleaner.is_overdue)
+                if (!splitter_purge_is_overdue(b, b->shards[i]))
                         continue;
                 row = add_row(answer, b->shards[i]->number);
                 if (!row)

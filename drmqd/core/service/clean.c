@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "proto/message.h"
@@ -72,7 +73,8 @@ static bool start_cleaners(struct request *r) {
         return true;
 }
 
-static void fill_status(const struct shard *s, Drmq__Proto__CleanerStatus *a) {
+static void
+fill_status(const struct broker *b, const struct shard *s, Drmq__Proto__CleanerStatus *a) {
         struct shard_log_stats log;
         struct cleaner_status c;
 
@@ -81,7 +83,7 @@ static void fill_status(const struct shard *s, Drmq__Proto__CleanerStatus *a) {
         drmq__proto__cleaner_status__init(a);
         a->shard = s->number;
         a->is_cleaning = c.is_cleaning;
-        a->is_overdue = c.is_overdue;
+        a->is_overdue = splitter_purge_is_overdue(b, s);
         a->failure = (char *) (c.error < 0 ? cleaner_error_text(c.error) : "");
         a->n_packs = log.n_packs;
         a->store_bytes = log.store_bytes;
@@ -114,7 +116,7 @@ void handle_clean(struct request *r) {
 
         for (size_t i = 0; i < b->n_shards; i++)
                 if (b->shards[i]->number != SHARD_METADATA) {
-                        fill_status(b->shards[i], shards + i);
+                        fill_status(b, b->shards[i], shards + i);
                         pointers[answer.n_shard++] = shards + i;
                 }
         answer.shard = pointers;

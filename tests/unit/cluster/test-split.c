@@ -616,6 +616,109 @@ TEST(a_split_needs_its_feature_level) {
         cluster_fixture_done(&x.f);
 }
 
+TEST(an_upgraded_cluster_with_partitions_is_not_spread_until_its_operator_agrees) {
+        for (unsigned is_upgraded = 0; is_upgraded < 2; is_upgraded++) {
+                const struct cluster_setting *setting;
+                struct scene x;
+
+                begin_with(&x, CLUSTER_FIXTURE_NODES, is_upgraded ? FEATURE_LEVEL_SPLITS - 1 : 0);
+                FOREACH_SERVER(&x, s) {
+                        s->config.feature_level = 0;
+                        sim_server_end(s, /* power_cut= */ false, USEC_PER_SEC);
+                }
+                run(&x, 10);
+                ASSERT_GE(metadata(&x)->cluster.feature_level, FEATURE_LEVEL_SPLITS);
+                setting = cluster_setting(&metadata(&x)->cluster, "cluster.spread_after");
+                ASSERT_STREQ(setting ? setting->value : "unset", is_upgraded ? "off" : "unset");
+                cluster_fixture_done(&x.f);
+        }
+}
+
+TEST(a_parent_that_was_recovered_from_before_the_split_is_reported_and_can_be_released) {
+        struct scene x;
+
+        begin(&x);
+        begin_split(&x);
+        run_to(&x, PLACED);
+        FOREACH_SERVER(&x, s)
+        replica(s, PARENT)->state->moved.split_id = 0;
+        ASSERT_EQ(split(&x, PARENT, 0, 0), DRMQ_ERROR_INVALID_ARGUMENT);
+        run(&x, 30);
+        ASSERT_TRUE(has_problem(leader(&x, PARENT), PROBLEM_SPLIT_POSTPONED));
+        ASSERT_EQ(split(&x, PARENT, 0, 0), 0);
+        await_end(&x);
+        run(&x, 1);
+        ASSERT_FALSE(has_problem(leader(&x, PARENT), PROBLEM_SPLIT_POSTPONED));
+        ASSERT_EQ(shard_of(&x, x.id + 2), CHILD);
+        cluster_fixture_done(&x.f);
+}
+
+TEST(slow_cleaning_after_a_split_is_overdue_only_if_something_was_purged) {
+        Drmq__Proto__PurgeRequest purge = DRMQ__PROTO__PURGE_REQUEST__INIT;
+        struct cleaner_status status;
+        struct sim_server *s;
+        struct scene x;
+        uint64_t id;
+
+        begin(&x);
+        s = follower(&x, PARENT);
+        s->config.clean_within_usec = 4 * USEC_PER_SEC;
+        broker_reconfigure(s->broker, &s->config);
+        begin_split(&x);
+        run_to(&x, CREATED);
+        for (unsigned i = 0; i < 10000; i++) {
+                (void) sim_disk_fail_clear(s->disk);
+                sim_disk_fail(s->disk, SIM_DISK_WRITE, PACK_SUFFIX, 1, ENOSPC);
+                sim_disk_fail(leader(&x, PARENT)->disk, SIM_DISK_WRITE, PACK_SUFFIX, 1, ENOSPC);
+                cluster_fixture_run(&x.f, USEC_PER_MSEC);
+                (void) sim_disk_fail_clear(leader(&x, PARENT)->disk);
+        }
+        cleaner_status(replica(s, PARENT)->cleaner, &status);
+        ASSERT_TRUE(status.is_overdue);
+        ASSERT_FALSE(has_problem(s, PROBLEM_PURGE_OVERDUE));
+
+        id = x.id + 2;
+        purge.n_partition_id = purge.n_offset = 1;
+        purge.partition_id = &id;
+        purge.offset = x.next + 2;
+        ASSERT_EQ(ask(&x, CHILD, FRAME_PURGE, &purge), 0);
+        cluster_fixture_run(&x.f, 100 * USEC_PER_MSEC);
+        ASSERT_TRUE(has_problem(s, PROBLEM_PURGE_OVERDUE));
+        cluster_fixture_done(&x.f);
+}
+
+TEST(splits_leave_room_for_repairs) {
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+        _cleanup_(state_freep) struct state *m = NULL;
+        char problem[SPLIT_PROBLEM_MAX];
+        struct cluster_shard shard;
+        struct scene x;
+        uint64_t child;
+
+        begin(&x);
+        ASSERT_OK(state_encode(metadata(&x), &w));
+        ASSERT_OK(state_new(&m));
+        ASSERT_OK(state_decode(m, w.data, w.size));
+        w.size = 0;
+        shard = *cluster_shard(&m->cluster, PARENT);
+        while (++shard.number < DATADIR_SHARDS_MAX / 2)
+                cluster_write_shard(&w, &shard);
+        ASSERT_OK(state_apply(m,
+                              &(struct entry){ .kind = ENTRY_ADMIN,
+                                               .index = 1000,
+                                               .term = 1,
+                                               .body = w.data,
+                                               .body_bytes = (uint32_t) w.size }));
+        ASSERT_EQ(split_plan(m,
+                             &(struct split_order){ .parent = PARENT, .ids = &x.id, .n_ids = 1 },
+                             &w,
+                             &child,
+                             problem),
+                  DRMQ_ERROR_TOO_MANY);
+        ASSERT_NOT_NULL(strstr(problem, "for repairs"));
+        cluster_fixture_done(&x.f);
+}
+
 TEST(planted_bugs_are_found, .timeout_sec = 300) {
         static const struct {
                 const char *name;

@@ -662,7 +662,9 @@ static void note_progress(struct cleaner *c, bool is_dropped) {
                       LOG_INFO,
                       DRMQ_MESSAGE_ERASED,
                       FIELDS(FIELD_SHARD(s->number)),
-                      "Purged messages and deleted topics have been removed from the files of shard %" PRIu64,
+                      "%s have been removed from the files of shard %" PRIu64,
+                      moved_is_used(s->state) ? "Messages that were moved, purged or deleted"
+                                              : "Purged messages and deleted topics",
                       s->number);
         }
 
