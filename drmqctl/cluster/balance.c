@@ -153,9 +153,20 @@ static struct output *note_rows(const struct drmq_balance_info *info) {
         return o;
 }
 
+/* Scripts wait for the state "balanced", which means that nothing is left to move. */
+static bool is_uneven(const struct drmq_balance_info *info) {
+        for (const struct drmq_balance_note *n = info->notes; n < info->notes + info->n_notes; n++)
+                if (streq(n->kind, "too-large") || streq(n->kind, "too-busy") ||
+                    streq(n->kind, "unsplit"))
+                        return true;
+        return false;
+}
+
 static void log_obstacles(const struct drmq_balance_info *info) {
         if (info->is_paused)
                 log_notice("Balancing is paused. To resume it, run: drmqctl balance resume");
+        if (is_uneven(info))
+                log_notice("The nodes remain uneven; the notes say why");
         if (info->n_pending_partitions > 0)
                 log_notice("The replicas of %" PRIu64 " partition(s) are being changed on request",
                            info->n_pending_partitions);
@@ -180,6 +191,7 @@ static int balance_show(_unused_ char **args, _unused_ size_t n_args, void *user
                 { "Notes", "notes", OUTPUT_LIST },
                 { "Splits", "splits", OUTPUT_LIST },
                 { NULL, "pending_partitions", OUTPUT_NUMBER },
+                { NULL, "uneven", OUTPUT_YES_NO },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct drmq_balance_info *info;
@@ -201,6 +213,7 @@ static int balance_show(_unused_ char **args, _unused_ size_t n_args, void *user
         output_list(o, note_rows(info));
         output_list(o, split_rows(info));
         output_number(o, info->n_pending_partitions);
+        output_number(o, is_uneven(info));
         r = view_show(v, o);
         if (v->form != OUTPUT_JSON)
                 log_obstacles(info);

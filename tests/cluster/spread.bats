@@ -61,8 +61,21 @@ cluster_load_numbers() {
         drmqctl topics create huge
         perl -e 'print "x" x 9999, "\n" for 1 .. 2000' | drmq-send huge
         join 4
-        wait_balance '.state == "uneven" and (.notes | map([.kind, .topic, .partition]) == [["too-large", "huge", 0]])'
+        wait_balance '.state == "balanced" and .uneven and (.notes | map([.kind, .topic, .partition]) == [["too-large", "huge", 0]])'
         drmqctl balance --table | grep 'Partition 0 of huge is too large'
+}
+
+@test "no shard is added that the disks could not hold at log.max_bytes" {
+        cluster_start 3
+        drmqctl config set cluster.spread_after 1s
+        drmqctl config set log.max_bytes $(($(drmqctl balance --json | jq '[.nodes[].disk_bytes] | max') * 2 / 3))
+        drmqctl topics create ring --partitions 4
+        for p in 0 1 2 3; do perl -e 'print "x" x 9999, "\n" for 1 .. 500' | drmq-send ring --partition $p; done
+        join 4
+        wait_balance '.state == "balanced" and any(.notes[]; .text | contains("log.max_bytes"))'
+        [ "$(count_shards)" -eq 2 ]
+        drmqctl config unset log.max_bytes
+        wait_balance 'all(.nodes[]; .replicas > 0)'
 }
 
 @test "many topics change their replicas together, and lowering must be confirmed" {
@@ -151,6 +164,7 @@ cluster_load_numbers() {
         cluster_start 3
         drmqctl topics create jobs pair gone --replicas 1
         drmqctl topics create twin --with pair
+        drmqctl topics create drmq-steps.jobs --with jobs
         drmq-send jobs poison
         timeout 60 drmq-recv jobs -g workers --tries 1 -n 1 --exec false || true
         cluster_until 30 has_replicas dlq.workers.jobs 1
@@ -160,7 +174,7 @@ cluster_load_numbers() {
         drmqctl topics alter gone --replicas 2
         drmqctl topics delete gone --yes
         timeout 120 drmqctl topics alter jobs pair twin --replicas 3 --wait
-        for topic in jobs dlq.workers.jobs twin; do has_replicas "$topic" 3; done
+        for topic in jobs dlq.workers.jobs drmq-steps.jobs twin; do has_replicas "$topic" 3; done
         wait_balance '.pending_partitions == 0'
 
         # A lower number drops the replica of a node that is down.

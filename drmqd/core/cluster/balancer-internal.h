@@ -182,6 +182,8 @@ void balancer_announce(
 
 /* balancer-spread.c. The first two are parts of making a plan, and return 0 or -ENOMEM. */
 int spread_measure(struct balancer *x);
+/* log.max_bytes applies to each shard. Returns whether the disks could hold one more like @s, with all at that limit. */
+bool spread_fits_disks(const struct balancer *x, const struct balance_shard *s);
 int spread_make_plan(struct balancer *x, const struct balance_input *in);
 /* Like balancer_next(). */
 bool spread_next(struct balancer *x, struct byte_writer *w);

@@ -80,8 +80,30 @@ static int find_ties(struct balancer *x, struct shard_record *s) {
         return 0;
 }
 
-static struct spread_source
-source_of(struct balancer *x, uint64_t number, unsigned room[static CLASSES_MAX]) {
+bool spread_fits_disks(const struct balancer *x, const struct balance_shard *s) {
+        const uint64_t max_bytes = x->broker->shard_config.retention.max_bytes;
+        const struct balancer_plan *p = &x->plan;
+        uint64_t n_replicas = s->n_nodes, n_places = 0;
+
+        if (max_bytes == 0)
+                return true;
+        for (const struct balance_node *n = p->nodes; n < p->nodes + p->n_nodes; n++) {
+                if (!balance_is_available(n))
+                        continue;
+                if (n->disk_bytes < max_bytes)
+                        return true; /* the limit is not what keeps this disk from filling up */
+                n_places += MAX((n->disk_bytes - MIN(n->reserve_bytes, n->disk_bytes)) / max_bytes,
+                                UINT64_C(1));
+        }
+        for (size_t i = 0; i < p->n_shards; i++)
+                n_replicas += p->shards[i].n_nodes;
+        return n_replicas <= n_places;
+}
+
+static struct spread_source source_of(struct balancer *x,
+                                      const struct balance_shard *shard,
+                                      unsigned room[static CLASSES_MAX]) {
+        const uint64_t number = shard->number;
         const struct cluster *c = &broker_metadata_state(x->broker)->cluster;
         const struct shard_record *s = shard_record_get(x, number);
         const struct shard_class k = cluster_shard(c, number)->class;
@@ -93,7 +115,8 @@ source_of(struct balancer *x, uint64_t number, unsigned room[static CLASSES_MAX]
         return (struct spread_source){
                 .units = s->units,
                 .n_units = s->n_units,
-                .has_room = room[class_index(k)] > 1 && io_now(x->broker->io) >= s->retry_usec,
+                .has_room = room[class_index(k)] > 1 && io_now(x->broker->io) >= s->retry_usec &&
+                            spread_fits_disks(x, shard),
                 .is_idle = s->reported_usec >= s->busy_usec + IDLE_USEC,
         };
 }
@@ -123,7 +146,7 @@ static int find_split(struct balancer *x, const struct balance_input *in) {
                 return -ENOMEM;
         do {
                 for (size_t i = 0; i < in->n_shards; i++)
-                        sources[i] = source_of(x, p->shards[i].number, room);
+                        sources[i] = source_of(x, p->shards + i, room);
                 r = spread_plan(in, sources, p->moves, p->n_moves, &p->split, p->notes);
                 if (r <= 0)
                         return r;

@@ -26,7 +26,6 @@ struct status {
         Drmq__Proto__BalanceMove *moves;
         Drmq__Proto__BalanceSplit *splits;
         struct note *notes;
-        bool is_uneven;
 };
 
 static void status_done(struct status *s) {
@@ -241,9 +240,15 @@ static void add_notes(struct status *s, struct balancer *x, struct request *r) {
                                 "assigned",
                                 "A client assigned its nodes. It stays there until a node is added, or until topics alter --replicas");
                 else if (is_unsplit || (obstacle == SPREAD_NO_ROOM && x->spread_after_usec == 0))
-                        set_note(n,
-                                 "unsplit",
-                                 "It is not split, because cluster.spread_after is off");
+                        set_note(
+                                n,
+                                "unsplit",
+                                "It is not split, because cluster.spread_after is off; see drmq.conf(5)");
+                else if (obstacle == SPREAD_NO_ROOM && !spread_fits_disks(x, p->shards + i))
+                        set_note(
+                                n,
+                                "unsplit",
+                                "It is not split, because the disks could not hold another shard of log.max_bytes");
                 else if (obstacle == SPREAD_NO_ROOM)
                         set_note(
                                 n,
@@ -255,7 +260,6 @@ static void add_notes(struct status *s, struct balancer *x, struct request *r) {
                         describe_unit(n, r, p->notes + i);
                 else
                         continue;
-                s->is_uneven = s->is_uneven || is_unsplit || obstacle != SPREAD_NO_OBSTACLE;
                 n->m.shard = record->number;
                 n->m.text = n->text;
                 s->m.note[s->m.n_note++] = &n->m;
@@ -300,9 +304,7 @@ static const char *state_name(const struct status *s, struct balancer *x) {
                 return "moving";
         if (s->m.n_degraded_shard > 0)
                 return "degraded";
-        if (!is_quiet(x))
-                return "measuring";
-        return s->is_uneven ? "uneven" : "balanced";
+        return is_quiet(x) ? "balanced" : "measuring";
 }
 
 static int fill_status(struct status *s, struct balancer *x, struct request *r) {

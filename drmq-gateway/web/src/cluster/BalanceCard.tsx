@@ -11,7 +11,6 @@ import { SplitTable } from "./SplitTable";
 
 const STATES: Record<Balance["state"], { tone: Tone; hint: string }> = {
   balanced: { tone: "good", hint: "No move would improve the placement." },
-  uneven: { tone: "warn", hint: "The nodes cannot be evened out further." },
   measuring: { tone: "neutral", hint: "Waiting for reports from the nodes." },
   moving: { tone: "info", hint: "Partitions, replicas or leaders are being moved." },
   degraded: { tone: "warn", hint: "Some replicas are on a node that is down." },
