@@ -47,6 +47,28 @@ is_erased() { ! grep -rqF "$1" "$cluster"/*/data; }
         cluster_wait_healthy
 }
 
+@test "retention goes on in both shards, and spares a topic with a policy of its own" {
+        starts_above() { [ "$(drmq-recv ring --partition "$1" -n 1 -f '%o')" -gt "$2" ]; }
+        drmqctl topics create ring --partitions 2
+        drmqctl topics create kept aging --retention 1d
+        for topic in kept aging; do seq 100 | drmq-send $topic; done
+        for p in 0 1; do seq -f '%0500g' 2000 | drmq-send ring --partition $p; done
+        drmqctl config set log.checkpoint_size 1M
+        drmqctl config set log.max_bytes 4M
+        drmqctl shards split 1 ring:1 kept aging
+        cluster_until 60 n_ended 1
+        diff <(drmq-recv ring --partition 1 -e) <(seq -f '%0500g' 2000)
+
+        drmqctl topics alter aging --retention 1s
+        seq -f '%0500g' 12000 | drmq-send ring --partition 1
+        cluster_until 60 starts_above 1 1999
+        diff <(drmq-recv ring --partition 0 -e) <(seq -f '%0500g' 2000)
+        seq -f '%0500g' 12000 | drmq-send ring --partition 0
+        cluster_until 60 starts_above 0 1999
+        cluster_until 60 shows aging ''
+        diff <(drmq-recv kept -e) <(seq 100)
+}
+
 @test "an open transaction delays a split, and bad requests are rejected" {
         drmqctl topics create orders other
         run -1 drmqctl shards split 1 orders:1

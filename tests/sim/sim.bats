@@ -375,6 +375,15 @@ exercised() {
         [[ $output =~ FAILED\ checker\ (listed|archived|restore): ]]
 }
 
+@test "planted: a shard is split in the middle of a transaction" {
+        run -1 drmq-sim --seeds 1-200 --focus transactions --moves --plant split-in-transaction
+        [[ $output == *'FAILED checker '* ]]
+}
+
+@test "planted: a key is looked up only where a stale client asks" {
+        found split-stale-key moves once
+}
+
 @test "planted: a failed cold read counts as deleted messages" {
         found outage-as-gap cold-restarts dense deleted
 }

@@ -5,6 +5,7 @@
 
 #include "state/state.h"
 
+#include "base/bug.h"
 #include "base/random.h"
 #include "state/groups/timer-clock.h"
 #include "tests/lib/broker-fixture.h"
@@ -289,7 +290,8 @@ TEST(random_operations_keep_the_limit_and_leave_no_room_unused) {
         }
 }
 
-TEST(a_split_divides_the_limits) {
+/* Returns whether the parent and the child have the right shares. */
+static bool split_divides_limits(void) {
         _cleanup_(state_freep) struct state *child = NULL;
         _cleanup_(log_done) struct log l;
         const struct group_rules *a, *b;
@@ -308,8 +310,13 @@ TEST(a_split_divides_the_limits) {
 
         a = group_rules_of(group(&l, 1));
         b = group_rules_of(groups_find(&child->groups, 4, "g"));
-        ASSERT_EQ(a->concurrency, 7);
-        ASSERT_EQ(b->concurrency, 3);
         ASSERT_EQ(a->total_weight, b->total_weight);
-        ASSERT_EQ(a->weight + b->weight, a->total_weight);
+        return a->concurrency == 7 && b->concurrency == 3 &&
+               a->weight + b->weight == a->total_weight;
+}
+
+TEST(a_split_divides_the_limits) {
+        ASSERT_TRUE(split_divides_limits());
+        ASSERT_OK(bug_plant("split-whole-limit"));
+        ASSERT_FALSE(split_divides_limits());
 }
