@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/report/health.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/text/job-result.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/groups/redrive-owner.h"
+#include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
@@ -86,7 +87,6 @@ add_own(struct problem_list *l, enum problem_id id, const struct shard *s, const
 }
 
 static void check_storage(const struct broker *b, const struct shard *s, struct problem_list *l) {
-        struct cleaner_status cleaner;
         struct shard_log_stats stats;
 
         if (s->has_failed || !s->raft) {
@@ -118,8 +118,7 @@ static void check_storage(const struct broker *b, const struct shard *s, struct 
                 add_own(l, PROBLEM_REPLICAS_DIFFER, s, "differs from another replica");
         if (raft_is_rolled_back(s->raft))
                 add_own(l, PROBLEM_REPLICA_ROLLED_BACK, s, "was rolled back, so it does not vote");
-        cleaner_status(s->cleaner, &cleaner);
-        if (cleaner.is_overdue)
+        if (splitter_purge_is_overdue(b, s))
                 add_own(l,
                         PROBLEM_PURGE_OVERDUE,
                         s,
@@ -261,6 +260,36 @@ static void check_redrives(const struct broker *b, struct problem_list *l) {
         }
 }
 
+static bool has_stuck_step(const struct group *g) {
+        if (!step_origin(g->name))
+                return false;
+        for (uint64_t at = 0; (at = failures_next(g, at)) != UINT64_MAX; at++) {
+                const struct failure *f = failures_find(g, at);
+
+                if (f && memmem(f->text, f->n_text, STEP_STUCK_MARK, strlen(STEP_STUCK_MARK)))
+                        return true;
+        }
+        return false;
+}
+
+static void check_steps(const struct broker *b, struct problem_list *l) {
+        for (size_t i = 0; i < b->n_shards; i++) {
+                const struct shard *s = b->shards[i];
+
+                if (!shard_is_writable(s) || s->state->groups.failures.n_bytes == 0)
+                        continue;
+                MAP_FOREACH(&s->state->groups.by_id, k)
+                        if (has_stuck_step(CONTAINER_OF(k, struct group, by_id))) {
+                                problem_add(l,
+                                            PROBLEM_FOLLOW_UPS_STUCK,
+                                            b->shard_config.node_id,
+                                            PROBLEM_NO_SHARD,
+                                            "follow-up jobs or batches cannot be sent");
+                                return;
+                        }
+        }
+}
+
 static void check_mirrors(const struct broker *b, struct problem_list *l) {
         struct mirror_status status;
         uint64_t n = 0;
@@ -338,17 +367,12 @@ static void check_process(const struct broker *b, struct problem_list *l) {
 }
 
 static void (*const checks[])(const struct broker *b, struct problem_list *l) = {
-        check_placement,
-        check_schedules,
-        check_splits,
-        check_redrives,
-        check_mirrors,
-        check_dedup,
-        transactions_find_problems,
-        cold_find_problems,
-        broker_security_problems,
-        check_process,
-        backups_find_problems,
+        check_placement,    check_schedules,
+        check_splits,       check_redrives,
+        check_steps,        check_mirrors,
+        check_dedup,        transactions_find_problems,
+        cold_find_problems, broker_security_problems,
+        check_process,      backups_find_problems,
         check_clones,
 };
 
