@@ -16,6 +16,7 @@
 
 #define WAIT_USEC_MAX USEC_PER_MINUTE
 #define PAGE_JOBS_MAX 1000u
+#define PAGE_BULK_REQUESTS 100u
 #define PAGE_BYTES ((size_t) 4 << 20)
 
 int steps_fail(struct http_request *q, int error, const struct step_check *k, const char *what) {
@@ -305,28 +306,84 @@ static int get_batch(struct http_request *q) {
 }
 
 struct page {
-        struct job_query jobs[PAGE_JOBS_MAX + 1];
-        json_t *results;
-        size_t n_bytes;
+        struct job_query jobs[PAGE_JOBS_MAX + 1]; /* those that have an item are skipped */
+        json_t *items[PAGE_JOBS_MAX];
+        size_t n, n_bytes;
+        size_t at; /* the job that a request for several results begins with */
         bool lacks_memory;
 };
 
+static void page_done(struct page *p) {
+        for (size_t i = 0; i < p->n; i++)
+                json_decref(p->items[i]);
+}
+
+static bool has_room(const struct page *p) {
+        return !p->lacks_memory && p->n_bytes < PAGE_BYTES;
+}
+
 static bool add_result(size_t i, const struct job_report *report, void *userdata) {
         struct page *p = userdata;
-        json_auto_t *item = job_report_to_json(report);
         char id[JOB_ID_SIZE];
 
         job_id_format((struct drmq_job_id){ p->jobs[i].partition, p->jobs[i].offset }, id);
-        p->lacks_memory = json_object_set_new(item, "job", json_string(id)) < 0 ||
-                          json_array_append(p->results, item) < 0;
+        p->items[i] = job_report_to_json(report);
+        p->jobs[i].is_skipped = true;
+        p->lacks_memory |= json_object_set_new(p->items[i], "job", json_string(id)) < 0;
         p->n_bytes += report->size;
-        return !p->lacks_memory && p->n_bytes < PAGE_BYTES;
+        return has_room(p);
+}
+
+static bool add_results(_unused_ size_t i, const struct job_report *report, void *userdata) {
+        struct page *p = userdata;
+        const struct job_query *first = p->jobs + p->at;
+        size_t used = 0;
+
+        if (report->n_neighbors == 0)
+                return add_result(p->at, report, p);
+        for (size_t k = 0; k + 1 < report->n_neighbors; k += 2) {
+                const uint64_t offset = le64_get(report->neighbors[k]),
+                               size = le64_get(report->neighbors[k + 1]),
+                               at = p->at + (offset - first->offset);
+
+                if (size > report->size - used)
+                        break;
+                if (at < p->n && !p->jobs[at].is_skipped && p->jobs[at].offset == offset &&
+                    p->jobs[at].partition == first->partition)
+                        (void) add_result(
+                                at,
+                                &(struct job_report){ .state = RESULT_DONE,
+                                                      .value = (const char *) report->value + used,
+                                                      .size = size },
+                                p);
+                used += size;
+        }
+        return true;
+}
+
+/* Results are stored roughly in the order of their jobs, so a few requests get most of them. */
+static int page_fill(struct page *p, drmq_client *c, const char *topic) {
+        int r = 0;
+
+        for (unsigned n = 0; r >= 0 && p->at < p->n && n < PAGE_BULK_REQUESTS && has_room(p);
+             p->at++) {
+                struct job_query query = p->jobs[p->at];
+
+                if (query.is_skipped)
+                        continue;
+                query.n_jobs = p->n - p->at;
+                r = client_query_jobs(c, topic, NULL, &query, 1, add_results, p);
+                n++;
+        }
+        return r >= 0 && has_room(p)
+                       ? client_query_jobs(c, topic, NULL, p->jobs, p->n, add_result, p)
+                       : r;
 }
 
 static int list_results(struct http_request *q, drmq_client *c) {
         json_auto_t *plan = NULL, *results = json_array();
         uint64_t from = 0, limit = PAGE_JOBS_MAX;
-        struct page p = { .results = results };
+        _cleanup_(page_done) struct page p = {};
         size_t n, n_listed;
         int r;
 
@@ -340,9 +397,12 @@ static int list_results(struct http_request *q, drmq_client *c) {
         if (!plan)
                 return http_fail(q, 503, "The jobs of the batch are still being sent.");
         n = plan_list(plan, from, /* as_ranges= */ false, p.jobs, limit + 1);
-        r = client_query_jobs(c, q->topic, NULL, p.jobs, MIN(n, (size_t) limit), add_result, &p);
+        p.n = MIN(n, (size_t) limit);
+        r = page_fill(&p, c, q->topic);
         if (r < 0)
                 return r;
+        for (size_t i = 0; i < p.n && p.items[i]; i++)
+                p.lacks_memory |= json_array_append(results, p.items[i]) < 0;
         if (p.lacks_memory)
                 return http_fail_errno(q, -ENOMEM, NULL);
         n_listed = json_array_size(results);

@@ -79,7 +79,9 @@ void operation_job_report(const drmq_operation *op, struct job_report *ret);
 struct job_query {
         uint32_t partition;
         uint64_t offset;
-        uint64_t n_jobs; /* not 0: only count the unfinished ones among this many jobs */
+        /* If it is not 0, a query with a group only counts the unfinished ones among this many jobs. One without a group
+         * may get several of their results as its value; its neighbors then hold the offset and the size of each. */
+        uint64_t n_jobs;
         bool is_skipped; /* a visitor may set it for later jobs */
 };
 

@@ -207,6 +207,34 @@ allow() { http POST "/users/$1/rules/allow" -u 'boss:the secret of boss' -d "{\"
         done
         wait_until batch_is '.state == "failed" and .succeeded == 4950 and .failed == 50'
         holds "$next" alert
+        http GET "/topics/$topic/batches/$batch/results?from=2000"
+        replies 200 '.next == 3000 and [.results[] | .value // .state] == [range(2000; 3000) | if . % 100 == 7 then "gone" else tostring end]'
+}
+
+@test "the results of a batch are read many at a time, in pages of limited size" {
+        requests() { drmqctl metrics | awk '/^drmq_requests_total/ { n += $2 } END { print n }'; }
+        own_node
+        post_batch "$(jq -cn '{jobs: [range(1012) | {value: tostring}]}')"
+        batch=$(jq -r .batch "$reply")
+        for ((n = 0; n < 1012; )); do
+                max=$((n < 1000 ? 1000 - n : 1)) receive
+                n=$((n + $(jq '.messages | length' "$reply")))
+                jq -c '.messages | {leases: map(.lease), results: map({keep_ms: 600000,
+                        value: (if .offset == 5 then "" elif .offset < 1000 then .value else .value * 200000 end)})}' "$reply" >"$BATS_TEST_TMPDIR/ack"
+                http POST "$queue/ack" -d "@$BATS_TEST_TMPDIR/ack"
+                replies 200
+        done
+        wait_until batch_is '.state == "succeeded"'
+        before=$(requests)
+        http GET "/topics/$topic/batches/$batch/results"
+        replies 200 '.next == 1000 and [.results[].value] == [range(1000) | if . == 5 then "" else tostring end]'
+        [ "$before" -gt 0 ]
+        [ $(($(requests) - before)) -lt 500 ]
+        for ((from = 1000; from < 1012; )); do
+                http GET "/topics/$topic/batches/$batch/results?from=$from"
+                replies 200 "(.results | length < 12) and .results[0].job == \"0:$from\" and all(.results[]; .value == .job[2:] * 200000)"
+                from=$(jq '.next // 1012' "$reply")
+        done
 }
 
 @test "a dead or cancelled job fails its batch, and a missing part runs no job" {

@@ -36,6 +36,8 @@ struct search {
         Drmq__Proto__ResultState fallback; /* if no message is found */
         bool is_fetching;                  /* the read is for the response, not for the index */
         bool has_unreadable, lists_neighbors;
+        uint64_t
+                n_wanted; /* not 0: the response may have the results of this many jobs, from offset on */
         le64_t neighbors[RESULT_BLOCK]; /* offsets of other jobs that have a result */
         size_t n_neighbors;
         size_t at, n_places;
@@ -68,6 +70,47 @@ respond(struct job_call *call, Drmq__Proto__ResultState state, const struct job_
                        x->n_neighbors * sizeof(x->neighbors[0]),
                        item ? &item->bytes : NULL,
                        item && item->bytes.size > 0);
+        job_call_free(call);
+}
+
+static uint64_t job_of(const struct job_call *call, const struct job_item *item) {
+        const struct topic *t =
+                state_topic(broker_metadata_state(call->request->broker), call->topic);
+
+        return t && item->presence == JOB_PRESENT &&
+                               topic_had_partition(t, item->partition, item->origin_id)
+                       ? job_number(item->partition, item->origin)
+                       : RESULT_NO_JOB;
+}
+
+static bool has_expired(const struct job_call *call, const struct job_item *item) {
+        return item->expires_at_ms != 0 && item->expires_at_ms <= shard_now_ms(call->shard);
+}
+
+static bool is_in_range(const struct job_call *call, uint64_t job) {
+        const struct search *x = call->extra;
+
+        return job != RESULT_NO_JOB && job % PARTITIONS_PER_TOPIC_MAX == call->partition &&
+               job / PARTITIONS_PER_TOPIC_MAX - x->offset < x->n_wanted;
+}
+
+/* Frees the call. The table has the job's offset and the size for each of the results in the body. */
+static void respond_many(struct job_call *call) {
+        Drmq__Proto__ResultGetResponse answer = DRMQ__PROTO__RESULT_GET_RESPONSE__INIT;
+        le64_t table[2 * RESULT_BLOCK];
+        struct slice body[RESULT_BLOCK];
+        size_t n = 0, n_body = 0;
+
+        for (const struct job_item *item = call->items; item < call->items + call->n_read; item++) {
+                if (!is_in_range(call, job_of(call, item)) || has_expired(call, item))
+                        continue;
+                table[n++] = le64_of(item->origin);
+                table[n++] = le64_of(item->bytes.size);
+                if (item->bytes.size > 0)
+                        body[n_body++] = item->bytes;
+        }
+        answer.state = STATE(DONE);
+        request_answer(call->request, &answer, table, n * sizeof(table[0]), body, n_body);
         job_call_free(call);
 }
 
@@ -149,7 +192,8 @@ static int visit(struct job_call *call, struct job_item *item, const struct reco
         item->origin_id = c.partition_id;
         item->origin = c.offset;
         item->row.exit_status = c.exit_status;
-        if (c.n_text == 0 || c.offset != x->offset || c.partition != call->partition)
+        if (c.n_text == 0 || c.offset - x->offset >= MAX(x->n_wanted, UINT64_C(1)) ||
+            c.partition != call->partition)
                 return 0;
         b = buf_new(c.n_text);
         if (!b)
@@ -157,16 +201,6 @@ static int visit(struct job_call *call, struct job_item *item, const struct reco
         item->bytes = slice_of(b, memcpy(b->data, c.text, c.n_text), c.n_text);
         buf_unref(b);
         return 0;
-}
-
-static uint64_t job_of(const struct job_call *call, const struct job_item *item) {
-        const struct topic *t =
-                state_topic(broker_metadata_state(call->request->broker), call->topic);
-
-        return t && item->presence == JOB_PRESENT &&
-                               topic_had_partition(t, item->partition, item->origin_id)
-                       ? job_number(item->partition, item->origin)
-                       : RESULT_NO_JOB;
 }
 
 /* Returns the block of the offset before @end. */
@@ -223,8 +257,12 @@ static void on_read(struct job_call *call) {
                 if (job == job_number(call->partition, x->offset) &&
                     (place->group == 0 ||
                      place->group == (item->terms.group ?: x->default_group)) && /* I3 */
-                    (item->expires_at_ms == 0 || item->expires_at_ms > shard_now_ms(call->shard)))
+                    !has_expired(call, item))
                         found = item;
+        }
+        if (found && x->n_wanted > 0 && place->group == 0) {
+                respond_many(call);
+                return;
         }
         if (found) {
                 if (x->lists_neighbors && place->group == 0)
@@ -274,6 +312,16 @@ static void leave_block(struct place *place, uint64_t first, bool is_too_late) {
         place->end = MIN((next + 1) * RESULT_BLOCK, place->limit);
 }
 
+/* Returns the end of the read for the result at @offset of the block. It includes later ones that are wanted too. */
+static uint64_t
+fetch_end(const struct job_call *call, const struct result_block *b, uint64_t offset) {
+        uint64_t end = b->key.first + b->n;
+
+        while (end > offset + 1 && !is_in_range(call, b->jobs[end - 1 - b->key.first]))
+                end--;
+        return end;
+}
+
 /* Return: 1 a read has taken the call; 0 the place has no more candidates; -ENOMEM. */
 static int search_place(struct job_call *call, struct place *place) {
         const struct partition *p = state_partition(call->shard->state, place->partition_id);
@@ -300,7 +348,11 @@ static int search_place(struct job_call *call, struct place *place) {
                 for (; job >= b->min && job <= b->max && place->end > first; place->end--)
                         if (b->jobs[place->end - 1 - first] == job &&
                             partition_next_live(p, place->end - 1) < place->end) {
-                                start_read(call, p->id, place->end - 1, place->end);
+                                start_read(call,
+                                           p->id,
+                                           place->end - 1,
+                                           place->group == 0 ? fetch_end(call, b, place->end - 1)
+                                                             : place->end);
                                 return 1;
                         }
                 leave_block(place, first, is_after(b, job));
@@ -428,8 +480,9 @@ static int search_plan(struct job_call *call,
         call->visit = visit;
         call->on_read = on_read;
         /* If a job can have ended more than once, a binary search might not find its newest result. */
-        if (first && !group_next_of(first) && first->n_resets == 0 &&
-            !add_topics(call, t, first, first))
+        if (!first || group_next_of(first) || first->n_resets > 0)
+                x->n_wanted = 0;
+        else if (!add_topics(call, t, first, first))
                 return -ENOMEM;
         return add_topics(call, t, first, /* only= */ NULL) ? 0 : -ENOMEM;
 }
@@ -471,7 +524,7 @@ void handle_result_get(struct request *r) {
         q = message;
         if (!group_route(r, &q->partition_id, 1, handle_result_get, &s))
                 return;
-        if (q->n_jobs > 0) {
+        if (q->n_jobs > 0 && q->group[0]) {
                 respond_count(r, s, q);
                 return;
         }
@@ -492,5 +545,6 @@ void handle_result_get(struct request *r) {
         x->offset = q->offset;
         x->named_group = terms.group;
         x->lists_neighbors = q->group[0];
+        x->n_wanted = MIN(q->n_jobs, (uint64_t) UINT32_MAX);
         search_begin(TAKE_PTR(call), &terms);
 }
