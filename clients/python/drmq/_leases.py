@@ -385,7 +385,9 @@ class LeaseHolder:
 
     def _unstored(self, job: Job, error: GatewayError) -> Outcome:
         job._policy = self._policy_of(job)
-        what = "the jobs that it enqueued, which needs a current gateway" if job._follow_up else "its result"
+        what = "the jobs that it enqueued" if job._follow_up else "its result"
+        if job._follow_up and error.status == 400:
+            what += ", which may need a newer gateway"
         return job._failure(GatewayError(f"Cannot store {what}: {error}", error.status, error.problem))
 
     def _extend(self, queue: str, jobs: list[Job]) -> bool:
