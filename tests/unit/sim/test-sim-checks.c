@@ -71,7 +71,8 @@ TEST(a_power_cut_may_take_the_end_that_was_young) {
                 t.now_usec = 100 + i;
                 acknowledge(&t, i, i);
         }
-        sim_messages_on_power_lost(t.m, ends_at, &end, /* before_usec= */ 101);
+        sim_messages_on_power_lost(
+                t.m, ends_at, &end, /* before_usec= */ 101, /* has_one_log= */ true);
         ASSERT_NULL(t.verdict.checker);
         ASSERT_EQ(sim_messages_n_lost(t.m), 2);
         acknowledge(&t, 4, 2); /* the places are free */
@@ -90,7 +91,8 @@ TEST(a_power_cut_that_takes_what_was_old_is_found) {
                 t.now_usec = 100 + i;
                 acknowledge(&t, i, i);
         }
-        sim_messages_on_power_lost(t.m, ends_at, &end, /* before_usec= */ 102);
+        sim_messages_on_power_lost(
+                t.m, ends_at, &end, /* before_usec= */ 102, /* has_one_log= */ true);
         messages_end(&t, "lost");
 }
 
@@ -111,7 +113,8 @@ TEST(a_hole_that_a_power_cut_leaves_is_found) {
         t.now_usec = 200;
         later = sim_messages_make(t.m, 1, 0, /* is_hostile= */ false, SIZE, value);
         sim_messages_on_acknowledged(t.m, later, 0, /* partition= */ 1, 0);
-        sim_messages_on_power_lost(t.m, ends_elsewhere, NULL, /* before_usec= */ 0);
+        sim_messages_on_power_lost(
+                t.m, ends_elsewhere, NULL, /* before_usec= */ 0, /* has_one_log= */ true);
         messages_end(&t, "lost");
 }
 
@@ -122,7 +125,8 @@ TEST(a_message_that_was_lost_and_comes_back_is_found) {
         messages_begin(&t);
         t.now_usec = 100;
         acknowledge(&t, 0, 0);
-        sim_messages_on_power_lost(t.m, ends_at, &end, /* before_usec= */ 0);
+        sim_messages_on_power_lost(
+                t.m, ends_at, &end, /* before_usec= */ 0, /* has_one_log= */ true);
         read_at(&t, 0, 0);
         messages_end(&t, "lost");
 }

@@ -7,6 +7,7 @@
 
 #include <time.h>
 
+#include "api/shards.h"
 #include "cli/connect.h"
 #include "drmq-recv/last.h"
 #include "tests/lib/test.h"
@@ -86,6 +87,11 @@ int drmq_topic_describe(drmq_client *c, const char *name, const struct drmq_topi
         (void) c;
         *ret = &info;
         return r < 0 ? r : is_there(name) ? 0 : -ENOENT;
+}
+
+bool client_shards_are_related(const drmq_client *c, uint64_t shard, uint64_t other) {
+        (void) c;
+        return shard == other;
 }
 
 int drmq_topics_readable(drmq_client *c, const struct drmq_topic_info **ret, size_t *ret_n) {
