@@ -116,9 +116,10 @@ export class App {
   [SERVICE](): Service {
     const attempts = new Map<string, number>();
     for (const { queue, policy } of this.#tasks.values()) attempts.set(queue, Math.max(attempts.get(queue) ?? ATTEMPTS, policy.attempts ?? 0));
+    const single = new Set([...this.#tasks.values()].filter((task) => task.policy.attempts === 1).map((task) => task.queue));
     const manifest: Manifest = {
       address: this.#client.connection.address,
-      sources: [...attempts].map(([name, attempts]) => ({ name, path: this.#client.queuePath(name), attempts })),
+      sources: [...attempts].map(([name, attempts]) => ({ name, path: this.#client.queuePath(name), attempts, hasSingleAttempt: single.has(name) })),
       tasks: [...this.#tasks].map(([name, { policy }]) => [name, { ...policy, delays: undefined }]),
     };
     return { client: this.#client, manifest, perform: (job) => runningJobs.run(job, () => this.#perform(job)) };

@@ -28,7 +28,7 @@ const ALONE_JOBS = 16;
 // A job that arrives from a dead worker in a later attempt always runs alone.
 const SPARE_ATTEMPTS = 3;
 
-export type Source = { name: string; path: string; attempts?: number };
+export type Source = { name: string; path: string; attempts?: number; hasSingleAttempt?: boolean };
 
 export interface Runner {
   /** The number of jobs that it can run at once now. */
@@ -128,6 +128,8 @@ export class Worker {
       throw new RangeError("concurrency must be a whole number from 1, and prefetch one from 0");
     const stopMs = stopTimeout === undefined ? Infinity : milliseconds("stopTimeout", stopTimeout);
     this.options = { lease: milliseconds("lease", lease, ...LEASE_RANGE), stopMs, prefetch, signal, log };
+    // If this process died, the jobs that it had fetched ahead would never run.
+    if (sources.some((source) => source.hasSingleAttempt)) this.options.prefetch = 0;
     runner.worker = this;
   }
 

@@ -49,7 +49,16 @@ describe("the supervised worker", { concurrency: 4 }, () => {
     await assert.rejects(jobs.splice(150, 1)[0].result(wait), /exited with status 0/);
     await jobs[298].result(wait);
     assert.deepEqual(await results(jobs), Array(299).fill(1));
-    assert.deepEqual(lines("short").map(Number).sort((a, b) => a - b), range(300));
+    assert.deepEqual(lines("short").map(Number).sort((a, b) => a - b), [...range(300), 150].sort((a, b) => a - b));
+  });
+
+  it("fetches no jobs ahead that have a single attempt", async (t) => {
+    const jobs = await tasks.once.sendMany(range(101).map((n) => [n === 50]));
+    const worker = supervise(t, "--queues=once --lease=1s");
+    await started("once");
+    await worker.stop("SIGKILL");
+    supervise(t, "--queues=once");
+    assert.deepEqual(await results(jobs.slice(51)), Array(50).fill(1));
   });
 
   it("does not blame a job for the unhandled rejection of an earlier one", async (t) => {

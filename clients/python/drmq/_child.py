@@ -143,7 +143,8 @@ def main(fd: int, board_fd: int, index: int) -> None:
         # The parent cannot load the app's exception classes, and does not need them.
         policies = {name: task._policy._replace(delays_ms={}) for name, task in app.tasks.items()}
         default = app._policy._replace(delays_ms={})
-        parent.send("ready", (gateway.url, gateway.token, gateway.ca), group, attempts, policies, default)
+        has_single = any(task._policy.attempts == 1 and task.queue in attempts for task in app.tasks.values())
+        parent.send("ready", (gateway.url, gateway.token, gateway.ca), group, attempts, policies, default, has_single)
         while True:
             deadline, jobs = parent.connection.recv()
             begin = time.monotonic()

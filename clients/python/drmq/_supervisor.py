@@ -162,8 +162,10 @@ class Supervisor(LeaseHolder):
                 return f"the import took longer than {LOAD_SECONDS:g} s"
         if message[0] == "error":
             return str(message[1])
-        _, gateway, group, attempts, policies, self._default_policy = message
+        _, gateway, group, attempts, policies, self._default_policy, has_single_attempt = message
         with self._lock:
+            if has_single_attempt:  # if this process died, the jobs that it had fetched ahead would never run
+                self._prefetch = 0
             self._policies = self._policies | policies
             if not self._is_loaded:
                 self._source, self._is_loaded = Source(Gateway(*gateway), group, attempts), True

@@ -48,13 +48,18 @@ async def mail(user: int) -> str:
     return f"sent to {user}"
 
 
-@app.task(timeout="1s", attempts=1)
+@app.task(queue="once", timeout="1s", attempts=1)
 def hang() -> None:
     note("pids", subprocess.Popen(["sleep", "100"]).pid)
     time.sleep(100)
 
 
-@app.task(keep_result="1h", attempts=1)
+@app.task(queue="once", keep_result="1h", attempts=1)
+def once(how: str) -> int:
+    return act(how)
+
+
+@app.task(queue="once", keep_result="1h", attempts=1)
 def in_pools(method: str) -> list[int]:
     if (pid := os.fork()) == 0:
         return []  # this must not acknowledge the job, or run the next one

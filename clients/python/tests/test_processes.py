@@ -34,7 +34,7 @@ def test_only_the_guilty_job_loses_an_attempt(start: Start) -> None:
     # The quick jobs make the worker fetch ahead, and hand several jobs to a child at once.
     kinds = [kind for guilty in errors for kind in [*(f"{guilty} {n}" for n in range(100)), guilty]]
     jobs = dict(zip(kinds, shop.act.send_many(kinds), strict=True))
-    supervised(start, processes=2)
+    supervised(start, "--queues=tasks,mail", processes=2)
     for kind, text in errors.items():
         with pytest.raises(drmq.JobFailed, match=text):
             jobs.pop(kind).result(WAIT)
@@ -163,6 +163,15 @@ def test_children_die_with_their_parent(start: Start) -> None:
     note("go", 1)
     with shop.app.worker():
         assert job.result(WAIT) == 2
+
+
+def test_jobs_with_one_attempt_are_not_fetched_ahead(start: Start) -> None:
+    jobs = shop.once.send_many([*["quick"] * 50, "wait", *["quick"] * 50])
+    worker = supervised(start, "--lease=1s")
+    until(lambda: "wait" in lines("ran"))
+    worker.kill()
+    supervised(start)
+    assert {job.result(WAIT) for job in jobs[51:]} == {1}
 
 
 def test_children_are_replaced(start: Start) -> None:
