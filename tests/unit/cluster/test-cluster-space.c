@@ -88,7 +88,7 @@ TEST(where_the_disks_of_a_majority_are_nearly_full_messages_are_refused_and_what
         cluster_fixture_done(&f);
 }
 
-/* A node may find a little room again just after it has reached the reserve. */
+/* A node may find a little room again, once a second, for some time after it has reached the reserve. */
 static void
 fill_disk(struct cluster_fixture *f, uint64_t partition_id, const struct sim_server *s) {
         const struct shard *shard = broker_find_shard(s->broker, SHARD_FIRST);
@@ -97,7 +97,7 @@ fill_disk(struct cluster_fixture *f, uint64_t partition_id, const struct sim_ser
         do {
                 while (!shard_log_is_below_reserve(shard->log))
                         (void) fill(f, partition_id, 100 * USEC_PER_MSEC);
-                cluster_fixture_run(f, 2 * USEC_PER_SEC);
+                cluster_fixture_run(f, 15 * USEC_PER_SEC);
         } while (!shard_log_is_below_reserve(shard->log));
 }
 
