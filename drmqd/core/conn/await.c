@@ -24,15 +24,29 @@ struct await {
         unsigned n_pending; /* and the function that makes it */
         int error;          /* of the first that failed */
         uint64_t failed_shard;
+        uint64_t layout; /* see layout_of() */
         bool is_content; /* with what is known here */
         struct await_part parts[];
 };
+
+/* A value that changes when a split gives partitions to another shard, or a replica comes to this node. */
+static uint64_t layout_of(const struct broker *b) {
+        uint64_t sum = broker_metadata_state(b)->cluster.shards.n_nodes;
+
+        for (size_t i = 0; i < b->n_shards; i++)
+                sum = sum * 31 + b->shards[i]->number + b->shards[i]->state->moved.split_id;
+        return sum;
+}
 
 static void await_end(struct await *a) {
         struct request *r = a->request;
 
         if (--a->n_pending > 0)
                 return;
+
+        /* The request's partitions may now be on a replica that it has not waited for. */
+        if (r->broker->stage == BROKER_SERVING && a->layout != layout_of(r->broker))
+                r->awaited &= ~(unsigned) AWAITED_SHARDS;
 
         if (!request_is_wanted(r))
                 request_drop(r); /* whoever asked is gone */
@@ -96,6 +110,7 @@ static bool await_begin(struct request *r,
         }
         a->request = r;
         a->handler = handler;
+        a->layout = layout_of(b);
         a->is_content = is_content;
         a->n_pending = 1;
         for (size_t i = 0; i < n_shards; i++) {
