@@ -322,8 +322,11 @@ on_request_done(struct session_request *q, int r, const struct frame *answer, vo
                 call_end(c, 0, "", m);
                 return;
         }
-        /* An object in the bucket that two shards share is given up by one after the other. */
-        if (c->type == FRAME_COLD && code == DRMQ_ERROR_NOT_LEADER && error && error->shard != 0 &&
+        /* An object in the bucket that two shards share is given up by one after the other, and a split may
+         * have moved a schedule's partition. */
+        if ((c->type == FRAME_COLD ||
+             (c->type == FRAME_SCHEDULE_CHANGE && c->target != ROSTER_SHARD_METADATA)) &&
+            code == DRMQ_ERROR_NOT_LEADER && error && error->shard != 0 &&
             error->shard < ROSTER_SHARDS_MAX && c->target < ROSTER_ANY &&
             error->shard != c->target) {
                 c->target = error->shard;
