@@ -244,7 +244,7 @@ bool sim_archivist_is_done(struct sim_archivist *a) {
 /* ---- Start and end ---- */
 
 static void configure(struct sim_archivist *a, struct sim_server *servers) {
-        const struct tiering_config tiering = {
+        struct tiering_config tiering = {
                 .object_bytes = UINT64_C(4096) << random_below(&a->random, 6),
                 .upload_usec = between_ms(a, 500, 2000),
                 .grace_usec = between_ms(a, 200, 3000),
@@ -254,6 +254,9 @@ static void configure(struct sim_archivist *a, struct sim_server *servers) {
         };
         const uint64_t cache_bytes = random_chance(&a->random, 1, 2) ? 64U << 10U : 0;
 
+        /* A run's messages can fill 200 of the smallest objects, which no merge can help. */
+        if (tiering.object_bytes == 4096)
+                tiering.catalog_max *= 2;
         for (struct sim_server *s = servers; s < servers + a->all->n_servers; s++) {
                 s->bucket = sim_bucket_io(a->bucket);
                 s->config.tiering = tiering;
