@@ -44,7 +44,7 @@ has_no_spares() { # PID
         ulimit -n "$limit"
         sum=$(lines "$n_files" | cksum)
         start_drmqd_as "$name" --set log.segment_size=1M
-        lines "$n_files" | drmq-send t
+        lines "$n_files" | drmq-send t --batch 256K
         [ "$(find "$dir/data" -name '*.log' | wc -l)" -ge "$n_files" ]
 
         stop_drmqd "$name" KILL
@@ -67,7 +67,7 @@ has_no_spares() { # PID
         cluster_start 3 --set log.segment_size=1M
         follower=$(cluster_follower 1)
         cluster_kill "$follower"
-        lines "$n_files" | drmq-send t
+        lines "$n_files" | drmq-send t --batch 256K
         cluster_wipe "$follower"
         cluster_node_start "$follower"
         cluster_wait_healthy "$(volume 120 1200)"
