@@ -11,6 +11,7 @@ setup_file() {
         cluster_setup
         cluster_start 3 --set topics.partitions=2 --set log.max_age=30d
         cluster_keep_leaders 0 1
+        drmqctl balance pause # it would move the other shards away from the pinned leader of most partitions
         export cluster DRMQ_BROKERS KAFKA=$DRMQ_BROKERS
 }
 teardown_file() { cluster_teardown; }
@@ -63,7 +64,6 @@ teardown_file() { cluster_teardown; }
 
 @test "partitions get the replicas that are assigned to them" {
         cluster_wait_healthy
-        drmqctl balance pause
         py_case admin assignments
 }
 
