@@ -41,7 +41,7 @@ export const short = app.task("short", on("short", { attempts: 2, backoff: 1 }),
   if (n === 150) process.exit(0);
   return currentJob().attempt;
 });
-export const once = app.task("once", on("once", { attempts: 1 }), (holds: boolean) => (holds ? hold("once") : 1));
+export const single = app.task("once", on("once", { attempts: 1 }), (holds: boolean) => (holds ? hold("once") : 1));
 export const stray = app.task("stray", on("stray", { attempts: 1 }), () => {
   void (async () => {
     while (!existsSync("victim")) await sleep(20);

@@ -53,7 +53,7 @@ describe("the supervised worker", { concurrency: 4 }, () => {
   });
 
   it("fetches no jobs ahead that have a single attempt", async (t) => {
-    const jobs = await tasks.once.sendMany(range(101).map((n) => [n === 50]));
+    const jobs = await tasks.single.sendMany(range(101).map((n) => [n === 50]));
     const worker = supervise(t, "--queues=once --lease=1s");
     await started("once");
     await worker.stop("SIGKILL");
