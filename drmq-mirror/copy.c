@@ -383,12 +383,14 @@ static void lane_send(struct lane *l) {
         struct chunk *first = list_first(&l->chunks, struct chunk, link);
         unsigned n = 0;
 
+        if (!first)
+                return;
         /* Its partitions start again from the target's offsets, each in the lane of its present shard. */
-        if (first && !call_is_pending(&first->call) && has_moved_partition(l, first)) {
+        if (!call_is_pending(&first->call) && has_moved_partition(l, first)) {
                 lane_complete(l, /* results= */ NULL);
                 return;
         }
-        if (first && !call_is_pending(&first->call) && chunk_send(first, 0) < 0)
+        if (!call_is_pending(&first->call) && chunk_send(first, 0) < 0)
                 lane_retry(l);
         if (l->is_retrying || l->is_isolating)
                 return;

@@ -72,9 +72,11 @@ struct split_work *split_work_find(const struct splitter *sp, const struct split
 /* Returns the next report after @r that is recent, or the first one if @r is NULL. Returns NULL at the end. */
 const struct split_report *split_next_report(const struct split_work *w,
                                              const struct split_report *r);
+/* NOLINTBEGIN(bugprone-macro-parentheses): @r is declared */
 #define SPLIT_FOREACH_REPORT(w, r)                                                                 \
         for (const struct split_report *r = split_next_report(w, NULL); r;                         \
              r = split_next_report(w, r))
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 /* With a relaxed log.sync, a power failure can take SPLIT_OP_RELEASE after the split has ended. This logs it
  * again. Returns whether @s has such a seed. */
