@@ -987,7 +987,7 @@ struct drmq_balance_note {
 };
 struct drmq_balance_info {
         uint64_t node_id; /* that runs the balancer */
-        /* "balanced", "uneven", "measuring", "moving", "degraded", "suspended" or "paused" */
+        /* "balanced", "measuring", "moving", "degraded", "suspended" or "paused" */
         const char *state;
         uint64_t replace_after_usec; /* 0: never */
         const struct drmq_balance_node *nodes;
