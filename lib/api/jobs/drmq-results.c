@@ -9,6 +9,7 @@
 /* A node serves 16 requests about jobs at a time, for all of its clients. */
 #define QUERIES_IN_FLIGHT 4u
 
+/* NOLINTNEXTLINE(misc-redundant-expression) */
 static_assert(DRMQ_RESULT_MAX == RESULT_BYTES_MAX, "the header states the limit");
 static_assert((int) DRMQ_RESULT_GONE == (int) RESULT_GONE, "the states are the same");
 
