@@ -54,6 +54,9 @@ POST /topics/{topic} 403 201
 POST /topics/{topic}/produce 403 200 [{"value":"a"},{"value":"b"},{"value":"c"},{"value":"d"}]
 GET /topics/{topic} 403 200
 GET /topics/{topic}/usage 403 200
+GET /topics/{topic}/replicas 403 200
+PUT /topics/{topic}/replicas 403 202 {"replication_factor":1}
+POST /admin/topic-replicas 403 202 {"topics":["orders-2"],"replication_factor":1}
 GET /topics/{topic}/partitions/{partition} 403 200
 GET /topics/{topic}/partitions/{partition}/consume 403 200
 GET /topics/{topic}/partitions/{partition}/stream 403 200
@@ -104,6 +107,10 @@ POST /schedules/{schedule}/resume 404 204
 POST /schedules/{schedule}/run 404 200
 DELETE /schedules/{schedule} 404 204
 POST /consumer-groups/{group}/topics/{topic}/dead-letters/redrive 403 200
+POST /consumer-groups/{group}/topics/{topic}/batches/parts 403 200 {"jobs":[{"value":"a"}]}
+POST /consumer-groups/{group}/topics/{topic}/batches 403 200 {"jobs":[{"value":"a"}]}
+GET /topics/{topic}/batches/{batch} 403 200
+GET /topics/{topic}/batches/{batch}/results 403 200
 POST /consumer-groups/{group}/topics/{topic}/pause 403 200
 POST /consumer-groups/{group}/topics/{topic}/resume 403 200
 GET /consumer-groups/{group}/settings 403 200
@@ -133,6 +140,7 @@ try() {
                 kill $! 2>/dev/null || true
                 code=${line:11:3} body=
                 ;;
+        */batches) http POST "$path" -d "$data" -H 'Idempotency-Key: k' "$@" ;;
         *) http "$method" "$path" ${data:+-d "$data"} "$@" ;;
         esac
 }
@@ -143,18 +151,21 @@ is_rejected() { # STATUS PATTERN
         [[ $body =~ $2 && $(<"$reply.headers") == *application/problem+json* ]] || replies "a problem with $2"
 }
 
+is_sent() { call app GET "/topics/orders-2/batches/$1" && [ "$(jq -r .state "$reply")" != sending ]; } # BATCH
+
 @test "every route has a row" {
         diff <(drmq-gateway --list-routes | sort) <(rows | cut -d' ' -f1,2 | sort)
 }
 
 @test "every route, for anonymous, a wrong password, no permission and permission" {
-        local method path without with data n=0 failed=0
+        local method path without with data batch n=0 failed=0
         for n in {0..9}; do add_user "guess$n"; done # each may fail five times in a row
 
         while read -r method path without with data; do
                 path=${path/'{topic}'/orders-2} path=${path/'{group}'/g1} path=${path/'{consumer_group}'/g2}
                 path=${path/'{partition}'/0} path=${path/'{offset}'/0} path=${path/'{schedule}'/s1} n=$((n + 1))
                 path=${path/'{user}'/app}
+                [[ $path != *'{batch}'* ]] || { wait_until is_sent "$batch" && path=${path/'{batch}'/$batch}; }
                 [[ $path != */jobs ]] || path+='?state=ready'
                 [[ $path != /tokens/* ]] || path=/tokens/$(drmqctl tokens list app | tail -n 1 | cut -f1)
                 if [[ $data == *LEASE* ]]; then
@@ -174,6 +185,7 @@ is_rejected() { # STATUS PATTERN
                                 fi &&
                                 try -u 'app:the secret of app' && replies "$with" && [[ ! $body =~ secrets|spies ]]
                 fi || { echo "^ $method $path" >&2 && failed=1; }
+                [[ $path != */batches ]] || batch=$(jq -r .batch "$reply")
         done < <(rows)
         [ "$failed" = 0 ]
 }
