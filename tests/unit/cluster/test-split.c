@@ -27,8 +27,10 @@ struct scene {
 
 enum stage { PLANNED, FENCED, DIVIDED, CREATED, LED, PLACED, RELEASED, ENDED };
 
+/* NOLINTBEGIN(bugprone-macro-parentheses): @s is declared */
 #define FOREACH_SERVER(x, s)                                                                       \
         for (struct sim_server *s = (x)->f.servers; s < (x)->f.servers + (x)->f.n_servers; s++)
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 static void run(struct scene *x, unsigned seconds) {
         cluster_fixture_run(&x->f, seconds * USEC_PER_SEC);
