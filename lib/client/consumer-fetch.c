@@ -357,7 +357,7 @@ static void fetch_take_answer(struct fetch *f, const struct frame *answer) {
                           &code,
                           text);
         is_leadership = r >= 0 && roster_error_is_leadership(code);
-        if (r >= 0 && f->chain != 0)
+        if (r >= 0 && m && f->chain != 0)
                 chain_check(f, m);
         if (r >= 0 && code == DRMQ_ERROR_NONE)
                 r = fetch_take_batches(f, answer);
