@@ -522,8 +522,8 @@ release: deps-more
 # SUITE@COMMIT runs a suite against one release: `make check-upgrade TESTS=tests/upgrade/data.bats@14f2cf83`.
 # without_COMMIT lists the suites for features that a release lacks.
 without_f55be4d1 := level-9 job-libraries setup
-without_14f2cf83 := level-8 $(without_f55be4d1)
-without_f0783d1 := features gateway $(without_14f2cf83)
+without_14f2cf83 := level-8 moves-level-8 $(without_f55be4d1)
+without_f0783d1 := features gateway moves-gateway $(without_14f2cf83)
 upgrade_suites = $(filter-out $(patsubst %,tests/upgrade/%.bats,first-release $(without_$(1))),$(wildcard tests/upgrade/*.bats))
 check-upgrade: deps-kafka all release clients
 	$(call run_tests,$(sort tests/upgrade/first-release.bats@f0783d1 $(foreach r,$(RELEASES),$(addsuffix @$(r),$(call upgrade_suites,$(r))))))

@@ -1,0 +1,55 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+# shellcheck disable=SC2154,SC2317 # the loaded files set the variables, and call the functions
+#
+# A released gateway, and a user who logs in, across a split.
+
+load moves
+
+setup() { moves_setup; }
+teardown() { released_teardown; }
+
+@test "a released gateway takes leases across a split" {
+        local path=/consumer-groups/workers/topics/jobs
+
+        receive() {
+                http POST "$path/receive" -d '{"max_messages":20,"lease_ms":600000,"wait_ms":2000}'
+                replies 200 && jq -c '.messages[]' "$reply" >>received && [ "$(wc -l <received)" = "$1" ]
+        }
+        drmqctl topics create jobs --partitions 2
+        old start_gateway_as old-gateway
+        send_to_both before
+        cluster_until 60 receive 10
+        move 1 2 jobs:1
+        send_to_both after
+        cluster_until 60 receive 20
+        [ "$(jq .value received | sort -u | wc -l)" = 20 ]
+
+        http POST "$path/extend" -d "$(jq -s '{leases: map(.lease), lease_ms: 60000}' received)"
+        replies 200
+        http POST "$path/ack" -d "$(jq -s '{leases: map(.lease)}' received)"
+        replies 200
+        [ "$(drmqctl groups list --json | jq .lag)" = 0 ]
+}
+
+@test "the relayed requests of a user are served" {
+        local ann=(env DRMQ_USER=ann "DRMQ_PASSWORD_FILE=$(password_file ann)" "$DRMQ_RELEASE/build/bin")
+
+        drmqctl topics create orders --partitions 3
+        add_user ann
+        drmqctl acl allow ann read,write --topic orders --group members
+        client sender "${ann[@]::3}" "${ann[3]}/drmq-send" orders --json --offsets < <(numbers 3>&-)
+        client member "${ann[@]::3}" "${ann[3]}/drmq-recv" orders -g members
+        advance member
+        move 1 2 orders:1
+        advance member
+        drmqctl -b "$(cluster_address 2)" connections --json | jq -se 'any(.user == "ann" and .protocol == "relayed")'
+
+        touch stop
+        finish sender
+        has_all member "$(wc -l <sender.out)"
+        kill "${clients[member]}"
+        finish member
+        has_no_guests() { ! drmqctl -b "$(cluster_address 2)" connections | grep -q relayed; }
+        cluster_until 30 has_no_guests
+}
