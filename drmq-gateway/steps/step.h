@@ -73,7 +73,7 @@ bool part_parse(const char *token, struct part *ret);
 /* Parses PARTITION:OFFSET. @text may be NULL. */
 bool place_parse(const char *text, struct job_query *ret);
 
-/* What earlier attempts at a step have achieved. */
+/* The progress of earlier attempts at a step. */
 struct memo {
         uint64_t
                 done; /* a bit for each unit of follow-ups, or the number of a batch's jobs that were counted */

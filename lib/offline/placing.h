@@ -8,7 +8,7 @@
  *  I1  A partition stays on the shard that has the most of it, and on the child if they have the same. The other
  *      shards give it up, and shard 0 learns where it is.
  *  I2  A child that is missing is made from its parent's seed, before the seed is dropped.
- *  I3  A partition that no shard has begins anew where it was last known to be. That shard is added to the cluster.
+ *  I3  A partition that no shard has starts empty where it was last known to be. That shard is added to the cluster.
  *  I4  Shards forget the id of their last split, because an older shard 0 would assign lower ones.
  */
 

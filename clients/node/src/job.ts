@@ -48,7 +48,7 @@ export interface RetryOptions {
   timeout?: Duration | null;
 }
 
-/** Times are in milliseconds. What is absent is left to the group. */
+/** Times are in milliseconds. An absent field uses the group's setting. */
 export type Policy = { attempts?: number; backoff?: number[]; delays?: [Class<unknown>, number][]; timeout?: number };
 
 export interface Message {

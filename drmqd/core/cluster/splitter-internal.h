@@ -33,7 +33,7 @@ struct split_call {
         unsigned n_changes; /* of the report that was sent last */
 };
 
-/* What this node knows about one split. */
+/* This node's state for one split. */
 struct split_work {
         struct list link;
         struct splitter *splitter;

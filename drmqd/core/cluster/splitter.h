@@ -66,7 +66,7 @@ struct splitter *splitter_free(struct splitter *sp);
 void splitter_look(struct splitter *sp);
 /* The outcome of an attempt to create the child of @parent on this node. */
 void splitter_on_child(struct splitter *sp, uint64_t parent, int error);
-/* What postpones a split on this node's replica of @parent. */
+/* The obstacle to a split on this node's replica of @parent. */
 enum split_obstacle splitter_local_obstacle(const struct splitter *sp, uint64_t parent);
 /* cleaner_status.is_overdue, unless the replica is only late in dropping messages that a running split has moved. */
 bool splitter_purge_is_overdue(const struct broker *b, const struct shard *s);

@@ -70,7 +70,7 @@ mix() {
         mkdir -p "${to%/*}"
 }
 
-# serves MOVES STAYS: the result has so many messages of each topic, keeps the group, and can be split again.
+# serves MOVES STAYS: the result has these numbers of messages of each topic, keeps the group, and can be split again.
 serves() {
         local on
 

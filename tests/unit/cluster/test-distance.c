@@ -23,7 +23,7 @@
 #define N_TIMED 400u
 #define N_WORKERS 4u
 #define VALUE_BYTES 16384u
-/* What one stream has in flight at most, as TCP's window. */
+/* The most bytes in flight on a stream, as TCP's window. */
 #define STREAM_BYTES (4u << 20)
 
 struct lab {
