@@ -21,7 +21,7 @@ files '*.[ch]' | while read -r file; do
         read -r line <"$file" && [ "$line" = '/* SPDX-License-Identifier: Apache-2.0 */' ] || echo "$file"
 done | rule "each C file begins with the licence line"
 
-files '*.c' '*.h' '*.bats' '*.sh' '*.bash' Makefile | xargs -r -d '\n' grep -nE '[[:blank:]]+$' -- |
+files '*.c' '*.h' '*.bats' '*.sh' '*.bash' '*.mk' Makefile | xargs -r -d '\n' grep -nE '[[:blank:]]+$' -- |
         cut -d : -f 1,2 | rule "no line ends in blanks"
 
 finish

@@ -80,7 +80,7 @@ setup() {
 
 @test "a symbol or a version that debian/ does not list stops the build with instructions" {
         mkdir -p tree/lib
-        cp -r "$source_dir"/{Makefile,debian} tree
+        cp -r "$source_dir"/{Makefile,make,debian} tree
         sed 's/drmq_version;/drmq_added;/' "$source_dir/lib/libdrmq.sym" >tree/lib/libdrmq.sym
         sed -i 's/^VERSION := .*/VERSION := 99.0/' tree/Makefile
 

@@ -1,0 +1,207 @@
+# SPDX-License-Identifier: Apache-2.0
+#
+# Runs the tests. Programs and bats suites both speak TAP, and one runner prints the totals.
+
+.PHONY: check check-unit check-raft check-sim check-tools check-crash check-valgrind tests
+
+tests: all $(unit_tests) $(replays) $(planted_daemon) $(manager)
+
+# Suites find what to test in $DRMQ_BUILD, and the tools on the PATH.
+test_environment = DRMQ_BUILD='$(abspath $(B))' PATH='$(abspath $(B))/bin':"$$PATH"
+# What watches every access takes several times as long.
+test_environment += $(if $(SANITIZE),DRMQ_TEST_TIMEOUT=300)
+# Takes the tests and their environment; see tests/runner/README.md.
+run_tests = $(quiet)tests/runner/run.py --jobs $(TEST_JOBS) $(extra_jobs) $(TEST_FLAGS) $(test_environment) $(2) $(or $(TESTS),$(1))
+lint check-interop: export DRMQ_FILE_TIMEOUT ?= 3600
+check-long check-valgrind coverage: export DRMQ_FILE_TIMEOUT ?= 14400
+fuzz: export DRMQ_FILE_TIMEOUT ?= $(if $(FUZZ_RUNS),86400,$(shell echo $$(($(FUZZ_SECONDS) + 900))))
+
+# Builds a goal on all cores, unless the caller has chosen a number of jobs.
+parallel_goals := $(addprefix parallel-,all tests unit-programs)
+.PHONY: $(parallel_goals)
+$(parallel_goals): parallel-%:
+	$(quiet)$(if $(filter -j%,$(MAKEFLAGS)),:,$(MAKE) --no-print-directory -j$$(nproc) $* DASHBOARD=no </dev/null)
+
+# These programs sweep through faults, and take the longest. SWEEPS=no leaves them out of check-unit.
+sweeps := %/replay-index $(addprefix %/test-,accept-loss balancer birth broker-limits broker-retention broker-snapshot \
+  client-roster cluster-space fd-cache group install node-removal rot sectors shard-group shard-install shard-log \
+  shard-replicas ship tokens truncate verify)
+unit_programs := $(if $(filter no,$(SWEEPS)),,$(filter $(sweeps),$(unit_tests) $(replays))) \
+  $(filter-out $(sweeps),$(unit_tests) $(replays))
+
+# The longest suites start first, so that no core is idle at the end. More jobs fill the time in which they wait.
+check: TEST_JOBS = $(shell echo $$(($$(nproc) + 1)))
+check: extra_jobs = $(if $(filter file,$(origin TEST_JOBS)),--extra-jobs $$(nproc))
+check: deps-check parallel-tests tests
+	$(call run_tests,$(sim_suites) $(tool_suites) $(wildcard tests/runner/*.bats tests/soak/*.bats) $(unit_programs))
+.PHONY: unit-programs
+unit-programs: $(unit_programs)
+check-unit: deps-check parallel-unit-programs unit-programs
+	$(call run_tests,$(unit_programs))
+check-raft: deps-check $(filter $(B)/tests/unit/raft/%,$(unit_tests))
+	$(call run_tests,$(filter $(B)/tests/unit/raft/%,$(unit_tests)))
+check-sim: deps-check parallel-all all
+	$(call run_tests,$(sim_suites))
+check-tools: deps-check parallel-all all $(manager)
+	$(call run_tests,$(tool_suites))
+# The simulator on seeds of its own, for as long as it is told; a seed that fails is printed, and replays. That it is
+# built twice, the second time for what it was seen to do, takes a minute or two once, and a fifth off each run.
+soaker := build/profile/bin/drmq-sim
+.PHONY: soak soaker
+soak: deps-check soaker
+	$(quiet)$(soaker) $(SIM_FLAGS) --first $(SOAK_FIRST) --for $(SOAK)
+soaker:
+	$(quiet)[ -e build/profile/is-seen ] || { $(MAKE) --no-print-directory PROFILE=make $(soaker) && \
+	  $(soaker) --count 20 --quiet && touch build/profile/is-seen; }
+	$(quiet)$(MAKE) --no-print-directory PROFILE=use $(soaker)
+.PHONY: soak-real
+soak-real: deps-kafka product
+	$(quiet)tests/soak/real.sh $(SOAK_SECONDS)
+check-crash: deps-more all $(planted_daemon) $(manager)
+	$(call run_tests,$(crash_suites))
+
+.PHONY: check-gateway
+check-gateway: dashboard-checkers product
+	$(call run_tests,$(sort $(wildcard tests/gateway/*.bats)))
+
+.PHONY: check-kafka deps-kafka
+deps-kafka: deps-check
+	@tests/lib/deps.sh kafka
+build/kafka-node/installed: $(addprefix tests/kafka/,package.json package-lock.json .npmrc) | deps-kafka
+	$(call say,NPM)mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --silent && touch $(@F)
+check-kafka: deps-kafka all build/kafka-node/installed
+	@tests/lib/rsyslog.sh build/rsyslog
+	$(call run_tests,$(sort $(wildcard tests/kafka/*.bats)))
+
+.PHONY: check-sqs
+check-sqs: product
+	@tests/sqs/install.sh
+	$(call run_tests,$(sort $(wildcard tests/sqs/*.bats)))
+
+.PHONY: clients check-clients
+clients: build/clients/built
+build/clients/built: tests/clients/install.sh tests/clients/requirements.txt \
+  $(wildcard $(addprefix clients/,python/*.toml python/drmq/*.py node/*.* node/src/* node/test/*))
+	$(quiet)tests/clients/install.sh && touch $@
+check-clients: deps-check clients $(addprefix $(B)/bin/,$(tools))
+	$(call run_tests,$(sort $(wildcard tests/clients/*.bats)))
+
+.PHONY: check-matrix
+check-matrix: deps-kafka product
+	$(call run_tests,tests/matrix/matrix.py)
+
+.PHONY: check-reference kafka-jars
+kafka-jars: deps-kafka
+	@tests/lib/deps.sh java
+	@tests/lib/fetch-jars.sh tests/reference/kafka.pom.xml build/kafka
+check-reference: kafka-jars product
+	$(call run_tests,tests/reference/differential.py $(sort $(wildcard tests/reference/*.bats)))
+
+.PHONY: check-interop lint-interop
+lint-interop: kafka-jars
+	@tests/interop/compile.sh
+# Each suite runs several JVMs.
+check-interop: TEST_JOBS = 1
+check-interop: lint-interop product
+	@tests/lib/deps.sh interop
+	@tests/interop/install.sh
+	$(call run_tests,$(sort $(wildcard tests/interop/*.bats)))
+
+.PHONY: check-storage
+check-storage: deps-more all
+	$(call run_tests,$(sort $(wildcard tests/storage/*.bats)))
+
+# The suites that load cold.bash run once for each store, and the others once.
+COLD_STORES = file minio seaweedfs
+cold_suites := $(sort $(wildcard tests/cold/*.bats))
+cold_store_suites = $(shell grep -lx 'load cold' $(cold_suites))
+cold_services = $(filter-out file,$(COLD_STORES))
+.PHONY: check-cold
+check-cold: TEST_JOBS = 4
+check-cold: deps-check deps-kafka product $(B)/tests/unit/io/test-bucket
+	$(if $(cold_services),@bash -c '. tests/cold/stores.bash && store_install $(cold_services)')
+	$(foreach store,$(COLD_STORES),$(call run_tests,$(if $(filter $(store),$(firstword $(COLD_STORES))),$(cold_suites),$(cold_store_suites)),DRMQ_TEST_VARIANT=$(store) DRMQ_COLD_STORE=$(store) DRMQ_COLD_STORES='$(COLD_STORES)')$(newline))
+
+define newline
+
+
+endef
+
+.PHONY: check-cluster
+check-cluster: deps-more deps-kafka all $(planted_daemon)
+	$(call run_tests,$(sort $(wildcard tests/cluster/*.bats)))
+
+.PHONY: check-mirror
+check-mirror: deps-more all release
+	$(call run_tests,$(sort $(wildcard tests/mirror/*.bats)),DRMQ_RELEASES='$(abspath $(RELEASES:%=build/release/%))')
+
+.PHONY: check-security
+check-security: deps-more deps-kafka all build/kafka-node/installed
+	$(call run_tests,$(sort $(wildcard tests/security/*.bats)))
+
+.PHONY: check-upgrade check-long release
+release: deps-more
+	$(quiet)for r in $(RELEASES); do tests/upgrade/build-release.sh $$r build/release/$$r || exit; done
+# SUITE@COMMIT runs a suite against one release: `make check-upgrade TESTS=tests/upgrade/data.bats@14f2cf83`.
+# without_COMMIT lists the suites for features that a release lacks.
+without_f55be4d1 := level-9 job-libraries setup
+without_14f2cf83 := level-8 moves-level-8 $(without_f55be4d1)
+without_f0783d1 := features gateway moves-gateway $(without_14f2cf83)
+upgrade_suites = $(filter-out $(patsubst %,tests/upgrade/%.bats,first-release $(without_$(1))),$(wildcard tests/upgrade/*.bats))
+check-upgrade: deps-kafka all release clients
+	$(call run_tests,$(sort tests/upgrade/first-release.bats@f0783d1 $(foreach r,$(RELEASES),$(addsuffix @$(r),$(call upgrade_suites,$(r))))))
+
+# Each suite runs in its own container; see tests/systemd/README.md.
+DRMQ_INSTALL ?= deb
+from_build := $(filter make,$(DRMQ_INSTALL))
+systemd_suites := $(filter-out $(if $(from_build),%/packages.bats %/production.sh),$(sort $(wildcard tests/systemd/*.bats)) tests/systemd/production.sh)
+.PHONY: check-systemd deps-systemd
+deps-systemd: deps-check
+	@tests/lib/deps.sh systemd
+check-systemd: deps-systemd $(if $(from_build),product,deb)
+	@bash -c '. tests/cold/stores.bash && store_install minio'
+	$(call run_tests,$(systemd_suites),DRMQ_INSTALL='$(DRMQ_INSTALL)')
+
+# See "What was tested" in docs/containers.md.
+.PHONY: check-containers
+check-containers: deps-check product $(if $(DRMQ_PREBUILT),dashboard)
+	@tests/lib/deps.sh containers
+	@tests/lib/promtool.sh --fetch prometheus >/dev/null
+	@tests/containers/fetch-tools.sh build/containers
+	$(quiet)$(test_environment) tests/containers/build-image.sh build/containers
+	$(quiet)$(test_environment) tests/containers/run.sh $(or $(TESTS),$(sort $(wildcard tests/containers/*.bats)))
+
+# CI runs the same suites with fewer rounds, fewer seeds and shorter fuzzing.
+check-long: deps-more all
+	$(quiet)DRMQ_LONG=1 $(MAKE) --no-print-directory lint TESTS=tests/lint/check-tidy.sh
+	$(quiet)DRMQ_LONG=1 $(MAKE) --no-print-directory check-sim
+	$(quiet)DRMQ_LONG=1 $(MAKE) --no-print-directory check-crash
+	$(quiet)$(B)/bin/drmq-sim --first 1 --count 430 --jobs $(TEST_JOBS) --twice --counts --every-kind --quiet
+	$(quiet)$(MAKE) --no-print-directory check-unit SANITIZE=address,undefined
+	$(quiet)$(MAKE) --no-print-directory fuzz FUZZ_SECONDS=60
+
+# ThreadSanitizer needs a build of its own, so the stream tests link only the few objects that they use.
+stream_tests := $(addprefix $(B)/tests/streams/,test-stream-threads test-io)
+stream_src := $(call c_files,lib/base lib/io lib/loop) tests/lib/test.c
+$(B)/tests/streams/test-io: $(call objects,$(patsubst %,tests/sim/world/%.c,disk image net trace world zones))
+$(stream_tests): $(B)/tests/streams/%: $(B)/obj/tests/unit/io/%.o $(call objects,$(sort $(stream_src)))
+	@mkdir -p $(@D)
+	$(call say,LINK)$(link)
+.PHONY: check-threads check-threads-library check-streams
+check-streams: $(stream_tests)
+	$(call run_tests,$(stream_tests),TSAN_OPTIONS='halt_on_error=1 atexit_sleep_ms=0')
+check-threads:
+	$(quiet)$(MAKE) --no-print-directory SANITIZE=thread CFLAGS='-Og -g1' check-streams
+check-threads-library:
+	$(quiet)$(MAKE) --no-print-directory SANITIZE=thread build/sanitize-thread/tests/unit/api/test-api-threads
+	$(quiet)build/sanitize-thread/tests/unit/api/test-api-threads
+# All but the test of the test harness, which starts itself anew to fail and crash on purpose.
+check-valgrind: deps-more $(unit_tests)
+	$(call run_tests,$(filter-out %/test-test,$(unit_tests)),DRMQ_TEST_TIMEOUT=600 DRMQ_TEST_WRAPPER='valgrind -q --error-exitcode=99 --leak-check=full')
+
+# `make COVERAGE=1 coverage`: all tests, then the part of each file's lines that they ran, least first.
+.PHONY: coverage
+coverage: check
+	$(if $(COVERAGE),,$(error coverage needs COVERAGE=1))
+	$(quiet)find $(B)/obj/lib $(B)/obj/drmq* -name '*.gcda' -exec gcov -n -r -s '$(CURDIR)' {} + 2>/dev/null | \
+	  awk -F "[':% ]+" '/^File/ { f = $$2 } /^Lines executed/ && f ~ /[.]c$$/ { printf "%7s%% %s\n", $$3, f; f = "" }' | sort -n

@@ -1,0 +1,70 @@
+# SPDX-License-Identifier: Apache-2.0
+#
+# Builds the simulator, the unit tests and the benchmarks.
+
+$(planted_lib): $(planted_obj)
+	$(call say,AR)rm -f $@ && ar rcs $@ $^
+
+$(B)/bin/drmq-sim: $(P)/obj/tests/sim/main.o $(planted_lib)
+	@mkdir -p $(@D)
+	$(call say,LINK)$(link)
+
+$(P)/bin/drmqd: $(patsubst %.c,$(P)/obj/%.o,$(sort $(wildcard drmqd/*.c))) $(planted_lib)
+	@mkdir -p $(@D)
+	$(call say,LINK)$(link)
+
+$(B)/tests/unit/%: $(B)/obj/tests/unit/%.o $(test_lib) $(core_lib) $(private_lib)
+	@mkdir -p $(@D)
+	$(call say,LINK)$(link)
+
+# With the bugs that it must find.
+$(B)/tests/unit/raft/test-raft-random $(B)/tests/unit/log/test-commit-journal $(B)/tests/unit/cluster/test-split \
+		$(B)/tests/unit/state/test-group-limits: $(B)/%: $(B)/obj/%.o $(planted_lib)
+	@mkdir -p $(@D)
+	$(call say,LINK)$(link)
+
+# A part of a tool, whose nodes the test makes up.
+$(B)/tests/unit/tools/test-gather: $(B)/obj/drmqctl/gather.o $(B)/obj/drmqctl/members.o
+$(B)/tests/unit/tools/test-bench: $(call objects,drmq-bench/audit.c drmq-bench/samples.c)
+$(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/subscription.o
+$(B)/tests/unit/tools/test-live $(B)/tests/fuzz/replay-live-meter: $(B)/obj/drmq-gateway/live/live-meter.o
+$(B)/tests/unit/tools/test-pool: $(call objects,drmq-gateway/server/pool.c drmq-gateway/backend/credential.c)
+$(B)/tests/fuzz/replay-cursor: $(B)/obj/drmq-gateway/api/cursor.o
+$(B)/tests/unit/tools/test-lease-token $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/api/lease-token.o
+$(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/steps/format.o
+$(B)/tests/fuzz/replay-signature: $(B)/obj/drmq-gateway/backend/signature.o
+$(B)/tests/fuzz/replay-sqs-query: $(B)/obj/drmq-gateway/sqs/query.o $(B)/obj/drmq-gateway/sqs/request.o
+$(B)/tests/fuzz/replay-sqs-attributes: $(B)/obj/drmq-gateway/sqs/attributes.o $(B)/obj/drmq-gateway/sqs/request.o
+$(B)/tests/unit/tools/test-live $(B)/tests/unit/tools/test-credential $(B)/tests/fuzz/replay-credential: $(B)/obj/drmq-gateway/backend/credential.o
+$(B)/tests/unit/tools/test-sqs-message $(B)/tests/fuzz/replay-sqs-request: $(call objects,drmq-gateway/sqs/request.c drmq-gateway/sqs/message.c)
+$(B)/tests/unit/tools/test-live: $(call objects,$(addprefix drmq-gateway/live/live-,health.c merge.c probe.c))
+$(B)/tests/fuzz/replay-mirror-file: $(B)/obj/drmq-mirror/config.o
+$(B)/tests/unit/tools/test-worker-file $(B)/tests/fuzz/replay-worker-file: $(B)/obj/drmq-recv/worker-file.o
+mirror_parsers := $(patsubst %,obj/drmq-mirror/kafka/%.o,properties records settings wire)
+$(B)/tests/unit/tools/test-mirror-kafka $(addprefix $(B)/tests/fuzz/replay-mirror-,properties response): $(mirror_parsers:%=$(B)/%)
+
+$(manager): $(B)/obj/tests/manager/main.o $(private_lib)
+	@mkdir -p $(@D)
+	$(call say,LINK)$(link)
+
+$(B)/tests/fuzz/replay-%: $(B)/obj/tests/fuzz/fuzz-%.o $(B)/obj/tests/fuzz/driver/replay-main.o $(test_lib) $(core_lib) $(private_lib)
+	@mkdir -p $(@D)
+	$(call say,LINK)$(link)
+
+$(B)/bench/%: $(B)/obj/tests/bench/%.o $(test_lib) $(core_lib) $(private_lib)
+	@mkdir -p $(@D)
+	$(call say,LINK)$(link)
+
+# drmq-bench's load generator, with the protocols of other brokers.
+$(B)/bench/bench-peer: $(call objects,$(sort $(wildcard tests/bench/peers/*.c)) $(addprefix drmq-bench/,load.c plan.c report.c samples.c))
+
+build/bullmq/installed: $(addprefix tests/bench/bullmq/,package.json package-lock.json .npmrc rate.mjs)
+	@tests/lib/deps.sh bullmq
+	$(call say,NPM)mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --silent && touch $(@F)
+
+.PHONY: bench bench-jobs bench-peers
+bench-jobs: $(addprefix $(B)/bin/,$(tools))
+	$(quiet)tests/bench/jobs.sh $(BENCH_FLAGS) $(PARTS)
+bench-peers: $(addprefix $(B)/bin/,$(tools)) $(B)/bench/bench-peer
+	$(quiet)tests/bench/peers.sh $(BENCH_FLAGS) $(ROWS)
+bench: all $(benches)
