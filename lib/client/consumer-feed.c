@@ -183,6 +183,28 @@ void source_prefer_leader(struct source *s) {
         source_place(s);
 }
 
+/* Whether a node that relays the source's fetches is one that source_choose() would not pick. */
+static bool source_is_misplaced(const struct source *s) {
+        const struct consumer *k = s->subscription->consumer;
+        const uint64_t leader = roster_leader(k->roster, s->shard), *replicas;
+        const size_t n = roster_replicas(k->roster, s->shard, &replicas);
+
+        if (!s->fetch || s->feed->node_id == 0 || k->config.read_from == CONSUMER_READ_NODE)
+                return false;
+        if (k->config.read_from == CONSUMER_READ_LEADER)
+                return leader != 0 && leader != s->feed->node_id;
+        for (size_t i = 0; i < n; i++)
+                if (replicas[i] == s->feed->node_id)
+                        return false;
+        return n > 0;
+}
+
+void subscription_leave_relays(struct subscription *sub) {
+        LIST_FOREACH(&sub->sources, s, struct source, of_topic)
+                if (source_is_misplaced(s))
+                        source_move(s);
+}
+
 size_t source_n_choices(const struct source *s) {
         const struct consumer *k = s->subscription->consumer;
         const uint64_t *replicas;

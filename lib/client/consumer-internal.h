@@ -281,6 +281,8 @@ int source_choose(struct source *s, bool is_other);
 void source_move(struct source *s);
 /* It has caught up with its distant node. Moves it to the leader, unless that was tried or is not wanted. */
 void source_prefer_leader(struct source *s);
+/* Moves the sources whose node only relays their fetches. Such a node never refuses them. */
+void subscription_leave_relays(struct subscription *sub);
 /* How many nodes it may be read from. */
 size_t source_n_choices(const struct source *s);
 /* Moves the sources that had to leave the consumer's rack back to it, if a replica there works.

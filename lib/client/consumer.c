@@ -52,8 +52,11 @@ static void on_consumer_event(struct roster_watch *w, enum roster_event event, v
                 break;
         case ROSTER_SPLIT:
                 LIST_FOREACH(&k->subscriptions, s, struct subscription, link)
-                        if (s->state == SUBSCRIPTION_READING)
+                        if (s->state == SUBSCRIPTION_READING) {
+                                subscription_leave_relays(s);
                                 subscription_ask_metadata(s, ROSTER_SHARD_METADATA);
+                        }
+                consumer_pump(k);
                 break;
         case ROSTER_DRAINED:
         case ROSTER_UNREACHABLE:

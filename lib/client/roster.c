@@ -670,7 +670,10 @@ static void on_link_event(struct session_watch *w, enum session_event event, voi
                 break;
 
         case SESSION_RELAYED:
+                /* A new shard can be listed before its partitions are, so each notice repeats the event. */
                 link_ask(l);
+                c->has_split = true;
+                roster_plan(c);
                 break;
 
         case SESSION_DRAINED:

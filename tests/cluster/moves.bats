@@ -37,7 +37,10 @@ shows() { [ "$(drmq-recv "$1" -e | sort | xargs)" = "$2" ]; }
         client reader drmq-recv orders --read-from leader
         client member drmq-recv orders -g members
         advance reader member
-        move 1 2 orders:1 ids:0 ids:2
+        # The clients settle on the old leader first, and must notice when it begins to relay for them.
+        move 1 1 orders:1 ids:0 ids:2
+        cluster_until 60 relays_nothing reader member
+        cluster_until 30 drmqctl transfer-leader 2 --to 2
         cluster_until 60 relays_nothing reader member
 
         touch stop
