@@ -22,10 +22,10 @@ parallel_goals := $(addprefix parallel-,all tests unit-programs)
 $(parallel_goals): parallel-%:
 	$(quiet)$(if $(filter -j%,$(MAKEFLAGS)),:,$(MAKE) --no-print-directory -j$$(nproc) $* DASHBOARD=no </dev/null)
 
-# These programs sweep through faults, and take the longest. SWEEPS=no leaves them out of check-unit.
-sweeps := %/replay-index $(addprefix %/test-,accept-loss balancer birth broker-limits broker-retention broker-snapshot \
-  client-roster cluster-space fd-cache group install node-removal rot sectors shard-group shard-install shard-log \
-  shard-replicas ship tokens truncate verify)
+# These programs sweep through faults or seeds, and take the longest. SWEEPS=no leaves them out of check-unit.
+sweeps := %/replay-index $(addprefix %/test-,accept-loss balancer birth broker-group broker-limits broker-retention \
+  broker-snapshot client-roster client-sharer cluster-space commit-journal distance fd-cache group group-model install \
+  node-removal raft-random rot sectors shard-group shard-install shard-log shard-replicas ship tokens truncate verify weak-cluster)
 unit_programs := $(if $(filter no,$(SWEEPS)),,$(filter $(sweeps),$(unit_tests) $(replays))) \
   $(filter-out $(sweeps),$(unit_tests) $(replays))
 
@@ -171,7 +171,7 @@ check-containers: deps-check product $(if $(DRMQ_PREBUILT),dashboard)
 	$(quiet)$(test_environment) tests/containers/build-image.sh build/containers
 	$(quiet)$(test_environment) tests/containers/run.sh $(or $(TESTS),$(sort $(wildcard tests/containers/*.bats)))
 
-# CI runs the same suites with fewer rounds, fewer seeds and shorter fuzzing.
+# CI runs the same suites with fewer rounds and seeds, and replays the fuzzers' corpus instead of fuzzing.
 check-long: deps-more all
 	$(quiet)DRMQ_LONG=1 $(MAKE) --no-print-directory lint TESTS=tests/lint/check-tidy.sh
 	$(quiet)DRMQ_LONG=1 $(MAKE) --no-print-directory check-sim

@@ -285,7 +285,7 @@ cluster_follower() { # SHARD
 
 # cluster_until SECONDS COMMAND... — until it succeeds.
 cluster_until() {
-        local deadline=$((SECONDS + $1))
+        local deadline=$((SECONDS + $1)) n_tries=0
         shift
 
         until "$@" >"$cluster/until" 2>&1; do
@@ -295,7 +295,8 @@ cluster_until() {
                         cluster_show >&2
                         return 1
                 }
-                read -r -t 0.02 _ <>"$BATS_FILE_TMPDIR/pause" || true
+                # A long wait must not occupy a core.
+                read -r -t "0.$((n_tries++ < 5 ? 0 : 1))2" _ <>"$BATS_FILE_TMPDIR/pause" || true
         done
 }
 

@@ -83,21 +83,23 @@ skip_where_it_lacks() {
 }
 
 # What a test waits with between two looks.
+# pause [TRIES] waits a moment. The moment grows with the number of tries, so that a long wait does not occupy a core.
+# shellcheck disable=SC2120 # the argument is optional
 pause() {
         [ -p "$BATS_FILE_TMPDIR/pause" ] || mkfifo "$BATS_FILE_TMPDIR/pause"
-        read -r -t 0.02 _ <>"$BATS_FILE_TMPDIR/pause" || true
+        read -r -t "0.0$((${1:-0} < 5 ? 2 : ${1:-0} < 15 ? 5 : 99))" _ <>"$BATS_FILE_TMPDIR/pause" || true
 }
 
 # wait_until COMMAND... — until it succeeds, 10 seconds at most, or $patience.
 wait_until() {
-        local deadline=$((SECONDS + ${patience:-10}))
+        local deadline=$((SECONDS + ${patience:-10})) n_tries=0
 
         until "$@"; do
                 [ "$SECONDS" -lt "$deadline" ] || {
                         echo "In vain: $*" >&2
                         return 1
                 }
-                pause
+                pause $((n_tries++))
         done
 }
 

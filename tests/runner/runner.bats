@@ -119,13 +119,13 @@ END
 
 @test "CI continues after failures, lists them, and ends with the totals" {
         install -D "$BATS_TEST_DIRNAME/../../.ci/run" .ci/run
-        for file in tests/lib/{deps,promtool}.sh tests/sqs/install.sh debian/rules build/bin/drmq-sim; do mock "$file" :; done
+        for file in tests/lib/{deps,promtool}.sh tests/sqs/install.sh debian/rules build/bin/drmq-sim bin/micromamba; do mock "$file" :; done
         mock bin/nice 'exec "${@:3}"'
         ln -s "$BATS_TEST_DIRNAME" tests/runner
         mock bin/make 'for word; do [[ $word != TEST_FLAGS=* ]] || export "$word"; done
                 [ ! -e "./$1.sh" ] || exec tests/runner/run.py $TEST_FLAGS "$1.sh"
                 [ ! -e "./$1.broken" ]'
-        for suite in check check-crash check-matrix fuzz; do passes $suite.sh; done
+        for suite in check check-crash check-matrix check-unit; do passes $suite.sh; done
         run -0 .ci/run
         [ "${lines[-1]}" = '4 passed, 0 failed' ]
 

@@ -24,7 +24,7 @@ retry() {
 
         until "$@"; do
                 [ "$SECONDS" -lt "$deadline" ] || return 1
-                read -r -t 0.02 _ <> <(:) || true
+                read -r -t 0.1 _ <> <(:) || true
         done
 }
 
