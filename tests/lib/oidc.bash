@@ -1,0 +1,54 @@
+# shellcheck shell=bash
+# SPDX-License-Identifier: Apache-2.0
+#
+# A real OpenID Connect provider (node's oidc-provider) on loopback. Load lib/drmq first.
+#
+# Its access tokens are JWTs for the audience "drmq", with the claims sub, preferred_username, email and groups. Each user is
+# also a client for the client credentials grant at $ISSUER/token, with the secret "secret-of-NAME". The public client
+# "dashboard" uses the authorization code flow. $(provider_dir)/requests lists the requests, such as "GET /jwks".
+
+provider_dir() { echo "$BATS_FILE_TMPDIR/provider"; }
+
+# Exports $ISSUER. After stop_provider, it starts with the same address, users and keys. With $OIDC_CERT and $OIDC_KEY, it serves HTTPS.
+start_provider() {
+        local here dir installed
+        here=$(dirname "${BASH_SOURCE[0]}")/oidc dir=$(provider_dir)
+        installed=$here/../../../build/oidc-provider
+
+        mkdir -p "$dir" "$installed"
+        (
+                flock 9
+                cmp -s "$here/package-lock.json" "$installed/installed" && exit
+                cp "$here"/{.npmrc,package.json,package-lock.json} "$installed"
+                cd "$installed" && npm ci --silent && cp package-lock.json installed
+        ) 9>"$installed/lock" || return
+
+        rm -f "$dir/issuer"
+        node "$here/provider.mjs" "$dir" >>"$dir/log" 2>&1 </dev/null 3>&- &
+        echo $! >"$dir/pid"
+        disown
+        patience=60 wait_until test -e "$dir/issuer" || { cat "$dir/log" >&2 && return 1; }
+        ISSUER=$(<"$dir/issuer")
+        export ISSUER
+}
+
+stop_provider() { stop_drmqd provider KILL; }
+
+provider_curl() { curl -sS --fail-with-body --noproxy '*' --max-time 30 ${OIDC_CERT:+--insecure} "$@"; }
+
+# provider_set JSON changes settings: lifetime (seconds), audience, users (their claims; null removes one), and for the client
+# "dashboard" redirects (a list of URLs), refresh (whether it gets refresh tokens) and dashboard_secret.
+provider_set() { provider_curl "$ISSUER/test/set" -d "$1"; }
+
+# provider_user NAME [GROUP]...
+provider_user() { provider_set "$(jq -n --arg name "$1" '{users: {($name): {groups: $ARGS.positional}}}' --args "${@:2}")"; }
+
+# provider_token NAME prints an access token from the client credentials grant.
+provider_token() { provider_curl -u "$1:secret-of-$1" -d grant_type=client_credentials "$ISSUER/token" | jq -er .access_token; }
+
+# provider_sign CLAIMS [HEADER] prints a token with any JSON claims. iss, aud, iat and exp have defaults, which null removes.
+provider_sign() { provider_curl "$ISSUER/test/sign" -d "{\"claims\": $1, \"header\": ${2:-null}}"; }
+
+# provider_rotate [RS256|PS256|ES256|EdDSA] signs with a new key. The earlier keys stay published until provider_retire.
+provider_rotate() { provider_curl "$ISSUER/test/rotate" -d "{\"alg\": \"${1:-RS256}\"}"; }
+provider_retire() { provider_curl "$ISSUER/test/retire" -d '{}'; }
