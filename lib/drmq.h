@@ -1127,6 +1127,10 @@ struct drmq_caller_info {
         unsigned token_right;
         /* For drmq-gateway: after a login with a signature, the 32 bytes of that day's key. Otherwise NULL. */
         const uint8_t *signing_key;
+        /* For a user of the identity provider, its groups and when its token expires. Otherwise both numbers are 0. */
+        const char *const *groups;
+        size_t n_groups;
+        int64_t expires_ms;
 };
 int drmq_caller(drmq_client *c, const struct drmq_caller_info **ret);
 

@@ -90,6 +90,8 @@ const struct problem_type problem_types[_PROBLEM_MAX] = {
                 "Read the journal of the node's drmq-snapshot-drill@ service, fix the cause, and start that service." },
         [PROBLEM_LOGINS_SUSPENDED] = { "logins-suspended", SEVERITY_DEGRADED, SHARED,
                 "Review the users on a node's Unix socket, and confirm them by setting auth.anonymous." },
+        [PROBLEM_ISSUER_UNAVAILABLE] = { "issuer-unavailable", SEVERITY_DEGRADED, LOCAL,
+                "Check the identity provider and the oidc settings. The node's journal has the cause." },
         [PROBLEM_CERTIFICATE] = { "certificate-invalid", SEVERITY_DEGRADED, LOCAL,
                 "Replace the node's TLS certificate and key. Its journal has the details." },
         [PROBLEM_CERTIFICATE_EXPIRING] = { "certificate-expiring", SEVERITY_NOTICE, LOCAL,

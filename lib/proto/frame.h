@@ -149,6 +149,8 @@ enum frame_type {
         /* follow-up jobs and batches */
         FRAME_STEP_STORE = 96,
         FRAME_STEP_APPEND = 97,
+
+        FRAME_ISSUER = 101,
         _FRAME_TYPE_MAX,
 };
 

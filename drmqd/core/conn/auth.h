@@ -45,6 +45,7 @@ struct auth {
         uint8_t metrics_token_hash[AUTH_PROOF_BYTES];
         char first_admin[USER_NAME_MAX + 1]; /* empty: none is configured */
         struct scram_verifier first_admin_verifier;
+        struct issuer *issuer; /* issuer.h */
 
         bool is_current;      /* shard 0 has been up to date at some time since the start */
         bool log_has_changes; /* at the start, unapplied entries concerned access */

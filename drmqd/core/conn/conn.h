@@ -63,6 +63,9 @@ struct conn_protocol {
         /* Optional. The client has stopped sending. Return: whether the connection stays open until
          * settle() closes it. */
         bool (*keeps_open_at_eof)(const struct conn *c);
+        /* Optional. The session has expired. Return: whether the connection stays open for a late renewal. The
+         * protocol then serves nothing else while conn.has_expired is set. */
+        bool (*awaits_renewal)(struct conn *c);
         /* Optional. Releases what conn.front refers to, after the requests have gone. */
         void (*on_free)(struct conn *c);
         /* The reason that is counted if next() fails, or if a finished connection closes. */
@@ -131,6 +134,10 @@ struct conn {
 
         struct principal principal;
         struct login_state *login; /* front/login.c; mem_free() */
+        char *groups;              /* of an outside user: see struct acl_client; mem_free() */
+        bool is_verifying;         /* front/login-outside.c is working on a token */
+        bool has_expired;          /* its session has ended, and it may only renew it */
+        struct io_timer session_timer;
         bool is_restricted;
         bool has_owner_place; /* admission.h */
         struct io_timer login_timer;

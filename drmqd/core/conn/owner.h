@@ -12,6 +12,7 @@ struct broker;
 struct owner {
         enum schedule_owner kind;
         const char *name;
+        const char *groups; /* of an outside user, as they were in its token; may be NULL */
 };
 
 struct owner owner_of(const struct principal *p);

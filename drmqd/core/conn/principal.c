@@ -268,9 +268,10 @@ struct grants conn_grants(struct conn *c) {
             acls_name(&state->acls, ACL_ALLOW, client.subject)) {
                 name_after_subject(p, client.subject);
                 g = grants_of(ROLE_USER, 0, NULL);
-                grants_add_acls(&g,
-                                &state->acls,
-                                (struct acl_client){ client.subject, NULL, client.address });
+                grants_add_acls(
+                        &g,
+                        &state->acls,
+                        (struct acl_client){ .user = client.subject, .address = client.address });
         } else if (p->kind != PRINCIPAL_METRICS)
                 grants_add_acls(&g, &state->acls, client);
         return g;

@@ -43,6 +43,8 @@ struct principal {
         uint64_t first_version; /* 1 + the access version at its first check; 0: none yet */
         int64_t key_expires_ms; /* 0: it did not log in with an access key */
         uint8_t signing_key[ACCESS_HASH_BYTES];
+        int64_t expires_ms;    /* of the token of an outside user (issuer.h); 0: it is not one */
+        uint64_t groups_stamp; /* changes with conn.groups; 0: there are none */
 };
 
 /* A client's current rights. Valid until the next entry is applied. */
@@ -63,6 +65,14 @@ void principal_set(struct principal *p,
                    const char *name,
                    const char *method);
 void principal_set_user(struct principal *p, const struct access_user *u, const char *method);
+/* Replaces conn.groups with a copy of @groups, which may be empty. Return: 0; -ENOMEM. */
+int conn_set_groups(struct conn *c, const char *groups);
+/* Starts or renews the session of an outside user. Return: 0; -ENOMEM. */
+int conn_set_outside_user(struct conn *c,
+                          const char *name,
+                          const char *groups,
+                          int64_t expires_ms,
+                          const char *method);
 /* Keeps the login valid if the password changes to that of @next. */
 void principal_expect_password(struct principal *p, const struct access_user *next);
 /* Gives a new connection the identity of its transport. */

@@ -67,7 +67,8 @@ static bool find_redrive(const struct broker *b, const struct group *g, struct r
                     tp->topic->policy.configs, QUEUE_DEAD_OWNER, ret->value, sizeof(ret->value)) ||
             strlen(ret->value) < 2)
                 return false;
-        ret->owner = (struct owner){ (enum schedule_owner)(ret->value[0] - '0'), ret->value + 2 };
+        ret->owner =
+                (struct owner){ (enum schedule_owner)(ret->value[0] - '0'), ret->value + 2, NULL };
         ret->source = tp->topic;
         ret->target = queue_dead_target(metadata, tp->topic);
         return ret->target;

@@ -41,6 +41,8 @@
 #define LISTENER_GATEWAY "/gateway"
 
 struct problem_list;
+struct issuer_fetch;
+struct token_check;
 
 /* The contents of the files that a new node needs. The receiver frees them. */
 struct join_secrets {
@@ -79,6 +81,12 @@ struct tiering_config {
         usec_t sweep_usec;
         usec_t tick_usec; /* how often it looks for work, and the first wait after a failure */
         uint64_t catalog_max;
+};
+
+/* See conn/issuer.h. NULL or 0 stands for the default. */
+struct oidc_config {
+        char *issuer, *audience, *user_claim, *groups_claim, *ca_file, *client_id, *scope;
+        usec_t refresh_usec;
 };
 
 struct broker_config {
@@ -160,6 +168,7 @@ struct broker_config {
         /* The user that is created if the cluster has no administrator. NULL password: none is. */
         const char *admin_user, *admin_password;
         const char *metrics_token; /* NULL: none */
+        struct oidc_config oidc;
         usec_t election_timeout_usec;
         usec_t heartbeat_usec;
         uint64_t feature_level; /* the highest that it offers; 0: that of this build */
@@ -209,6 +218,9 @@ struct broker_events {
         const char *(*certificate_problem)(void *userdata);
         /* Adds the problems that only the process layer can see. May be NULL. */
         void (*find_problems)(void *userdata, uint64_t node_id, struct problem_list *l);
+        /* These two block, and run in a job: see conn/issuer.h. They may be NULL if there is no issuer. */
+        int (*fetch_issuer)(struct issuer_fetch *f);
+        int (*verify_token)(struct token_check *t);
         /* Returns an array by enum backup_task. May be NULL. */
         const struct backup_status *(*read_backups)(void *userdata);
         /* Returns -EPERM unless cluster.join_tokens is set. May be NULL. */

@@ -124,6 +124,10 @@ access_rule_rights(const struct access_user *u, enum access_resource resource, c
         return rights;
 }
 
+bool user_is_outside(const char *name) {
+        return strncmp(name, OIDC_USER_PREFIX, strlen(OIDC_USER_PREFIX)) == 0;
+}
+
 bool user_name_is_valid(const char *name) {
         const size_t n = strlen(name);
 

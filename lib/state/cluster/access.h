@@ -34,6 +34,13 @@
 #define FEATURE_LEVEL_LIMITED_TOKENS 8u
 /* A token may be an access key. */
 #define FEATURE_LEVEL_ACCESS_KEYS 9u
+/* A user, and the owner of a schedule or a redrive policy, may be an outside user. */
+#define FEATURE_LEVEL_OUTSIDE_USERS 10u
+
+/* The name of an outside user, who logs in with a token of the identity provider, begins with this. */
+#define OIDC_USER_PREFIX "oidc:"
+/* The limit for the names of its groups, each with a newline. No token is large enough for more. */
+#define OIDC_GROUPS_BYTES_MAX 9216u
 
 #define USER_NAME_MAX 128u
 #define USER_NAME_RULE "use 1 to 128 ASCII letters, digits, '.', '_', '-' or '@', or uid:NUMBER"
@@ -163,6 +170,7 @@ unsigned
 access_rule_rights(const struct access_user *u, enum access_resource resource, const char *name);
 
 bool user_name_is_valid(const char *name);
+bool user_is_outside(const char *name);
 bool access_pattern_is_valid(enum access_resource resource, const char *pattern);
 bool access_limit_is_valid(const char *topic, uint64_t right);
 bool access_pattern_matches(const char *pattern, const char *name);

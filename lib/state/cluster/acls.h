@@ -65,6 +65,7 @@ struct acl_client {
         const char *user;
         const char *subject; /* of its certificate */
         const char *address; /* with a port */
+        const char *groups;  /* of an outside user: names, each followed by a newline */
 };
 
 void acls_init(struct acls *a);

@@ -43,8 +43,9 @@ enum schedule_op {
 enum schedule_owner {
         SCHEDULE_OWNER_ANONYMOUS = 0,
         SCHEDULE_OWNER_USER = 1,
-        SCHEDULE_OWNER_LOCAL = 2, /* a uid on the Unix socket */
-        SCHEDULE_OWNER_ROOT = 3,  /* root or the daemon's user on the Unix socket */
+        SCHEDULE_OWNER_LOCAL = 2,   /* a uid on the Unix socket */
+        SCHEDULE_OWNER_ROOT = 3,    /* root or the daemon's user on the Unix socket */
+        SCHEDULE_OWNER_OUTSIDE = 4, /* a user of the identity provider */
         _SCHEDULE_OWNER_MAX,
 };
 
@@ -61,7 +62,8 @@ struct schedule {
         int64_t created_ms;
         enum schedule_owner owner_kind;
         char *owner;
-        uint64_t owner_id; /* SCHEDULE_OWNER_USER */
+        uint64_t owner_id;  /* SCHEDULE_OWNER_USER */
+        char *owner_groups; /* SCHEDULE_OWNER_OUTSIDE: see struct acl_client; otherwise NULL */
         uint8_t priority;
         uint8_t *message; /* see schedule_message_decode() */
         size_t message_bytes;

@@ -67,7 +67,7 @@ bool schedule_is_owned_by(const struct schedule *x, const struct principal *p) {
 }
 
 const struct access_user *schedule_user(const struct broker *b, const struct schedule *x) {
-        return owner_user(b, (struct owner){ x->owner_kind, x->owner });
+        return owner_user(b, (struct owner){ x->owner_kind, x->owner, x->owner_groups });
 }
 
 bool schedule_owner_may_write(const struct broker *b, const struct schedule *x) {
@@ -77,8 +77,10 @@ bool schedule_owner_may_write(const struct broker *b, const struct schedule *x) 
 
         if (u && x->owner_kind == SCHEDULE_OWNER_USER && u->id != x->owner_id)
                 return false;
-        return owner_may(
-                b, (struct owner){ x->owner_kind, x->owner }, RIGHT_WRITE, tp->topic->name);
+        return owner_may(b,
+                         (struct owner){ x->owner_kind, x->owner, x->owner_groups },
+                         RIGHT_WRITE,
+                         tp->topic->name);
 }
 
 size_t schedule_cost(const struct schedule *x) {
