@@ -82,13 +82,16 @@ int drmq_client_set_tls(drmq_client *c,
                         const char *key_file);
 /* A client logs in as $DRMQ_USER with the password in $DRMQ_PASSWORD_FILE, or else with the token in
  * $DRMQ_TOKEN_FILE. Without those, a node knows it by its uid on a Unix socket or by its certificate, or it is
- * anonymous. Each of the next four functions replaces all of that, so that the client has the rights of the
+ * anonymous. Each of the next five functions replaces all of that, so that the client has the rights of the
  * given identity and no others. Return: 0; -EBUSY the client has begun to connect; -EINVAL.
  *
  * A call then fails with -EACCES if the credentials are wrong, with -EUSERS after too many failed logins, and
  * with -EPERM if the user may not do what it asks. drmq_access(3). */
 int drmq_client_set_login(drmq_client *c, const char *user, const char *password);
+/* These two can also give a connected client the successor of an identity provider's token. The client then renews
+ * its logins, as it does when the file changes. */
 int drmq_client_set_token(drmq_client *c, const char *token);
+int drmq_client_set_token_file(drmq_client *c, const char *path);
 int drmq_client_set_anonymous(drmq_client *c);
 /* Gives @c the identity of @from, also on other nodes than the one whose Unix socket @from uses. It may block. */
 int drmq_client_copy_login(drmq_client *c, drmq_client *from);

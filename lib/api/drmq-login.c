@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "api/api.h"
+#include "api/issuer.h"
 #include "auth/auth.h"
 #include "auth/password.h"
 #include "auth/token.h"
@@ -21,10 +22,10 @@ static const char *variable(const char *name) {
 }
 
 /* A pipe or a terminal gives its secret only once. */
-static int read_again(const char *path, char ret[static PASSWORD_BYTES_MAX + 1]) {
+static int read_again(const char *path, char ret[static OIDC_TOKEN_BYTES_MAX + 1]) {
         struct stat st;
 
-        return stat(path, &st) >= 0 && S_ISREG(st.st_mode) ? password_read(path, ret) : -ESPIPE;
+        return stat(path, &st) >= 0 && S_ISREG(st.st_mode) ? token_read(path, ret) : -ESPIPE;
 }
 
 /* Symbolic links stay unresolved, because replacing one is a common way to change a secret. */
@@ -42,7 +43,7 @@ int client_init_login(drmq_client *c) {
         struct credentials *credentials = roster_credentials(c->roster);
         const char *user = variable("DRMQ_USER");
         const char *path = variable(user ? "DRMQ_PASSWORD_FILE" : "DRMQ_TOKEN_FILE");
-        char secret[PASSWORD_BYTES_MAX + 1];
+        char secret[OIDC_TOKEN_BYTES_MAX + 1];
         int r;
 
         if (!path && user)
@@ -59,7 +60,7 @@ int client_init_login(drmq_client *c) {
         if (!path)
                 return 0;
 
-        r = password_read(path, secret);
+        r = (user ? password_read : token_read)(path, secret);
         if (r < 0) {
                 (void) snprintf(secret,
                                 sizeof(secret),
@@ -76,13 +77,21 @@ int client_init_login(drmq_client *c) {
 }
 
 static int set(drmq_client *c, enum credentials_kind kind, const char *user, const char *secret) {
-        if (!session_is_idle(roster_main(c->roster)) || roster_n_connections(c->roster) > 0) {
+        const unsigned n_max =
+                kind == CREDENTIALS_TOKEN ? OIDC_TOKEN_BYTES_MAX : PASSWORD_BYTES_MAX;
+        const struct credentials *old = roster_credentials(c->roster);
+        /* The connections renew their logins with the successor of a token that expires. */
+        const bool is_renewal = kind == CREDENTIALS_TOKEN && old->kind == kind &&
+                                oidc_is_token(old->secret, strlen(old->secret)) &&
+                                oidc_is_token(secret, strlen(secret));
+
+        if (!is_renewal &&
+            (!session_is_idle(roster_main(c->roster)) || roster_n_connections(c->roster) > 0)) {
                 client_say(c, "the login must be set before the client connects");
                 return -EBUSY;
         }
-        if (secret && kind != CREDENTIALS_BROKEN &&
-            (!secret[0] || strlen(secret) > PASSWORD_BYTES_MAX)) {
-                client_say(c, "a password or token has 1 to %u bytes", PASSWORD_BYTES_MAX);
+        if (secret && kind != CREDENTIALS_BROKEN && (!secret[0] || strlen(secret) > n_max)) {
+                client_say(c, "a password or token has 1 to %u bytes", n_max);
                 return -EINVAL;
         }
         return credentials_set(roster_credentials(c->roster), kind, user, secret) < 0
@@ -100,6 +109,23 @@ _public_ int drmq_client_set_token(drmq_client *c, const char *token) {
         assert_return(c && token, -EINVAL);
 
         return set(c, CREDENTIALS_TOKEN, NULL, token);
+}
+
+_public_ int drmq_client_set_token_file(drmq_client *c, const char *path) {
+        char token[OIDC_TOKEN_BYTES_MAX + 1];
+        int r;
+
+        assert_return(c && path, -EINVAL);
+
+        r = token_read(path, token);
+        if (r < 0) {
+                client_say(c, "cannot read the token from %.300s: %s", path, password_error(r));
+                return r;
+        }
+        r = set(c, CREDENTIALS_TOKEN, NULL, token);
+        auth_forget(token, sizeof(token));
+        return r >= 0 && follow_file(roster_credentials(c->roster), path) < 0 ? client_no_memory(c)
+                                                                              : r;
 }
 
 _public_ int drmq_client_set_anonymous(drmq_client *c) {
@@ -152,4 +178,38 @@ _public_ int drmq_client_copy_login(drmq_client *c, drmq_client *from) {
         if (client_trust(c, client_learned_ca(from)) < 0)
                 return client_no_memory(c);
         return client_copy_credentials(c, from);
+}
+
+static int on_issuer(int r, const ProtobufCMessage *answer, void *userdata) {
+        const Drmq__Proto__IssuerResponse *m = (const Drmq__Proto__IssuerResponse *) answer;
+        struct issuer_info *info = userdata;
+
+        if (r < 0)
+                return r;
+#define COPY(field)                                                                                \
+        (snprintf(info->field, sizeof(info->field), "%s", m->field) < (int) sizeof(info->field))
+        return COPY(issuer) && COPY(audience) && COPY(client_id) && COPY(scope) &&
+                               COPY(authorization_endpoint) && COPY(token_endpoint)
+                       ? 0
+                       : -ENAMETOOLONG;
+#undef COPY
+}
+
+int client_issuer(drmq_client *c, struct issuer_info *ret) {
+        const Drmq__Proto__IssuerRequest m = DRMQ__PROTO__ISSUER_REQUEST__INIT;
+        int r;
+
+        *ret = (struct issuer_info){};
+        r = client_call_to(c,
+                           ROSTER_HERE,
+                           FRAME_ISSUER,
+                           &m,
+                           &drmq__proto__issuer_response__descriptor,
+                           on_issuer,
+                           ret);
+        return r == -EOPNOTSUPP ? 0 : r;
+}
+
+usec_t client_token_end_usec(const drmq_client *c) {
+        return roster_credentials(c->roster)->end_usec;
 }

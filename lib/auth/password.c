@@ -2,6 +2,7 @@
 #include "auth/password.h"
 
 #include <fcntl.h>
+#include <stdio.h>
 #include <unistd.h>
 
 #include "auth/auth.h"
@@ -9,25 +10,25 @@
 
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
 
-/* One byte at a time, so that the rest of a pipe stays for its next reader. */
-static int read_line(int fd, char line[static PASSWORD_BYTES_MAX + 1]) {
+static int read_line(FILE *f, char *line, size_t n_max) {
         size_t n = 0;
 
         for (;;) {
-                char c = 0;
-                const ssize_t k = read(fd, &c, 1);
+                const int c = getc(f);
 
-                if (k < 0 && errno == EINTR)
+                if (c == EOF && ferror(f)) {
+                        if (errno != EINTR)
+                                return -errno;
+                        clearerr(f);
                         continue;
-                if (k < 0)
-                        return -errno;
-                if (k == 0 || c == '\n')
+                }
+                if (c == EOF || c == '\n')
                         break;
                 if (c == '\0')
                         return -EILSEQ;
-                if (n == PASSWORD_BYTES_MAX)
-                        return -EMSGSIZE;
-                line[n++] = c;
+                if (n == n_max)
+                        return n_max == PASSWORD_BYTES_MAX ? -EMSGSIZE : -E2BIG;
+                line[n++] = (char) c;
                 if (n == 3 && memcmp(line, BYTE_ORDER_MARK, 3) == 0)
                         n = 0;
         }
@@ -36,13 +37,32 @@ static int read_line(int fd, char line[static PASSWORD_BYTES_MAX + 1]) {
         return n > 0 ? 0 : -ENODATA;
 }
 
-int password_read(const char *path, char ret[static PASSWORD_BYTES_MAX + 1]) {
-        _cleanup_(fd_closep) int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
-        const int r = fd < 0 ? -errno : read_line(fd, ret);
+static int read_secret(const char *path, char *ret, size_t n_max) {
+        const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
+        FILE *f = fd < 0 ? NULL : fdopen(fd, "r");
+        int r = -errno;
+        char buffer[4096];
 
+        if (f) {
+                /* A pipe is read one byte at a time, so that the rest stays for its next reader. */
+                (void) setvbuf(
+                        f, buffer, lseek(fd, 0, SEEK_CUR) < 0 ? _IONBF : _IOFBF, sizeof(buffer));
+                r = read_line(f, ret, n_max);
+                (void) fclose(f);
+                auth_forget(buffer, sizeof(buffer));
+        } else
+                fd_close(fd);
         if (r < 0)
-                auth_forget(ret, PASSWORD_BYTES_MAX + 1);
+                auth_forget(ret, n_max + 1);
         return r;
+}
+
+int password_read(const char *path, char ret[static PASSWORD_BYTES_MAX + 1]) {
+        return read_secret(path, ret, PASSWORD_BYTES_MAX);
+}
+
+int token_read(const char *path, char ret[static OIDC_TOKEN_BYTES_MAX + 1]) {
+        return read_secret(path, ret, OIDC_TOKEN_BYTES_MAX);
 }
 
 const char *password_error(int error) {
@@ -51,6 +71,8 @@ const char *password_error(int error) {
                 return "its first line is empty";
         case EMSGSIZE:
                 return "its first line is longer than 1024 bytes";
+        case E2BIG:
+                return "its first line is longer than 12288 bytes";
         case EILSEQ:
                 return "it is not text";
         default:

@@ -42,7 +42,7 @@ int connect_other(const char *address, drmq_client **ret) {
 }
 
 /* A password or token that can be obtained only once, although a tool may create several clients. */
-static char secret[PASSWORD_BYTES_MAX + 1];
+static char secret[OIDC_TOKEN_BYTES_MAX + 1];
 
 static bool has_user(void) {
         const char *user = getenv("DRMQ_USER");
@@ -68,7 +68,7 @@ static int obtain_secret(void) {
         if (!streq(path, "/dev/stdin") && strncmp(path, "/dev/fd/", strlen("/dev/fd/")) != 0)
                 return 0;
 
-        r = password_read(path, secret);
+        r = (has_user() ? password_read : token_read)(path, secret);
         if (r < 0)
                 return log_error_errno(-EACCES, "Cannot read %s: %s", path, password_error(r));
         (void) unsetenv(variable);

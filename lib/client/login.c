@@ -9,6 +9,10 @@
 
 static_assert(LOGIN_TEXT_MAX == CALL_TEXT_MAX, "answer_unpack() writes it");
 
+#define RENEWAL_CHECK_USEC USEC_PER_SEC
+/* A rejected token may become valid, but each attempt counts as a failed login. */
+#define RENEWAL_RETRY_USEC (10 * USEC_PER_SEC)
+
 struct login {
         enum credentials_kind kind;
         bool is_ticket, has_proved;
@@ -17,6 +21,11 @@ struct login {
         struct io *io;
         char *secret;
         struct scram scram;
+        usec_t end_usec; /* when the node will close the connection; 0: never */
+        /* The token of the last renewal, unless that succeeded. It is not sent again before retry_usec, which
+         * is USEC_INFINITY until the response. */
+        char *successor;
+        usec_t retry_usec;
 };
 
 static char *secret_free(char *s) {
@@ -50,6 +59,7 @@ int credentials_set(struct credentials *c,
         if (r < 0)
                 return r;
         c->kind = kind;
+        c->end_usec = 0;
         c->path = mem_free(c->path);
         return 0;
 }
@@ -67,26 +77,40 @@ struct login *login_free(struct login *l) {
         if (!l)
                 return NULL;
         secret_free(l->secret);
+        secret_free(l->successor);
         auth_forget(l, sizeof(*l));
         return mem_free(l);
 }
 DEFINE_CLEANUP(struct login *, login_free)
 
+static int send_request(struct frame_queue *out, Drmq__Proto__LoginRequest *q, const char *data) {
+        _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
+        int r;
+
+        q->data = (ProtobufCBinaryData){ strlen(data), (uint8_t *) data };
+        r = message_pack(q, &w);
+        return r < 0 ? r
+                     : frame_queue_push(out,
+                                        FRAME_LOGIN,
+                                        0,
+                                        LOGIN_CORRELATION,
+                                        w.data,
+                                        w.size,
+                                        NULL,
+                                        0,
+                                        NULL,
+                                        0);
+}
+
 static int send_step(struct frame_queue *out,
                      const char *client_name,
                      const char *mechanism,
                      const char *data) {
-        _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
         Drmq__Proto__LoginRequest q = DRMQ__PROTO__LOGIN_REQUEST__INIT;
-        int r;
 
         q.mechanism = (char *) mechanism;
         q.client_name = (char *) (client_name ?: "");
-        q.data = (ProtobufCBinaryData){ strlen(data), (uint8_t *) data };
-        r = message_pack(&q, &w);
-        return r < 0 ? r
-                     : frame_queue_push(
-                               out, FRAME_LOGIN, 0, UINT64_MAX, w.data, w.size, NULL, 0, NULL, 0);
+        return send_request(out, &q, data);
 }
 
 static int give_up(char *text, int error, const char *why) {
@@ -116,13 +140,18 @@ static int send_first_step(struct login *l, const char *secret, struct frame_que
         return send_step(out, c->client_name, "SCRAM-SHA-256", l->scram.out);
 }
 
+/* A node would count such a token as a failed login. */
+static bool secret_has_expired(const struct login *l) {
+        return l->credentials->end_usec > 0 && io_now(l->io) >= l->credentials->end_usec;
+}
+
 int login_start(struct credentials *c,
                 struct io_stream *stream,
                 struct frame_queue *out,
                 struct login **ret,
                 char text[static LOGIN_TEXT_MAX]) {
         _cleanup_(login_freep) struct login *l = NULL;
-        char current[PASSWORD_BYTES_MAX + 1];
+        char current[OIDC_TOKEN_BYTES_MAX + 1];
         int r;
 
         *ret = NULL;
@@ -141,6 +170,10 @@ int login_start(struct credentials *c,
         l->io = stream->io;
         l->is_from_file =
                 c->path && c->read_secret(c->path, current) >= 0 && !streq(current, c->secret);
+        if (!l->is_from_file && secret_has_expired(l))
+                return give_up(text,
+                               -EACCES,
+                               "Login failed: the token has expired, and has not been replaced");
         r = send_first_step(l,
                             l->is_ticket      ? c->ticket_password
                             : l->is_from_file ? current
@@ -172,11 +205,24 @@ static int on_error(const struct login *l, uint32_t code, char *text) {
         return -EAGAIN;
 }
 
-static int on_accepted(struct login *l) {
-        if (l->is_from_file) {
-                secret_free(l->credentials->secret);
-                l->credentials->secret = TAKE_PTR(l->secret);
+static int on_accepted(struct login *l, const Drmq__Proto__LoginResponse *m) {
+        struct credentials *c = l->credentials;
+
+        l->end_usec =
+                m->lifetime_ms > 0
+                        ? usec_add(io_now(l->io),
+                                   MIN(m->lifetime_ms, (uint64_t) UINT32_MAX << 10) * USEC_PER_MSEC)
+                        : 0;
+        if (l->is_from_file && c->path) {
+                char *copy = mem_strdup(l->secret);
+
+                if (!copy)
+                        return -ENOMEM;
+                secret_free(c->secret);
+                c->secret = copy;
         }
+        if (l->kind == CREDENTIALS_TOKEN && streq(l->secret, c->secret))
+                c->end_usec = l->end_usec;
         return 1;
 }
 
@@ -199,7 +245,7 @@ int login_continue(struct login *l,
                           text);
         if (r < 0)
                 return r;
-        if (code == DRMQ_ERROR_LOGIN_FAILED && l->is_from_file) {
+        if (code == DRMQ_ERROR_LOGIN_FAILED && l->is_from_file && !secret_has_expired(l)) {
                 l->is_from_file = false;
                 text[0] = '\0';
                 return send_first_step(l, l->credentials->secret, out);
@@ -209,7 +255,7 @@ int login_continue(struct login *l,
         if (!m || m->is_done != (l->kind != CREDENTIALS_PASSWORD || l->has_proved))
                 return -EPROTO;
         if (l->kind != CREDENTIALS_PASSWORD)
-                return on_accepted(l);
+                return on_accepted(l, m);
 
         if (l->has_proved) {
                 r = scram_client_finish(&l->scram, m->data.data, m->data.len);
@@ -218,7 +264,7 @@ int login_continue(struct login *l,
                                 text,
                                 r,
                                 "Login failed: the node could not prove that it knows this user");
-                return r == -EBADMSG ? -EPROTO : r < 0 ? r : on_accepted(l);
+                return r == -EBADMSG ? -EPROTO : r < 0 ? r : on_accepted(l, m);
         }
         l->has_proved = true;
         r = scram_client_prove(&l->scram,
@@ -229,4 +275,67 @@ int login_continue(struct login *l,
         return r == -EBADMSG ? -EPROTO
                : r < 0       ? r
                              : send_step(out, /* client_name= */ NULL, "", l->scram.out);
+}
+
+usec_t login_next_usec(const struct login *l) {
+        const usec_t now = io_now(l->io);
+
+        /* A token may be replaced just before its end, so the checks become more frequent. */
+        return l->end_usec == 0 ? USEC_INFINITY
+                                : now + MIN(RENEWAL_CHECK_USEC,
+                                            usec_sub(l->end_usec, now) / 8 + 50 * USEC_PER_MSEC);
+}
+
+int login_renew(struct login *l, struct frame_queue *out) {
+        Drmq__Proto__LoginRequest q = DRMQ__PROTO__LOGIN_REQUEST__INIT;
+        const struct credentials *c = l->credentials;
+        char current[OIDC_TOKEN_BYTES_MAX + 1];
+        const char *token;
+        int r = 0;
+
+        if (l->retry_usec == USEC_INFINITY)
+                return 0;
+        l->is_from_file = c->path && c->read_secret(c->path, current) >= 0;
+        token = l->is_from_file ? current : c->secret;
+        if (!streq(token, l->secret) &&
+            (io_now(l->io) >= l->retry_usec || !streq(token, l->successor))) {
+                secret_free(l->successor);
+                l->successor = mem_strdup(token);
+                l->retry_usec = USEC_INFINITY;
+                q.mechanism = (char *) "TOKEN";
+                q.is_renewal = true;
+                r = l->successor ? send_request(out, &q, token) : -ENOMEM;
+        }
+        auth_forget(current, sizeof(current));
+        return r;
+}
+
+void login_take_renewal(struct login *l, const struct frame *response) {
+        _cleanup_(message_freep) Drmq__Proto__LoginResponse *m = NULL;
+        char text[LOGIN_TEXT_MAX] = "the response is invalid", notice[LOGIN_TEXT_MAX + 64];
+        const struct credentials *c = l->credentials;
+        uint32_t code = 0;
+
+        if (l->retry_usec != USEC_INFINITY || response->correlation != LOGIN_CORRELATION ||
+            (response->type != FRAME_LOGIN && response->type != FRAME_ERROR))
+                return;
+        if (answer_unpack(response,
+                          FRAME_LOGIN,
+                          &drmq__proto__login_response__descriptor,
+                          (ProtobufCMessage **) &m,
+                          &code,
+                          text) >= 0 &&
+            code == DRMQ_ERROR_NONE && m) {
+                secret_free(l->secret);
+                l->secret = TAKE_PTR(l->successor);
+                l->retry_usec = 0;
+                (void) on_accepted(l, m); /* without memory, the next login reads the file again */
+                return;
+        }
+        l->retry_usec = io_now(l->io) +
+                        (drmq_error_is_retriable(code) ? RENEWAL_CHECK_USEC : RENEWAL_RETRY_USEC);
+        (void) snprintf(
+                notice, sizeof(notice), "Cannot renew the login with the new token: %s", text);
+        if (c->on_notice)
+                c->on_notice(notice, c->notice_userdata);
 }

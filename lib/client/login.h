@@ -2,13 +2,16 @@
 #pragma once
 
 /* The client's side of a login (drmqd/core/front/login.h). A session logs in after its greeting, before it
- * counts as up. A password is proved with SCRAM-SHA-256, and the node must prove itself in return. */
+ * counts as up. A password is proved with SCRAM-SHA-256, and the node must prove itself in return.
+ * A login that expires is renewed on its connection when the credentials have another token. */
 
+#include "auth/oidc.h"
 #include "auth/scram.h"
 #include "io/io.h"
 #include "proto/frame.h"
 
 #define LOGIN_TEXT_MAX 512u
+#define LOGIN_CORRELATION UINT64_MAX
 
 enum credentials_kind {
         CREDENTIALS_NONE, /* the transport says who the client is */
@@ -25,7 +28,11 @@ struct credentials {
         /* The file that `secret` came from, or NULL. Each login tries its current content first, and then
          * `secret`, so the file may change before the cluster does. */
         char *path;
-        int (*read_secret)(const char *path, char ret[static PASSWORD_BYTES_MAX + 1]);
+        int (*read_secret)(const char *path, char ret[static OIDC_TOKEN_BYTES_MAX + 1]);
+        usec_t end_usec; /* when `secret` expires, according to a node; 0: never, or unknown */
+        /* Optional. It is told why a renewal has failed. */
+        void (*on_notice)(const char *text, void *userdata);
+        void *notice_userdata;
         const char *client_name; /* borrowed; may be NULL */
         /* From a node's Unix socket. Used for TCP connections if there are no other credentials. */
         char *ticket_user, *ticket_password;
@@ -55,4 +62,12 @@ int login_continue(struct login *l,
                    const struct frame *response,
                    struct frame_queue *out,
                    char text[static LOGIN_TEXT_MAX]);
+
+/* After the login: when to call login_renew(), or USEC_INFINITY if the login does not expire. */
+usec_t login_next_usec(const struct login *l);
+/* Queues a renewal on @out if there is a new token. Return: 0; -ENOMEM. */
+int login_renew(struct login *l, struct frame_queue *out);
+/* Takes @response if it is that of a renewal. If the renewal has failed, the old login lasts until it expires. */
+void login_take_renewal(struct login *l, const struct frame *response);
+
 struct login *login_free(struct login *l);

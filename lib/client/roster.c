@@ -790,8 +790,8 @@ struct credentials *roster_credentials(struct roster *c) {
 void roster_set_notice(struct roster *c,
                        void (*on_notice)(const char *text, void *userdata),
                        void *userdata) {
-        c->on_notice = on_notice;
-        c->notice_userdata = userdata;
+        c->on_notice = c->credentials.on_notice = on_notice;
+        c->notice_userdata = c->credentials.notice_userdata = userdata;
 }
 
 static bool awaits_cold(const Drmq__Proto__Error *e) {

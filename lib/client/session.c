@@ -63,8 +63,9 @@ struct session {
         struct list watches;
         struct credentials *credentials;
         struct throttle *throttle;
-        struct login *login; /* GREETING: a login is in progress */
-        int denial;          /* negative errno */
+        struct login *login; /* GREETING: a login is in progress; UP: the login expires */
+        struct io_timer renewal;
+        int denial; /* negative errno */
         char denial_text[LOGIN_TEXT_MAX];
 };
 
@@ -75,6 +76,7 @@ static int request_compare(const void *key, const struct map_node *n) {
 }
 
 static void on_session_timer(struct io_timer *t, void *userdata);
+static void on_renewal_timer(struct io_timer *t, void *userdata);
 
 int session_new(struct io *io, const struct address *addresses, size_t n, struct session **ret) {
         struct session *s;
@@ -89,7 +91,8 @@ int session_new(struct io *io, const struct address *addresses, size_t n, struct
 
         s->io = io;
         s->timer.on_timer = on_session_timer;
-        s->timer.userdata = s;
+        s->renewal.on_timer = on_renewal_timer;
+        s->timer.userdata = s->renewal.userdata = s;
         list_init(&s->unanswered);
         list_init(&s->watches);
         map_init(&s->requests, request_compare);
@@ -116,6 +119,7 @@ struct session *session_free(struct session *s) {
         assert(list_is_empty(&s->watches));
 
         io_timer_cancel(s->io, &s->timer);
+        io_timer_cancel(s->io, &s->renewal);
         io_stream_close(s->stream);
         frame_reader_done(&s->reader);
         buf_spares_clear(&s->spares);
@@ -227,6 +231,7 @@ uint64_t session_n_connections(const struct session *s) {
 static void session_drop_stream(struct session *s) {
         s->stream = io_stream_close(s->stream);
         s->login = login_free(s->login);
+        io_timer_cancel(s->io, &s->renewal);
         frame_reader_done(&s->reader);
         buf_spares_clear(&s->spares);
         frame_queue_done(&s->queue);
@@ -414,6 +419,8 @@ static int session_take_frame(struct session *s) {
                 session_take_throttle(s, &f);
         if (f.type == FRAME_RELAY)
                 session_tell(s, SESSION_RELAYED);
+        if (s->login)
+                login_take_renewal(s->login, &f);
 
         /* An answer that nobody waits for any more is no fault. */
         n = map_find(&s->requests, &f.correlation);
@@ -458,6 +465,20 @@ static int session_log_in(struct session *s) {
         return r;
 }
 
+static void on_renewal_timer(struct io_timer *t, void *userdata) {
+        struct session *s = userdata;
+        const size_t n_queued = s->queue.n_bytes;
+
+        if (login_renew(s->login, &s->queue) < 0 ||
+            io_timer_set(s->io, t, login_next_usec(s->login)) < 0) {
+                session_fail(s, -ENOMEM);
+                return;
+        }
+        s->queued_pos += s->queue.n_bytes - n_queued;
+        if (s->queue.n_bytes > 0)
+                session_set_wanted(s, IO_STREAM_READABLE | IO_STREAM_WRITABLE);
+}
+
 static int session_take_greeting(struct session *s) {
         uint8_t greeting[GREETING_BYTES];
         int r;
@@ -475,7 +496,10 @@ static int session_take_greeting(struct session *s) {
         if (r <= 0)
                 return r;
 
-        s->login = login_free(s->login);
+        if (!s->login || login_next_usec(s->login) == USEC_INFINITY)
+                s->login = login_free(s->login);
+        else if (io_timer_set(s->io, &s->renewal, login_next_usec(s->login)) < 0)
+                return -ENOMEM;
         s->state = SESSION_STANDS;
         s->n_connections++;
         if (!s->is_rejected) {

@@ -49,6 +49,16 @@ provider_token() { provider_curl -u "$1:secret-of-$1" -d grant_type=client_crede
 # provider_sign CLAIMS [HEADER] prints a token with any JSON claims. iss, aud, iat and exp have defaults, which null removes.
 provider_sign() { provider_curl "$ISSUER/test/sign" -d "{\"claims\": $1, \"header\": ${2:-null}}"; }
 
+# provider_token_file NAME FILE replaces FILE with a new token as Kubernetes does: by switching a link to a directory.
+provider_token_file() {
+        local dir
+        dir=$(mktemp -d "$2.XXXXXX") && provider_token "$1" >"$dir/token" || return
+        ln -s "$dir" "$dir/link" && mv -T "$dir/link" "$2.data" && { [ -L "$2" ] || ln -s "$2.data/token" "$2"; }
+}
+
+# token_has_expired TOKEN
+token_has_expired() { jq -eR 'split(".")[1] | gsub("-"; "+") | gsub("_"; "/") | @base64d | fromjson | .exp + 1 < now' <<<"$1" >/dev/null; }
+
 # provider_rotate [RS256|PS256|ES256|EdDSA] signs with a new key. The earlier keys stay published until provider_retire.
 provider_rotate() { provider_curl "$ISSUER/test/rotate" -d "{\"alg\": \"${1:-RS256}\"}"; }
 provider_retire() { provider_curl "$ISSUER/test/retire" -d '{}'; }
