@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The connection of a Queue or an App, and the sending of jobs.
 import { randomUUID } from "node:crypto";
+import { resolve } from "node:path";
 import { GatewayError, ignoring } from "./errors.js";
 import { type Address, type Call, Gateway } from "./gateway.js";
 import { type Headers, traceHeaders } from "./trace.js";
@@ -17,6 +18,8 @@ export interface QueueOptions {
   url?: string | readonly string[];
   /** The default is DRMQ_TOKEN. */
   token?: string;
+  /** A file with the token, which is read again when it changes. The default is DRMQ_TOKEN_FILE. */
+  tokenFile?: string;
   /** A file of the CAs to trust for HTTPS. The default is DRMQ_CA, or else Node's own CAs. */
   ca?: string;
   /** The consumer group of the workers. The default is "workers". If it is set, only that group decides results. */
@@ -65,12 +68,15 @@ export class Client {
 
   constructor(options: QueueOptions, readonly isApp = false) {
     const { env } = process;
-    const { url = env.DRMQ_URL, token = env.DRMQ_TOKEN, ca = env.DRMQ_CA, group, timeout = "30s", ...unknown } = options;
+    const { url = env.DRMQ_URL, token, tokenFile, ca = env.DRMQ_CA, group, timeout = "30s", ...unknown } = options;
     rejectOptions(unknown);
+    if (token !== undefined && tokenFile !== undefined) throw new TypeError("Pass either token or tokenFile");
+    const text = token ?? (tokenFile ? undefined : env.DRMQ_TOKEN || undefined);
+    const file = text === undefined ? (tokenFile ?? env.DRMQ_TOKEN_FILE) : undefined;
     this.group = group ?? "workers";
     this.#resultGroup = group;
     this.#timeout = milliseconds("timeout", timeout);
-    this.#own = connect({ url: String(url ?? "") || "http://127.0.0.1:8080", token, ca });
+    this.#own = connect({ url: String(url ?? "") || "http://127.0.0.1:8080", token: text, tokenFile: file && resolve(file), ca });
     // While a test lasts, a Queue keeps a local gateway that the test has chosen for it, such as a proxy.
     if (!isApp && LOOPBACK.test(this.#own.address.url)) this.#madeInTest = env.DRMQ_TEST_URL;
   }

@@ -24,7 +24,7 @@ Runs the tasks of the App that FILE exports, in child processes.
   --prefetch N         the most short jobs to fetch ahead (default 2000)
   -h, --help           show this help
 
-The gateway is that of the App, or else DRMQ_URL, with DRMQ_TOKEN and DRMQ_CA.
+The gateway is that of the App, or else DRMQ_URL, with DRMQ_TOKEN or DRMQ_TOKEN_FILE, and DRMQ_CA.
 Exit status: 0 after a clean stop, 1 for an error, 2 for wrong usage, 3 if running jobs were interrupted.`;
 
 const log = (message: string) => console.error(`drmq-tasks-node: ${message}`);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Requests to drmq-gateway, over connections that are kept open.
-import { readFileSync } from "node:fs";
+import { readFileSync, statSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -12,9 +12,10 @@ export const RESPONSE_MS = 15_000;
 export const POLL_MS = 20_000;
 const IDLE_MS = 30_000;
 const CONNECT_MS = 3000; // if there is another gateway to try
+const RENEWAL_MS = 60_000; // how long a token file that has worked may be late with its next token
 
 /** `url` can be a list with commas, and `ca` is the name of a file. */
-export type Address = { url: string; token?: string; ca?: string };
+export type Address = { url: string; token?: string; tokenFile?: string; ca?: string };
 
 export interface Call {
   method: string;
@@ -31,18 +32,44 @@ export async function backoff(failures: number, signal?: AbortSignal): Promise<v
   await sleep(Math.min(2000, 25 * 2 ** failures) * (0.5 + Math.random() / 2), undefined, { signal }).catch(() => {});
 }
 
+/** A token, or a file that is read for each request. */
+class Login {
+  acceptedAt = -Infinity;
+  #token: string;
+
+  constructor(token: string | undefined, readonly file: string | undefined) {
+    this.#token = token ? token.trim() : "";
+    if (token && !/^[!-~]+$/.test(this.#token)) throw new TypeError("The token contains blanks or characters that are not ASCII");
+  }
+
+  /** While the file is missing or empty, the last token stays in use. */
+  token(): string {
+    if (!this.file) return this.#token;
+    try {
+      if (!statSync(this.file).isFile()) throw new Error("it is not a regular file");
+      const token = readFileSync(this.file, "utf8").split("\n")[0].trim();
+      if (!/^[!-~]+$/.test(token)) throw new Error("its first line is not a token");
+      this.#token = token;
+    } catch (error) {
+      if (!this.#token) throw Object.assign(new GatewayError(`Cannot read the token from ${this.file}: ${(error as Error).message}`), { retriable: false });
+    }
+    return this.#token;
+  }
+
+  mayBeRenewed(rejected: string): boolean {
+    return Boolean(this.file) && (this.token() !== rejected || performance.now() < this.acceptedAt + RENEWAL_MS);
+  }
+}
+
 /** One gateway. */
 class Endpoint {
   readonly #url: URL;
   readonly #transport: typeof http | typeof https;
   readonly #agent: http.Agent;
-  readonly #headers: Record<string, string> = { "Content-Type": "application/json" };
 
   /** Requests beyond `maxSockets` wait for a connection. */
-  constructor(url: string, token: string | undefined, maxSockets: number, caFile: string | undefined, readonly hasOthers: boolean) {
+  constructor(url: string, maxSockets: number, caFile: string | undefined, readonly hasOthers: boolean) {
     if (!/^https?:\/\/[^/@]+(\/|$)/.test(url)) throw new TypeError("The URL must look like http://127.0.0.1:8080; pass a login as a token");
-    if (token && !/^[!-~]+$/.test(token.trim())) throw new TypeError("The token contains blanks or characters that are not ASCII");
-    if (token) this.#headers.Authorization = `Bearer ${token.trim()}`;
     this.#url = new URL(url);
     this.#transport = this.#url.protocol === "https:" ? https : http;
     const ca = caFile && this.#transport === https ? readFileSync(caFile) : undefined;
@@ -56,7 +83,7 @@ class Endpoint {
           reject(Object.assign(new GatewayError(`Cannot trust ${this.#url}: ${error.message}. Check the URL and DRMQ_CA`), { retriable: false }));
         else reject(new GatewayError(`No response from ${this.#url}: ${error.message || error}`));
       };
-      const headers = { ...this.#headers, ...extra };
+      const headers = { "Content-Type": "application/json", ...extra };
       const options = { method, path: this.#url.pathname.replace(/\/+$/, "") + path, headers, timeout, agent: this.#agent };
       const request = this.#transport.request(this.#url, options, (response) => {
         let text = "";
@@ -96,18 +123,24 @@ class Endpoint {
 /** The gateways of a list of URLs. Requests go to one of them until it fails, and then to the next. */
 export class Gateway {
   readonly #endpoints: Endpoint[];
+  readonly #login: Login;
   #current = 0;
 
-  constructor({ url: urls, token, ca }: Address, maxSockets: number) {
+  constructor({ url: urls, token, tokenFile, ca }: Address, maxSockets: number) {
     const list = urls.split(/\s*,\s*(?=https?:\/\/)/);
-    this.#endpoints = list.map((url) => new Endpoint(url, token, maxSockets, ca, list.length > 1));
+    this.#endpoints = list.map((url) => new Endpoint(url, maxSockets, ca, list.length > 1));
+    this.#login = new Login(token, tokenFile);
   }
 
   async once<T>(call: Call): Promise<T> {
     const current = this.#current;
+    const token = this.#login.token();
     try {
-      return await this.#endpoints[current].once<T>(call);
+      const reply = await this.#endpoints[current].once<T>(token ? { ...call, headers: { ...call.headers, Authorization: `Bearer ${token}` } } : call);
+      this.#login.acceptedAt = performance.now();
+      return reply;
     } catch (error) {
+      if (error instanceof GatewayError && error.status === 401) Object.assign(error, { retriable: this.#login.mayBeRenewed(token) });
       const hasFailed = error instanceof GatewayError && (!error.status || error.status >= 500);
       if (hasFailed && !call.signal?.aborted && this.#current === current) this.#current = (current + 1) % this.#endpoints.length;
       throw error;

@@ -7,6 +7,7 @@ import functools
 import importlib
 import inspect
 import json
+import os
 import sys
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
@@ -204,10 +205,12 @@ class App:
 
     def __init__(
         self, *, url: str | Sequence[str] | None = None, token: str | None = None, group: str | None = None,
-        timeout: Duration = 30, ca: str | None = None,
+        timeout: Duration = 30, ca: str | None = None, token_file: str | os.PathLike[str] | None = None,
     ) -> None:
         self.tasks: dict[str, Task[..., Any]] = {}
-        self._settings: dict[str, Any] = dict(url=url, token=token, group=group, timeout=timeout, ca=ca)
+        self._settings: dict[str, Any] = dict(
+            url=url, token=token, token_file=token_file, group=group, timeout=timeout, ca=ca
+        )
         self._queues: dict[str, Queue] = {}
         self._codec = Codec()
         self._policy = Policy.parse(ATTEMPTS, BACKOFF, TIMEOUT, None)  # for a job whose task is unknown

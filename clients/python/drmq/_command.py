@@ -10,7 +10,7 @@ from ._child import LOG_FORMAT
 from ._supervisor import Supervisor
 
 EPILOG = """\
-The gateway is that of the app, or else DRMQ_URL, with DRMQ_TOKEN and DRMQ_CA.
+The gateway is that of the app, or else DRMQ_URL, with DRMQ_TOKEN or DRMQ_TOKEN_FILE, and DRMQ_CA.
 SIGTERM or SIGINT stops the worker when its running jobs are finished. A second signal interrupts them.
 The exit status is 0 after a stop, 1 after an error, 2 for wrong usage, and 3 if jobs were interrupted.
 """

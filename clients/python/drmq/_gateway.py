@@ -13,6 +13,7 @@ import ssl
 import time
 import weakref
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -23,6 +24,7 @@ RESPONSE_SECONDS = 15.0
 IDLE_SECONDS = 30.0
 POLL_SECONDS = 20.0
 CONNECT_SECONDS = 3.0  # if there is another gateway to try
+RENEWAL_SECONDS = 60.0  # how long a token file that has worked may be late with its next token
 
 Idle = list[tuple[http.client.HTTPConnection, int, float]]  # with the process id and the time of last use
 
@@ -36,21 +38,46 @@ def close_all(idle: Idle) -> None:
         connection.close()
 
 
+class Login:
+    """A token, or the path of a file that is read for each request."""
+
+    def __init__(self, source: str | Path | None) -> None:
+        self._file = source if isinstance(source, Path) else None
+        self._token = source.strip() if isinstance(source, str) else ""
+        self.accepted_at = -math.inf
+        if isinstance(source, str) and source and not re.fullmatch("[!-~]+", self._token):
+            raise ValueError("The token contains blanks or characters that are not ASCII")
+
+    def token(self) -> str:
+        """While the file is missing or empty, the last token stays in use."""
+        if self._file:
+            try:
+                if not self._file.is_file():
+                    raise ValueError("it is missing, or not a regular file")
+                token = self._file.read_text("utf-8-sig").partition("\n")[0].strip()
+                if not re.fullmatch("[!-~]+", token):
+                    raise ValueError("its first line is not a token")
+                self._token = token
+            except (OSError, ValueError) as error:
+                if not self._token:
+                    unreadable = GatewayError(f"Cannot read the token from {self._file}: {error}")
+                    unreadable.retriable = False
+                    raise unreadable from None
+        return self._token
+
+    def may_be_renewed(self, rejected: str) -> bool:
+        return bool(self._file) and (self.token() != rejected or time.monotonic() < self.accepted_at + RENEWAL_SECONDS)
+
+
 class Endpoint:
     """One gateway. It is safe to use in several threads, and after a fork."""
 
-    def __init__(
-        self, url: str, token: str | None, ca: str | None, connect_seconds: float, headers: Mapping[str, str]
-    ) -> None:
+    def __init__(self, url: str, ca: str | None, connect_seconds: float, headers: Mapping[str, str]) -> None:
         self.url, self.connect_seconds = url, connect_seconds
         self._parts = urlsplit(url)
         if self._parts.scheme not in ("http", "https") or not self._parts.hostname or "@" in self._parts.netloc:
             raise ValueError("The URL must look like http://127.0.0.1:8080; pass a login as a token")
         self._headers = {"Content-Type": "application/json", **headers}
-        if token:
-            if not re.fullmatch("[!-~]+", token.strip()):
-                raise ValueError("The token contains blanks or characters that are not ASCII")
-            self._headers["Authorization"] = f"Bearer {token.strip()}"
         try:
             self._tls = ssl.create_default_context(cafile=ca) if self._parts.scheme == "https" else None
         except OSError as error:
@@ -76,12 +103,12 @@ class Endpoint:
         connection.sock.settimeout(timeout)
         return connection
 
-    def _exchange(self, method: str, path: str, body: str, key: str | None, timeout: float) -> tuple[int, bytes]:
+    def _exchange(self, method: str, path: str, body: str, extra: dict[str, str], timeout: float) -> tuple[int, bytes]:
         connection = self._connect(timeout)
         sock = connection.sock
         self._active.add(sock)
         try:
-            headers = {**self._headers, "Idempotency-Key": key} if key else self._headers
+            headers = self._headers | extra
             # The gateway may reject a request, and close the connection, before it has read the body.
             with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
                 connection.request(method, self._parts.path.rstrip("/") + path, body.encode() or None, headers)
@@ -95,9 +122,9 @@ class Endpoint:
         self._idle.append((connection, os.getpid(), time.monotonic()))
         return response.status, content
 
-    def request(self, method: str, path: str, body: str, key: str | None, timeout: float) -> dict[str, Any]:
+    def request(self, method: str, path: str, body: str, extra: dict[str, str], timeout: float) -> dict[str, Any]:
         try:
-            status, content = self._exchange(method, path, body, key, timeout)
+            status, content = self._exchange(method, path, body, extra, timeout)
         except ssl.SSLCertVerificationError as error:
             untrusted = GatewayError(f"Cannot trust {self.url}: {error.verify_message}. Check the URL and DRMQ_CA")
             untrusted.retriable = False
@@ -125,21 +152,28 @@ class Gateway:
     """The gateways of a list of URLs. Requests go to one of them until it fails, and then to the next."""
 
     def __init__(
-        self, url: str, token: str | None, ca: str | None = None, headers: Mapping[str, str] | None = None
+        self, url: str, token: str | Path | None, ca: str | None = None, headers: Mapping[str, str] | None = None
     ) -> None:
         self.url, self.token, self.ca = url, token, ca
         urls = re.split(r"\s*,\s*(?=https?://)", url)
         limit = CONNECT_SECONDS if len(urls) > 1 else math.inf
-        self._endpoints = [Endpoint(one, token, ca, limit, headers or {}) for one in urls]
-        self._current = 0
+        self._endpoints = [Endpoint(one, ca, limit, headers or {}) for one in urls]
+        self._current, self._login = 0, Login(token)
 
     def once(
         self, method: str, path: str, body: str = "", *, key: str | None = None, timeout: float = RESPONSE_SECONDS
     ) -> dict[str, Any]:
-        current = self._current
+        current, token = self._current, self._login.token()
+        extra = {"Authorization": f"Bearer {token}"} if token else {}
+        if key:
+            extra["Idempotency-Key"] = key
         try:
-            return self._endpoints[current].request(method, path, body, key, timeout)
+            reply = self._endpoints[current].request(method, path, body, extra, timeout)
+            self._login.accepted_at = time.monotonic()
+            return reply
         except GatewayError as error:
+            if error.status == 401:
+                error.retriable = self._login.may_be_renewed(token)
             if (not error.status or error.status >= 500) and self._current == current:
                 self._current = (current + 1) % len(self._endpoints)
             raise

@@ -13,6 +13,7 @@ import traceback
 import uuid
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
+from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
@@ -162,10 +163,19 @@ class SentJob:
         return None
 
 
-def default_gateway(url: str | Sequence[str] | None, token: str | None, ca: str | None) -> Gateway:
+def default_token(token: str | None, file: str | os.PathLike[str] | None) -> str | Path | None:
+    if token is not None and file is not None:
+        raise ValueError("Pass either token or token_file")
+    if token is None and file is None:
+        token, file = os.environ.get("DRMQ_TOKEN"), os.environ.get("DRMQ_TOKEN_FILE")
+    # Symbolic links stay unresolved, because Kubernetes renews a token by replacing one.
+    return Path(file).absolute() if file and not token else token
+
+
+def default_gateway(url: str | Sequence[str] | None, token: str | Path | None, ca: str | None) -> Gateway:
     return Gateway(
         (url if isinstance(url, str) else ",".join(url or ())) or os.environ.get("DRMQ_URL") or "http://127.0.0.1:8080",
-        os.environ.get("DRMQ_TOKEN") if token is None else token,
+        token,
         os.environ.get("DRMQ_CA") if ca is None else ca,
     )
 
@@ -186,10 +196,11 @@ class Queue:
     def __init__(
         self, name: str, *, url: str | Sequence[str] | None = None, token: str | None = None,
         group: str | None = None, timeout: Duration = 30, ca: str | None = None,
+        token_file: str | os.PathLike[str] | None = None,
     ) -> None:
         self.name, self.group = name, "workers" if group is None else group
         self._result_group = group  # None leaves the choice to the broker
-        self._own_gateway = default_gateway(url, token, ca)
+        self._own_gateway = default_gateway(url, default_token(token, token_file), ca)
         # The fixture redirects every queue, except those that its test makes for a server on this machine.
         test = os.environ.get(TEST_URL)
         self._exempt_in = test if test and self._own_gateway.is_local() and not is_importing() else None

@@ -36,7 +36,7 @@ normalize_json = importlib.import_module(
 Status = base.TaskResultStatus
 BaseTaskBackend: Any = backends.BaseTaskBackend
 
-APP_OPTIONS = {"url", "token", "ca", "group"}
+APP_OPTIONS = {"url", "token", "token_file", "ca", "group"}
 OPTIONS = APP_OPTIONS | {"attempts", "backoff", "delays", "timeout", "keep_result", "database"}
 ID_HEADER, ENQUEUED_HEADER = "django-task-id", "django-enqueued-at"
 ARGUMENT_BYTES_MAX = 20_000  # larger arguments are not copied into the result
