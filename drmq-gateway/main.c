@@ -26,6 +26,8 @@ enum {
         ARG_ADDRESS_FILE,
         ARG_HTTPS_CERT,
         ARG_HTTPS_KEY,
+        ARG_OIDC_CA,
+        ARG_OIDC_SECRET_FILE,
         ARG_ALLOW_HOST,
         ARG_ALLOW_ORIGIN,
         ARG_TIMEOUT,
@@ -53,6 +55,12 @@ static const struct option_spec options[] = {
           NULL },
         { ARG_HTTPS_CERT, "https-cert", "FILE", "serve HTTPS with this certificate", NULL },
         { ARG_HTTPS_KEY, "https-key", "FILE", "the private key of --https-cert", NULL },
+        { ARG_OIDC_CA, "oidc-ca", "FILE", "trust these CAs for the identity provider", NULL },
+        { ARG_OIDC_SECRET_FILE,
+          "oidc-secret-file",
+          "FILE",
+          "the dashboard's client secret at the identity provider",
+          NULL },
         { ARG_ALLOW_HOST, "allow-host", "NAME", "accept requests for this host name", NULL },
         { ARG_ALLOW_ORIGIN,
           "allow-origin",
@@ -152,6 +160,12 @@ parse_option(const struct options *o, int id, const char *value, struct gateway_
                 return 0;
         case ARG_HTTPS_KEY:
                 c->https_key = value;
+                return 0;
+        case ARG_OIDC_CA:
+                c->oidc_ca = value;
+                return 0;
+        case ARG_OIDC_SECRET_FILE:
+                c->oidc_secret_file = value;
                 return 0;
         case ARG_ALLOW_HOST:
                 if (!*value || strpbrk(value, ":/*, "))

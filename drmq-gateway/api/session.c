@@ -2,6 +2,7 @@
 
 /* The dashboard's login. A session is a token of the cluster in a cookie, so any gateway accepts it. */
 
+#include "api/issuer.h"
 #include "auth/token.h"
 
 #include "drmq-gateway/server/areas.h"
@@ -99,9 +100,11 @@ static int get_session(struct http_request *q, drmq_client *c) {
         const struct drmq_caller_info *caller = &older_node;
         const struct drmq_node_info *node;
         json_auto_t *session = NULL;
+        usec_t end_usec;
         int r;
 
         r = drmq_caller(c, &caller);
+        end_usec = client_token_end_usec(c);
         if (r < 0 && r != -EOPNOTSUPP)
                 return r;
         session = json_pack("{ss ss ss sb sb s[]}",
@@ -123,6 +126,12 @@ static int get_session(struct http_request *q, drmq_client *c) {
                 r = drmq_status(c, &node);
         if (r < 0)
                 return r;
+        if (end_usec > 0)
+                (void) json_object_set_new(
+                        session,
+                        "expires_in_ms",
+                        json_integer((json_int_t) (usec_sub(end_usec, now_monotonic_usec()) /
+                                                   USEC_PER_MSEC)));
         (void) json_object_set_new(session, "open", json_boolean(node->is_open));
         return http_reply_json(q, 200, TAKE_PTR(session));
 }
@@ -131,7 +140,7 @@ static int reply_with_cookie(struct http_request *q, const char *token, usec_t l
         struct MHD_Response *response =
                 MHD_create_response_from_buffer(0, NULL, MHD_RESPMEM_PERSISTENT);
 
-        caller_set_cookie(q, response, token, lifetime_usec);
+        caller_set_cookie(q, response, token, NULL, lifetime_usec);
         return http_reply_response(q, 204, response);
 }
 
@@ -214,7 +223,7 @@ static int log_out(struct http_request *q, drmq_client *c) {
 
         if (q->is_read_only && credential_from_cookies(http_header(q, "Cookie"), &cookie) > 0)
                 read_only_end(&cookie);
-        else if (q->has_session)
+        else if (q->has_session && !oidc_is_token(token, strlen(token)))
                 r = drmq_token_revoke(c, token_id(token, strlen(token)));
         else
                 r = drmq_caller(c, &caller);

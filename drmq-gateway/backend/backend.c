@@ -15,6 +15,7 @@
 #define POOL_THREADS 8u
 #define PROBE_THREADS 2u
 #define LOGIN_THREADS 4u
+#define PROVIDER_THREADS 2u
 /* A node delays a throttled login by up to three seconds. */
 #define LOGIN_USEC (5 * USEC_PER_SEC)
 #define CACHED_MAX 128u
@@ -31,7 +32,7 @@ struct backends {
         struct gateway *gateway;
         const char *brokers; /* for new clients */
         struct discovery *discovery;
-        struct pool *pool, *logins;
+        struct pool *pool, *logins, *provider;
         struct pool *probes; /* for /health and /metrics, which must not queue behind other work */
         struct list list;    /* also the backends that are in use but no longer cached */
         unsigned n_cached;
@@ -94,7 +95,8 @@ static int replace_current(struct backend *b) {
 
 /* Its clients would go on trying an old password, and the brokers would throttle the new one too. */
 static bool backend_is_denied(const struct backend *b) {
-        return client_is_denied(b->client) || client_is_denied(b->current->client);
+        return client_is_denied(b->client) || client_is_denied(b->current->client) ||
+               (b->end_usec > 0 && now_monotonic_usec() >= b->end_usec);
 }
 
 struct backend *backend_unref(struct backend *b) {
@@ -223,6 +225,7 @@ static void on_brokers(const char *brokers, void *userdata) {
         (void) pool_set_brokers(all->pool, brokers);
         (void) pool_set_brokers(all->probes, brokers);
         (void) pool_set_brokers(all->logins, brokers);
+        (void) pool_set_brokers(all->provider, brokers);
         LIST_FOREACH(&all->list, b, struct backend, link)
                 backend_uncache(b);
 }
@@ -241,6 +244,8 @@ int backends_new(struct gateway *g, struct backends **ret) {
                 r = pool_new(g->event, all->brokers, PROBE_THREADS, &all->probes);
         if (r >= 0)
                 r = pool_new(g->event, all->brokers, LOGIN_THREADS, &all->logins);
+        if (r >= 0)
+                r = pool_new(g->event, all->brokers, PROVIDER_THREADS, &all->provider);
         if (r >= 0)
                 r = discovery_new(g, all->probes, on_brokers, all, &all->discovery);
         if (r >= 0)
@@ -262,6 +267,7 @@ struct backends *backends_free(struct backends *all) {
 
         all->gateway->is_stopping = true;
         pool_free(TAKE_PTR(all->logins));
+        pool_free(TAKE_PTR(all->provider));
         pool_free(TAKE_PTR(all->pool));
         pool_free(TAKE_PTR(all->probes));
         discovery_free(all->discovery);
@@ -397,6 +403,12 @@ int backend_probe(struct http_request *q, http_work_t work) {
 
 int backend_probe_as_gateway(struct http_request *q, http_work_t work) {
         return probe(q, NULL, work);
+}
+
+int backend_ask_provider(struct http_request *q, http_work_t work) {
+        const struct gateway *g = q->gateway;
+
+        return submit(q, NULL, g->backends->provider, g->config.timeout_usec, work);
 }
 
 int backend_submit(struct backend *b, struct job *j) {

@@ -6,7 +6,7 @@
  * check each of their requests. Recently used backends are cached; the thread pools serve all of them.
  *
  *  I1  A request uses only the clients of its own backend. The gateway's own identity serves only /health
- *      and the discovery of nodes.
+ *      and the discovery of nodes and of the identity provider.
  *  I2  The cache grants nothing. When a credential stops being valid, the brokers close its connections.
  */
 
@@ -34,6 +34,7 @@ struct backend {
         /* These belong to caller.c. */
         bool is_verified;
         bool is_limited; /* the credential is a limited token */
+        usec_t end_usec; /* when the token expires; 0: never */
         char name[CREDENTIAL_USER_MAX + 1];
         uint8_t signing_key[AUTH_PROOF_BYTES]; /* of a verified access key */
         struct login_attempt *login;
@@ -70,6 +71,8 @@ struct backend *backend_of(const struct http_request *q);
 int backend_open_node(const struct http_request *q, const char *address, drmq_client **ret);
 /* Releases the backend of @q, and the client that http_client() gave to it. */
 void backend_release(struct http_request *q);
+/* Like http_work() with the gateway's own identity (I1), in a pool for requests that wait for the identity provider. */
+int backend_ask_provider(struct http_request *q, http_work_t work);
 /* Like http_work(), in the pool for probes and with a short timeout. */
 int backend_probe(struct http_request *q, http_work_t work);
 /* The same with the gateway's own identity (I1). */

@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "api/denial.h"
+#include "api/issuer.h"
 #include "auth/token.h"
 #include "base/alloc.h"
 #include "base/bytes.h"
@@ -39,6 +40,7 @@ struct login_attempt {
         char host[HOST_BYTES];
         int result;
         bool is_limited, lacks_quorum;
+        usec_t end_usec;
         uint8_t signing_key[AUTH_PROOF_BYTES];
         char text[512]; /* the user's name, or the error message */
 };
@@ -154,6 +156,7 @@ static void try_login(struct job *j, drmq_client *c) {
         l->lacks_quorum = l->result < 0 && client_lacks_quorum(c);
         if (l->result >= 0 && caller->signing_key)
                 memcpy(l->signing_key, caller->signing_key, sizeof(l->signing_key));
+        l->end_usec = client_token_end_usec(c);
         l->is_limited = l->result >= 0 && caller->token_right != 0;
         (void) snprintf(l->text,
                         sizeof(l->text),
@@ -208,6 +211,7 @@ static void on_login_done(struct job *j, _unused_ bool has_run) {
         b->login = NULL;
         b->is_verified = l->result >= 0;
         b->is_limited = l->is_limited;
+        b->end_usec = l->end_usec;
         if (b->is_verified) {
                 (void) printable(b->name, sizeof(b->name), l->text);
                 charge(l->host, &b->credential, /* is_refund= */ true);
@@ -437,23 +441,47 @@ void caller_guess(const struct http_request *q, char *name, size_t size) {
 
 /* ---- Responses ---- */
 
-void caller_set_cookie(const struct http_request *q,
+static bool has_cookie(const struct http_request *q, const char *name) {
+        const char *value;
+
+        return cookie_find(http_header(q, "Cookie"), name, &value) > 0;
+}
+
+static void add_cookie(const struct http_request *q,
                        struct MHD_Response *response,
-                       const char *token,
+                       const char *name,
+                       const char *value,
                        usec_t lifetime_usec) {
         const bool is_secure =
                 server_is_https(q) || strncmp(http_header(q, "Origin") ?: "", "https:", 6) == 0;
-        char text[256];
+        char text[COOKIE_BYTES_MAX + 128];
 
         /* Without a Path, the cookie covers the prefix at which a proxy serves the gateway. */
         (void) snprintf(text,
                         sizeof(text),
-                        SESSION_COOKIE "=%s; Max-Age=%" PRIu64 "; HttpOnly; SameSite=Strict%s",
-                        token ?: "",
-                        lifetime_usec / USEC_PER_SEC,
+                        "%s=%.*s; Max-Age=%" PRIu64 "; HttpOnly; SameSite=Strict%s",
+                        name,
+                        (int) COOKIE_BYTES_MAX,
+                        value ?: "",
+                        value ? lifetime_usec / USEC_PER_SEC : 0,
                         is_secure ? "; Secure" : "");
         if (response)
                 (void) MHD_add_response_header(response, "Set-Cookie", text);
+}
+
+void caller_set_cookie(const struct http_request *q,
+                       struct MHD_Response *response,
+                       const char *token,
+                       const char *refresh_token,
+                       usec_t lifetime_usec) {
+        const char *rest =
+                token && strlen(token) > COOKIE_BYTES_MAX ? token + COOKIE_BYTES_MAX : NULL;
+
+        add_cookie(q, response, SESSION_COOKIE, token, lifetime_usec);
+        if (rest || has_cookie(q, SESSION_REST_COOKIE))
+                add_cookie(q, response, SESSION_REST_COOKIE, rest, lifetime_usec);
+        if (refresh_token || has_cookie(q, REFRESH_COOKIE))
+                add_cookie(q, response, REFRESH_COOKIE, refresh_token, lifetime_usec);
 }
 
 void caller_finish(struct http_request *q) {
@@ -480,6 +508,7 @@ void caller_finish(struct http_request *q) {
                 (void) MHD_add_response_header(
                         q->response, "WWW-Authenticate", "Basic realm=\"DRMQ\", charset=\"UTF-8\"");
         (void) MHD_add_response_header(q->response, "WWW-Authenticate", "Bearer realm=\"DRMQ\"");
-        if (q->has_session && streq(q->path, "/session"))
-                caller_set_cookie(q, q->response, NULL, 0);
+        if (q->has_session && streq(q->path, "/session") &&
+            !(streq(q->method, "GET") && has_cookie(q, REFRESH_COOKIE)))
+                caller_set_cookie(q, q->response, NULL, NULL, 0);
 }

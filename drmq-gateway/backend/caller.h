@@ -27,8 +27,10 @@ int caller_check_url_token(struct http_request *q);
 /* Before the response is sent: adds the challenge to a 401, and logs a denial. */
 void caller_finish(struct http_request *q);
 
-/* Sets the session cookie, or deletes it if @token is NULL. @response may be NULL. */
+/* Sets the session's cookies, and deletes those for which @token or @refresh_token is NULL. @token must fit into two
+ * cookies, and @refresh_token into one. @response may be NULL. */
 void caller_set_cookie(const struct http_request *q,
                        struct MHD_Response *response,
                        const char *token,
+                       const char *refresh_token,
                        usec_t lifetime_usec);

@@ -11,6 +11,7 @@
 
 #include "api/trust.h"
 #include "auth/access-key.h"
+#include "auth/scram.h"
 #include "base/alloc.h"
 #include "base/text/base64.h"
 #include "base/text/format.h"
@@ -31,7 +32,7 @@ static int set_password(
         struct credential *c, const char *user, size_t n_user, const char *password, size_t n) {
         c->kind = CREDENTIAL_PASSWORD;
         return copy_field(c->user, CREDENTIAL_USER_MAX, user, n_user) &&
-                               copy_field(c->secret, CREDENTIAL_SECRET_MAX, password, n)
+                               copy_field(c->secret, PASSWORD_BYTES_MAX, password, n)
                        ? 0
                        : -EINVAL;
 }
@@ -87,18 +88,52 @@ int credential_from_authorization(const char *text, struct credential *ret) {
         return strncasecmp(text, "Bearer ", 7) == 0 ? set_token(ret, value, n) : -EINVAL;
 }
 
-int credential_from_cookies(const char *text, struct credential *ret) {
-        static const char start[] = SESSION_COOKIE "=";
-        const size_t n_start = sizeof(start) - 1;
+size_t cookie_find(const char *text, const char *name, const char **ret) {
+        const size_t n_name = strlen(name);
 
+        *ret = "";
+        if (!text)
+                return 0;
         for (text += strspn(text, "; "); *text; text += strspn(text, "; ")) {
                 const size_t n = strcspn(text, ";");
 
-                if (strncmp(text, start, n_start) == 0)
-                        return set_token(ret, text + n_start, n - n_start) >= 0;
+                if (strncmp(text, name, n_name) == 0 && text[n_name] == '=') {
+                        *ret = text + n_name + 1;
+                        return n - n_name - 1;
+                }
                 text += n;
         }
         return 0;
+}
+
+int credential_from_cookies(const char *text, struct credential *ret) {
+        char joined[2 * COOKIE_BYTES_MAX];
+        const char *start, *rest;
+        const size_t n = cookie_find(text, SESSION_COOKIE, &start);
+        const size_t n_rest = cookie_find(text, SESSION_REST_COOKIE, &rest);
+
+        if (n != COOKIE_BYTES_MAX || n_rest > COOKIE_BYTES_MAX)
+                return set_token(ret, start, n) >= 0;
+        memcpy(mempcpy(joined, start, n), rest, n_rest);
+        return set_token(ret, joined, n + n_rest) >= 0;
+}
+
+json_t *token_claims(const char *token) {
+        const char *payload = token ? strchr(token, '.') : NULL;
+        size_t n = payload ? strcspn(++payload, ".") : 0;
+        char text[CREDENTIAL_SECRET_MAX + 4];
+        uint8_t bytes[CREDENTIAL_SECRET_MAX];
+        ssize_t k;
+
+        if (n == 0 || n > CREDENTIAL_SECRET_MAX)
+                return NULL;
+        for (size_t i = 0; i < n; i++)
+                text[i] = (char) (payload[i] == '-' ? '+' : payload[i] == '_' ? '/' : payload[i]);
+        while (n % 4 != 0)
+                text[n++] = '=';
+        k = base64_read(text, n, bytes, sizeof(bytes));
+        return k < 0 ? NULL
+                     : json_loadb((const char *) bytes, (size_t) k, JSON_REJECT_DUPLICATES, NULL);
 }
 
 bool credential_from_aws(const char *authorization, const char *token, struct credential *ret) {

@@ -4,15 +4,22 @@
 /* The credentials of an HTTP caller. These parsers run before any login, and do no I/O. The brokers
  * decide whether a credential is valid. */
 
+#include <jansson.h>
 #include <stddef.h>
 #include <stdint.h>
 
+#include "auth/oidc.h"
 #include "drmq.h"
 
 #define CREDENTIAL_USER_MAX 128u
-#define CREDENTIAL_SECRET_MAX 1024u
+#define CREDENTIAL_SECRET_MAX OIDC_TOKEN_BYTES_MAX
 #define CREDENTIAL_DIGEST_BYTES 32u
 #define SESSION_COOKIE "drmq_session"
+/* Browsers drop a cookie of more than 4096 bytes, so the rest of a longer token is in a second one. */
+#define COOKIE_BYTES_MAX ((size_t) 4000)
+#define SESSION_REST_COOKIE "drmq_session_rest"
+/* The identity provider's refresh token. */
+#define REFRESH_COOKIE "drmq_refresh"
 
 enum credential_kind {
         CREDENTIAL_ANONYMOUS,
@@ -31,6 +38,8 @@ struct credential {
 int credential_from_authorization(const char *text, struct credential *ret);
 /* Return: 0; -EINVAL. */
 int credential_from_token(const char *text, struct credential *ret);
+/* Finds the cookie @name in the value of a Cookie header, which may be NULL. Returns its length, or 0. */
+size_t cookie_find(const char *text, const char *name, const char **ret);
 /* The value of a Cookie header. Return: 1; 0 it has no well-formed session cookie. */
 int credential_from_cookies(const char *text, struct credential *ret);
 /* The Authorization and X-Amz-Security-Token headers of an AWS SDK; either may be NULL. The signature is
@@ -39,6 +48,9 @@ int credential_from_cookies(const char *text, struct credential *ret);
 bool credential_from_aws(const char *authorization, const char *token, struct credential *ret);
 /* {"user": ..., "password": ...}. Return: 0; -EINVAL. */
 int credential_from_json(const char *text, size_t n, struct credential *ret);
+
+/* Returns the claims of a JWT without verifying it, or NULL. @token may be NULL. */
+json_t *token_claims(const char *token);
 
 /* Equal only for equal credentials, or for access keys with the same scope. Return: 0; -ENOMEM. */
 int credential_digest(const struct credential *c, uint8_t ret[static CREDENTIAL_DIGEST_BYTES]);

@@ -21,6 +21,7 @@
         X(live) \
         X(history) \
         X(session) \
+        X(oidc) \
         X(tokens) \
         X(dashboard) \
         X(queues) \

@@ -18,6 +18,7 @@ struct name_list {
 struct gateway_config {
         const char *brokers, *address_file;
         const char *https_certificate, *https_key;
+        const char *oidc_ca, *oidc_secret_file;
         struct name_list listen, hosts, origins;
         usec_t timeout_usec;        /* for one operation on the brokers */
         usec_t client_timeout_usec; /* for an HTTP client to send a request or read a response */

@@ -35,7 +35,7 @@
 #define LARGE_BATCH_BYTES (4u << 20)
 /* Holds a request's headers, and a second copy of its cookies. libmicrohttpd zeroes it after each request, so
  * its size costs time, and memory for every connection. */
-#define CONNECTION_BYTES (24u << 10)
+#define CONNECTION_BYTES (32u << 10)
 
 struct connection {
         struct list link;

@@ -316,6 +316,10 @@ static bool set_request(struct transfer *t) {
                 return false;
         if (x->source && x->source->is_exclusive && !add_header(t, "If-None-Match", "*"))
                 return false;
+        if (x->form && !SET(POSTFIELDS, x->form))
+                return false;
+        if (x->user && !(SET(USERNAME, x->user) && SET(PASSWORD, x->password)))
+                return false;
         return SET(URL, x->url) && SET(CUSTOMREQUEST, x->method) && SET(WRITEFUNCTION, on_write) &&
                SET(WRITEDATA, t) && SET(HEADERFUNCTION, on_header) && SET(HEADERDATA, t);
 }

@@ -15,6 +15,8 @@ struct s3_http;
 struct s3_exchange {
         const char *method, *url;
         const struct io_bucket_source *source; /* the request's body, or NULL */
+        const char *form;                      /* a body of form fields instead, or NULL */
+        const char *user, *password;           /* for Basic authentication, or NULL */
         /* If set, this range is requested, and a successful response is stored here instead of in body. */
         void *buffer;
         size_t n_wanted;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Any bytes as an Authorization header, a Cookie header and the body of a login. An accepted credential is
- * complete and within its limits. */
+/* Any bytes as an Authorization header, a Cookie header, a JWT and the body of a login. An accepted credential
+ * is complete and within its limits. */
 
 #include "base/alloc.h"
 #include "drmq-gateway/backend/credential.h"
@@ -31,6 +31,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n) {
                 check(&c);
         if (credential_from_cookies(text, &c) > 0)
                 check(&c);
+        json_decref(token_claims(text));
         if (credential_from_json((const char *) data, n, &c) >= 0)
                 check(&c);
         return 0;

@@ -38,6 +38,10 @@ GET /openapi.json open 200
 POST /session open 204 {"user":"app","password":"the secret of app"}
 GET /session 200 200
 DELETE /session 204 204
+GET /oidc open 200
+POST /oidc open 409 {"code":"c","code_verifier":"v","redirect_uri":"r","nonce":"n"}
+PUT /oidc open 401
+DELETE /oidc open 204
 GET /cluster/status 200 200
 GET /admin/assignment-plan 200 200
 GET /admin/balance 200 200

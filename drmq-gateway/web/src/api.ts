@@ -31,7 +31,7 @@ export async function request<T>(method: string, path: string, options: { body?:
   const text = problem.detail ?? `The gateway responded with status ${response.status}.`;
   if (problem.no_quorum) throw new QuorumError(text);
   if (response.status !== 401) throw new Error(text);
-  if (path !== "session") logins.dispatchEvent(new Event("denied"));
+  if (path !== "session" && path !== "oidc") logins.dispatchEvent(new Event("denied"));
   throw new LoginError(text);
 }
 
@@ -46,7 +46,13 @@ export type Session = Responses["getSession"];
 
 export const getSession = () => request<Session>("GET", "session");
 export const logIn = (user: string, password: string) => request("POST", "session", { body: { user, password } });
-export const logOut = () => request("DELETE", "session");
+export const logOut = (session: Session) => request("DELETE", session.expires_in_ms === undefined ? "session" : "oidc");
+
+export type Provider = Responses["getProvider"];
+
+export const getProvider = () => request<Provider>("GET", "oidc");
+export const redeemCode = (body: Requests["redeemCode"]) => request("POST", "oidc", { body });
+export const renewSession = () => request("PUT", "oidc");
 
 // ---- Topics ----
 

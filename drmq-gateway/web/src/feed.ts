@@ -9,6 +9,8 @@ const SAMPLES_MAX = 300;
 /** The gateway sends a message every second. */
 const SILENCE_MS = 6000;
 const RETRY_MAX_MS = 4000;
+/** A feed that is denied after this long has outlived its token, and is opened again at once. */
+const QUIET_RETRY_MS = 1500;
 
 export interface Feed {
   /** "unreachable": the gateway reaches no node. "disconnected": the browser does not reach the gateway. */
@@ -71,11 +73,15 @@ function connect(retryMs = 250) {
   url.protocol = url.protocol.replace("http", "ws");
   const socket = new WebSocket(url);
   let timer = setTimeout(lose, SILENCE_MS);
+  let hasExpired = false;
+  const begin = performance.now();
 
   function lose() {
     clearTimeout(timer);
     socket.onclose = socket.onmessage = null;
     socket.close();
+    // The cookie may hold the successor of the token by now.
+    if (hasExpired) return connect(retryMs);
     change({ status: "disconnected" });
     // A browser does not reveal the status of a failed handshake.
     logins.dispatchEvent(new Event("denied"));
@@ -87,7 +93,9 @@ function connect(retryMs = 250) {
     retryMs = 250;
     clearTimeout(timer);
     timer = setTimeout(lose, SILENCE_MS);
-    receive(JSON.parse(event.data) as Telemetry);
+    const message = JSON.parse(event.data) as Telemetry;
+    hasExpired = message.type === "denied" && performance.now() > begin + QUIET_RETRY_MS;
+    receive(message);
   };
 }
 

@@ -11,6 +11,5 @@ import "./styles/entries.css";
 import "./styles/graphics.css";
 
 document.documentElement.dataset.theme = initialTheme();
-watchSession();
 const root = document.getElementById("root");
-if (root) createRoot(root).render(<App />);
+void watchSession().then(() => root && createRoot(root).render(<App />));

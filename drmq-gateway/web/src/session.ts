@@ -3,9 +3,13 @@
 import { useSyncExternalStore } from "react";
 import { getSession, LoginError, logins, QuorumError, type Session } from "./api";
 import { wantFeed } from "./feed";
+import { errorText } from "./hooks";
+import { finishLogin, renewLogin } from "./oidc";
 
 const REFRESH_MS = 30_000;
 const RETRY_MS = 2000;
+/** A browser runs the timers of a hidden tab only once a minute. */
+const RENEW_MS = 90_000;
 
 interface State {
   /** Unknown until the cluster has responded. */
@@ -13,6 +17,8 @@ interface State {
   needsLogin: boolean;
   /** The last attempt found no node that can check a login. */
   lacksQuorum?: boolean;
+  /** Why the login at the identity provider, or its renewal, has failed. */
+  failure?: string;
 }
 
 let state: State = { needsLogin: false };
@@ -20,11 +26,25 @@ let isLoading = false;
 let retry: number | undefined;
 const listeners = new Set<() => void>();
 
+/** A token of the identity provider is renewed before it expires, or afterwards if the computer was asleep. */
+async function loadSession() {
+  const first = await getSession().catch((error: unknown) => (error instanceof LoginError ? error : Promise.reject(error)));
+  if (!(first instanceof LoginError) && (!first.has_session || (first.expires_in_ms ?? Infinity) > RENEW_MS)) return first;
+  try {
+    await renewLogin();
+  } catch (error) {
+    if (!(first instanceof LoginError)) return first;
+    if (!(error instanceof LoginError)) state = { ...state, failure: errorText(error) };
+    throw first;
+  }
+  return getSession();
+}
+
 async function refresh() {
   if (isLoading || state.needsLogin) return;
   isLoading = true;
   try {
-    state = { session: await getSession(), needsLogin: false };
+    state = { session: await loadSession(), needsLogin: false };
   } catch (error) {
     // The connection banner reports the other failures.
     if (error instanceof LoginError) state = { ...state, needsLogin: true };
@@ -33,11 +53,18 @@ async function refresh() {
   isLoading = false;
   clearTimeout(retry);
   if (!state.session && !state.needsLogin) retry = setTimeout(() => void refresh(), RETRY_MS);
+  else if (state.session?.expires_in_ms !== undefined) retry = setTimeout(() => void refresh(), Math.min(REFRESH_MS, Math.max(RETRY_MS, state.session.expires_in_ms / 2)));
   wantFeed(!state.needsLogin);
   listeners.forEach((listener) => listener());
 }
 
-export function watchSession() {
+export async function watchSession() {
+  try {
+    if (await finishLogin()) await getSession();
+  } catch (error) {
+    state = { needsLogin: true, failure: errorText(error) };
+    return;
+  }
   logins.addEventListener("denied", () => void refresh());
   setInterval(() => void refresh(), REFRESH_MS);
   wantFeed(true);

@@ -98,7 +98,7 @@ export async function scenario(hash, run, options = {}) {
     page.setDefaultTimeout(PATIENCE_MS);
     page.on("pageerror", (error) => problems.push(error.stack));
     page.on("console", (message) => /Content Security Policy|Trusted/.test(message.text()) && problems.push(message.text()));
-    page.on("request", (request) => request.url().startsWith(`${base}/`) || problems.push(request.url()));
+    page.on("request", (request) => [base, process.env.ISSUER].some((own) => request.url().startsWith(`${own}/`)) || problems.push(request.url()));
     await page.goto(`${base}/#/${hash}`);
     try {
       await run(page);

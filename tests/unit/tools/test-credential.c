@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "auth/scram.h"
 #include "base/alloc.h"
 #include "base/text/format.h"
 #include "base/random.h"
@@ -24,7 +25,7 @@ TEST(basic_credentials_are_accepted_unchanged_or_not_at_all) {
                         pair[k] = (char) random_between(&random, k < n_user ? 'A' : 1, 255);
                 pair[n_user] = ':';
                 is_valid = n_user > 0 && n_user <= CREDENTIAL_USER_MAX && n > 0 &&
-                           n <= CREDENTIAL_SECRET_MAX;
+                           n <= PASSWORD_BYTES_MAX;
                 if (i % 10 == 0) {
                         pair[random_below(&random, n_user + 1 + n)] = '\0';
                         is_valid = false;

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import { useState } from "react";
-import { LoginError, logOut } from "../api";
+import { LoginError, logOut, type Session } from "../api";
 import { errorText } from "../hooks";
+import { inTurn, rememberLogout } from "../oidc";
 import { restart, useSession } from "../session";
 import { Notice } from "./Notice";
 
@@ -11,8 +12,9 @@ export function Account() {
   const { session } = useSession();
   const [error, setError] = useState<string>();
 
-  function leave() {
-    logOut().then(restart, (failure: unknown) => (failure instanceof LoginError ? restart() : setError(`You are still logged in. ${errorText(failure)}`)));
+  function leave(current: Session) {
+    if (current.expires_in_ms !== undefined) rememberLogout();
+    inTurn(() => logOut(current)).then(restart, (failure: unknown) => (failure instanceof LoginError ? restart() : setError(`You are still logged in. ${errorText(failure)}`)));
   }
 
   if (!session) return <div className="account" />;
@@ -24,7 +26,7 @@ export function Account() {
           <small>{ROLES[session.role]}</small>
         </div>
         {session.has_session ? (
-          <button className="button" onClick={leave}>
+          <button className="button" onClick={() => leave(session)}>
             Log out
           </button>
         ) : (

@@ -4,13 +4,14 @@ import { logIn, QuorumError } from "../api";
 import { Field } from "../components/Field";
 import { Notice } from "../components/Notice";
 import { isLoopback } from "../components/OpenAccessBanner";
+import { ProviderButton } from "../components/ProviderButton";
 import { errorText } from "../hooks";
 import { restart, useSession } from "../session";
 
 const NO_QUORUM = "The cluster has no quorum, and no node that responds can check a login. Start the nodes that are down.";
 
 export function LoginPage() {
-  const { session, needsLogin, lacksQuorum } = useSession();
+  const { session, needsLogin, lacksQuorum, failure } = useSession();
   const [isBusy, setBusy] = useState(false);
   const [error, setError] = useState<string>();
 
@@ -23,8 +24,8 @@ export function LoginPage() {
     try {
       await logIn(field("user"), field("password"));
       restart();
-    } catch (failure) {
-      setError(failure instanceof QuorumError ? NO_QUORUM : errorText(failure));
+    } catch (cause) {
+      setError(cause instanceof QuorumError ? NO_QUORUM : errorText(cause));
       setBusy(false);
     }
   }
@@ -39,13 +40,14 @@ export function LoginPage() {
         <Notice tone="warn">{needsLogin && session?.has_session && "Your session has ended."}</Notice>
         <Notice>{lacksQuorum && !error && NO_QUORUM}</Notice>
         <Notice tone="warn">{location.protocol === "http:" && !isLoopback() && "This connection is not encrypted. Others on the network can read your password."}</Notice>
+        <ProviderButton onError={setError} />
         <Field label="User">
           <input name="user" autoComplete="username" autoCapitalize="none" required autoFocus />
         </Field>
         <Field label="Password">
           <input name="password" type="password" autoComplete="current-password" required />
         </Field>
-        <Notice>{error}</Notice>
+        <Notice>{error ?? failure}</Notice>
         <button className="button primary" disabled={isBusy}>
           {isBusy ? "Waiting for the cluster…" : "Log in"}
         </button>
