@@ -33,6 +33,7 @@ B := build$(addprefix /,$(VARIANT))
 LIBRARIES := libsystemd libprotobuf-c libzstd liblz4 zlib jansson libssl libcrypto expat
 # Of one tool alone: LIBRARIES_tool.
 LIBRARIES_drmqctl := libedit
+LIBRARIES_drmqd := jose
 LIBRARIES_drmq-gateway := libmicrohttpd gnutls
 # protoc-c is deprecated. Without it, protoc finds the same generator as its plugin protoc-gen-c.
 PROTOC_C ?= $(if $(shell command -v protoc-c),protoc-c,protoc)
@@ -216,6 +217,7 @@ $(B)/packages.mk: Makefile tests/lib/deps.sh
 	$(quiet){ echo "PKG_CFLAGS := $$($(PKG_CONFIG) --cflags $(LIBRARIES))" && \
 	  echo "PKG_LIBS := $$($(PKG_CONFIG) --libs $(LIBRARIES))" && \
 	  echo "PKG_LIBS_drmq-gateway := $$($(PKG_CONFIG) --libs $(LIBRARIES_drmq-gateway)) -lwslay" && \
+	  echo "PKG_LIBS_drmqd := $$($(PKG_CONFIG) --libs $(LIBRARIES_drmqd))" && \
 	  echo "PKG_LIBS_drmqctl := $$($(PKG_CONFIG) --libs $(LIBRARIES_drmqctl))"; } > $@
 
 # Anything built depends on the flags it was built with.

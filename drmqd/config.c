@@ -7,6 +7,7 @@
 #include <strings.h>
 #include <syslog.h>
 
+#include "auth/oidc.h"
 #include "base/alloc.h"
 #include "base/text/format.h"
 #include "drmqd/config-listeners.h"
@@ -235,6 +236,23 @@ const struct config_key config_keys[] = {
         { "auth.metrics_token_file", CONFIG_FILENAME, MEMBER(metrics_token_file), 0, 0, "none", false,
           "bearer token that may read the metrics", {} },
 
+        { "oidc.issuer", CONFIG_ISSUER, MEMBER(broker.oidc.issuer), 0, OIDC_TEXT_MAX, "none", true,
+          "the OpenID Connect provider whose tokens are accepted", {} },
+        { "oidc.audience", CONFIG_TEXT, MEMBER(broker.oidc.audience), 0, OIDC_TEXT_MAX, "none", true,
+          "the audience that a token must have", {} },
+        { "oidc.user_claim", CONFIG_TEXT, MEMBER(broker.oidc.user_claim), 0, OIDC_TEXT_MAX, "sub", true,
+          "the claim that names the user", {} },
+        { "oidc.groups_claim", CONFIG_TEXT, MEMBER(broker.oidc.groups_claim), 0, OIDC_TEXT_MAX, "groups", true,
+          "the claim that lists the user's groups", {} },
+        { "oidc.ca_file", CONFIG_FILENAME, MEMBER(broker.oidc.ca_file), 0, OIDC_TEXT_MAX, "the system's CAs", true,
+          "the CAs that sign the provider's certificate", {} },
+        { "oidc.refresh_interval", CONFIG_DURATION, MEMBER(broker.oidc.refresh_usec), 3 * USEC_PER_SEC, USEC_PER_DAY, "5m", true,
+          "time between fetches of the provider's keys", {} },
+        { "oidc.client_id", CONFIG_TEXT, MEMBER(broker.oidc.client_id), 0, OIDC_TEXT_MAX, "none", true,
+          "the dashboard's client id at the provider", {} },
+        { "oidc.scope", CONFIG_TEXT, MEMBER(broker.oidc.scope), 0, OIDC_TEXT_MAX, "openid", true,
+          "the scopes that the dashboard requests", {} },
+
         { "cold.url", CONFIG_URL, MEMBER(cold.url), 0, 0, "none", false,
           "the bucket or directory for cold data", {} },
         { "cold.addressing", CONFIG_CHOICE, MEMBER(cold.addressing), 0, 0, "auto", false,
@@ -321,6 +339,13 @@ void config_done(struct config *c) {
         c->backup.status_dir = mem_free(c->backup.status_dir);
         c->cold.profile = mem_free(c->cold.profile);
         c->cold.ca_file = mem_free(c->cold.ca_file);
+        c->broker.oidc.issuer = mem_free(c->broker.oidc.issuer);
+        c->broker.oidc.audience = mem_free(c->broker.oidc.audience);
+        c->broker.oidc.user_claim = mem_free(c->broker.oidc.user_claim);
+        c->broker.oidc.groups_claim = mem_free(c->broker.oidc.groups_claim);
+        c->broker.oidc.ca_file = mem_free(c->broker.oidc.ca_file);
+        c->broker.oidc.client_id = mem_free(c->broker.oidc.client_id);
+        c->broker.oidc.scope = mem_free(c->broker.oidc.scope);
         for (size_t i = 0; i < config_n_keys; i++) {
                 c->origins[i].where = mem_free(c->origins[i].where);
                 c->pending[i] = mem_free(c->pending[i]);
@@ -404,6 +429,11 @@ char *config_key_describe(const struct config_key *k) {
                 return mem_strdup("a file");
         case CONFIG_URL:
                 return mem_strdup("a URL");
+        case CONFIG_TEXT:
+                return mem_asprintf("up to %" PRIu64 " bytes of text", k->max);
+        case CONFIG_ISSUER:
+                return mem_strdup(
+                        "an https:// URL, or an http:// URL on localhost, without a query");
         case CONFIG_ADDRESS:
                 return mem_strdup("HOST:PORT or unix:PATH");
         case CONFIG_LISTENERS:
@@ -704,6 +734,8 @@ static void set_default(struct config *c, const struct config_key *k) {
         case CONFIG_PATH:
         case CONFIG_FILENAME:
         case CONFIG_URL:
+        case CONFIG_TEXT:
+        case CONFIG_ISSUER:
         case CONFIG_ADDRESS:
         case CONFIG_LISTENERS:
         case CONFIG_PEERS:
@@ -761,7 +793,13 @@ int config_assign(struct config *c,
                 break;
         case CONFIG_PATH:
         case CONFIG_FILENAME:
-                r = set_string(member, value);
+        case CONFIG_TEXT:
+                r = k->max == 0 || strlen(value) <= k->max ? set_string(member, value) : -ERANGE;
+                break;
+        case CONFIG_ISSUER:
+                r = oidc_url_is_safe(value) && !strchr(value, '?') && strlen(value) <= k->max
+                            ? set_string(member, value)
+                            : -EINVAL;
                 break;
         case CONFIG_URL:
                 r = set_url(member, value);
@@ -822,6 +860,8 @@ char *config_format(const struct config *c, const struct config_key *k) {
         case CONFIG_PATH:
         case CONFIG_FILENAME:
         case CONFIG_URL:
+        case CONFIG_TEXT:
+        case CONFIG_ISSUER:
         case CONFIG_ADDRESS:
         case CONFIG_LISTENERS:
         case CONFIG_PEERS:

@@ -32,6 +32,8 @@ enum config_type {
         CONFIG_PATH,
         CONFIG_FILENAME,
         CONFIG_URL, /* of a bucket: s3/s3.h */
+        CONFIG_TEXT,
+        CONFIG_ISSUER,
         CONFIG_ADDRESS,
         CONFIG_LISTENERS, /* drmqd/config-listeners.h */
         /* these two are lists, parted by commas: what is assigned is added */

@@ -24,6 +24,8 @@
 #include "drmqd/config-drift.h"
 #include "drmqd/config-listeners.h"
 #include "drmqd/gateway-watch.h"
+#include "drmqd/oidc-fetch.h"
+#include "drmqd/oidc-token.h"
 #include "drmqd/reload.h"
 #include "drmqd/secret.h"
 #include "drmqd/sockets.h"
@@ -404,6 +406,8 @@ static const struct broker_events broker_events = {
         .on_usage = on_broker_usage,
         .certificate_problem = broker_certificate_problem,
         .find_problems = broker_find_problems,
+        .fetch_issuer = oidc_fetch,
+        .verify_token = oidc_verify,
         .read_backups = broker_read_backups,
         .read_join_secrets = broker_read_join_secrets,
         .on_judge_setting = on_broker_judge_setting,

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "auth/oidc.h"
 #include "auth/access-key.h"
 #include "auth/auth.h"
 #include "base/alloc.h"
@@ -203,6 +204,9 @@ static int whoami_show(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "USER", "user", OUTPUT_TEXT },
                 { "ROLE", "role", OUTPUT_TEXT },
+                /* Only for an outside user. */
+                { "EXPIRES", "expires", OUTPUT_TIME },
+                { "GROUPS", "groups", OUTPUT_TEXT },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
@@ -213,12 +217,26 @@ static int whoami_show(char **args, size_t n_args, void *userdata) {
         (void) n_args;
         if (r < 0)
                 return connect_error(v->client, r, "Cannot get the identity");
-        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+        if (output_new(
+                    columns, caller->expires_ms != 0 ? ELEMENTSOF(columns) : 2, OUTPUT_ROWS, &o) <
+            0)
                 return log_oom();
         if (caller->note[0])
                 log_warning("%s", caller->note);
         output_text(o, caller->name);
         output_text(o, role_name(caller->role));
+        if (caller->expires_ms != 0) {
+                char groups[OIDC_TOKEN_BYTES_MAX] = "";
+
+                for (size_t i = 0, n = 0; i < caller->n_groups && n < sizeof(groups); i++)
+                        n += (size_t) snprintf(groups + n,
+                                               sizeof(groups) - n,
+                                               "%s%s",
+                                               i > 0 ? "," : "",
+                                               caller->groups[i]);
+                output_time(o, caller->expires_ms);
+                output_text(o, groups[0] ? groups : NULL);
+        }
         return show(v, o);
 }
 

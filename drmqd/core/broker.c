@@ -24,6 +24,7 @@
 #include "drmqd/core/cold/tiering.h"
 #include "drmqd/core/conn/admission.h"
 #include "drmqd/core/conn/auth.h"
+#include "drmqd/core/conn/issuer.h"
 #include "drmqd/core/cluster/mesh.h"
 #include "drmqd/core/front/http-conn.h"
 #include "drmqd/core/front/native.h"
@@ -81,6 +82,7 @@ void broker_config_init(struct broker_config *c) {
                 .version = "0",
                 .auto_create = true,
                 .default_partitions = 1,
+                .oidc.refresh_usec = OIDC_REFRESH_USEC_DEFAULT,
                 .segment_bytes = SEGMENT_BYTES_DEFAULT,
                 .checkpoint_bytes = CHECKPOINT_BYTES_DEFAULT,
                 .sync_usec = 0,
@@ -804,6 +806,7 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
         uint64_t fetch_bytes = config->fetch_budget_bytes;
 
         b->auth->anonymous = (enum anonymous_access) config->anonymous;
+        issuer_configure(b->auth->issuer, &config->oidc);
         b->idle_usec = config->idle_usec;
         b->auto_create = config->auto_create;
         b->auto_join = config->auto_join;
@@ -955,6 +958,7 @@ int broker_new(struct io *io,
 }
 
 void broker_freeze(struct broker *b) {
+        b->auth->issuer->is_frozen = true;
         for (size_t i = 0; i < b->n_shards; i++)
                 if (b->shards[i]->number != SHARD_METADATA) {
                         enforcer_freeze(b->shards[i]->enforcer);

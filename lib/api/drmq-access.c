@@ -307,6 +307,7 @@ static void take_user(struct listing *l, const Drmq__Proto__AccessUser *m) {
 static int on_list(int r, const ProtobufCMessage *answer, void *userdata) {
         const Drmq__Proto__AccessListResponse *m = (const void *) answer;
         struct listing *l = userdata;
+        const char **groups;
 
         if (r < 0)
                 return r;
@@ -317,7 +318,8 @@ static int on_list(int r, const ProtobufCMessage *answer, void *userdata) {
         l->tokens = client_keep(l->client, m->n_token * sizeof(*l->tokens));
         l->limits = client_keep(l->client, m->n_token * sizeof(*l->limits));
         l->acls = client_keep(l->client, m->n_acl * sizeof(*l->acls));
-        if (!l->caller || !l->acls || !l->users || !l->rules || !l->tokens || !l->limits)
+        groups = client_keep(l->client, m->n_caller_group * sizeof(*groups));
+        if (!groups || !l->caller || !l->acls || !l->users || !l->rules || !l->tokens || !l->limits)
                 return client_no_memory(l->client);
 
         *l->caller = (struct drmq_caller_info){
@@ -327,7 +329,12 @@ static int on_list(int r, const ProtobufCMessage *answer, void *userdata) {
                 .note = keep(l, m->caller_note),
                 .token_topic = keep(l, m->caller_topic),
                 .token_right = m->caller_right,
+                .groups = groups,
+                .n_groups = m->n_caller_group,
+                .expires_ms = m->caller_expires_ms,
         };
+        for (size_t i = 0; i < m->n_caller_group; i++)
+                groups[i] = keep(l, m->caller_group[i]);
         if (m->caller_signing_key.len == AUTH_PROOF_BYTES) {
                 uint8_t *key = client_keep(l->client, AUTH_PROOF_BYTES);
 

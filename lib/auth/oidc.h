@@ -7,6 +7,7 @@
 
 /* A token of this size still fits into a login request. */
 #define OIDC_TOKEN_BYTES_MAX 12288u
+#define OIDC_TOO_LARGE "the token is larger than 12288 bytes"
 #define OIDC_URL_MAX 1024u
 
 /* Whether the text looks like a JSON Web Token. The cluster's own tokens (token.h) never do. */

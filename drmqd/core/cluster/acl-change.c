@@ -64,7 +64,7 @@ static bool add_user(const struct access *a, const struct acl_entry *e, struct b
         const char *user = acl_user(e);
 
         if (e->permission != ACL_ALLOW || !user || !user_name_is_valid(user) ||
-            streq(user, "ANONYMOUS") || access_find_user(a, user))
+            user_is_outside(user) || streq(user, "ANONYMOUS") || access_find_user(a, user))
                 return false;
         access_write_user(w, &(struct access_user){ .name = (char *) user });
         return true;

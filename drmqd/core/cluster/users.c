@@ -283,6 +283,22 @@ static bool has_level(const struct broker *b) {
         return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_ACCESS;
 }
 
+static enum drmq_error validate_outside(const struct change *c) {
+        if (broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_OUTSIDE_USERS)
+                return reject(c,
+                              DRMQ_ERROR_UNKNOWN_TYPE,
+                              "Outside users need feature level %u. Upgrade all nodes",
+                              FEATURE_LEVEL_OUTSIDE_USERS);
+        /* A credential of the cluster would still work after the provider has disabled the user. */
+        if (c->q->verifier.len > 0 || c->q->token_hash.len > 0)
+                return reject(
+                        c,
+                        DRMQ_ERROR_INVALID_ARGUMENT,
+                        "User %s logs in through the identity provider, and cannot have a password, a token or an access key",
+                        c->q->user);
+        return DRMQ_ERROR_NONE;
+}
+
 enum drmq_error users_validate_change(struct broker *b,
                                       const Drmq__Proto__AccessChangeRequest *q,
                                       struct byte_writer *w,
@@ -291,13 +307,13 @@ enum drmq_error users_validate_change(struct broker *b,
         const struct change c = {
                 b, auth_state(b), q, access_find_user(auth_state(b), q->user), w, text, n_text,
         };
+        enum drmq_error code;
 
         text[0] = '\0';
         if (acl_is_change(q)) {
                 const char *problem = NULL;
-                const enum drmq_error code =
-                        acl_validate_change(broker_metadata_state(b), q, w, &problem);
 
+                code = acl_validate_change(broker_metadata_state(b), q, w, &problem);
                 return code == DRMQ_ERROR_NONE ? code : reject(&c, code, "%s", problem);
         }
         if (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_REVOKE) {
@@ -313,6 +329,9 @@ enum drmq_error users_validate_change(struct broker *b,
                 return reject(&c,
                               DRMQ_ERROR_INVALID_NAME,
                               "The user name is reserved or not valid: " USER_NAME_RULE);
+        code = user_is_outside(q->user) ? validate_outside(&c) : DRMQ_ERROR_NONE;
+        if (code != DRMQ_ERROR_NONE)
+                return code;
         if (!c.user && !may_add_user(q))
                 return reject(&c,
                               DRMQ_ERROR_UNKNOWN_USER,
@@ -527,10 +546,22 @@ static bool list_acls(struct request *r,
         return false;
 }
 
+/* Returns false if there is no memory. */
+static bool list_groups(const char *groups, struct rows *rows) {
+        if (!rows_init(rows, strlen(groups), /* row_bytes= */ 1))
+                return false;
+        memcpy(rows->data, groups, strlen(groups) + 1);
+        for (char *p = (char *) rows->data, *end; (end = strchr(p, '\n')); p = end + 1) {
+                *end = '\0';
+                rows->pointers[rows->n++] = p;
+        }
+        return true;
+}
+
 void handle_access_list(struct request *r) {
         Drmq__Proto__AccessListResponse response = DRMQ__PROTO__ACCESS_LIST_RESPONSE__INIT;
         _cleanup_(message_freep) Drmq__Proto__AccessListRequest *q = NULL;
-        _cleanup_(rows_done) struct rows rows = { 0 }, acls = { 0 };
+        _cleanup_(rows_done) struct rows rows = { 0 }, acls = { 0 }, groups = { 0 };
         const struct access *state = auth_state(r->broker);
         char note[CERTIFICATE_NOTE_MAX];
         struct grants grants;
@@ -557,8 +588,9 @@ void handle_access_list(struct request *r) {
                 request_fail(r, DRMQ_ERROR_UNKNOWN_USER, "There is no user %.128s", q->user);
                 return;
         }
-        if (q->list != DRMQ__PROTO__ACCESS_LIST__ACCESS_CALLER &&
-            !fill_list(state, q->list, only, &rows, &response)) {
+        if (q->list == DRMQ__PROTO__ACCESS_LIST__ACCESS_CALLER
+                    ? !list_groups(r->conn->groups ?: "", &groups)
+                    : !fill_list(state, q->list, only, &rows, &response)) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;
         }
@@ -574,6 +606,9 @@ void handle_access_list(struct request *r) {
         response.caller = r->conn->principal.name;
         response.caller_note = (char *) conn_certificate_note(r->conn, note);
         response.caller_role = grants.role;
+        response.caller_group = (void *) groups.pointers;
+        response.n_caller_group = groups.n;
+        response.caller_expires_ms = r->conn->principal.expires_ms;
         if (r->conn->principal.key_expires_ms != 0)
                 response.caller_signing_key =
                         (ProtobufCBinaryData){ ACCESS_HASH_BYTES, r->conn->principal.signing_key };

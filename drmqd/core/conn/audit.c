@@ -169,3 +169,17 @@ void audit_reset_past_end(struct broker *b,
                       tp->number,
                       suffix);
 }
+
+void audit_expiry(struct conn *c) {
+        char suffix[SUFFIX_MAX];
+
+        if (take_turn(c->broker, &c->broker->auth->denials, suffix))
+                trace(c->broker->tracer,
+                      LOG_INFO,
+                      /* message_id= */ NULL,
+                      FIELDS(FIELD_USER(c->principal.name), FIELD_PEER(conn_address(c))),
+                      "The session of user %s (%s) has ended because its token expired%s",
+                      c->principal.name,
+                      conn_address(c),
+                      suffix);
+}

@@ -32,3 +32,5 @@ void audit_reset_past_end(struct broker *b,
                           const struct topic_partition *tp,
                           uint64_t offset,
                           uint64_t first_offset);
+/* The connection of an outside user is closed because its token was not renewed. */
+void audit_expiry(struct conn *c);

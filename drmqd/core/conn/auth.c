@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/messages.h"
 #include "drmqd/core/conn/conn.h"
+#include "drmqd/core/conn/issuer.h"
 #include "drmqd/core/conn/quota.h"
 #include "drmqd/core/node/route.h"
 
@@ -35,6 +36,9 @@ int auth_new(struct broker *b, const struct broker_config *config) {
                 return -ENOMEM;
 
         quota_init(b);
+        a->issuer = issuer_new(b);
+        if (!a->issuer)
+                return -ENOMEM;
         a->anonymous = a->seen_anonymous = (enum anonymous_access) config->anonymous;
         a->own_uid = config->uid;
         a->is_reachable = config->must_have_secret;
@@ -68,6 +72,7 @@ void auth_free(struct broker *b) {
         if (!b->auth)
                 return;
         quota_done(b);
+        issuer_free(b->auth->issuer);
         mem_free(b->auth->cache);
         auth_forget(b->auth, sizeof(*b->auth));
         b->auth = mem_free(b->auth);
@@ -137,7 +142,8 @@ bool auth_is_open(const struct broker *b) {
 
 bool auth_is_in_use(const struct broker *b) {
         return auth_state(b)->version > 0 || b->auth->log_has_changes ||
-               b->auth->first_admin[0] != '\0' || auth_anonymous(b) != ANONYMOUS_ADMIN;
+               b->auth->first_admin[0] != '\0' || issuer_is_set(b) ||
+               auth_anonymous(b) != ANONYMOUS_ADMIN;
 }
 
 bool auth_may_be_stale(const struct broker *b) {

@@ -15,6 +15,8 @@
 
 #define AUTH_CACHE_SLOTS 4096u
 #define AUTH_THROTTLE_SLOTS 1024u
+/* For checks of passwords and of outside users' tokens together. */
+#define PASSWORD_JOBS_MAX 256u
 /* A ticket (front/login.h) is accepted for this long. */
 #define TICKET_LIFETIME_MS (INT64_C(12) * 60 * 60 * 1000)
 #define TICKET_PASSWORD_BYTES BASE64_BYTES(AUTH_PROOF_BYTES)

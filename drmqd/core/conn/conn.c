@@ -15,8 +15,11 @@
  */
 #include "drmqd/core/conn/conn.h"
 
+#include "auth/oidc.h"
 #include "base/alloc.h"
 #include "drmqd/core/conn/admission.h"
+#include "drmqd/core/conn/audit.h"
+#include "drmqd/core/conn/issuer.h"
 #include "drmqd/core/conn/quota.h"
 #include "drmqd/core/conn/request.h"
 #include "drmqd/core/node/hooks.h"
@@ -30,6 +33,8 @@
 #define SMALL_FRAME_BYTES (UINT32_C(4) << 10)
 /* Who takes nothing of what a fetch brought has so much less time while others wait for the budget. */
 #define UNREAD_PATIENCE 10u
+/* See conn_protocol.awaits_renewal. */
+#define LATE_RENEWAL_USEC USEC_PER_HOUR
 
 void conn_close(struct conn *c, enum conn_end why) {
         if (!c->is_closing)
@@ -43,6 +48,20 @@ static void conn_on_login_timer(struct io_timer *t, void *userdata) {
         (void) t;
         conn_close(c, CONN_END_ACCESS);
         conn_touch(c);
+        broker_settle(c->broker);
+}
+
+static void conn_on_session_timer(struct io_timer *t, void *userdata) {
+        struct conn *c = userdata;
+        struct io *io = c->broker->io;
+
+        if (c->has_expired || !c->protocol->awaits_renewal || !c->protocol->awaits_renewal(c) ||
+            io_timer_set(io, t, io_now(io) + LATE_RENEWAL_USEC) < 0) {
+                audit_expiry(c);
+                conn_close(c, CONN_END_ACCESS);
+                conn_touch(c);
+        }
+        c->has_expired = true;
         broker_settle(c->broker);
 }
 
@@ -145,6 +164,9 @@ static void conn_take(struct conn *c) {
                (c->charged_bytes > 0 || !budget_is_full(&c->broker->small_requests))) {
                 int r = conn_next(c);
 
+                if (r == -EMSGSIZE && c->is_restricted && issuer_is_set(c->broker))
+                        audit_failed_login(
+                                c, "", "a large request", OIDC_TOO_LARGE ", or there was no login");
                 if (r < 0)
                         conn_close(c, r == -ENOMEM ? CONN_END_MEMORY : c->protocol->end);
                 if (r <= 0)
@@ -409,6 +431,7 @@ int conn_new(struct broker *b, struct io_stream *stream, struct conn **ret) {
         c->idle = (struct io_timer){ .on_timer = conn_on_idle, .userdata = c };
         c->unread = (struct io_timer){ .on_timer = conn_on_unread, .userdata = c };
         c->login_timer = (struct io_timer){ .on_timer = conn_on_login_timer, .userdata = c };
+        c->session_timer = (struct io_timer){ .on_timer = conn_on_session_timer, .userdata = c };
         c->opened_usec = io_now(b->io);
         conn_init_principal(c);
         list_init(&c->dirty);
@@ -474,6 +497,7 @@ struct conn *conn_free(struct conn *c) {
         io_timer_cancel(b->io, &c->idle);
         io_timer_cancel(b->io, &c->unread);
         io_timer_cancel(b->io, &c->login_timer);
+        conn_end_session(c);
         b->held_bytes -= c->held_bytes;
         budget_release(&b->requests, c->charged_bytes);
         budget_release(&b->fetches, c->fetched_bytes);

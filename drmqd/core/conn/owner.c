@@ -2,8 +2,11 @@
 #include "drmqd/core/conn/owner.h"
 
 #include "drmqd/core/conn/auth.h"
+#include "drmqd/core/conn/issuer.h"
 
-struct owner owner_of(const struct principal *p) {
+struct owner owner_of(const struct principal *p, const char *groups) {
+        if (p->expires_ms != 0)
+                return (struct owner){ SCHEDULE_OWNER_OUTSIDE, p->name, groups };
         return (struct owner){
                 .kind = p->kind == PRINCIPAL_USER    ? SCHEDULE_OWNER_USER
                         : p->kind == PRINCIPAL_OWNER ? SCHEDULE_OWNER_ROOT
@@ -14,7 +17,7 @@ struct owner owner_of(const struct principal *p) {
 }
 
 const struct access_user *owner_user(const struct broker *b, struct owner o) {
-        return o.kind == SCHEDULE_OWNER_USER || o.kind == SCHEDULE_OWNER_LOCAL
+        return o.kind != SCHEDULE_OWNER_ANONYMOUS && o.kind != SCHEDULE_OWNER_ROOT
                        ? access_find_user(auth_state(b), o.name)
                        : NULL;
 }
@@ -27,7 +30,9 @@ bool owner_may(const struct broker *b, struct owner o, enum access_right right, 
 
         if (o.kind == SCHEDULE_OWNER_ROOT)
                 return true;
-        if (u) {
+        if (o.kind == SCHEDULE_OWNER_OUTSIDE && !issuer_is_set(b))
+                return false;
+        if (u || o.kind == SCHEDULE_OWNER_OUTSIDE) {
                 if (auth_review(b) == REVIEW_USERS)
                         return false;
                 g = user_grants(u);
@@ -39,6 +44,7 @@ bool owner_may(const struct broker *b, struct owner o, enum access_right right, 
 
         grants_add_acls(&g,
                         &auth_state(b)->acls,
-                        (struct acl_client){ .user = is_anonymous ? "ANONYMOUS" : o.name });
+                        (struct acl_client){ .user = is_anonymous ? "ANONYMOUS" : o.name,
+                                             .groups = o.groups });
         return grants_rights(&g, RESOURCE_TOPIC, topic) & right;
 }

@@ -15,7 +15,8 @@ struct owner {
         const char *groups; /* of an outside user, as they were in its token; may be NULL */
 };
 
-struct owner owner_of(const struct principal *p);
+/* @groups: conn.groups. */
+struct owner owner_of(const struct principal *p, const char *groups);
 /* Returns the user whose rules and quotas apply, or NULL. */
 const struct access_user *owner_user(const struct broker *b, struct owner o);
 bool owner_may(const struct broker *b, struct owner o, enum access_right right, const char *topic);

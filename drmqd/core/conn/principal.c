@@ -7,12 +7,16 @@
 #include <stdio.h>
 
 #include "auth/access-key.h"
+#include "base/alloc.h"
 #include "base/text/parse.h"
 #include "base/text/job-result.h"
 #include "base/text/text.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/conn.h"
 #include "state/groups/dead-letter.h"
+
+/* An outside user needs no record. Without one, its id is a hash of its name with this bit, which no record has. */
+#define UNLISTED_ID (UINT64_C(1) << 63)
 
 void principal_set(struct principal *p,
                    enum principal_kind kind,
@@ -41,6 +45,56 @@ void principal_set_user(struct principal *p, const struct access_user *u, const 
         p->n_revocations = u->n_revocations;
         if (strncmp(method, "SCRAM-", 6) == 0 || streq(method, "PLAIN"))
                 p->password_stamp = password_stamp(u);
+}
+
+static uint64_t text_stamp(const char *text) {
+        uint8_t hash[AUTH_PROOF_BYTES];
+
+        key_sha256(text, strlen(text), hash);
+        return le64_load(hash) | UNLISTED_ID;
+}
+
+int conn_set_groups(struct conn *c, const char *groups) {
+        if (!streq(groups, c->groups ?: "")) {
+                char *copy = groups[0] ? mem_strdup(groups) : NULL;
+
+                if (groups[0] && !copy)
+                        return -ENOMEM;
+                mem_free(c->groups);
+                c->groups = copy;
+        }
+        c->principal.groups_stamp = groups[0] ? text_stamp(groups) : 0;
+        return 0;
+}
+
+int conn_set_outside_user(struct conn *c,
+                          const char *name,
+                          const char *groups,
+                          int64_t expires_ms,
+                          const char *method) {
+        struct io *io = c->broker->io;
+        const usec_t left_usec =
+                (usec_t) MAX(expires_ms - io_wall_ms(io), INT64_C(0)) * USEC_PER_MSEC;
+        struct principal *p = &c->principal;
+
+        if (p->expires_ms == 0) {
+                principal_set(p, PRINCIPAL_USER, name, method);
+                p->user_id = text_stamp(name);
+        }
+        p->expires_ms = expires_ms;
+        c->has_expired = false;
+        if (conn_set_groups(c, groups) < 0 ||
+            io_timer_set(io, &c->session_timer, io_now(io) + left_usec) < 0) {
+                conn_close(c, CONN_END_MEMORY);
+                return -ENOMEM;
+        }
+        return 0;
+}
+
+void conn_end_session(struct conn *c) {
+        io_timer_cancel(c->broker->io, &c->session_timer);
+        c->groups = mem_free(c->groups);
+        c->has_expired = false;
 }
 
 void principal_expect_password(struct principal *p, const struct access_user *next) {
@@ -78,11 +132,27 @@ static void find_user_of_transport(struct conn *c) {
                 u = access_find_user(auth_state(c->broker), p->name);
                 if (u)
                         principal_set_user(p, u, p->method);
-        } else if (!p->has_logged_in && c->stream && c->stream->certificate_name) {
+        } else if (!p->has_logged_in && c->stream && c->stream->certificate_name &&
+                   !user_is_outside(c->stream->certificate_name)) {
                 u = access_find_user(auth_state(c->broker), c->stream->certificate_name);
                 if (u)
                         principal_set_user(p, u, "certificate");
         }
+}
+
+/* Whether the client is an outside user without a record. One that is added counts at once. */
+static bool is_unlisted(struct conn *c) {
+        struct principal *p = &c->principal;
+        const struct access_user *u;
+
+        if (!(p->user_id & UNLISTED_ID))
+                return false;
+        u = access_find_user(auth_state(c->broker), p->name);
+        if (u) {
+                p->user_id = u->id;
+                p->n_revocations = u->n_revocations;
+        }
+        return !u;
 }
 
 /* Returns NULL if the login is no longer valid. */
@@ -144,7 +214,7 @@ void grants_add_acls(struct grants *g, const struct acls *acls, struct acl_clien
 }
 
 struct grants user_grants(const struct access_user *u) {
-        return grants_of(u->role, 0, u);
+        return grants_of(u ? u->role : ROLE_USER, 0, u);
 }
 
 static struct grants login_grants(const struct conn *c, const struct access_user *u) {
@@ -218,6 +288,9 @@ static struct grants grants_without_acls(struct conn *c) {
         case PRINCIPAL_METRICS:
                 return grants_of(ROLE_MONITOR, 0, NULL);
         case PRINCIPAL_USER:
+                if (is_unlisted(c))
+                        return auth_review(c->broker) == REVIEW_USERS ? (struct grants){ 0 }
+                                                                      : user_grants(NULL);
                 u = valid_user(c);
                 return u ? login_grants(c, u) : (struct grants){ 0 };
         case PRINCIPAL_ANONYMOUS:
@@ -258,6 +331,7 @@ struct grants conn_grants(struct conn *c) {
                 .user = p->kind == PRINCIPAL_ANONYMOUS ? "ANONYMOUS" : p->name,
                 .subject = c->stream && !p->has_logged_in ? c->stream->certificate_subject : NULL,
                 .address = conn_address(c),
+                .groups = c->groups,
         };
 
         if (p->first_version == 0)

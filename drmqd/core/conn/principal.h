@@ -73,13 +73,15 @@ int conn_set_outside_user(struct conn *c,
                           const char *groups,
                           int64_t expires_ms,
                           const char *method);
+/* Forgets the groups and the expiry time of an outside user. */
+void conn_end_session(struct conn *c);
 /* Keeps the login valid if the password changes to that of @next. */
 void principal_expect_password(struct principal *p, const struct access_user *next);
 /* Gives a new connection the identity of its transport. */
 void conn_init_principal(struct conn *c);
 
 struct grants conn_grants(struct conn *c);
-/* The rights of a login of @u with a password. */
+/* The rights of a login of @u with a password. NULL stands for an outside user without a record. */
 struct grants user_grants(const struct access_user *u);
 /* Applies the ACLs to @g. conn_grants() has done that. */
 void grants_add_acls(struct grants *g, const struct acls *acls, struct acl_client client);

@@ -4,11 +4,13 @@
 #include <stdio.h>
 
 #include "auth/access-key.h"
+#include "auth/oidc.h"
 #include "auth/token.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "drmqd/core/conn/audit.h"
 #include "drmqd/core/conn/auth.h"
+#include "drmqd/core/front/login-outside.h"
 #include "drmqd/core/front/permit.h"
 #include "drmqd/core/node/route.h"
 
@@ -19,7 +21,6 @@
 #define HOST_BURST 100u
 #define HOST_INTERVAL_USEC (50 * USEC_PER_MSEC)
 #define DELAY_USEC_MAX (3 * USEC_PER_SEC)
-#define PASSWORD_JOBS_MAX 256u
 #define TICKET_PREFIX "ticket/"
 
 /* conn.login: a login in progress. */
@@ -416,7 +417,7 @@ static void start_token(struct request *r, ProtobufCBinaryData data) {
 
 static const char *find_mechanism(const char *name) {
         static const char *const names[] = {
-                "SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "TOKEN", "ANONYMOUS",
+                "SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "TOKEN", "OAUTHBEARER", "ANONYMOUS",
         };
 
         for (size_t i = 0; i < ELEMENTSOF(names); i++)
@@ -465,6 +466,7 @@ static void start(struct request *r, const Drmq__Proto__LoginRequest *q) {
         conn_set_client_name(c, q->client_name);
         c->principal.has_logged_in = true;
         principal_set(&c->principal, PRINCIPAL_NOBODY, "anonymous", "none"); /* I1 */
+        conn_end_session(c);
         login_state_free(c);
         if (!mechanism) {
                 fail(r,
@@ -490,6 +492,13 @@ static void start(struct request *r, const Drmq__Proto__LoginRequest *q) {
             needs_certificate(r->broker, q)) {
                 audit_failed_login(c, "", mechanism, "logins are suspended after a repair");
                 fail(r, DRMQ_ERROR_LOGIN_FAILED, LOGINS_SUSPENDED);
+                return;
+        }
+
+        if (streq(mechanism, "OAUTHBEARER") ||
+            (streq(mechanism, "TOKEN") && oidc_is_token(q->data.data, q->data.len) &&
+             !is_metrics_token(r->broker->auth, q->data))) {
+                login_outside(r, q);
                 return;
         }
 
@@ -521,9 +530,11 @@ void handle_login(struct request *r) {
 
         if (!request_unpack(r, &drmq__proto__login_request__descriptor, (void **) &q))
                 return;
-        if (l && l->request)
+        if ((l && l->request) || r->conn->is_verifying)
                 request_fail(
                         r, DRMQ_ERROR_MALFORMED, "The previous step of the login has not ended");
+        else if (q->is_renewal)
+                login_outside(r, q);
         else if (q->mechanism[0])
                 start(r, q);
         else if (!l)

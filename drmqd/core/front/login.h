@@ -8,7 +8,8 @@
  *
  *     SCRAM-SHA-256, SCRAM-SHA-512   two steps
  *     PLAIN       one step; only over TLS or the Unix socket, and for /metrics also on loopback
- *     TOKEN       one step; `data` is a bearer token
+ *     TOKEN       one step; `data` is a bearer token, or one of the identity provider (login-outside.h)
+ *     OAUTHBEARER one step; for a token of the identity provider
  *     ANONYMOUS   one step; gives up the identity of the transport
  *
  * A step ends with a LoginResponse, whose is_done says that conn.principal is set, or with an error:

@@ -667,6 +667,9 @@ void check_access_change(struct check *k, const void *message) {
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_KEY_CREATE:
                 if (is_own)
                         return;
+                if (k->conn->principal.expires_ms != 0)
+                        k->what =
+                                "create a password, a token or an access key, which would outlive its login";
                 break;
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_REVOKE:
                 if (k->grants.user && k->conn->principal.key_expires_ms == 0 &&

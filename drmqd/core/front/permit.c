@@ -99,7 +99,7 @@ static void report_denial(const struct check *k, const char *operation, char *te
                         what,
                         k->grants.limit->right == RIGHT_READ ? "reading" : "writing to",
                         k->grants.limit->topic);
-        else if (k->name && is_named && k->grants.user)
+        else if (k->name && is_named && p->kind == PRINCIPAL_USER)
                 (void) snprintf(
                         text,
                         PERMIT_TEXT_MAX,
@@ -248,7 +248,7 @@ bool request_permit(struct request *r, void (*resume)(struct request *r)) {
         struct check k = { .conn = r->conn, .table = r->frame.table };
         char text[PERMIT_TEXT_MAX];
 
-        if (r->type == FRAME_LOGIN)
+        if (r->type == FRAME_LOGIN || r->type == FRAME_ISSUER)
                 return true;
         if (must_wait(r) && permit_await_current(r, resume)) /* I3 */
                 return false;

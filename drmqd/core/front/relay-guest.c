@@ -86,13 +86,17 @@ guest_new(struct request *r, struct guest_key key, const Drmq__Proto__RelayClien
 }
 
 /* Handlers need it for the owners of ids and for the users' shares of limits. */
-static void set_principal(struct principal *p, const Drmq__Proto__RelayClient *client) {
+static int set_principal(struct conn *c, const Drmq__Proto__RelayClient *client) {
+        struct principal *p = &c->principal;
+
         principal_set(p, (enum principal_kind) client->kind, client->name, "relay");
         p->has_logged_in = client->has_logged_in;
         p->user_id = client->user_id;
         p->n_revocations = client->n_revocations;
         p->token_id = client->token_id;
         p->password_stamp = client->password_stamp;
+        p->expires_ms = client->expires_ms;
+        return conn_set_groups(c, client->groups);
 }
 
 /* The other node's request is request.front of the part, until one of the two ends. */
@@ -126,12 +130,11 @@ static void serve(struct request *outer, struct guest *g, const Drmq__Proto__Rel
         const struct slice rest = outer->frame.table;
         struct request *r;
 
-        if (!g || !header ||
+        if (!g || !header || set_principal(g->conn, q->client) < 0 ||
             request_new_internal(g->conn, (uint16_t) q->type, on_response, &r) < 0) {
                 request_fail(outer, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;
         }
-        set_principal(&g->conn->principal, q->client);
         if (q->header.len > 0)
                 r->frame.header = slice_of(
                         header, memcpy(header->data, q->header.data, q->header.len), q->header.len);
@@ -165,6 +168,7 @@ static void handle_part(struct request *r,
 
         if (q->type > UINT16_MAX || !relay_type_find((uint16_t) q->type) || !q->client ||
             q->client->kind > PRINCIPAL_METRICS || strlen(q->client->name) > USER_NAME_MAX ||
+            strlen(q->client->groups) > OIDC_GROUPS_BYTES_MAX ||
             q->table_bytes > r->frame.table.size)
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The relayed request is malformed");
         else if (b->stage != BROKER_SERVING)

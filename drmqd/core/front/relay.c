@@ -335,6 +335,8 @@ static int send_remote(struct relay_part *p, struct byte_writer w[static 3]) {
         client.n_revocations = c->principal.n_revocations;
         client.token_id = c->principal.token_id;
         client.password_stamp = c->principal.password_stamp;
+        client.expires_ms = c->principal.expires_ms;
+        client.groups = c->groups ?: "";
         client.address = (char *) (c->stream->is_local ? "" : conn_address(c));
         client.subject = (char *) (c->stream->certificate_subject ?: "");
         q.client = &client;

@@ -9,6 +9,7 @@
 #include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/cluster/users.h"
 #include "drmqd/core/cold/control.h"
+#include "drmqd/core/front/login-outside.h"
 #include "drmqd/core/front/login.h"
 #include "drmqd/core/front/permit-rules.h"
 #include "drmqd/core/front/relay.h"
@@ -320,6 +321,9 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
         [FRAME_LOGIN] = {
                 .name = "login", .client = handle_login, .stages = SERVED_STARTING | SERVED_STOPPING,
                 .what = "log in", .role = ROLE_USER },
+        [FRAME_ISSUER] = {
+                .name = "issuer", .client = handle_issuer, .stages = SERVED_STOPPING,
+                .what = "ask for the identity provider", .role = ROLE_USER },
         [FRAME_ACCESS_LIST] = {
                 .name = "access_list", .client = handle_access_list,
                 .what = "list the cluster's users", .role = ROLE_USER, .serves_limited = true,

@@ -3,10 +3,12 @@
 
 #include <stdio.h>
 
+#include "base/text/base64.h"
 #include "drmqd/core/conn/quota.h"
 #include "drmqd/core/node/route.h"
 
-#define VALUE_SIZE (sizeof("0:") + USER_NAME_MAX)
+/* KIND:NAME. An outside user's groups follow a space, in base64. */
+#define VALUE_SIZE (sizeof("0: ") + USER_NAME_MAX + BASE64_BYTES(OIDC_GROUPS_BYTES_MAX))
 
 static bool line_has_name(const char *line, const char *name) {
         const size_t n = strlen(name);
@@ -38,9 +40,15 @@ const char *redrive_set_owner(const struct broker *b,
 
         length = (size_t) snprintf(line,
                                    sizeof(line),
-                                   QUEUE_DEAD_OWNER "=%c:%.128s\n",
+                                   QUEUE_DEAD_OWNER "=%c:%.128s",
                                    '0' + (int) o.kind,
                                    o.kind == SCHEDULE_OWNER_ANONYMOUS ? "" : o.name);
+        if (o.groups) {
+                line[length++] = ' ';
+                base64_write(line + length, o.groups, strlen(o.groups));
+                length = strlen(line);
+        }
+        line[length++] = '\n';
         if (strlen(d->configs) + length > CONFIG_ALL_MAX)
                 return "there are too many configs";
         memmove(d->configs + length, d->configs, strlen(d->configs) + 1);
@@ -53,7 +61,7 @@ const char *redrive_set_owner(const struct broker *b,
 struct redrive {
         const struct topic *source, *target;
         struct owner owner;
-        char value[VALUE_SIZE];
+        char value[VALUE_SIZE], groups[OIDC_GROUPS_BYTES_MAX + 1];
 };
 
 /* Returns false unless the dead letters of @g follow a policy that has an owner. */
@@ -61,6 +69,7 @@ static bool find_redrive(const struct broker *b, const struct group *g, struct r
         const struct state *metadata = broker_metadata_state(b);
         const struct topic_partition *tp =
                 g->queue.lease_ms > 0 ? state_topic_partition(metadata, g->partition->id) : NULL;
+        char *space;
 
         if (!tp ||
             !queue_config_string(
@@ -69,6 +78,16 @@ static bool find_redrive(const struct broker *b, const struct group *g, struct r
                 return false;
         ret->owner =
                 (struct owner){ (enum schedule_owner)(ret->value[0] - '0'), ret->value + 2, NULL };
+        space = strchr(ret->value, ' ');
+        if (space) {
+                const ssize_t n = base64_read(space + 1,
+                                              strlen(space + 1),
+                                              (uint8_t *) ret->groups,
+                                              OIDC_GROUPS_BYTES_MAX);
+
+                *space = ret->groups[MAX(n, (ssize_t) 0)] = '\0';
+                ret->owner.groups = ret->groups;
+        }
         ret->source = tp->topic;
         ret->target = queue_dead_target(metadata, tp->topic);
         return ret->target;

@@ -400,6 +400,7 @@ const struct conn_protocol kafka_protocol = {
         .resume = conn_run,
         .settle = conn_after_write,
         .keeps_open_at_eof = conn_has_queued_produce,
+        .awaits_renewal = kafka_sasl_awaits_renewal,
         .on_free = conn_on_free,
         .end = CONN_END_PROTOCOL,
 };

@@ -2,16 +2,21 @@
 #include "drmqd/core/kafka/sasl.h"
 
 #include "drmqd/core/conn/audit.h"
+#include "drmqd/core/conn/issuer.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/conn.h"
 
 bool kafka_sasl_end(struct conn *c) {
         struct kafka_sasl *s = kafka_conn_sasl(c);
 
-        if (s->stage == SASL_STARTED || s->stage == SASL_FAILED)
+        if (s->stage == SASL_STARTED || s->stage == SASL_FAILED || c->has_expired)
                 return false;
         s->stage = SASL_ENDED;
         return true;
+}
+
+bool kafka_sasl_awaits_renewal(struct conn *c) {
+        return c->n_requests == 0 || kafka_conn_sasl(c)->stage == SASL_STARTED;
 }
 
 /* Closing the connection at once could lose the response. */
@@ -36,17 +41,21 @@ KAFKA_SCHEMA_OF(handshake_request, handshake, KAFKA_FIELD(mechanism))
 KAFKA_SCHEMA_OF(handshake_response, handshake, KAFKA_FIELD(error), KAFKA_ARRAY(offered))
 
 static int handle_handshake(struct kafka_call *call) {
-        const char *mechanisms[] = { "SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN" };
+        const char *mechanisms[4] = { "SCRAM-SHA-256", "SCRAM-SHA-512" };
         const struct io_stream *stream = call->conn->stream;
         struct kafka_sasl *s = kafka_conn_sasl(call->conn);
         const struct handshake *q = call->body;
-        struct handshake response = {
-                .offered = mechanisms,
-                /* Without PLAIN in the list, a client does not send its password in the clear. */
-                .n_offered = ELEMENTSOF(mechanisms) - !(stream->is_encrypted || stream->is_local),
-        };
+        struct handshake response = { .offered = mechanisms, .n_offered = 2 };
+        const bool is_renewal = s->stage == SASL_ENDED && call->conn->principal.expires_ms != 0 &&
+                                call->header.version > 0 && streq(q->mechanism, "OAUTHBEARER");
 
-        if (s->stage != SASL_POSSIBLE) {
+        /* Without PLAIN in the list, a client does not send its password in the clear. */
+        if (stream->is_encrypted || stream->is_local)
+                mechanisms[response.n_offered++] = "PLAIN";
+        if (issuer_is_set(call->broker))
+                mechanisms[response.n_offered++] = "OAUTHBEARER";
+
+        if (s->stage != SASL_POSSIBLE && !is_renewal) {
                 response.error = KAFKA_ILLEGAL_SASL_STATE;
                 return reject(call, &response);
         }
@@ -74,6 +83,7 @@ struct step {
         enum kafka_error error;
         const char *message;
         struct kafka_bytes data;
+        int64_t lifetime_ms;
 };
 KAFKA_SCHEMA_OF(step_request, step, KAFKA_FIELD(data))
 KAFKA_SCHEMA_OF(step_response,
@@ -81,7 +91,7 @@ KAFKA_SCHEMA_OF(step_response,
                 KAFKA_FIELD(error),
                 KAFKA_FIELD(message, .is_nullable = true),
                 KAFKA_FIELD(data),
-                KAFKA_FIXED(KAFKA_INT64, 0, .since = 1)) /* the login does not expire */
+                KAFKA_FIELD(lifetime_ms, .since = 1))
 
 int kafka_sasl_decode_bare(struct kafka_call *call, struct kafka_bytes message) {
         struct step *q = call->body = kafka_new(call, struct step, 1);
@@ -111,6 +121,7 @@ static int on_step(struct kafka_call *call) {
         if (m->is_done)
                 *s = (struct kafka_sasl){ .stage = SASL_ENDED };
         response.data = (struct kafka_bytes){ m->data.data, m->data.len };
+        response.lifetime_ms = (int64_t) m->lifetime_ms;
         return is_bare ? kafka_respond_bare(call, response.data) : kafka_respond(call, &response);
 }
 
@@ -127,6 +138,7 @@ static int handle_step(struct kafka_call *call) {
                 return -EMSGSIZE;
 
         login.mechanism = (char *) (TAKE_PTR(s->mechanism) ?: "");
+        login.is_renewal = call->conn->principal.expires_ms != 0;
         login.data = (ProtobufCBinaryData){ q->data.size, (uint8_t *) q->data.data };
         call->state =
                 (void *) kafka_ask(call,

@@ -83,7 +83,10 @@ struct tiering_config {
         uint64_t catalog_max;
 };
 
-/* See conn/issuer.h. NULL or 0 stands for the default. */
+#define OIDC_TEXT_MAX 255u
+#define OIDC_REFRESH_USEC_DEFAULT (5 * USEC_PER_MINUTE)
+
+/* See conn/issuer.h. NULL stands for the default. */
 struct oidc_config {
         char *issuer, *audience, *user_claim, *groups_claim, *ca_file, *client_id, *scope;
         usec_t refresh_usec;

@@ -7,6 +7,7 @@
 #include "base/alloc.h"
 #include "base/text/job-result.h"
 #include "drmqd/core/conn/auth.h"
+#include "drmqd/core/conn/issuer.h"
 #include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/node/core.h"
@@ -367,13 +368,13 @@ static void check_process(const struct broker *b, struct problem_list *l) {
 }
 
 static void (*const checks[])(const struct broker *b, struct problem_list *l) = {
-        check_placement,    check_schedules,
-        check_splits,       check_redrives,
-        check_steps,        check_mirrors,
-        check_dedup,        transactions_find_problems,
-        cold_find_problems, broker_security_problems,
-        check_process,      backups_find_problems,
-        check_clones,
+        check_placement,       check_schedules,
+        check_splits,          check_redrives,
+        check_steps,           check_mirrors,
+        check_dedup,           transactions_find_problems,
+        cold_find_problems,    broker_security_problems,
+        issuer_find_problems,  check_process,
+        backups_find_problems, check_clones,
 };
 
 static void find_problems(const struct broker *b, bool is_merged, struct problem_list *l) {

@@ -30,13 +30,12 @@ static uint64_t mix(uint64_t stamp, uint64_t value) {
 /* I2 */
 static uint64_t access_stamp(struct conn *c) {
         const struct grants g = conn_grants(c);
-        const uint64_t values[] = { c->principal.kind,
-                                    c->principal.user_id,
-                                    c->principal.token_id,
-                                    g.is_admitted,
-                                    g.role,
-                                    g.role_rights,
-                                    broker_metadata_state(c->broker)->access.version };
+        const uint64_t values[] = {
+                c->principal.kind,     c->principal.user_id,
+                c->principal.token_id, c->principal.groups_stamp,
+                g.is_admitted,         g.role,
+                g.role_rights,         broker_metadata_state(c->broker)->access.version
+        };
         uint64_t stamp = 0;
 
         for (size_t i = 0; i < ELEMENTSOF(values); i++)

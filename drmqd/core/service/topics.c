@@ -62,6 +62,7 @@ struct change {
         size_t n_errors;
         const char *invalid_settings; /* why the settings of an alter request were rejected */
         struct principal author;      /* it outlives the connection */
+        char *author_groups;
         enum admin_op op;
         const char *names[TRACED_MAX]; /* the first topics that it concerns; of the message */
         size_t n_topics;
@@ -104,6 +105,7 @@ static struct change *change_free(struct change *c) {
         plan_spread_free(c->spread);
         mem_free(c->errors);
         mem_free(c->dropped);
+        mem_free(c->author_groups);
         return mem_free(c);
 }
 DEFINE_CLEANUP(struct change *, change_free)
@@ -699,7 +701,8 @@ write_settings(const struct change *c, struct byte_writer *w, const Drmq__Proto_
                 d.policy.values[POLICY_CLEANUP] = CLEANUP_ACKED;
         if (policy_change(c->broker, &d, t->setting, t->n_setting))
                 return;
-        (void) redrive_set_owner(c->broker, &d, t->setting, t->n_setting, owner_of(&c->author));
+        (void) redrive_set_owner(
+                c->broker, &d, t->setting, t->n_setting, owner_of(&c->author, c->author_groups));
         topic_draft_write(w, t->name, /* t= */ NULL, &d);
 }
 
@@ -785,10 +788,12 @@ static void change_alter(struct change *c, struct byte_writer *w) {
 
         n = q->partitions == 0 && q->n_setting > 0 ? t->n_partitions : q->partitions;
         topic_draft_init(&d, t);
-        c->invalid_settings =
-                policy_change(c->broker, &d, q->setting, q->n_setting)
-                        ?: redrive_set_owner(
-                                   c->broker, &d, q->setting, q->n_setting, owner_of(&c->author));
+        c->invalid_settings = policy_change(c->broker, &d, q->setting, q->n_setting)
+                                      ?: redrive_set_owner(c->broker,
+                                                           &d,
+                                                           q->setting,
+                                                           q->n_setting,
+                                                           owner_of(&c->author, c->author_groups));
         if (c->invalid_settings || n < t->n_partitions || n > PARTITIONS_PER_TOPIC_MAX)
                 c->errors[0] = DRMQ_ERROR_INVALID_ARGUMENT;
         else if (q->mirror_epoch != 0 && (!t->mirror || t->mirror->epoch != q->mirror_epoch ||
@@ -1497,6 +1502,8 @@ static void change_begin(struct request *r, void *message, size_t n_topics, char
                 list_init(&c->link);
                 c->errors = new0(enum drmq_error, n_topics);
         }
+        if (c && r->conn && r->conn->groups && !(c->author_groups = mem_strdup(r->conn->groups)))
+                k = -ENOMEM;
         if (k < 0 || !c || !c->errors) {
                 message_free(message);
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
@@ -1550,8 +1557,11 @@ static bool settings_are_valid(struct request *r, const Drmq__Proto__NewTopic *t
         topic_draft_init(&d, /* t= */ NULL);
         problem = policy_change(r->broker, &d, t->setting, t->n_setting);
         if (!problem && r->conn)
-                problem = redrive_set_owner(
-                        r->broker, &d, t->setting, t->n_setting, owner_of(&r->conn->principal));
+                problem = redrive_set_owner(r->broker,
+                                            &d,
+                                            t->setting,
+                                            t->n_setting,
+                                            owner_of(&r->conn->principal, r->conn->groups));
         if (!problem)
                 return t->n_setting == 0 || policies_are_known(r);
         request_fail(r, DRMQ_ERROR_INVALID_ARGUMENT, "The settings are not valid: %s", problem);

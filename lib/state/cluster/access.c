@@ -131,6 +131,9 @@ bool user_is_outside(const char *name) {
 bool user_name_is_valid(const char *name) {
         const size_t n = strlen(name);
 
+        if (user_is_outside(name))
+                return n > strlen(OIDC_USER_PREFIX) && n <= USER_NAME_MAX &&
+                       strspn(name, NAME_CHARACTERS "!#$%&'()*+,/:;<=>?@[]^`{|}~") == n;
         if (strncmp(name, "uid:", 4) == 0)
                 return n > 4 && n <= 14 && strspn(name + 4, DIGITS) == n - 4 && name[4] != '0';
         return n > 0 && n <= USER_NAME_MAX && strspn(name, NAME_CHARACTERS "@") == n &&

@@ -43,7 +43,8 @@
 #define OIDC_GROUPS_BYTES_MAX 9216u
 
 #define USER_NAME_MAX 128u
-#define USER_NAME_RULE "use 1 to 128 ASCII letters, digits, '.', '_', '-' or '@', or uid:NUMBER"
+#define USER_NAME_RULE                                                                             \
+        "use 1 to 128 ASCII letters, digits, '.', '_', '-' or '@', uid:NUMBER or oidc:NAME"
 #define ACCESS_PATTERN_MAX 249u
 #define ACCESS_VERIFIER_BYTES 212u
 #define ACCESS_CREDENTIALS_BYTES 528u

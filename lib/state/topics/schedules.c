@@ -28,6 +28,7 @@ struct schedule *schedule_free(struct schedule *x) {
         mem_free(x->cron);
         mem_free(x->zone);
         mem_free(x->owner);
+        mem_free(x->owner_groups);
         mem_free(x->message);
         return mem_free(x);
 }
@@ -36,7 +37,7 @@ static void schedule_remove(struct schedules *ss, struct schedule *x) {
         map_remove(&ss->by_name, &x->by_name);
         map_remove(&ss->by_id, &x->by_id);
         list_remove(&x->by_change);
-        ss->message_bytes -= x->message_bytes;
+        ss->message_bytes -= schedule_bytes(x);
         schedule_free(x);
 }
 
@@ -77,10 +78,14 @@ const struct schedule_status *schedule_status_find(const struct state *s, uint64
         return n ? &CONTAINER_OF(n, struct schedule_progress, by_id)->status : NULL;
 }
 
+size_t schedule_bytes(const struct schedule *x) {
+        return x->message_bytes + strlen(x->owner_groups ?: "");
+}
+
 bool schedules_have_room(const struct state *s, const struct schedule *old, size_t message_bytes) {
         return (old || s->schedules.by_id.n_nodes < SCHEDULES_MAX) &&
                s->schedules.message_bytes + message_bytes <=
-                       SCHEDULES_BYTES_MAX + (old ? old->message_bytes : 0);
+                       SCHEDULES_BYTES_MAX + (old ? schedule_bytes(old) : 0);
 }
 
 void schedules_on_topic_gone(struct state *s) {
@@ -113,6 +118,8 @@ static void write_schedule(struct byte_writer *w, const struct schedule *x) {
         byte_writer_u8(w, (uint8_t) x->owner_kind);
         byte_writer_string(w, x->owner);
         byte_writer_uleb(w, x->owner_id);
+        if (x->owner_kind == SCHEDULE_OWNER_OUTSIDE)
+                byte_writer_string(w, x->owner_groups ?: "");
         byte_writer_u8(w, x->priority);
         byte_writer_blob(w, x->message, x->message_bytes);
         byte_writer_u8(w, x->is_paused);
@@ -138,6 +145,8 @@ int schedule_read(struct byte_reader *b, struct schedule **ret) {
         x->owner_kind = byte_reader_u8(b);
         x->owner = byte_reader_string(b, USER_NAME_MAX);
         x->owner_id = byte_reader_uleb(b);
+        if (x->owner_kind == SCHEDULE_OWNER_OUTSIDE)
+                x->owner_groups = byte_reader_string(b, OIDC_GROUPS_BYTES_MAX);
         x->priority = byte_reader_u8(b);
         message = byte_reader_blob(b, &x->message_bytes);
         x->is_paused = byte_reader_u8(b);
@@ -173,7 +182,7 @@ static int add_schedule(struct state *s,
                 return 0;
         if (schedule_find(s, x->name) != old || (schedule_find_id(s, x->id) ?: old) != old ||
             !state_topic_partition(s, x->partition_id) ||
-            !schedules_have_room(s, old, x->message_bytes))
+            !schedules_have_room(s, old, schedule_bytes(x)))
                 return 0;
 
         if (old)
@@ -182,7 +191,7 @@ static int add_schedule(struct state *s,
         (void) map_insert(&ss->by_name, x->name, &x->by_name, NULL);
         (void) map_insert(&ss->by_id, &x->id, &x->by_id, NULL);
         list_append(&ss->by_change, &x->by_change);
-        ss->message_bytes += x->message_bytes;
+        ss->message_bytes += schedule_bytes(x);
         TAKE_PTR(x);
         return 1;
 }

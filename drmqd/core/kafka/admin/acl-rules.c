@@ -19,7 +19,8 @@ static enum access_resource resource_of(const struct acl *a) {
 static bool fits_rule(const struct acl *a) {
         if (a->permission != ACL_ALLOW || !streq(a->host, "*") ||
             strncmp(a->principal, ACL_USER_PREFIX, strlen(ACL_USER_PREFIX)) != 0 ||
-            !user_name_is_valid(user_of(a)) || streq(user_of(a), "ANONYMOUS"))
+            !user_name_is_valid(user_of(a)) || user_is_outside(user_of(a)) ||
+            streq(user_of(a), "ANONYMOUS"))
                 return false;
         if (a->resource == ACL_CLUSTER)
                 return a->operation == ACL_IDEMPOTENT_WRITE; /* every user has it */

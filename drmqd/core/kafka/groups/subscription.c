@@ -34,9 +34,13 @@ int kafka_named_topics(struct kafka_call *call,
 uint64_t kafka_match_stamp(const struct kafka_call *call) {
         const struct state *s = broker_metadata_state(call->broker);
         const struct grants g = conn_grants(call->conn);
-        const uint64_t parts[] = { s->next_partition_id,      s->topics.n_nodes,
-                                   s->access.version,         g.user ? g.user->id : 0,
-                                   g.limit ? g.limit->id : 0, g.rights };
+        const uint64_t parts[] = { s->next_partition_id,
+                                   s->topics.n_nodes,
+                                   s->access.version,
+                                   g.user ? g.user->id : 0,
+                                   g.limit ? g.limit->id : 0,
+                                   g.rights,
+                                   call->conn->principal.groups_stamp };
         uint64_t hash = 0;
 
         for (size_t i = 0; i < ELEMENTSOF(parts); i++)

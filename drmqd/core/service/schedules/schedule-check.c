@@ -49,16 +49,19 @@ enum drmq_error schedule_problem_error(enum schedule_problem p) {
 
 /* ---- Owners ---- */
 
-void schedule_set_owner(struct schedule *x, const struct principal *p) {
-        x->owner_kind = owner_of(p).kind;
+void schedule_set_owner(struct schedule *x, const struct conn *c) {
+        const struct principal *p = &c->principal;
+
+        x->owner_kind = owner_of(p, c->groups).kind;
         x->owner = (char *) p->name;
-        x->owner_id = p->kind == PRINCIPAL_USER ? p->user_id : 0;
+        x->owner_groups = c->groups;
+        x->owner_id = x->owner_kind == SCHEDULE_OWNER_USER ? p->user_id : 0;
 }
 
-bool schedule_is_owned_by(const struct schedule *x, const struct principal *p) {
+bool schedule_is_owned_by(const struct schedule *x, const struct conn *c) {
         struct schedule theirs;
 
-        schedule_set_owner(&theirs, p);
+        schedule_set_owner(&theirs, c);
         if (!streq(x->owner, theirs.owner))
                 return false;
         /* A uid may have become a user since. */
@@ -84,7 +87,7 @@ bool schedule_owner_may_write(const struct broker *b, const struct schedule *x) 
 }
 
 size_t schedule_cost(const struct schedule *x) {
-        return OVERHEAD_BYTES + strlen(x->name) + x->message_bytes;
+        return OVERHEAD_BYTES + strlen(x->name) + schedule_bytes(x);
 }
 
 /* Schedules that are proposed but not yet applied count as the owner's. */
@@ -93,9 +96,9 @@ bool schedule_fits_share(const struct broker *b,
                          const struct schedule *x) {
         const struct schedules *all = &broker_metadata_state(b)->schedules;
         size_t n = 2 * (b->n_proposed_schedules + 1),
-               n_bytes = 2 * (b->proposed_schedule_bytes + x->message_bytes);
+               n_bytes = 2 * (b->proposed_schedule_bytes + schedule_bytes(x));
 
-        if (old && x->message_bytes <= old->message_bytes)
+        if (old && schedule_bytes(x) <= schedule_bytes(old))
                 return true;
         if (n + 2 * all->by_id.n_nodes <= SCHEDULES_MAX &&
             n_bytes + 2 * all->message_bytes <= SCHEDULES_BYTES_MAX)
@@ -105,7 +108,7 @@ bool schedule_fits_share(const struct broker *b,
                 const size_t weight = y == old ? 0 : streq(y->owner, x->owner) ? 2 : 1;
 
                 n += weight;
-                n_bytes += weight * y->message_bytes;
+                n_bytes += weight * schedule_bytes(y);
         }
         return (old || n <= SCHEDULES_MAX) && n_bytes <= SCHEDULES_BYTES_MAX;
 }

@@ -28,8 +28,8 @@ enum schedule_problem {
 const char *schedule_problem_text(enum schedule_problem p);
 enum drmq_error schedule_problem_error(enum schedule_problem p);
 
-void schedule_set_owner(struct schedule *x, const struct principal *p);
-bool schedule_is_owned_by(const struct schedule *x, const struct principal *p);
+void schedule_set_owner(struct schedule *x, const struct conn *c);
+bool schedule_is_owned_by(const struct schedule *x, const struct conn *c);
 bool schedule_owner_may_write(const struct broker *b, const struct schedule *x);
 /* Returns the user whose quota applies, or NULL. */
 const struct access_user *schedule_user(const struct broker *b, const struct schedule *x);

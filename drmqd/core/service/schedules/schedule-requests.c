@@ -105,8 +105,10 @@ static int describe_definition(struct request *r,
         m->priority = x->priority;
         m->owner = x->owner;
         m->created_ms = x->created_ms;
-        m->is_message_hidden = !schedule_is_owned_by(x, &r->conn->principal) &&
+        m->is_message_hidden = !schedule_is_owned_by(x, r->conn) &&
                                !conn_may(r->conn, RIGHT_READ, RESOURCE_TOPIC, tp->topic->name);
+        if (x->owner_groups && !m->is_message_hidden)
+                m->owner_groups = x->owner_groups;
         return m->is_message_hidden ? 0 : describe_message(x, row);
 }
 
@@ -264,9 +266,9 @@ propose(struct request *r, uint64_t call, struct byte_writer *w, const struct sc
         *c = (struct change){ .request = r, .call = call };
         if (x) {
                 c->id = x->id;
-                c->message_bytes = x->message_bytes;
+                c->message_bytes = schedule_bytes(x);
                 r->broker->n_proposed_schedules++;
-                r->broker->proposed_schedule_bytes += x->message_bytes;
+                r->broker->proposed_schedule_bytes += c->message_bytes;
         }
         shard_propose(s, TAKE_PTR(p), shard_append_time_ms(s), &TAKE_PTR(c)->waiter, on_applied);
 }
@@ -421,15 +423,20 @@ static bool is_admin(const struct request *r) {
 }
 
 /* Only an administrator may add a schedule in the name of another user. */
-static bool keep_owner(const struct request *r, char *name, struct schedule *x) {
-        const struct access_user *u =
-                access_find_user(&broker_metadata_state(r->broker)->access, name);
+static bool
+keep_owner(const struct request *r, const Drmq__Proto__Schedule *m, struct schedule *x) {
+        const struct state *metadata = broker_metadata_state(r->broker);
+        const struct access_user *u = access_find_user(&metadata->access, m->owner);
+        const bool is_outside = user_is_outside(m->owner) && user_name_is_valid(m->owner) &&
+                                strlen(m->owner_groups) <= OIDC_GROUPS_BYTES_MAX &&
+                                metadata->cluster.feature_level >= FEATURE_LEVEL_OUTSIDE_USERS;
 
-        if (!u || !is_admin(r))
+        if ((!u && !is_outside) || !is_admin(r))
                 return false;
-        x->owner_kind = SCHEDULE_OWNER_USER;
-        x->owner = name;
-        x->owner_id = u->id;
+        x->owner_kind = is_outside ? SCHEDULE_OWNER_OUTSIDE : SCHEDULE_OWNER_USER;
+        x->owner = m->owner;
+        x->owner_id = is_outside ? 0 : u->id;
+        x->owner_groups = is_outside ? m->owner_groups : NULL;
         return true;
 }
 
@@ -450,7 +457,7 @@ static const char *topic_of(const struct request *r, const struct schedule *x) {
 }
 
 static bool owns_or_may(const struct request *r, const struct schedule *x, unsigned right) {
-        return schedule_is_owned_by(x, &r->conn->principal) ||
+        return schedule_is_owned_by(x, r->conn) ||
                conn_may(r->conn, right, RESOURCE_TOPIC, topic_of(r, x));
 }
 
@@ -491,12 +498,13 @@ static bool choose_owner(struct request *r,
                 x->owner_kind = old->owner_kind;
                 x->owner = old->owner;
                 x->owner_id = old->owner_id;
+                x->owner_groups = old->owner_groups;
                 if (q->action == ACTION(ALTER) || schedule_owner_may_write(r->broker, x))
                         return check_owner(r, x);
         }
-        schedule_set_owner(x, &r->conn->principal);
+        schedule_set_owner(x, r->conn);
         if (q->mirror_epoch != 0)
-                (void) keep_owner(r, q->schedule->owner, x);
+                (void) keep_owner(r, q->schedule, x);
         else if (!schedule_owner_may_write(r->broker, x)) {
                 request_fail(
                         r,
@@ -524,7 +532,7 @@ static void store(struct request *r,
                         "A schedule cannot be changed until every node of the cluster runs this version (see drmqctl nodes)");
         else if ((schedule_find_id(metadata, x->id) ?: old) != old)
                 respond(r, CHANGE_TAKEN, /* x= */ NULL, q->call);
-        else if (!schedules_have_room(metadata, old, x->message_bytes))
+        else if (!schedules_have_room(metadata, old, schedule_bytes(x)))
                 request_fail(r,
                              DRMQ_ERROR_TOO_MANY,
                              "The cluster has reached its limit of %u schedules, or of %zu MiB for "
@@ -562,6 +570,12 @@ static bool inherit(struct schedule *x, const struct schedule *old) {
         x->first_ms = old->first_ms;
         return x->priority == old->priority && x->message_bytes == old->message_bytes &&
                memcmp(x->message, old->message, x->message_bytes) == 0;
+}
+
+/* An outside user who declares its schedule again brings the stored groups up to date. */
+static bool has_other_groups(const struct request *r, const struct schedule *x) {
+        return schedule_is_owned_by(x, r->conn) &&
+               !streq(x->owner_groups ?: "", r->conn->groups ?: "");
 }
 
 /* @old is the schedule that has the name, or NULL. */
@@ -610,7 +624,7 @@ define(struct request *r, const Drmq__Proto__ScheduleChangeRequest *q, const str
                 return;
         /* A caller who may not read the message must not learn it by guessing. */
         if (old && inherit(&x, old) && owns_or_may(r, old, RIGHT_READ) &&
-            schedule_owner_may_write(r->broker, old))
+            !has_other_groups(r, old) && schedule_owner_may_write(r->broker, old))
                 respond(r, CHANGE_NEEDLESS, /* x= */ NULL, q->call);
         else if ((!old || check_caller(r, old)) && (is_copy || check_message(r, &x)) &&
                  choose_owner(r, q, old, &x))
@@ -623,12 +637,12 @@ static void take_over(struct request *r,
         char *name = q->schedule->owner;
         struct schedule x = *old;
 
-        schedule_set_owner(&x, &r->conn->principal);
+        schedule_set_owner(&x, r->conn);
         if (!is_admin(r))
                 request_fail(r,
                              DRMQ_ERROR_NOT_PERMITTED,
                              "Only an administrator may take over a schedule");
-        else if (name[0] && !keep_owner(r, name, &x))
+        else if (name[0] && !keep_owner(r, q->schedule, &x))
                 request_fail(r, DRMQ_ERROR_INVALID_ARGUMENT, "There is no user \"%.128s\"", name);
         else if (check_owner(r, &x))
                 store(r, q, old, &x);

@@ -1,0 +1,158 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/conn/issuer.h"
+
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "base/messages.h"
+#include "drmqd/core/conn/auth.h"
+#include "drmqd/core/conn/conn.h"
+#include "drmqd/core/node/hooks.h"
+
+#define RETRY_USEC (10 * USEC_PER_SEC)
+
+static void plan_fetch(struct issuer *i) {
+        const usec_t pause = i->is_wanted    ? 0
+                             : i->has_failed ? MIN(RETRY_USEC, i->refresh_usec)
+                                             : i->refresh_usec;
+
+        if (!i->settings.rules.issuer[0] || io_job_is_pending(&i->job))
+                return;
+        /* Without memory for the timer, the next login that lacks a key tries again. */
+        (void) io_timer_set(i->broker->io,
+                            &i->timer,
+                            i->begun_usec == 0 ? 0 : i->begun_usec + MAX(pause, ISSUER_PAUSE_USEC));
+}
+
+static int run_fetch(struct io_job *job) {
+        struct issuer *i = CONTAINER_OF(job, struct issuer, job);
+
+        return i->broker->events->fetch_issuer(&i->fetch);
+}
+
+static void on_fetched(struct io_job *job, int result) {
+        struct issuer *i = CONTAINER_OF(job, struct issuer, job);
+
+        if (result >= 0) { /* I2 */
+                mem_free(i->metadata.keys);
+                i->metadata = i->fetch.result;
+                i->fetch.result.keys = NULL;
+        }
+        if (result < 0 && !i->has_failed)
+                trace(i->broker->tracer,
+                      LOG_WARNING,
+                      DRMQ_MESSAGE_ISSUER_UNAVAILABLE,
+                      /* fields= */ NULL,
+                      "Cannot fetch the keys of the identity provider: %s",
+                      i->fetch.error);
+        else if (result >= 0 && i->has_failed)
+                trace(i->broker->tracer,
+                      LOG_INFO,
+                      /* message_id= */ NULL,
+                      /* fields= */ NULL,
+                      "The keys of the identity provider are available again");
+        i->has_failed = result < 0;
+        i->n_ended = i->n_begun;
+        plan_fetch(i);
+        broker_settle(i->broker);
+}
+
+static void on_timer(_unused_ struct io_timer *t, void *userdata) {
+        struct issuer *i = userdata;
+
+        if (i->is_frozen)
+                return;
+        i->n_begun++;
+        i->begun_usec = io_now(i->broker->io);
+        i->is_wanted = false;
+        i->fetch.settings = i->settings;
+        io_submit(i->broker->io, IO_LANE_DOWNLOAD, &i->job);
+}
+
+struct issuer *issuer_new(struct broker *b) {
+        struct issuer *i = new0(struct issuer, 1);
+
+        if (!i)
+                return NULL;
+        i->broker = b;
+        i->timer = (struct io_timer){ .on_timer = on_timer, .userdata = i };
+        i->job = (struct io_job){ .run = run_fetch, .done = on_fetched };
+        return i;
+}
+
+static void stop_fetching(struct issuer *i) {
+        io_timer_cancel(i->broker->io, &i->timer);
+        io_cancel(i->broker->io, &i->job);
+        i->fetch.result.keys = mem_free(i->fetch.result.keys);
+}
+
+struct issuer *issuer_free(struct issuer *i) {
+        if (!i)
+                return NULL;
+        stop_fetching(i);
+        mem_free(i->metadata.keys);
+        return mem_free(i);
+}
+
+/* I3 */
+static void end_sessions(struct broker *b) {
+        LIST_FOREACH(&b->conns, c, struct conn, link)
+                if (c->principal.expires_ms != 0 && !c->protocol->is_guest) {
+                        conn_close(c, CONN_END_ACCESS);
+                        conn_touch(c);
+                }
+}
+
+static void copy(char dest[static OIDC_TEXT_MAX + 1], const char *value, const char *fallback) {
+        (void) snprintf(dest, OIDC_TEXT_MAX + 1, "%s", value ?: fallback);
+}
+
+void issuer_configure(struct issuer *i, const struct oidc_config *config) {
+        struct issuer_settings s = {};
+
+        copy(s.rules.issuer, config->issuer, "");
+        copy(s.rules.audience, config->audience, "");
+        copy(s.rules.user_claim, config->user_claim, "sub");
+        copy(s.rules.groups_claim, config->groups_claim, "groups");
+        copy(s.client_id, config->client_id, "");
+        copy(s.scope, config->scope, "openid");
+        copy(s.ca_file, config->ca_file, "");
+
+        if (memcmp(&s, &i->settings, sizeof(s)) != 0) {
+                stop_fetching(i);
+                i->begun_usec = 0;
+                i->has_failed = false; /* so that the next cause is logged too */
+        }
+        if (!streq(s.rules.issuer, i->settings.rules.issuer)) {
+                mem_free(i->metadata.keys);
+                i->metadata = (struct issuer_metadata){};
+        }
+        if (i->settings.rules.issuer[0] &&
+            memcmp(&s.rules, &i->settings.rules, sizeof(s.rules)) != 0)
+                end_sessions(i->broker);
+        i->settings = s;
+        i->refresh_usec = config->refresh_usec;
+        plan_fetch(i);
+}
+
+bool issuer_is_set(const struct broker *b) {
+        return b->auth->issuer->settings.rules.issuer[0];
+}
+
+void issuer_want_keys(struct issuer *i) {
+        i->is_wanted = true;
+        plan_fetch(i);
+}
+
+void issuer_find_problems(const struct broker *b, struct problem_list *l) {
+        const struct issuer *i = b->auth->issuer;
+
+        if (i->has_failed)
+                problem_add(l,
+                            PROBLEM_ISSUER_UNAVAILABLE,
+                            b->shard_config.node_id,
+                            PROBLEM_NO_SHARD,
+                            "the identity provider's keys cannot be fetched, so %s",
+                            i->metadata.keys ? "tokens are verified with the cached keys"
+                                             : "its users cannot log in");
+}
