@@ -246,7 +246,7 @@ const struct config_key config_keys[] = {
           "the claim that lists the user's groups", {} },
         { "oidc.ca_file", CONFIG_FILENAME, MEMBER(broker.oidc.ca_file), 0, OIDC_TEXT_MAX, "the system's CAs", true,
           "the CAs that sign the provider's certificate", {} },
-        { "oidc.refresh_interval", CONFIG_DURATION, MEMBER(broker.oidc.refresh_usec), 3 * USEC_PER_SEC, USEC_PER_DAY, "5m", true,
+        { "oidc.refresh_interval", CONFIG_DURATION, MEMBER(broker.oidc.refresh_usec), 3 * USEC_PER_SEC, USEC_PER_DAY, "5min", true,
           "time between fetches of the provider's keys", {} },
         { "oidc.client_id", CONFIG_TEXT, MEMBER(broker.oidc.client_id), 0, OIDC_TEXT_MAX, "none", true,
           "the dashboard's client id at the provider", {} },
@@ -430,7 +430,7 @@ char *config_key_describe(const struct config_key *k) {
         case CONFIG_URL:
                 return mem_strdup("a URL");
         case CONFIG_TEXT:
-                return mem_asprintf("up to %" PRIu64 " bytes of text", k->max);
+                return mem_asprintf("text of up to %" PRIu64 " bytes", k->max);
         case CONFIG_ISSUER:
                 return mem_strdup(
                         "an https:// URL, or an http:// URL on localhost, without a query");

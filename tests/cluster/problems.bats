@@ -468,6 +468,15 @@ overwrite() {
         grep -x "http://127.0.0.1:$port" live/addresses
 }
 
+@test "an identity provider that cannot be reached" {
+        cluster_start 1
+        drmqctl config set oidc.audience drmq
+        drmqctl config set oidc.issuer "http://127.0.0.1:$(cluster_ports 1)"
+        everywhere issuer-unavailable 'keys cannot be fetched'
+        drmqctl config unset oidc.issuer
+        cluster_wait_healthy
+}
+
 @test "suspended logins, which admit no caller of the gateway" {
         echo 0123456789abcdef0123456789abcdef >token
         chmod 600 token

@@ -1,0 +1,167 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# The node's side of OpenID Connect, against a real provider. tests/interop/oidc.bats has the clients that re-authenticate.
+# shellcheck disable=SC2154 # set by the helpers
+
+load ../gateway/gateway
+load ../lib/access
+load ../lib/oidc
+load ../lib/tls
+load ../kafka/kafka
+
+setup_file() {
+        start_provider
+        start_kafka_node --set auth.anonymous=none --set "oidc.issuer=$ISSUER" --set oidc.audience=drmq
+        LOG=$(drmqd_dir)/log REQUESTS=$(provider_dir)/requests
+        export LOG REQUESTS
+        provider_user alice dev ops
+        for topic in idle orders dead; do drmqctl topics create "$topic"; done
+        drmqctl acl add oidc:wire allow read --topic idle
+}
+
+teardown_file() {
+        stop_drmqd
+        stop_provider
+}
+
+teardown() {
+        [ ! -e "$(drmqd_dir other)/pid" ] || stop_drmqd other
+        [ -n "${BATS_TEST_COMPLETED:-}" ] || tail -n 20 "$LOG"
+}
+
+as() { # TOKEN COMMAND...
+        (umask 077 && echo "$1" >"$BATS_TEST_TMPDIR/token")
+        DRMQ_BROKERS=$KAFKA DRMQ_TOKEN_FILE=$BATS_TEST_TMPDIR/token timeout 60 "${@:2}"
+}
+has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems | any(.code == "issuer-unavailable" and (.text | test($text)))'; }
+
+@test "tokens that must not be accepted are rejected, with the reason in the log" { py_case oidc_wire bad_tokens; }
+@test "the forms of tokens that providers issue are accepted" { py_case oidc_wire good_tokens; }
+@test "a session ends when its token expires, unless the same user renews it" { py_case oidc_wire sessions; }
+@test "tokens with unknown keys share a fetch" { py_case oidc_wire unknown_keys; }
+
+@test "librdkafka logs in, and meets the ACLs" {
+        drmqctl acl add oidc:alice allow write --topic orders
+        py_case oidc_wire librdkafka "$(provider_token alice)"
+        [ "$(all_of orders)" = hello ]
+}
+
+@test "an outside user is not the local user of that name, and gets no credential of the cluster" {
+        drmqctl users add boss --admin --no-password
+        token=$(provider_sign '{"sub": "boss", "groups": ["dev", "admin"]}')
+        as "$token" drmqctl whoami --json | jq -en 'input | .user == "oidc:boss" and .role == "user" and .groups == "dev,admin" and .expires'
+        run ! as "$token" drmq-send orders x
+        run ! as "$token" drmqctl tokens create boss
+
+        drmqctl users add oidc:boss --no-password
+        drmqctl acl allow oidc:boss write --topic orders
+        as "$token" drmq-send orders x
+        run ! as "$token" drmqctl tokens create oidc:boss
+        [[ $output == *"would outlive its login"* ]]
+        run ! drmqctl tokens create oidc:boss
+        [[ $output == *"logs in through the identity provider"* ]]
+        drmqctl users remove oidc:boss
+        drmqctl users add oidc:boss --admin --no-password
+        as "$token" drmqctl users list
+}
+
+@test "a schedule and a redrive policy run with the groups of their owner" {
+        local token
+        is_suspended() { drmqctl schedules list --json | jq -en 'input | .problem // "" | test("may not")'; }
+        is_denied() { drmqctl groups describe sqs --json | jq -se 'any(.why_dying // "" | test("RedrivePolicy"))'; }
+
+        token=$(provider_sign '{"sub": "carol", "groups": ["night shift", "all"]}')
+        drmqctl acl add 'Group:night shift' allow all --topic ticks --topic work --topic dead --group sqs
+        as "$token" drmqctl topics create ticks
+        as "$token" drmqctl schedules add tick ticks --every 1s --value x
+        start_gateway -b "$KAFKA"
+        http POST / -H 'X-Amz-Target: AmazonSQS.CreateQueue' -H "X-Amz-Security-Token: $token" -d '{"QueueName": "work", "Attributes": {
+                "RedrivePolicy": "{\"deadLetterTargetArn\": \"arn:aws:sqs:us-east-1:000000000000:dead\", \"maxReceiveCount\": 1}"}}'
+        replies 200
+        stop_gateway
+        timeout 30 drmq-recv ticks -n 1
+
+        drmqctl acl add Group:all deny write --topic ticks --topic dead
+        wait_until is_suspended
+        drmq-send work one
+        timeout 30 drmq-recv work -g sqs --exec 'exit 100' -n 1
+        wait_until is_denied
+        drmqctl acl remove Group:all deny write --topic dead
+        [ "$(timeout 30 drmq-recv dead -n 1)" = one ]
+
+        as "$(provider_sign '{"sub": "carol", "groups": ["night shift"]}')" drmqctl schedules add tick ticks --every 1s --value x
+        run ! is_suspended
+        drmqctl schedules remove tick
+}
+
+@test "a new key works at once, and a withdrawn one stops working" {
+        is_rejected() { ! as "$old" drmqctl whoami; }
+
+        old=$(provider_token alice)
+        for algorithm in PS256 ES256; do
+                provider_rotate "$algorithm"
+                as "$(provider_token alice)" drmqctl whoami
+        done
+        as "$old" drmqctl whoami
+        provider_retire
+        drmqctl config set oidc.refresh_interval 3s
+        patience=30 wait_until is_rejected
+}
+
+@test "a provider that hangs is a problem, and blocks neither cached keys nor local logins" {
+        token=$(provider_token alice)
+        add_user local
+        drmqctl config set oidc.refresh_interval 3s
+        kill -STOP "$(<"$(provider_dir)/pid")"
+        patience=40 wait_until has_problem 'cached keys'
+        as "$token" drmqctl whoami
+        DRMQ_USER=local DRMQ_PASSWORD_FILE=$(password_file local) drmqctl -b "$KAFKA" whoami
+        grep 'Cannot fetch the keys of the identity provider: .*No progress' "$LOG"
+        kill -CONT "$(<"$(provider_dir)/pid")"
+        patience=40 wait_until drmqctl status
+        drmqctl config unset oidc.refresh_interval
+}
+
+@test "claims can be chosen, and a change ends the sessions" {
+        py_case oidc_wire change_of_settings
+        drmqctl config unset oidc.user_claim
+        token=$(provider_sign '{"sub": "x", "realm": {"roles": ["nested"]}, "https://a.example/roles": ["flat"]}')
+        drmqctl config set oidc.groups_claim realm.roles
+        as "$token" drmqctl whoami --json | jq -en 'input | .groups == "nested"'
+        drmqctl config set oidc.groups_claim https://a.example/roles
+        as "$token" drmqctl whoami --json | jq -en 'input | .groups == "flat"'
+        drmqctl config unset oidc.groups_claim
+}
+
+@test "an issuer needs HTTPS or loopback, and outside users need feature level 10" {
+        for url in http://idp.invalid http://localhost.invalid http://localhost:1@idp.invalid file:///keys 'https://idp.invalid/?a'; do
+                run ! drmqd --check --set "oidc.issuer=$url"
+                [[ $output == *"malformed for oidc.issuer"* ]]
+        done
+        start_drmqd_as other --set cluster.feature_level=9 --set "oidc.issuer=$ISSUER" --set oidc.audience=drmq
+        KAFKA=$(<"$(drmqd_dir other)/address")
+        run ! as "$(provider_token alice)" drmqctl whoami
+        [[ $output == *"feature level 10"* ]]
+        run ! drmqctl -b "$KAFKA" users add oidc:alice --no-password
+        [[ $output == *"feature level 10"* ]]
+}
+
+@test "the provider's certificate and name are verified" {
+        tls_setup
+        stop_provider
+        export OIDC_CERT=$tls/node.pem OIDC_KEY=$tls/node.key
+        start_provider
+        start_drmqd_as other --set oidc.audience=drmq
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/other/socket
+        KAFKA=$(<"$(drmqd_dir other)/address") LOG=$(drmqd_dir other)/log
+
+        drmqctl config set oidc.issuer "$ISSUER/"
+        patience=30 wait_until has_problem 'cannot log in'
+        grep 'identity provider: .*certificate' "$LOG"
+        drmqctl config set oidc.ca_file "$tls/ca.pem"
+        patience=30 wait_until grep 'differs from oidc.issuer' "$LOG"
+        drmqctl config set oidc.issuer "$ISSUER"
+        as "$(provider_token alice)" drmqctl whoami
+        drmqctl status
+}
