@@ -1134,6 +1134,7 @@ struct drmq_caller_info {
         const char *const *groups;
         size_t n_groups;
         int64_t expires_ms;
+        const char *subject; /* of the client certificate, as ACLs name it, or "" */
 };
 int drmq_caller(drmq_client *c, const struct drmq_caller_info **ret);
 

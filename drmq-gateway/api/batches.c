@@ -20,11 +20,11 @@
 #define PAGE_BYTES ((size_t) 4 << 20)
 
 int steps_fail(struct http_request *q, int error, const struct step_check *k, const char *what) {
-        return http_fail(q,
-                         http_status_of_errno(error),
-                         "Cannot accept %s: %s. Nothing was done.",
-                         what,
-                         k->problem);
+        char text[1024];
+
+        (void) snprintf(
+                text, sizeof(text), "Cannot accept %s: %s. Nothing was done.", what, k->problem);
+        return http_reply_problem(q, http_problem_of_errno(q, error, text));
 }
 
 int steps_create_queues(drmq_client *c, const struct step_topics *topics) {

@@ -229,7 +229,7 @@ static int change_reply(struct change *x, struct http_request *q, drmq_client *c
                         q, 200, json_pack("{sO sb}", "results", x->results, "more", r > 0));
         if (json_array_size(x->results) == 0)
                 return r;
-        problem = http_problem(http_status_of_errno(r), drmq_client_error(c));
+        problem = http_problem_of_errno(q, r, drmq_client_error(c));
         (void) json_object_set(problem, "results", x->results);
         return http_reply_problem(q, problem);
 }

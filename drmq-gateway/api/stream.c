@@ -54,9 +54,9 @@ static void on_wakeup(struct http_request *q, enum http_wakeup why) {
         server_resume(q);
 }
 
-static void end_with_problem(struct stream *s, unsigned status, const char *detail) {
+static void end_with_problem(struct stream *s, json_t *problem) {
         writer_put_string(&s->buffer, "event: problem\ndata: ");
-        writer_put_tree(&s->buffer, http_problem(status, detail));
+        writer_put_tree(&s->buffer, problem);
         writer_put_string(&s->buffer, "\n\n");
         s->consumer = drmq_consumer_free(s->consumer);
 }
@@ -111,12 +111,12 @@ static void refill(struct stream *s) {
         }
         if (!server_charge(q, w->n)) {
                 writer_done(w);
-                end_with_problem(s, 503, HTTP_BUFFERS_FULL);
+                end_with_problem(s, http_problem(503, HTTP_BUFFERS_FULL));
                 return;
         }
         s->n_charged = w->n;
         if (r < 0)
-                end_with_problem(s, http_status_of_errno(r), stream_error_text(q, r));
+                end_with_problem(s, http_problem_of_errno(q, r, stream_error_text(q, r)));
 }
 
 static ssize_t on_read(void *userdata, _unused_ uint64_t position, char *dest, size_t n) {

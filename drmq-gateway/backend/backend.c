@@ -2,10 +2,15 @@
 
 #include "drmq-gateway/backend/backend.h"
 
+#include <sys/eventfd.h>
+#include <sys/resource.h>
+
 #include "api/denial.h"
 #include "base/alloc.h"
+#include "base/fs.h"
 #include "base/logging.h"
 #include "cli/connect.h"
+#include "client/login.h"
 
 #include "drmq-gateway/backend/discovery.h"
 #include "drmq-gateway/backend/read-only.h"
@@ -18,7 +23,12 @@
 #define PROVIDER_THREADS 2u
 /* A node delays a throttled login by up to three seconds. */
 #define LOGIN_USEC (5 * USEC_PER_SEC)
-#define CACHED_MAX 128u
+/* A backend keeps connections open, so the cache grows past its minimum only while there is room for them. */
+#define CACHED_MIN 128u
+#define CACHED_MAX 8000u
+#define CACHED_PER_USER_MAX 1000u
+/* With more backends than this, the idle ones are parked (I3). */
+#define UNPARKED_MAX 16u
 #define UNUSED_USEC (5 * USEC_PER_MINUTE)
 #define SWEEP_USEC (500 * USEC_PER_MSEC)
 #define PROBE_USEC (2 * USEC_PER_SEC)
@@ -35,7 +45,8 @@ struct backends {
         struct pool *pool, *logins, *provider;
         struct pool *probes; /* for /health and /metrics, which must not queue behind other work */
         struct list list;    /* also the backends that are in use but no longer cached */
-        unsigned n_cached;
+        struct map cached;
+        struct shared_client *loop; /* for new backends; it never connects */
         sd_event_source *sweep;
 };
 
@@ -60,16 +71,40 @@ int backend_open_node(const struct http_request *q, const char *address, drmq_cl
                                                MIN(q->gateway->config.timeout_usec, NODE_USEC));
 }
 
+/* Gives @b the one loop that the clients on the event loop share, so that each needs only its sockets. */
+static int join_loop(struct backend *b) {
+        struct backends *all = b->all;
+
+        if (!all->loop) {
+                struct shared_client *s = new0(struct shared_client, 1);
+                int r = s ? credential_connect(&(struct credential){}, all->brokers, &s->client)
+                          : -ENOMEM;
+
+                if (s)
+                        s->n_refs = 1;
+                if (r >= 0)
+                        r = drmq_client_attach_event(
+                                s->client, all->gateway->event, SD_EVENT_PRIORITY_NORMAL);
+                if (r < 0) {
+                        shared_client_unref(s);
+                        return r;
+                }
+                all->loop = s;
+        }
+        b->loop = all->loop;
+        b->loop->n_refs++;
+        return 0;
+}
+
 int backend_connect(struct backend *b, drmq_client **ret) {
         _cleanup_(drmq_client_freep) drmq_client *c = NULL;
-        const struct gateway *g = b->all->gateway;
         int r;
 
-        r = credential_connect(&b->credential, b->all->brokers, &c);
+        r = credential_connect_shared(&b->credential, b->loop->client, &c);
         if (r >= 0)
-                r = drmq_client_set_timeout(c, g->config.timeout_usec);
+                r = drmq_client_set_timeout(c, b->all->gateway->config.timeout_usec);
         if (r >= 0)
-                r = drmq_client_attach_event(c, g->event, SD_EVENT_PRIORITY_NORMAL);
+                r = drmq_client_set_nonblocking(c, true);
         if (r < 0)
                 return r;
         *ret = TAKE_PTR(c);
@@ -99,7 +134,17 @@ static bool backend_is_denied(const struct backend *b) {
                (b->end_usec > 0 && now_monotonic_usec() >= b->end_usec);
 }
 
+static void park(struct backend *b, bool is_parked) {
+        if (b->is_parked == is_parked)
+                return;
+        b->is_parked = is_parked;
+        client_park(b->client, is_parked);
+        client_park(b->current->client, is_parked);
+}
+
 struct backend *backend_unref(struct backend *b) {
+        if (b && b->n_refs == 2 && b->is_cached && b->all->cached.n_nodes > UNPARKED_MAX)
+                park(b, true);
         if (!b || --b->n_refs > 0)
                 return NULL;
 
@@ -112,6 +157,7 @@ struct backend *backend_unref(struct backend *b) {
         sender_free(b->sender);
         shared_client_unref(b->current);
         drmq_client_free(b->client);
+        shared_client_unref(b->loop);
         credential_forget(&b->credential);
         auth_forget(b->signing_key, sizeof(b->signing_key));
         return mem_free(b);
@@ -121,7 +167,7 @@ void backend_uncache(struct backend *b) {
         if (!b->is_cached)
                 return;
         b->is_cached = false;
-        b->all->n_cached--;
+        map_remove(&b->all->cached, &b->by_digest);
         backend_unref(b);
 }
 
@@ -133,7 +179,9 @@ static int backend_new(struct backends *all, const struct credential *c, struct 
                 return -ENOMEM;
         *b = (struct backend){ .all = all, .n_refs = 1, .credential = *c };
         list_init(&b->link);
-        r = backend_connect(b, &b->client);
+        r = join_loop(b);
+        if (r >= 0)
+                r = backend_connect(b, &b->client);
         if (r >= 0)
                 r = replace_current(b);
         if (r >= 0)
@@ -142,20 +190,19 @@ static int backend_new(struct backends *all, const struct credential *c, struct 
                 backend_unref(b);
                 return r;
         }
-        b->is_cached = true;
-        all->n_cached++;
         *ret = b;
         return 0;
 }
 
-static struct backend *find(struct backends *all, const uint8_t *digest) {
-        for (struct list *i = all->list.prev; i != &all->list; i = i->prev) {
-                struct backend *b = list_entry(i, struct backend, link);
+static int compare_digest(const void *key, const struct map_node *n) {
+        return memcmp(
+                key, CONTAINER_OF(n, struct backend, by_digest)->digest, CREDENTIAL_DIGEST_BYTES);
+}
 
-                if (b->is_cached && memcmp(b->digest, digest, sizeof(b->digest)) == 0)
-                        return b;
-        }
-        return NULL;
+static struct backend *find(struct backends *all, const uint8_t *digest) {
+        struct map_node *n = map_find(&all->cached, digest);
+
+        return n ? CONTAINER_OF(n, struct backend, by_digest) : NULL;
 }
 
 const char *backends_find_user(struct backends *all, const struct credential *credential) {
@@ -164,17 +211,41 @@ const char *backends_find_user(struct backends *all, const struct credential *cr
         return credential_digest(credential, digest) < 0 ? NULL : backend_user(find(all, digest));
 }
 
-/* Wrong credentials must not push out the valid ones, so only verified backends are candidates and count.
- * The queue of the pool for logins limits the others. */
-static void evict(struct backends *all) {
-        struct backend *oldest = NULL;
-        unsigned n = 0;
+/* Wrong credentials must not push out the valid ones, so only these backends count. The queue of the pool for
+ * logins limits the others. */
+static bool is_evictable(const struct backend *b) {
+        return b->is_cached && (b->is_verified || (b->credential.kind == CREDENTIAL_ANONYMOUS &&
+                                                   b->credential.address[0]));
+}
 
-        LIST_FOREACH(&all->list, b, struct backend, link)
-                if (b->is_cached && b->is_verified && n++ == 0)
-                        oldest = b;
-        if (n >= CACHED_MAX)
-                backend_uncache(oldest);
+/* A new descriptor gets the lowest number that is free. */
+static bool lacks_descriptors(void) {
+        const int fd = eventfd(0, EFD_CLOEXEC);
+        struct rlimit limit;
+
+        fd_close(fd);
+        return fd < 0 || getrlimit(RLIMIT_NOFILE, &limit) < 0 || (rlim_t) fd > limit.rlim_cur / 2;
+}
+
+void backend_make_room(const struct backend *b) {
+        struct backend *oldest[2] = {}, *own = NULL;
+        unsigned n = 0, n_own = 0;
+
+        if (!b->all || b->all->cached.n_nodes <= CACHED_MIN)
+                return;
+        LIST_FOREACH(&b->all->list, other, struct backend, link) {
+                if (other == b || !is_evictable(other))
+                        continue;
+                if (n++ < ELEMENTSOF(oldest))
+                        oldest[n - 1] = other;
+                if (streq(other->name, b->name) && n_own++ == 0)
+                        own = other;
+        }
+        if (n > CACHED_MIN && (credential_hints()->is_crowded || lacks_descriptors())) {
+                backend_uncache(oldest[0]);
+                backend_uncache(oldest[1]);
+        } else if (n_own >= CACHED_PER_USER_MAX || n >= CACHED_MAX)
+                backend_uncache(n_own >= CACHED_PER_USER_MAX ? own : oldest[0]);
 }
 
 int backend_get(struct backends *all, const struct credential *credential, struct backend **ret) {
@@ -189,13 +260,16 @@ int backend_get(struct backends *all, const struct credential *credential, struc
         if (b && backend_is_denied(b))
                 backend_uncache(TAKE_PTR(b));
         if (!b) {
-                if (all->n_cached >= CACHED_MAX)
-                        evict(all);
                 r = backend_new(all, credential, &b);
                 if (r < 0)
                         return r;
                 memcpy(b->digest, digest, sizeof(digest));
+                b->is_cached = true;
+                (void) map_insert(&all->cached, b->digest, &b->by_digest, NULL);
+                if (is_evictable(b))
+                        backend_make_room(b);
         }
+        park(b, false);
         list_remove(&b->link);
         list_append(&all->list, &b->link);
         b->used_usec = now_monotonic_usec();
@@ -208,8 +282,12 @@ static int on_sweep(sd_event_source *source, _unused_ uint64_t usec, void *userd
         struct backends *all = userdata;
         const usec_t now = now_monotonic_usec();
 
+        /* Thousands of idle clients must not keep trying a node that is down. */
         LIST_FOREACH(&all->list, b, struct backend, link)
-                if (backend_is_denied(b) || (b->is_verified && now - b->used_usec > UNUSED_USEC))
+                if (backend_is_denied(b) || (is_evictable(b) && now - b->used_usec > UNUSED_USEC) ||
+                    (b->is_parked && all->cached.n_nodes > CACHED_MIN &&
+                     (client_is_reconnecting(b->client) ||
+                      client_is_reconnecting(b->current->client))))
                         backend_uncache(b);
         read_only_end(NULL);
         return sd_event_source_set_time(source, now + SWEEP_USEC);
@@ -222,6 +300,7 @@ static void on_brokers(const char *brokers, void *userdata) {
 
         log_info("Using the brokers at %s", brokers);
         all->brokers = brokers;
+        all->loop = shared_client_unref(all->loop);
         (void) pool_set_brokers(all->pool, brokers);
         (void) pool_set_brokers(all->probes, brokers);
         (void) pool_set_brokers(all->logins, brokers);
@@ -239,6 +318,7 @@ int backends_new(struct gateway *g, struct backends **ret) {
         all->gateway = g;
         all->brokers = g->config.brokers;
         list_init(&all->list);
+        map_init(&all->cached, compare_digest);
         r = pool_new(g->event, all->brokers, POOL_THREADS, &all->pool);
         if (r >= 0)
                 r = pool_new(g->event, all->brokers, PROBE_THREADS, &all->probes);
@@ -280,6 +360,7 @@ struct backends *backends_free(struct backends *all) {
                 b->all = NULL;
                 backend_unref(b);
         }
+        shared_client_unref(all->loop);
         return mem_free(all);
 }
 

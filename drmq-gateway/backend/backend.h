@@ -8,9 +8,11 @@
  *  I1  A request uses only the clients of its own backend. The gateway's own identity serves only /health
  *      and the discovery of nodes and of the identity provider.
  *  I2  The cache grants nothing. When a credential stops being valid, the brokers close its connections.
+ *  I3  The cost of a request does not depend on the number of cached backends.
  */
 
 #include "auth/auth.h"
+#include "base/map.h"
 
 #include "drmq-gateway/server/http.h"
 
@@ -20,16 +22,19 @@ struct backend {
         struct backends *all;
         struct list link; /* most recently used last */
         unsigned n_refs;  /* requests, a login in progress, and the cache */
-        bool is_cached;
+        bool is_cached, is_parked;
+        struct map_node by_digest; /* while it is cached */
         usec_t used_usec;
         struct credential credential;
         uint8_t digest[CREDENTIAL_DIGEST_BYTES];
 
         /* On the event loop. For the sender, and never for long polls. */
         drmq_client *client;
+        struct shared_client *loop;    /* its clients share the loop of this one */
         struct shared_client *current; /* for http_client() */
         struct sender *sender;
         usec_t throttled_usec; /* until when its clients in the pools are over the quota of requests */
+        uint64_t queues[16]; /* sqs/queue.c: the ids of queues that the brokers have shown to it */
 
         /* These belong to caller.c. */
         bool is_verified;
@@ -50,6 +55,8 @@ const char *backends_find_user(struct backends *all, const struct credential *cr
 int backend_get(struct backends *all, const struct credential *credential, struct backend **ret);
 /* Takes NULL, returns NULL. */
 struct backend *backend_unref(struct backend *b);
+/* Makes room for @b, which has just been verified. */
+void backend_make_room(const struct backend *b);
 /* Later requests get a new backend. May free @b. */
 void backend_uncache(struct backend *b);
 /* Creates another non-blocking client on the event loop. */

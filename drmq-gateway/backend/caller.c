@@ -14,6 +14,7 @@
 #include "base/logging.h"
 #include "base/messages.h"
 #include "batch/partitioner.h"
+#include "client/login.h"
 
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/backend/read-only.h"
@@ -21,7 +22,10 @@
 #include "drmq-gateway/server/routes.h"
 #include "drmq-gateway/server/server.h"
 
-/* A burst of failures is free, and then each one takes an interval. The brokers see one address for all
+/* Only passwords are throttled. Tokens and keys are too long to guess, and retries with a revoked one must not
+ * lock out the others at its address.
+ *
+ * A burst of failures is free, and then each one takes an interval. The brokers see one address for all
  * callers. Their limit for a user is wider than this one, so one caller cannot use it up for the others. */
 #define USER_BURST 5u
 #define USER_INTERVAL_USEC (2 * USEC_PER_SEC)
@@ -30,7 +34,7 @@
 #define THROTTLE_SLOTS 4096u
 #define LOG_WINDOW_USEC (10 * USEC_PER_SEC)
 #define LOG_ENTRIES_PER_WINDOW 50u
-#define HOST_BYTES 64u
+#define HOST_BYTES CREDENTIAL_ADDRESS_BYTES
 
 /* One try of a credential. All requests that present it meanwhile wait for the result. */
 struct login_attempt {
@@ -64,6 +68,24 @@ static const char *host_of(const struct http_request *q, char dest[static HOST_B
                         NI_NUMERICHOST) != 0)
                 (void) snprintf(dest, HOST_BYTES, "local");
         return dest;
+}
+
+/* Callers share a backend only while no deny names a host. Behind a proxy, their addresses stay unknown. An
+ * anonymous caller has no login before its request that could bring the first hint. */
+static void set_address(const struct http_request *q, struct credential *c) {
+        static const char *const of_proxies[] = { "Forwarded",         "X-Forwarded-For",
+                                                  "X-Forwarded-Proto", PREFIX_HEADER,
+                                                  "X-Real-IP",         "Via" };
+        const struct gateway_hints *hints = credential_hints();
+
+        c->address[0] = '\0';
+        if (hints->are_known ? !hints->has_host_denies : c->kind != CREDENTIAL_ANONYMOUS)
+                return;
+        for (size_t i = 0; i < ELEMENTSOF(of_proxies); i++)
+                if (http_header(q, of_proxies[i]))
+                        return;
+        if (!server_is_unix(q))
+                (void) host_of(q, c->address);
 }
 
 /* ---- The journal ---- */
@@ -126,19 +148,18 @@ static void charge(const char *host, const struct credential *c, bool is_refund)
         usec_t *slots[] = { slot_of(by_host, host, ""), slot_of(by_user, host, c->user) };
         const usec_t intervals[] = { HOST_INTERVAL_USEC, USER_INTERVAL_USEC };
 
-        for (size_t i = 0; i < (c->kind == CREDENTIAL_PASSWORD ? 2u : 1u); i++)
+        for (size_t i = 0; c->kind == CREDENTIAL_PASSWORD && i < ELEMENTSOF(slots); i++)
                 *slots[i] = is_refund ? usec_sub(*slots[i], intervals[i])
                                       : MAX(*slots[i], now_monotonic_usec()) + intervals[i];
 }
 
 static int throttle(struct http_request *q, const char *host, const struct credential *c) {
         const usec_t now = now_monotonic_usec();
-        usec_t wait = usec_sub(*slot_of(by_host, host, ""), now + HOST_BURST * HOST_INTERVAL_USEC);
+        const usec_t wait =
+                MAX(usec_sub(*slot_of(by_host, host, ""), now + HOST_BURST * HOST_INTERVAL_USEC),
+                    usec_sub(*slot_of(by_user, host, c->user),
+                             now + (USER_BURST - 1) * USER_INTERVAL_USEC));
 
-        if (c->kind == CREDENTIAL_PASSWORD)
-                wait = MAX(wait,
-                           usec_sub(*slot_of(by_user, host, c->user),
-                                    now + (USER_BURST - 1) * USER_INTERVAL_USEC));
         if (wait == 0)
                 return 0;
         audit(NULL, c->user, host, "too many failures");
@@ -183,6 +204,7 @@ static int adopt_signing_key(const struct login_attempt *l) {
         (void) key_parse_scope(old->credential.user, &proof);
         memcpy(proof.value, l->signing_key, sizeof(proof.value));
         credential_from_proof(&proof, &credential);
+        memcpy(credential.address, old->credential.address, sizeof(credential.address));
         auth_forget(&proof, sizeof(proof));
         backend_uncache(old);
         r = backend_get(old->all, &credential, &b);
@@ -193,6 +215,7 @@ static int adopt_signing_key(const struct login_attempt *l) {
                 b->is_verified = true;
                 (void) printable(b->name, sizeof(b->name), l->text);
                 memcpy(b->signing_key, l->signing_key, sizeof(b->signing_key));
+                backend_make_room(b);
         }
         backend_unref(b);
         return 0;
@@ -215,6 +238,8 @@ static void on_login_done(struct job *j, _unused_ bool has_run) {
         if (b->is_verified) {
                 (void) printable(b->name, sizeof(b->name), l->text);
                 charge(l->host, &b->credential, /* is_refund= */ true);
+                if (!is_key)
+                        backend_make_room(b);
         } else
                 backend_uncache(b);
         if (is_rejected)
@@ -228,6 +253,12 @@ static void on_login_done(struct job *j, _unused_ bool has_run) {
                         /* The brokers have seen only the signature of the first request. */
                         backend_release(q);
                         (void) caller_identify(q);
+                } else if (b->is_verified && !b->credential.address[0] &&
+                           credential_hints()->has_host_denies && !q->has_relogged) {
+                        /* This login has brought the hint. */
+                        q->has_relogged = true;
+                        backend_release(q);
+                        (void) caller_log_in(q, &b->credential, q->after_login);
                 } else if (b->is_verified || (!is_rejected && q->route->works_without_brokers))
                         (void) q->after_login(q);
                 else {
@@ -246,7 +277,7 @@ static int start_login(struct backend *b, const char *host) {
         if (!l)
                 return -ENOMEM;
         *l = (struct login_attempt){
-                .job = { .run = try_login, .done = on_login_done },
+                .job = { .run = try_login, .done = on_login_done, .user = l->host },
                 .backend = b,
                 .result = -EAGAIN,
                 .text = "Earlier logins are still waiting for the brokers.",
@@ -278,6 +309,7 @@ static int log_in(struct http_request *q,
                   const struct credential *credential,
                   const struct key_proof *proof,
                   int (*next)(struct http_request *q)) {
+        _cleanup_(credential_forget) struct credential placed = *credential;
         char host[HOST_BYTES];
         struct backend *b;
         int r;
@@ -286,7 +318,8 @@ static int log_in(struct http_request *q,
         if (credential->kind == CREDENTIAL_PASSWORD &&
             throttle(q, host_of(q, host), credential) < 0)
                 return -EUSERS;
-        r = backend_get(q->gateway->backends, credential, &q->backend);
+        set_address(q, &placed);
+        r = backend_get(q->gateway->backends, &placed, &q->backend);
         if (r < 0)
                 return http_fail_errno(q, r, NULL);
         b = q->backend;
@@ -295,13 +328,10 @@ static int log_in(struct http_request *q,
         if (b->is_verified || credential->kind == CREDENTIAL_ANONYMOUS)
                 return next(q);
 
-        if (!b->login) {
-                if (throttle(q, host_of(q, host), credential) >= 0 && start_login(b, host) < 0)
-                        (void) http_fail(q, 503, "Too many logins are in progress.");
-                if (!b->login) {
-                        backend_uncache(b);
-                        return -EBUSY;
-                }
+        if (!b->login && start_login(b, host_of(q, host)) < 0) {
+                (void) http_fail(q, 503, "Too many logins are in progress.");
+                backend_uncache(b);
+                return -EBUSY;
         }
         q->after_login = next;
         list_append(&b->login->waiting, &q->in_login);
@@ -432,6 +462,7 @@ void caller_guess(const struct http_request *q, char *name, size_t size) {
                                 ? credential_from_authorization(authorization, &c)
                                 : credential_from_cookies(http_header(q, "Cookie") ?: "", &c));
         /* Looking up a password would reveal whether it is right, without the throttle. */
+        set_address(q, &c);
         if (c.kind == CREDENTIAL_TOKEN)
                 user = backends_find_user(q->gateway->backends, &c) ?: user;
         else if (c.kind != CREDENTIAL_KEY)

@@ -9,12 +9,14 @@
 #include <string.h>
 #include <strings.h>
 
+#include "api/denial.h"
 #include "api/trust.h"
 #include "auth/access-key.h"
 #include "auth/scram.h"
 #include "base/alloc.h"
 #include "base/text/base64.h"
 #include "base/text/format.h"
+#include "client/login.h"
 
 /* Room for both fields with every byte escaped. */
 #define JSON_BYTES_MAX 8192u
@@ -166,17 +168,16 @@ int credential_from_json(const char *text, size_t n, struct credential *ret) {
 }
 
 int credential_digest(const struct credential *c, uint8_t ret[static CREDENTIAL_DIGEST_BYTES]) {
-        unsigned char text[sizeof(c->user) + sizeof(c->secret)];
-        const size_t n_user = strlen(c->user) + 1;
-        const size_t n = n_user + (c->kind == CREDENTIAL_KEY ? 0 : strlen(c->secret));
+        unsigned char text[sizeof(c->address) + sizeof(c->user) + sizeof(c->secret)], *end;
+        const bool has_secret = c->kind != CREDENTIAL_KEY && c->kind != CREDENTIAL_ANONYMOUS;
         bool is_done;
+        size_t n;
 
-        if (c->kind == CREDENTIAL_ANONYMOUS) {
-                memset(ret, 0, CREDENTIAL_DIGEST_BYTES);
-                return 0;
-        }
-        memcpy(text, c->user, n_user);
-        memcpy(text + n_user, c->secret, n - n_user);
+        end = mempcpy(text, c->address, strlen(c->address) + 1);
+        end = mempcpy(end, c->user, strlen(c->user) + 1);
+        n = (size_t) ((unsigned char *) mempcpy(
+                              end, c->secret, has_secret ? strlen(c->secret) : 0) -
+                      text);
         is_done = SHA256(text, n, ret) != NULL;
         explicit_bzero(text, n);
         return is_done ? 0 : -ENOMEM;
@@ -201,13 +202,18 @@ int credential_share_ca(const char *ca) {
         return 0;
 }
 
-int credential_connect(const struct credential *c, const char *brokers, drmq_client **ret) {
-        drmq_client *client = NULL;
+static struct gateway_hints hints;
+
+const struct gateway_hints *credential_hints(void) {
+        return &hints;
+}
+
+/* Takes @client. */
+static int prepare_client(const struct credential *c, drmq_client *client, drmq_client **ret) {
         int r;
 
-        r = drmq_client_new(brokers, &client);
-        if (r < 0)
-                return r;
+        if (c)
+                client_act_for(client, c->address, &hints);
         pthread_mutex_lock(&ca_lock);
         r = client_trust(client, shared_ca ?: "");
         pthread_mutex_unlock(&ca_lock);
@@ -222,4 +228,18 @@ int credential_connect(const struct credential *c, const char *brokers, drmq_cli
         }
         *ret = client;
         return 0;
+}
+
+int credential_connect(const struct credential *c, const char *brokers, drmq_client **ret) {
+        drmq_client *client = NULL;
+        const int r = drmq_client_new(brokers, &client);
+
+        return r < 0 ? r : prepare_client(c, client, ret);
+}
+
+int credential_connect_shared(const struct credential *c, drmq_client *other, drmq_client **ret) {
+        drmq_client *client = NULL;
+        const int r = drmq_client_new_shared(other, &client);
+
+        return r < 0 ? r : prepare_client(c, client, ret);
 }

@@ -14,6 +14,7 @@
 #define CREDENTIAL_USER_MAX 128u
 #define CREDENTIAL_SECRET_MAX OIDC_TOKEN_BYTES_MAX
 #define CREDENTIAL_DIGEST_BYTES 32u
+#define CREDENTIAL_ADDRESS_BYTES 64u
 #define SESSION_COOKIE "drmq_session"
 /* Browsers drop a cookie of more than 4096 bytes, so the rest of a longer token is in a second one. */
 #define COOKIE_BYTES_MAX ((size_t) 4000)
@@ -31,6 +32,8 @@ enum credential_kind {
 struct credential {
         enum credential_kind kind;
         char user[CREDENTIAL_USER_MAX + 1]; /* empty with a token */
+        char address
+                [CREDENTIAL_ADDRESS_BYTES]; /* of the caller, while denies name hosts; empty: unknown */
         char secret[CREDENTIAL_SECRET_MAX + 1];
 };
 
@@ -52,12 +55,16 @@ int credential_from_json(const char *text, size_t n, struct credential *ret);
 /* Returns the claims of a JWT without verifying it, or NULL. @token may be NULL. */
 json_t *token_claims(const char *token);
 
-/* Equal only for equal credentials, or for access keys with the same scope. Return: 0; -ENOMEM. */
+/* Equal only for equal credentials, or for access keys with the same scope, from the same address. Return: 0; -ENOMEM. */
 int credential_digest(const struct credential *c, uint8_t ret[static CREDENTIAL_DIGEST_BYTES]);
 void credential_forget(struct credential *c);
 
 /* Creates a client that has the rights of @c and no others, whatever the gateway's uid, certificate and
  * environment are. If @c is NULL, it acts as the gateway itself. It does not block. */
 int credential_connect(const struct credential *c, const char *brokers, drmq_client **ret);
+/* Like credential_connect(), for a client that shares the loop of @other. */
+int credential_connect_shared(const struct credential *c, drmq_client *other, drmq_client **ret);
+/* The clients of all callers keep these (client/login.h) up to date. */
+const struct gateway_hints *credential_hints(void);
 /* Gives all later clients the CAs from the Unix socket (api/trust.h). Thread-safe. Return: 0; -ENOMEM. */
 int credential_share_ca(const char *ca);

@@ -91,6 +91,7 @@ struct http_request {
         struct shared_client *client;
         struct list in_login;
         int (*after_login)(struct http_request *q);
+        bool has_relogged; /* the login was repeated with the caller's address */
         bool has_session;  /* the credential is from the dashboard's cookie */
         bool is_read_only; /* that cookie is of a session in backend/read-only.h */
         usec_t retry_usec; /* for Retry-After; 0: one second */
@@ -193,6 +194,8 @@ static inline bool http_is_denial(int error) {
         return error == -EACCES || error == -EPERM || error == -EUSERS || error == -EKEYREJECTED;
 }
 json_t *http_problem(unsigned status, const char *detail);
+/* Its status is 401 instead of 403 if the brokers have said that a login may help. */
+json_t *http_problem_of_errno(const struct http_request *q, int error, const char *text);
 int http_reply_problem(struct http_request *q, json_t *problem);
 /* Adds the headers of Server-Sent Events, other than Content-Type. @response may be NULL. */
 void response_mark_events(struct MHD_Response *response);

@@ -10,7 +10,9 @@
 #include "auth/token.h"
 #include "base/alloc.h"
 #include "base/text/text.h"
+#include "client/login.h"
 
+#include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/server/server.h"
 
 #define DETAIL_MAX 1024u
@@ -88,21 +90,9 @@ static bool status_is_retriable(unsigned status) {
 }
 
 json_t *http_problem(unsigned status, const char *detail) {
-        /* A broker tells an anonymous client how the command-line tools log in. Its error code is also
-         * used where a login would not help, so only this sentence, which must not change, identifies the case. */
-        const char *advice = status == 403 ? strstr(detail, ". Log in with DRMQ_USER") : NULL;
         char text[DETAIL_MAX];
 
         (void) snprintf(text, sizeof(text), "%s%s", detail, text_invisible_note(detail));
-        if (advice) {
-                status = 401;
-                (void) snprintf(text,
-                                sizeof(text),
-                                "%.*s. Log in with HTTP Basic or a bearer token. An administrator "
-                                "creates a login with: drmqctl users add NAME",
-                                (int) (advice - detail),
-                                detail);
-        }
         token_mask(text);
         /* The detail may quote bytes of the request. */
         if (!utf8_is_valid(text, strlen(text)))
@@ -245,12 +235,27 @@ static bool lacks_quorum(struct http_request *q) {
                (!q->is_in_pool && q->client && client_lacks_quorum(http_client(q)));
 }
 
+json_t *http_problem_of_errno(const struct http_request *q, int error, const char *text) {
+        char detail[DETAIL_MAX];
+
+        /* The brokers also use this error where a login would not help. */
+        if (error != -EPERM || !q->backend || q->backend->credential.kind != CREDENTIAL_ANONYMOUS ||
+            !credential_hints()->needs_login)
+                return http_problem(http_status_of_errno(error), text);
+        (void) snprintf(
+                detail,
+                sizeof(detail),
+                "%.800s. Log in with HTTP Basic or a bearer token. An administrator creates a login with: drmqctl users add NAME",
+                text);
+        return http_problem(401, detail);
+}
+
 int http_fail_errno(struct http_request *q, int error, const char *text) {
         json_t *problem;
 
         if (!text || !*text)
                 text = strerrordesc_np(-error) ?: "unknown error";
-        problem = http_problem(http_status_of_errno(error), text);
+        problem = http_problem_of_errno(q, error, text);
         if (http_status_of_errno(error) == 503 && lacks_quorum(q))
                 (void) json_object_set_new(problem, "no_quorum", json_true());
         (void) http_reply_problem(q, problem);

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
 /*
- * The cache of queue attributes. Each credential has entries of its own, so a hit reveals nothing that the
- * brokers have not shown to that credential.
+ * The cache of queue attributes. A credential first looks a queue up in an entry of its own, so a hit reveals
+ * no queue that the brokers have not shown to that credential. Afterwards it uses the queue's shared entry, so
+ * the number of lookups does not grow with the number of credentials. The brokers check the action itself.
  *
  *  I1  A request sees every change that this gateway has responded to, and those of other gateways after at most
  *      USABLE_USEC, unless the brokers do not respond.
@@ -36,6 +37,7 @@ struct entry {
         struct sqs_queue queue;
         usec_t loaded_usec; /* 0: queue is not set */
         uint64_t generation;
+        uint64_t id; /* for backend.queues */
 
         /* The lookup. */
         struct backend *backend; /* NULL: there is none */
@@ -59,6 +61,7 @@ static struct {
         struct map by_key;
         struct list by_use; /* most recently used last */
         bool is_initialized;
+        uint64_t last_id;
         _Atomic uint64_t generation;
 } cache;
 
@@ -82,8 +85,9 @@ static void evict(void) {
                 }
 }
 
-static struct entry *entry_get(const struct http_request *q) {
-        struct entry_key key;
+/* @b is NULL for the shared entry. */
+static struct entry *entry_get(const struct backend *b, const char *name) {
+        struct entry_key key = {};
         struct map_node *n;
         struct entry *e;
 
@@ -92,8 +96,9 @@ static struct entry *entry_get(const struct http_request *q) {
                 list_init(&cache.by_use);
                 cache.is_initialized = true;
         }
-        memcpy(key.digest, backend_of(q)->digest, sizeof(key.digest));
-        memcpy(key.name, q->topic, strlen(q->topic) + 1); /* a valid topic name */
+        if (b)
+                memcpy(key.digest, b->digest, sizeof(key.digest));
+        memcpy(key.name, name, strlen(name) + 1); /* a valid topic name */
         n = map_find(&cache.by_key, &key);
         if (n) {
                 e = CONTAINER_OF(n, struct entry, by_key);
@@ -105,6 +110,7 @@ static struct entry *entry_get(const struct http_request *q) {
                 if (!e)
                         return NULL;
                 e->key = key;
+                e->id = ++cache.last_id;
                 list_init(&e->waiting);
                 list_init(&e->later);
                 (void) map_insert(&cache.by_key, &e->key, &e->by_key, NULL);
@@ -138,6 +144,19 @@ static void resume(const struct entry *e, struct waiter *w, bool has_run) {
         mem_free(w);
 }
 
+static void share(const struct entry *e) {
+        struct entry *shared = entry_get(/* b= */ NULL, e->key.name);
+
+        if (!shared)
+                return;
+        e->backend->queues[shared->id % ELEMENTSOF(e->backend->queues)] = shared->id;
+        if (shared->loaded_usec >= e->loaded_usec)
+                return;
+        shared->queue = e->queue;
+        shared->loaded_usec = e->loaded_usec;
+        shared->generation = e->generation;
+}
+
 static void lookup_done(struct job *j, bool has_run) {
         struct entry *e = CONTAINER_OF(j, struct entry, job);
         const bool is_found = has_run && e->result >= 0;
@@ -148,6 +167,7 @@ static void lookup_done(struct job *j, bool has_run) {
                 e->queue = e->found;
                 e->loaded_usec = e->started_usec;
                 e->generation = e->started_generation;
+                share(e);
         } else if (e->generation != cache.generation ||
                    (has_run && http_status_of_errno(e->result) < 500))
                 e->loaded_usec = 0;
@@ -178,19 +198,24 @@ static bool lookup_start(struct entry *e, struct backend *b) {
         return true;
 }
 
+static bool is_usable(const struct entry *e, const struct http_request *q) {
+        return e->loaded_usec > 0 && e->generation == cache.generation &&
+               now_monotonic_usec() - e->loaded_usec < USABLE_USEC && !q->gateway->is_stopping;
+}
+
 int sqs_queue_lookup(struct http_request *q, sqs_queue_handler_t next) {
-        struct entry *e = entry_get(q);
+        struct backend *b = backend_of(q);
+        struct entry *e = entry_get(/* b= */ NULL, q->topic);
         struct list *list;
         struct waiter *w;
-        usec_t age_usec;
 
+        if (!e || b->queues[e->id % ELEMENTSOF(b->queues)] != e->id || !is_usable(e, q))
+                e = entry_get(b, q->topic);
         if (!e)
                 return http_fail_errno(q, -ENOMEM, NULL);
-        age_usec = now_monotonic_usec() - e->loaded_usec;
-        if (e->loaded_usec > 0 && e->generation == cache.generation && age_usec < USABLE_USEC &&
-            !q->gateway->is_stopping) {
-                if (age_usec >= FRESH_USEC && !e->backend)
-                        (void) lookup_start(e, backend_of(q));
+        if (is_usable(e, q)) {
+                if (now_monotonic_usec() - e->loaded_usec >= FRESH_USEC && !e->backend)
+                        (void) lookup_start(e, b);
                 return next(q, &e->queue);
         }
 

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqctl/access/acls.h"
 
-#include <arpa/inet.h>
 #include <stdio.h>
 
 #include "base/alloc.h"
@@ -56,19 +55,6 @@ static bool find_prefixes(void) {
         return true;
 }
 
-static bool host_is_valid(const char *host) {
-        const char *slash = strchr(host, '/');
-        char text[TEXT_BYTES];
-        struct in6_addr ip;
-        uint64_t n_bits = 0;
-
-        (void) snprintf(text, sizeof(text), "%.*s", (int) strcspn(host, "/"), host);
-        if (slash && parse_uint64(slash + 1, &n_bits) < 0)
-                return false;
-        return streq(host, "*") || (n_bits <= 32 && inet_pton(AF_INET, text, &ip) == 1) ||
-               (n_bits <= 128 && inet_pton(AF_INET6, text, &ip) == 1);
-}
-
 static void warn_if_ineffective(drmq_client *c, const char *user) {
         const struct drmq_caller_info *caller;
         const struct drmq_user_info *u;
@@ -81,9 +67,10 @@ static void warn_if_ineffective(drmq_client *c, const char *user) {
 }
 
 static int change(const struct view *v, char **args, bool adds) {
-        const size_t n_prefix = strlen(ACL_USER_PREFIX);
+        const bool is_group = strncasecmp(args[0], ACL_GROUP_PREFIX, strlen(ACL_GROUP_PREFIX)) == 0;
+        const char *type = is_group ? ACL_GROUP_PREFIX : ACL_USER_PREFIX;
         const char *user =
-                args[0] + (strncasecmp(args[0], ACL_USER_PREFIX, n_prefix) == 0 ? n_prefix : 0);
+                args[0] + (strncasecmp(args[0], type, strlen(type)) == 0 ? strlen(type) : 0);
         _cleanup_(mem_freep) struct drmq_acl *acls = NULL;
         char principal[TEXT_BYTES], *rest = args[2];
         const char *problem = NULL;
@@ -93,12 +80,13 @@ static int change(const struct view *v, char **args, bool adds) {
         if (!arg_literal && !find_prefixes())
                 problem =
                         "In an ACL, * can only end a name. If it is part of the name, use --literal";
-        if (adds && !host_is_valid(arg_host))
+        if (adds && !acl_host_is_valid(arg_host))
                 problem = "--host needs an IP address, a CIDR block or *";
         (void) snprintf(principal,
                         sizeof(principal),
-                        ACL_USER_PREFIX "%s",
-                        streq(user, "anonymous") ? "ANONYMOUS" : user);
+                        "%s%s",
+                        type,
+                        !is_group && streq(user, "anonymous") ? "ANONYMOUS" : user);
         for (const char *operation; (operation = strsep(&rest, ", \t\r"));)
                 for (size_t i = 0; operation[0] && i < arg_n_targets; i++) {
                         if (!grow(acls, n_allocated, n + 1))
@@ -115,7 +103,7 @@ static int change(const struct view *v, char **args, bool adds) {
                 }
         if (n == 0 || !user[0])
                 problem =
-                        "An ACL needs a user, an operation, and --topic, --group, --transactional-id or --cluster";
+                        "An ACL needs a user or Group:NAME, an operation, and --topic, --group, --transactional-id or --cluster";
         if (problem) {
                 log_error("%s", problem);
                 return EXIT_USAGE;
@@ -127,10 +115,10 @@ static int change(const struct view *v, char **args, bool adds) {
         if (adds == word_is(args[1], "deny"))
                 warn_of_suspended_schedules(v->client, /* owner= */ NULL);
         if (adds && word_is(args[1], "deny"))
-                warn_if_ineffective(v->client, user);
-        if (adds && !streq(arg_host, "*"))
+                warn_if_ineffective(v->client, is_group ? principal : user);
+        if (adds && !streq(arg_host, "*") && !word_is(args[1], "deny"))
                 log_warning(
-                        "For HTTP and SQS clients, --host is compared with the gateway's address, not with theirs");
+                        "For HTTP and SQS clients, the host of an allow is compared with the gateway's address, not with theirs");
         return EXIT_DONE;
 }
 

@@ -223,6 +223,8 @@ static int whoami_show(char **args, size_t n_args, void *userdata) {
                 return log_oom();
         if (caller->note[0])
                 log_warning("%s", caller->note);
+        if (caller->subject[0])
+                log_info("The subject of the certificate, as ACLs name it: %s", caller->subject);
         output_text(o, caller->name);
         output_text(o, role_name(caller->role));
         if (caller->expires_ms != 0) {

@@ -27,6 +27,7 @@ struct kept {
 /* The part that clients from drmq_client_new_shared() have in common. It is freed with the last of them. */
 struct client_shared {
         struct list clients;
+        struct list parked; /* see client_park() */
         struct io_loop *loop;
         struct address *addresses;
         size_t n_addresses;

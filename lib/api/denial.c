@@ -2,10 +2,33 @@
 
 #include "api/denial.h"
 
+#include <stdio.h>
+
 #include "api/api.h"
 
 bool client_is_denied(const drmq_client *c) {
         return roster_is_denied(c->roster);
+}
+
+bool client_is_reconnecting(const drmq_client *c) {
+        return !roster_is_up(c->roster) && !session_is_idle(roster_main(c->roster));
+}
+
+void client_act_for(drmq_client *c, const char *address, struct gateway_hints *hints) {
+        struct credentials *credentials = roster_credentials(c->roster);
+
+        credentials->hints = hints;
+        (void) snprintf(credentials->forwarded_for,
+                        sizeof(credentials->forwarded_for),
+                        "%s",
+                        address[0] ? address : "unknown");
+}
+
+void client_park(drmq_client *c, bool is_parked) {
+        list_remove(&c->link);
+        list_append(is_parked ? &c->shared->parked : &c->shared->clients, &c->link);
+        if (!is_parked)
+                c->up_usec = 0; /* nobody has kept it current */
 }
 
 bool client_lacks_quorum(const drmq_client *c) {

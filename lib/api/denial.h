@@ -9,6 +9,16 @@
  * client. It does no I/O. */
 bool client_is_denied(const drmq_client *c);
 
+/* Whether it has lost its connection, or failed to make one, and keeps trying. */
+bool client_is_reconnecting(const drmq_client *c);
+
+struct gateway_hints;
+/* Makes the client act for a gateway's caller. @address is empty if it is unknown. Call it before it connects. */
+void client_act_for(drmq_client *c, const char *address, struct gateway_hints *hints);
+/* A parked client keeps its connections, but gets no ready callbacks, so it costs the other clients of its loop
+ * nothing. Unpark it before using it. */
+void client_park(drmq_client *c, bool is_parked);
+
 /* Causes of the last error that its errno does not show. */
 
 /* The nodes that responded know no leader of shard 0. */

@@ -326,6 +326,7 @@ static int on_list(int r, const ProtobufCMessage *answer, void *userdata) {
                 .name = keep(l, m->caller),
                 .role = (enum drmq_role) m->caller_role,
                 .anonymous = keep(l, m->anonymous),
+                .subject = keep(l, m->caller_subject),
                 .note = keep(l, m->caller_note),
                 .token_topic = keep(l, m->caller_topic),
                 .token_right = m->caller_right,

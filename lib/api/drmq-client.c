@@ -187,7 +187,7 @@ static void on_wake(struct loop_source *source, _unused_ uint32_t events) {
 
 /* Frees @s unless it has a client. */
 static struct client_shared *shared_release(struct client_shared *s) {
-        if (!s || !list_is_empty(&s->clients))
+        if (!s || !list_is_empty(&s->clients) || !list_is_empty(&s->parked))
                 return NULL;
 
         io_loop_free(s->loop);
@@ -205,6 +205,7 @@ static int shared_new(const char *brokers, struct client_shared **ret) {
         if (!s)
                 return -ENOMEM;
         list_init(&s->clients);
+        list_init(&s->parked);
         s->wake_fd = -EBADF;
         s->wake.on_ready = on_wake;
 

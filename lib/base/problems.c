@@ -76,6 +76,8 @@ const struct problem_type problem_types[_PROBLEM_MAX] = {
                 "Raise transactions.max_ids, or make the producers reuse their transactional ids." },
         [PROBLEM_ABORTED_LIMIT] = { "transaction-aborted-limit", SEVERITY_DEGRADED, 0,
                 "Raise transactions.max_aborted, or purge the topics that hold aborted messages." },
+        [PROBLEM_LIMIT_REACHED] = { "limit-reached", SEVERITY_DEGRADED, 0,
+                "Raise that limit with \"drmqctl config set\", or delete the topics or groups that are not needed." },
         [PROBLEM_DEDUP_LIMIT] = { "dedup-limit", SEVERITY_NOTICE, 0,
                 "Raise limits.dedup_ids, or lower limits.dedup_age to the time that retries need." },
         [PROBLEM_MIRRORS_FAILING] = { "mirrors-failing", SEVERITY_DEGRADED, 0,

@@ -73,6 +73,20 @@ void credentials_done(struct credentials *c) {
         (void) credentials_set_ticket(c, NULL, NULL);
 }
 
+void credentials_note_error(const struct credentials *c, const struct frame *response) {
+        _cleanup_(message_freep) Drmq__Proto__ErrorResponse *m = NULL;
+
+        if (!c || !c->hints || c->kind != CREDENTIALS_ANONYMOUS ||
+            message_unpack(
+                    &drmq__proto__error_response__descriptor, response->header, (void **) &m) < 0 ||
+            !m->error || m->error->code != DRMQ_ERROR_NOT_PERMITTED)
+                return;
+        /* Nodes before version 0.6.0 have this only in the text, and newer ones leave that sentence out. */
+        c->hints->needs_login = m->error->needs_login ||
+                                (strncmp(m->error->text, "User anonymous may not ", 23) == 0 &&
+                                 strstr(m->error->text, ". Log in with DRMQ_USER"));
+}
+
 struct login *login_free(struct login *l) {
         if (!l)
                 return NULL;
@@ -103,13 +117,14 @@ static int send_request(struct frame_queue *out, Drmq__Proto__LoginRequest *q, c
 }
 
 static int send_step(struct frame_queue *out,
-                     const char *client_name,
+                     const struct credentials *c,
                      const char *mechanism,
                      const char *data) {
         Drmq__Proto__LoginRequest q = DRMQ__PROTO__LOGIN_REQUEST__INIT;
 
         q.mechanism = (char *) mechanism;
-        q.client_name = (char *) (client_name ?: "");
+        q.client_name = (char *) (c ? c->client_name ?: "" : "");
+        q.forwarded_for = (char *) (c ? c->forwarded_for : "");
         return send_request(out, &q, data);
 }
 
@@ -123,21 +138,21 @@ static int send_first_step(struct login *l, const char *secret, struct frame_que
         uint8_t random[SCRAM_NONCE_BYTES];
 
         if (l->kind == CREDENTIALS_ANONYMOUS)
-                return send_step(out, c->client_name, "ANONYMOUS", "");
+                return send_step(out, c, "ANONYMOUS", "");
 
         secret_free(l->secret);
         l->secret = mem_strdup(secret);
         if (!l->secret)
                 return -ENOMEM;
         if (l->kind == CREDENTIALS_TOKEN)
-                return send_step(out, c->client_name, "TOKEN", l->secret);
+                return send_step(out, c, "TOKEN", l->secret);
 
         l->has_proved = false;
         io_random(l->io, random, sizeof(random));
         if (scram_client_start(
                     &l->scram, SCRAM_SHA_256, l->is_ticket ? c->ticket_user : c->user, random) < 0)
                 return -EACCES;
-        return send_step(out, c->client_name, "SCRAM-SHA-256", l->scram.out);
+        return send_step(out, c, "SCRAM-SHA-256", l->scram.out);
 }
 
 /* A node would count such a token as a failed login. */
@@ -254,6 +269,11 @@ int login_continue(struct login *l,
                 return on_error(l, code, text);
         if (!m || m->is_done != (l->kind != CREDENTIALS_PASSWORD || l->has_proved))
                 return -EPROTO;
+        if (m->has_hints && l->credentials->hints) {
+                l->credentials->hints->has_host_denies = m->has_host_denies;
+                l->credentials->hints->is_crowded = m->is_crowded;
+                l->credentials->hints->are_known = true;
+        }
         if (l->kind != CREDENTIALS_PASSWORD)
                 return on_accepted(l, m);
 
@@ -274,7 +294,7 @@ int login_continue(struct login *l,
                                m->data.len);
         return r == -EBADMSG ? -EPROTO
                : r < 0       ? r
-                             : send_step(out, /* client_name= */ NULL, "", l->scram.out);
+                             : send_step(out, /* c= */ NULL, "", l->scram.out);
 }
 
 usec_t login_next_usec(const struct login *l) {

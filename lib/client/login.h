@@ -21,6 +21,12 @@ enum credentials_kind {
         CREDENTIALS_BROKEN, /* they could not be loaded, and `secret` says why */
 };
 
+/* What the nodes last told any client of a gateway. See LoginResponse and Error in drmq.proto. */
+struct gateway_hints {
+        _Atomic bool are_known, has_host_denies, is_crowded;
+        _Atomic bool needs_login; /* the last denial of an anonymous client */
+};
+
 /* Zero-initialize it. */
 struct credentials {
         enum credentials_kind kind;
@@ -34,6 +40,9 @@ struct credentials {
         void (*on_notice)(const char *text, void *userdata);
         void *notice_userdata;
         const char *client_name; /* borrowed; may be NULL */
+        struct gateway_hints
+                *hints; /* borrowed; NULL: the client does not act for a gateway's caller */
+        char forwarded_for[64];
         /* From a node's Unix socket. Used for TCP connections if there are no other credentials. */
         char *ticket_user, *ticket_password;
 };
@@ -45,6 +54,9 @@ int credentials_set(struct credentials *c,
                     const char *secret);
 int credentials_set_ticket(struct credentials *c, const char *user, const char *password);
 void credentials_done(struct credentials *c);
+
+/* Takes the hint from a response of type FRAME_ERROR. @c may be NULL. */
+void credentials_note_error(const struct credentials *c, const struct frame *response);
 
 struct login;
 

@@ -433,6 +433,8 @@ static int session_take_frame(struct session *s) {
                 s->round_trip_usec = MIN(s->round_trip_usec, usec_sub(s->heard_usec, q->sent_usec));
                 map_remove(&s->requests, n);
                 q->session = NULL;
+                if (f.type == FRAME_ERROR)
+                        credentials_note_error(s->credentials, &f);
                 q->on_done(q, 0, &f, q->userdata);
         }
 

@@ -151,6 +151,7 @@ struct io_stream {
         const char *
                 certificate_name; /* the common name in a verified client certificate ("": none), or NULL */
         const char *certificate_subject; /* of the same certificate, as in RFC 2253, or NULL */
+        const char *kafka_subject;       /* the same as Kafka spells it, or NULL */
         const uint8_t
                 *binding; /* IO_BINDING_BYTES that only the two ends know: io_stream_encrypt() */
         const char *error_text; /* why TLS failed, if a read returned IO_TLS_FAILED; else NULL */

@@ -9,6 +9,7 @@
 #include <sys/socket.h>
 
 #include "base/alloc.h"
+#include "loop/tls-subject.h"
 
 #define RECORD_BYTES ((size_t) 16 << 10)
 /* One system call moves several records. */
@@ -35,7 +36,7 @@ struct tls_conn {
         uint8_t *out;
         size_t n_out, n_out_allocated, n_sent;
         char *text;
-        char *certificate_name, *certificate_subject;
+        char *certificate_name, *certificate_subject, *kafka_subject;
         uint8_t binding[IO_BINDING_BYTES];
 };
 
@@ -182,6 +183,7 @@ struct tls_conn *tls_conn_free(struct tls_conn *t) {
         mem_free(t->text);
         mem_free(t->certificate_name);
         mem_free(t->certificate_subject);
+        mem_free(t->kafka_subject);
         return mem_free(t);
 }
 
@@ -449,27 +451,14 @@ static char *common_name(const X509 *x) {
         return name;
 }
 
-/* As in RFC 2253, with UTF-8 unescaped as in Kafka. Returns NULL without memory. */
-static char *subject_text(const X509 *x) {
-        BIO *b = BIO_new(BIO_s_mem());
-        char *text = NULL, *data;
-
-        if (b &&
-            X509_NAME_print_ex(
-                    b, X509_get_subject_name(x), 0, XN_FLAG_RFC2253 & ~ASN1_STRFLGS_ESC_MSB) >= 0 &&
-            BIO_write(b, "", 1) == 1 && BIO_get_mem_data(b, &data) > 0)
-                text = mem_strdup(data);
-        BIO_free(b);
-        return text;
-}
-
 static int establish(struct tls_conn *t) {
         const X509 *x = SSL_get0_peer_certificate(t->ssl);
 
         if (t->role == TLS_SERVER && x && SSL_get_verify_result(t->ssl) == X509_V_OK) {
                 t->certificate_name = common_name(x) ?: mem_strdup("");
-                t->certificate_subject = subject_text(x);
-                if (!t->certificate_subject)
+                t->certificate_subject = tls_subject(x, /* as_kafka= */ false);
+                t->kafka_subject = tls_subject(x, /* as_kafka= */ true);
+                if (!t->certificate_subject || !t->kafka_subject)
                         return fail(t, -ENOMEM, "out of memory");
         }
         if (t->role == TLS_NODE && SSL_export_keying_material(t->ssl,
@@ -513,5 +502,6 @@ void tls_conn_describe(const struct tls_conn *t, struct io_stream *s) {
         s->is_encrypted = true;
         s->certificate_name = t->certificate_name;
         s->certificate_subject = t->certificate_subject;
+        s->kafka_subject = t->kafka_subject;
         s->binding = t->role == TLS_NODE ? t->binding : NULL;
 }

@@ -114,7 +114,13 @@ overwrite() {
         grep -F '"replication_ok":true' status.json
         page_has 1 /health ' 200$'
 
-        for key in limits.dedup_ids transactions.max_ids transactions.max_aborted; do drmqctl config set "$key" 100; done
+        drmqctl config set limits.partitions 1
+        everywhere limit-reached 'has reached limits.partitions'
+        drmq-recv orders --single -g reader -e
+        drmqctl config set limits.positions 1
+        wait_until status_lists limit-reached 'shard 1 has reached limits.positions'
+
+        for key in limits.partitions limits.positions limits.dedup_ids transactions.max_ids transactions.max_aborted; do drmqctl config set "$key" 100; done
         cluster_wait_healthy
 }
 

@@ -66,6 +66,36 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
         as "$token" drmqctl users list
 }
 
+@test "ACLs allow and deny a group, whose members need not share rights" {
+        local dev intern
+        produce() { http POST /topics/builds/produce -d '{"value":"x"}' -H "Authorization: Bearer $1" "${@:2}"; }
+
+        dev=$(provider_sign '{"sub":"sam","groups":["builders"]}') intern=$(provider_sign '{"sub":"sam","groups":["builders","interns"]}')
+        drmqctl topics create builds
+        drmqctl users add oidc:sam --no-password
+        drmqctl users add builders --no-password
+        run -6 as "$dev" drmq-send builds x
+        drmqctl acl add group:builders allow read,write --topic 'build*'
+        drmqctl acl add Group:interns deny write --topic builds
+        as "$dev" drmq-send builds x
+        run -6 as "$intern" drmq-send builds x
+        run -6 as "$(drmqctl tokens create builders)" drmq-send builds x
+        [ "$(as "$intern" drmq-recv builds -e)" = x ]
+        as "$intern" drmqctl acl list | grep '^Group:interns.*deny:write'
+
+        drmqctl acl add Group:builders deny write --topic builds --host 127.0.0.2
+        start_gateway
+        produce "$dev"
+        replies 200
+        produce "$intern"
+        problem 403
+        produce "$dev" --interface 127.0.0.2
+        problem 403
+        stop_gateway
+        drmqctl acl remove Group:builders allow read,write --topic 'build*'
+        run -6 as "$dev" drmq-recv builds -e
+}
+
 @test "a schedule and a redrive policy run with the groups of their owner" {
         local token
         is_suspended() { drmqctl schedules list --json | jq -en 'input | .problem // "" | test("may not")'; }

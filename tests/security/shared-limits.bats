@@ -66,6 +66,27 @@ with_ids() { seq "$1" "$2" | jq -c "{topic: $3, dedup_id: ., value: tostring}"; 
         drmqctl topics create rest --partitions 14
 }
 
+@test "a reader is charged for its dead-letter topics, and status reports the letters that wait" {
+        is_reported() { ! drmqctl status >status && grep -q 'wait for a topic because of limits.partitions' status; }
+        is_healthy() { drmqctl status; }
+
+        drmqctl config set limits.positions 1000
+        drmqctl topics create filler --partitions 23
+        drmq-send t v
+        add_user reader
+        drmqctl acl allow reader read --topic t --group '*'
+        for i in {1..8}; do as reader drmq-recv t -g "g$i" --exec 'exit 100' -n 1; done
+        wait_until is_reported
+        [ "$(drmqctl topics list | grep -c '^dlq')" -le 4 ]
+        as modest drmq-recv t -g own --exec 'exit 100' -n 1
+        wait_until drmqctl topics describe dlq.own.t
+        as modest drmqctl topics create own
+
+        drmqctl config set limits.partitions 100
+        wait_until is_healthy
+        for i in {1..8}; do wait_until drmqctl topics describe "dlq.g$i.t"; done
+}
+
 @test "a user leaves room for delayed messages" {
         seq 1400 | as greedy drmq-send t --delay 1h --atomic
         run --separate-stderr as greedy drmq-send t --delay 1h --compress zstd --timeout 2s v w

@@ -96,9 +96,12 @@ enum drmq_error acl_validate_change(const struct state *s,
                 bool exists;
 
                 *ret_text = acl_problem(&e);
+                if (!*ret_text && adds && e.permission == ACL_DENY && !acl_host_is_valid(e.host))
+                        *ret_text =
+                                "The host of a deny must be an IP address, a CIDR block or *, or it would stop nobody";
                 if (*ret_text)
                         return DRMQ_ERROR_INVALID_ARGUMENT;
-                exists = map_find(&s->access.acls.entries, &e);
+                exists = acls_find(&s->access.acls, &e);
                 if (!adds && !exists && !q->may_add_user) {
                         *ret_text = "There is no such ACL. Write it exactly as in drmqctl acl list";
                         return DRMQ_ERROR_UNKNOWN_USER;

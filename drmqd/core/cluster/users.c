@@ -526,15 +526,18 @@ static bool list_acls(struct request *r,
                       const char *only,
                       struct rows *rows) {
         const struct map *entries = &auth_state(r->broker)->acls.entries;
+        struct acl_client client = { .user = only };
 
         if (!rows_init(rows, entries->n_nodes, sizeof(Drmq__Proto__AccessAcl))) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return false;
         }
+        if (streq(only, r->conn->principal.name))
+                client.groups = conn_grants(r->conn).client.groups;
         MAP_FOREACH(entries, n) {
                 const struct acl_entry *e = CONTAINER_OF(n, struct acl_entry, node);
 
-                if (!only[0] || acl_names_client(e, &(struct acl_client){ .user = only }))
+                if (!only[0] || acl_names_client(e, &client))
                         acl_to_message(e, rows_add(rows));
         }
         if (rows->n == 0 || q->knows_acls)
@@ -605,6 +608,7 @@ void handle_access_list(struct request *r) {
                 }
         response.caller = r->conn->principal.name;
         response.caller_note = (char *) conn_certificate_note(r->conn, note);
+        response.caller_subject = (char *) conn_subject(r->conn);
         response.caller_role = grants.role;
         response.caller_group = (void *) groups.pointers;
         response.n_caller_group = groups.n;

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/messages.h"
+#include "base/text/text.h"
 #include "drmqd/core/conn/auth.h"
 
 #define WINDOW_USEC (10 * USEC_PER_SEC)
@@ -59,9 +60,16 @@ void audit_change(struct conn *c, const char *operation, const char *what) {
 }
 
 void audit_denial(struct conn *c, const char *operation, const char *what) {
-        char text[1024], suffix[SUFFIX_MAX], note[CERTIFICATE_NOTE_MAX];
+        char text[1024], suffix[SUFFIX_MAX], note[CERTIFICATE_NOTE_MAX], origin[768];
 
         (void) conn_certificate_note(c, note);
+        (void) snprintf(origin,
+                        sizeof(origin),
+                        "%s%s%s%.600s",
+                        c->forwarded[0] ? ". The gateway's caller is " : "",
+                        c->forwarded,
+                        conn_subject(c)[0] ? ". The certificate's subject is " : "",
+                        conn_subject(c));
         if (take_turn(c->broker, &c->broker->auth->denials, suffix))
                 trace(c->broker->tracer,
                       LOG_NOTICE,
@@ -69,12 +77,13 @@ void audit_denial(struct conn *c, const char *operation, const char *what) {
                       FIELDS(FIELD_USER(c->principal.name),
                              FIELD_PEER(conn_address(c)),
                              FIELD_OPERATION(operation)),
-                      "Denied: user %s (%s) may not %s%s%s%s",
+                      "Denied: user %s (%s) may not %s%s%s%s%s",
                       c->principal.name,
                       conn_address(c),
                       printable(text, sizeof(text), what),
                       note[0] ? ". " : "",
                       note,
+                      text_blank_controls(origin),
                       suffix);
 }
 

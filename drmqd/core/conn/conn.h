@@ -147,6 +147,9 @@ struct conn {
         bool is_over_quota; /* for connections: it is not served, and has LOGIN_USEC to get a place */
         usec_t opened_usec;
         char client_name[64];
+        char forwarded[64];     /* see struct acl_client; empty: the client is not a gateway */
+        bool takes_hints;       /* a gateway that reads the hints of a LoginResponse */
+        bool knows_host_denies; /* there were some when it logged in */
 };
 
 int conn_new(struct broker *b, struct io_stream *stream, struct conn **ret);

@@ -123,6 +123,10 @@ const char *conn_address(const struct conn *c) {
                                                  : "unknown";
 }
 
+const char *conn_subject(const struct conn *c) {
+        return c->stream && !c->principal.has_logged_in ? c->stream->kafka_subject ?: "" : "";
+}
+
 /* The user that a uid or a certificate stands for may be added while the connection is open. */
 static void find_user_of_transport(struct conn *c) {
         struct principal *p = &c->principal;
@@ -207,9 +211,7 @@ void grants_add_acls(struct grants *g, const struct acls *acls, struct acl_clien
         if (acls->entries.n_nodes == 0)
                 return;
         g->acls = acls;
-        if (g->rights != 0 &&
-            (acls_name(acls, ACL_DENY, "*") || acls_name(acls, ACL_DENY, client.user) ||
-             acls_name(acls, ACL_DENY, client.subject)))
+        if (g->rights != 0 && acls_deny_client(acls, &client))
                 g->rights = 0;
 }
 
@@ -327,9 +329,11 @@ struct grants conn_grants(struct conn *c) {
         const struct access *state = auth_state(c->broker);
         struct grants g = grants_without_acls(c);
         struct principal *p = &c->principal;
-        const struct acl_client client = {
+        struct acl_client client = {
                 .user = p->kind == PRINCIPAL_ANONYMOUS ? "ANONYMOUS" : p->name,
                 .subject = c->stream && !p->has_logged_in ? c->stream->certificate_subject : NULL,
+                .kafka_subject = conn_subject(c)[0] ? conn_subject(c) : NULL,
+                .forwarded = c->forwarded[0] ? c->forwarded : NULL,
                 .address = conn_address(c),
                 .groups = c->groups,
         };
@@ -339,14 +343,13 @@ struct grants conn_grants(struct conn *c) {
         /* A certificate needs no user if an ACL names its subject. */
         if (p->kind == PRINCIPAL_ANONYMOUS && !g.is_admitted &&
             auth_review(c->broker) != REVIEW_USERS && client.subject &&
-            acls_name(&state->acls, ACL_ALLOW, client.subject)) {
+            (acls_name(&state->acls, ACL_ALLOW, client.subject) ||
+             acls_name(&state->acls, ACL_ALLOW, client.kafka_subject))) {
                 name_after_subject(p, client.subject);
                 g = grants_of(ROLE_USER, 0, NULL);
-                grants_add_acls(
-                        &g,
-                        &state->acls,
-                        (struct acl_client){ .user = client.subject, .address = client.address });
-        } else if (p->kind != PRINCIPAL_METRICS)
+                client.user = TAKE_PTR(client.subject);
+        }
+        if (p->kind != PRINCIPAL_METRICS)
                 grants_add_acls(&g, &state->acls, client);
         return g;
 }
@@ -358,6 +361,9 @@ bool conn_has_lost_rights(struct conn *c) {
         if (g.client.user && c->protocol && !streq(c->protocol->name, "kafka") &&
             acls_revoked_since(
                     &auth_state(c->broker)->acls, &g.client, c->principal.first_version - 1))
+                return true;
+        /* The gateway logs in again, and learns that it must give the addresses of its callers. */
+        if (c->takes_hints && !c->knows_host_denies && g.acls && g.acls->n_host_denies > 0)
                 return true;
         if (kind == PRINCIPAL_USER)
                 return !g.is_admitted;

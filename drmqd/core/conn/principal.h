@@ -101,6 +101,8 @@ const char *conn_tls_ca(const struct conn *c);
 const char *conn_certificate_note(const struct conn *c, char dest[static CERTIFICATE_NOTE_MAX]);
 /* I2. It is also true for an anonymous client that is no longer admitted. */
 bool conn_has_lost_rights(struct conn *c);
+/* The subject of the certificate as Kafka spells it, if ACLs match it. Otherwise "". */
+const char *conn_subject(const struct conn *c);
 /* For the journal: "10.0.0.1:4711", or "local" on a Unix socket. */
 const char *conn_address(const struct conn *c);
 

@@ -95,6 +95,7 @@ struct request {
          * every request, including one that gets no response. */
         void *front;
         void (*on_free)(struct request *r);
+        uint64_t charged_user_id; /* for new partitions, if it has no connection (reserve.h) */
 };
 
 /* A request that waits for the hand-over. The request is freed by its handler, also where its client

@@ -2,6 +2,7 @@
 #include "drmqd/core/conn/reserve.h"
 
 #include "base/alloc.h"
+#include "base/crc32c.h"
 #include "drmqd/core/conn/auth.h"
 
 /* For reserve_reject(). The other kinds are reported like the limit itself. */
@@ -72,29 +73,37 @@ static struct holding *holding_get(struct map *all, const struct holding *initia
         return h;
 }
 
-bool reserve_allows(struct conn *c,
-                    enum reserve kind,
-                    uint64_t shard,
-                    uint64_t used,
-                    uint64_t n,
-                    uint64_t limit) {
+uint64_t reserve_user(struct conn *c) {
+        const struct principal *p = c ? &c->principal : NULL;
+
+        if (p && p->kind == PRINCIPAL_USER)
+                return conn_grants(c).role == ROLE_ADMIN ? 0 : p->user_id;
+        /* A certificate that only ACLs name. */
+        if (p && p->kind == PRINCIPAL_ANONYMOUS && !streq(p->name, "anonymous"))
+                return UINT64_C(1) << 62 | crc32c(0, p->name, strlen(p->name));
+        return 0;
+}
+
+bool reserve_allows_user(struct broker *b,
+                         uint64_t user_id,
+                         enum reserve kind,
+                         uint64_t shard,
+                         uint64_t used,
+                         uint64_t n,
+                         uint64_t limit) {
         const uint64_t mark = reserve_start(limit), reserve = shard * _RESERVE_MAX + kind;
         const uint64_t level = MAX(used, mark);
         struct holding *h;
         uint64_t grown;
 
-        if (!c || n == 0 || c->principal.kind != PRINCIPAL_USER)
+        if (user_id == 0 || n == 0)
                 return true;
         if (used + n <= mark) {
-                forget(&c->broker->auth->holdings, reserve, reserve);
+                forget(&b->auth->holdings, reserve, reserve);
                 return true;
         }
-        if (conn_grants(c).role == ROLE_ADMIN)
-                return true;
-        h = holding_get(&c->broker->auth->holdings,
-                        &(struct holding){ .reserve = reserve,
-                                           .user_id = c->principal.user_id,
-                                           .peak = level });
+        h = holding_get(&b->auth->holdings,
+                        &(struct holding){ .reserve = reserve, .user_id = user_id, .peak = level });
         if (!h)
                 return false;
 
@@ -107,6 +116,16 @@ bool reserve_allows(struct conn *c,
                 return false;
         h->asked += n;
         return true;
+}
+
+bool reserve_allows(struct conn *c,
+                    enum reserve kind,
+                    uint64_t shard,
+                    uint64_t used,
+                    uint64_t n,
+                    uint64_t limit) {
+        return !c || n == 0 ||
+               reserve_allows_user(c->broker, reserve_user(c), kind, shard, used, n, limit);
 }
 
 void reserve_reject(struct request *r, enum reserve kind) {

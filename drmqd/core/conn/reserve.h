@@ -7,7 +7,7 @@
  *
  * Stored objects have no owner, so the node estimates what a user holds: the growth that followed its requests, up to
  * the amount that they asked for. The estimate is kept in memory, and only while the reserve is in use.
- * Administrators and clients that are not users can use the whole limit.
+ * Administrators and clients without a name of their own can use the whole limit.
  */
 
 #include "drmqd/core/conn/request.h"
@@ -53,6 +53,17 @@ bool reserve_allows(struct conn *c,
                     uint64_t used,
                     uint64_t n,
                     uint64_t limit);
+/* Identifies the share that the client uses, for work that outlasts its request. Returns 0 if it is exempt. */
+uint64_t reserve_user(struct conn *c);
+/* The share of all work whose user the node does not know. */
+#define RESERVE_UNKNOWN_USER UINT64_MAX
+bool reserve_allows_user(struct broker *b,
+                         uint64_t user_id,
+                         enum reserve kind,
+                         uint64_t shard,
+                         uint64_t used,
+                         uint64_t n,
+                         uint64_t limit);
 void reserve_reject(struct request *r, enum reserve kind);
 /* Combines the two. If it returns false, the request has ended. */
 bool reserve_admit(struct request *r,

@@ -5,6 +5,7 @@
 #include "drmqd/core/conn/audit.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/issuer.h"
+#include "drmqd/core/front/login.h"
 #include "drmqd/core/node/route.h"
 
 /* A login ends well before the connection's time for it does. */
@@ -71,6 +72,7 @@ static void succeed(struct attempt *a) {
         else if (conn_set_outside_user(c, t->user, t->groups, t->expires_ms, a->mechanism) < 0)
                 fail(a, DRMQ_ERROR_NO_MEMORY, "the node is out of memory");
         else {
+                login_add_hints(c, &response);
                 response.is_done = true;
                 response.user = c->principal.name;
                 response.lifetime_ms = (uint64_t) lifetime_ms;

@@ -10,6 +10,7 @@
 #include "base/text/parse.h"
 #include "drmqd/core/conn/audit.h"
 #include "drmqd/core/conn/auth.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/front/login-outside.h"
 #include "drmqd/core/front/permit.h"
 #include "drmqd/core/node/route.h"
@@ -50,6 +51,15 @@ static void fail(struct request *r, enum drmq_error code, const char *text) {
         request_fail(r, code, "%s", text);
 }
 
+void login_add_hints(struct conn *c, Drmq__Proto__LoginResponse *response) {
+        if (!c->takes_hints)
+                return;
+        c->knows_host_denies = auth_state(c->broker)->acls.n_host_denies > 0;
+        response->has_hints = true;
+        response->has_host_denies = c->knows_host_denies;
+        response->is_crowded = c->broker->n_conns > reserve_start(c->broker->connections_max);
+}
+
 static void respond(struct request *r, bool is_done) {
         Drmq__Proto__LoginResponse response = DRMQ__PROTO__LOGIN_RESPONSE__INIT;
         char data[SCRAM_MESSAGE_MAX + 1];
@@ -58,6 +68,7 @@ static void respond(struct request *r, bool is_done) {
         memcpy(data, c->login->scram.out, sizeof(data));
         response.data = (ProtobufCBinaryData){ strlen(data), (uint8_t *) data };
         response.is_done = is_done;
+        login_add_hints(c, &response);
         if (is_done) {
                 c->principal = c->login->principal;
                 response.user = c->principal.name;
@@ -464,6 +475,13 @@ static void start(struct request *r, const Drmq__Proto__LoginRequest *q) {
         struct conn *c = r->conn;
 
         conn_set_client_name(c, q->client_name);
+        c->takes_hints = q->forwarded_for[0];
+        /* A gateway before version 0.6.0 does not say for whom it acts. */
+        if (c->takes_hints || streq(q->client_name, "drmq-gateway"))
+                (void) snprintf(c->forwarded,
+                                sizeof(c->forwarded),
+                                "%s",
+                                c->takes_hints ? q->forwarded_for : "unknown");
         c->principal.has_logged_in = true;
         principal_set(&c->principal, PRINCIPAL_NOBODY, "anonymous", "none"); /* I1 */
         conn_end_session(c);

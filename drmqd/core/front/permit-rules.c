@@ -48,7 +48,8 @@ cache_slot(const struct check *k, uint64_t partition_id, uint64_t group_id) {
         struct rights_slot *slot;
 
         /* Rights may differ between the connections of one user. */
-        if (k->grants.acls && (k->grants.acls->n_with_host > 0 || k->grants.client.subject))
+        if (k->grants.acls && (k->grants.acls->n_with_host > 0 || k->grants.client.subject ||
+                               k->grants.client.groups))
                 return NULL;
         if (u && !a->cache)
                 a->cache = new0(struct rights_slot, AUTH_CACHE_SLOTS);
@@ -922,7 +923,8 @@ static void describe_rules(const Drmq__Proto__AccessChangeRequest *q, char *dest
                         rule->rights & RIGHT_READ ? " read" : "",
                         rule->rights & RIGHT_WRITE ? " write" : "",
                         rule->rights & RIGHT_MANAGE ? " manage" : "",
-                        rule->resource == RESOURCE_TOPIC ? "topic" : "group",
+                        rule->resource < _RESOURCE_MAX ? access_resource_name(rule->resource)
+                                                       : "resource",
                         rule->pattern,
                         more,
                         allows ? "to" : "from",
@@ -951,17 +953,18 @@ void describe_access_change(const struct broker *b, const void *message, char *d
         if (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_REVOKE)
                 (void) snprintf(dest, n, "revoke token %016" PRIx64, q->token_id);
         else if (q->n_acl > 0 && acl_is_change(q))
-                (void) snprintf(dest,
-                                n,
-                                "%s ACL 1 of %zu: %.8s %.128s %.20s on %.20s \"%.249s\"",
-                                q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ACL_ADD ? "add"
-                                                                                        : "remove",
-                                q->n_acl,
-                                q->acl[0]->permission,
-                                q->acl[0]->principal,
-                                q->acl[0]->operation,
-                                q->acl[0]->resource,
-                                q->acl[0]->name);
+                (void) snprintf(
+                        dest,
+                        n,
+                        "%s ACL 1 of %zu: %.8s %.128s %.20s on %.20s \"%.249s\" from host %.50s",
+                        q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ACL_ADD ? "add" : "remove",
+                        q->n_acl,
+                        q->acl[0]->permission,
+                        q->acl[0]->principal,
+                        q->acl[0]->operation,
+                        q->acl[0]->resource,
+                        q->acl[0]->name,
+                        q->acl[0]->host);
         else if (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_KEY_CREATE)
                 (void) snprintf(dest, n, "create an access key for user \"%.128s\"", q->user);
         else if (q->n_rule > 0 && (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ALLOW ||

@@ -45,6 +45,12 @@ static void describe_denial(const struct check *k, bool names_topic, char *dest,
                                 k->name);
 }
 
+/* Only a gateway is told this, and it has no certificate of its callers. */
+static bool login_may_help(const struct conn *c) {
+        return c->takes_hints && c->principal.kind == PRINCIPAL_ANONYMOUS &&
+               !conn_transport_error(c);
+}
+
 static void report_denial(const struct check *k, const char *operation, char *text) {
         const struct principal *p = &k->conn->principal;
         /* A partition id must not reveal the name of a topic. */
@@ -53,19 +59,24 @@ static void report_denial(const struct check *k, const char *operation, char *te
         char what[280], note[CERTIFICATE_NOTE_MAX];
 
         describe_denial(k, /* names_topic= */ true, what, sizeof(what));
-        /* This denial is the normal response to a gateway's health check: see deny_shards(). */
+        /* This denial is the normal response to a gateway's health check: see note_leaders(). */
         if (p->kind != PRINCIPAL_ANONYMOUS || !streq(operation, permit_row(FRAME_SHARDS)->name))
                 audit_denial(k->conn, operation, what);
         describe_denial(k, is_named, what, sizeof(what));
 
-        if (k->grants.acls && !k->grants.limit && k->grants.client.user &&
-            (k->grants.user || k->conn->stream->certificate_subject))
+        if (login_may_help(k->conn))
+                (void) snprintf(text, PERMIT_TEXT_MAX, "User anonymous may not %s", what);
+        else if (k->grants.acls && !k->grants.limit && k->grants.client.user &&
+                 (p->kind == PRINCIPAL_USER || k->conn->stream->certificate_subject))
                 (void) snprintf(
                         text,
                         PERMIT_TEXT_MAX,
-                        "User %.128s may not %s. See the rules and deny ACLs in drmqctl acl list",
+                        "User %.128s may not %s. See the rules and deny ACLs in drmqctl acl list%s",
                         k->grants.client.user,
-                        what);
+                        what,
+                        k->grants.acls->n_host_denies > 0 && streq(k->conn->forwarded, "unknown")
+                                ? ". The caller's address is unknown"
+                                : "");
         else if (p->kind == PRINCIPAL_ANONYMOUS && conn_transport_error(k->conn))
                 (void) snprintf(text,
                                 PERMIT_TEXT_MAX,
@@ -225,20 +236,28 @@ static bool needs_message(const struct check *k, const struct request_type *row)
 }
 
 /* /health tells this to anyone. A gateway that has no login needs it for its own health check. */
-static void deny_shards(struct request *r, char text[static PERMIT_TEXT_MAX]) {
-        const struct shard *s = broker_leaderless_shard(r->broker);
+static void
+note_leaders(const struct broker *b, Drmq__Proto__Error *error, char text[static PERMIT_TEXT_MAX]) {
+        const struct shard *s = broker_leaderless_shard(b);
         const size_t n = strlen(text);
-        Drmq__Proto__Error error;
 
         if (s) /* gateways before version 0.5.0 search for this */
                 (void) snprintf(text + n,
                                 PERMIT_TEXT_MAX - n,
                                 ". Also, shard %" PRIu64 " has no leader",
                                 s->number);
+        error->leaders = !s                            ? DRMQ__PROTO__LEADERS__LEADERS_KNOWN
+                         : s->number == SHARD_METADATA ? DRMQ__PROTO__LEADERS__LEADERS_LACK_METADATA
+                                                       : DRMQ__PROTO__LEADERS__LEADERS_LACK_DATA;
+}
+
+static void deny(struct request *r, char text[static PERMIT_TEXT_MAX]) {
+        Drmq__Proto__Error error;
+
         error_init(&error, r->broker, DRMQ_ERROR_NOT_PERMITTED, text);
-        error.leaders = !s                            ? DRMQ__PROTO__LEADERS__LEADERS_KNOWN
-                        : s->number == SHARD_METADATA ? DRMQ__PROTO__LEADERS__LEADERS_LACK_METADATA
-                                                      : DRMQ__PROTO__LEADERS__LEADERS_LACK_DATA;
+        error.needs_login = login_may_help(r->conn);
+        if (r->type == FRAME_SHARDS)
+                note_leaders(r->broker, &error, text);
         request_fail_with(r, &error);
 }
 
@@ -280,8 +299,8 @@ bool request_permit(struct request *r, void (*resume)(struct request *r)) {
         if (k.error == DRMQ_ERROR_UNKNOWN_PARTITION && r->awaited & AWAITED_IN_VAIN)
                 k.error = DRMQ_ERROR_NOT_LEADER;
         explain(&k, row, text);
-        if (r->type == FRAME_SHARDS && k.error == DRMQ_ERROR_NOT_PERMITTED)
-                deny_shards(r, text);
+        if (k.error == DRMQ_ERROR_NOT_PERMITTED)
+                deny(r, text);
         else
                 request_fail_of(r, k.shard, k.error, "%s", text);
         return false;

@@ -61,7 +61,8 @@ void relay_on_link_gone(struct broker *b, const struct list *requests) {
 
 static struct guest *
 guest_new(struct request *r, struct guest_key key, const Drmq__Proto__RelayClient *client) {
-        struct guest *g = mem_alloc0(sizeof(*g) + strlen(client->subject) + 1);
+        struct guest *g = mem_alloc0(sizeof(*g) + strlen(client->subject) +
+                                     strlen(client->kafka_subject) + 2);
 
         if (!g || conn_new(r->broker, &g->stream, &g->conn) < 0)
                 return mem_free(g);
@@ -77,6 +78,10 @@ guest_new(struct request *r, struct guest_key key, const Drmq__Proto__RelayClien
         if (client->subject[0])
                 g->stream.certificate_subject =
                         memcpy(g->subject, client->subject, strlen(client->subject));
+        if (client->kafka_subject[0])
+                g->stream.kafka_subject = memcpy(g->subject + strlen(client->subject) + 1,
+                                                 client->kafka_subject,
+                                                 strlen(client->kafka_subject));
 
         g->conn->protocol = &guest_protocol;
         g->conn->front = g;

@@ -339,6 +339,7 @@ static int send_remote(struct relay_part *p, struct byte_writer w[static 3]) {
         client.groups = c->groups ?: "";
         client.address = (char *) (c->stream->is_local ? "" : conn_address(c));
         client.subject = (char *) (c->stream->certificate_subject ?: "");
+        client.kafka_subject = (char *) (c->stream->kafka_subject ?: "");
         q.client = &client;
         q.connection = c->serial;
         q.number = p->number = ++((struct relay_client *) c->front)->n_parts;

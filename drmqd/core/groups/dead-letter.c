@@ -17,6 +17,7 @@
 #include "base/bug.h"
 #include "base/messages.h"
 #include "drmqd/core/cold/read.h"
+#include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/envelopes.h"
@@ -32,6 +33,8 @@
 #define CALL_USEC (5 * USEC_PER_SEC)
 /* That there is no room for a topic is said this often. */
 #define TOLD_USEC (10 * USEC_PER_MINUTE)
+/* It is a problem for this long after the last attempt. */
+#define NO_ROOM_USEC (3 * USEC_PER_SEC)
 /* A round ends when it reaches either of these. */
 #define ROUND_LETTERS_MAX 128u
 #define ROUND_BYTES ((size_t) 1 << 20)
@@ -66,6 +69,7 @@ struct dead_letters {
         struct group_ask ask;
         struct peer_call call; /* to who makes topics */
         uint64_t call_group_id;
+        usec_t lacks_room_until_usec;
         usec_t told_usec; /* that there is no room; 0: never */
 };
 
@@ -163,10 +167,13 @@ static const char *target_name(const struct dead_letters *d,
 static void on_no_room(struct dead_letters *d, struct group *g) {
         const usec_t now = io_now(d->broker->io);
         const struct topic_partition *source =
-                state_topic_partition(broker_metadata(d->broker)->state, g->partition->id);
+                g ? state_topic_partition(broker_metadata(d->broker)->state, g->partition->id)
+                  : NULL;
         char name[DEAD_LETTER_NAME_SIZE];
 
-        g->lacks_topic = true;
+        d->lacks_room_until_usec = now + NO_ROOM_USEC;
+        if (g)
+                g->lacks_topic = true;
         if (!source || (d->told_usec > 0 && usec_sub(now, d->told_usec) < TOLD_USEC))
                 return;
         d->told_usec = now;
@@ -177,10 +184,28 @@ static void on_no_room(struct dead_letters *d, struct group *g) {
                      FIELD_TOPIC(source->topic->name),
                      FIELD_GROUP(g->name)),
               "Dead letters of group %s from topic %s are waiting: topic "
-              "%s cannot be created because the partition limit is reached (limits.partitions)",
+              "%s cannot be created because the partition limit is reached (limits.partitions), or the group's user has used its share",
               g->name,
               source->topic->name,
               target_name(d, g->name, g, source->topic, name));
+}
+
+bool dead_letters_lack_room(const struct dead_letters *d) {
+        return io_now(d->broker->io) < d->lacks_room_until_usec;
+}
+
+void dead_letters_charge(struct group *g, struct conn *c) {
+        g->charged_user_id = reserve_user(c);
+        g->has_charged_user = c;
+}
+
+/* A new leader does not know a group's user until a member joins. */
+static uint64_t charged_user(const struct broker *b, const struct group *g, struct conn *c) {
+        if (!g)
+                return reserve_user(c);
+        return g->has_charged_user ? g->charged_user_id
+               : auth_is_in_use(b) ? RESERVE_UNKNOWN_USER
+                                   : 0;
 }
 
 /* Whether it is there now is seen by the retry. */
@@ -189,7 +214,7 @@ static void on_topic_made(struct peer_call *c, int error, const struct frame *an
         _cleanup_(message_freep) Drmq__Proto__TopicCreateResponse *m = NULL;
         struct group *g = groups_find_id(&d->shard->state->groups, d->call_group_id);
 
-        if (error >= 0 && g && answer->type == FRAME_TOPIC_CREATE &&
+        if (error >= 0 && answer->type == FRAME_TOPIC_CREATE &&
             message_unpack(&drmq__proto__topic_create_response__descriptor,
                            answer->header,
                            (void **) &m) >= 0 &&
@@ -198,8 +223,8 @@ static void on_topic_made(struct peer_call *c, int error, const struct frame *an
                 on_no_room(d, g);
 }
 
-/* No user is charged for these partitions. From the reserve of limits.partitions (conn/reserve.h), the topic
- * therefore takes only enough to have one on each shard of its source. */
+/* From the reserve of limits.partitions (conn/reserve.h), the topic takes only
+ * enough to have one on each shard of its source. */
 static uint32_t count_partitions(const struct broker *b, const struct topic *source) {
         bool is_seen[SHARD_NUMBER_MAX + 1] = {};
         uint32_t n = 0;
@@ -216,15 +241,21 @@ static uint32_t count_partitions(const struct broker *b, const struct topic *sou
 }
 
 /* @g: NULL for an ordered group. */
-static void
-make_topic(struct dead_letters *d, struct group *g, const char *name, const struct topic *source) {
+static void make_topic(struct dead_letters *d,
+                       struct group *g,
+                       const char *name,
+                       const struct topic *source,
+                       struct conn *c) {
         Drmq__Proto__TopicCreateRequest q = DRMQ__PROTO__TOPIC_CREATE_REQUEST__INIT;
         Drmq__Proto__NewTopic topic = DRMQ__PROTO__NEW_TOPIC__INIT, *topics[] = { &topic };
         const struct shard *metadata = broker_metadata(d->broker);
 
+        q.charged_user_id = charged_user(d->broker, g, c);
         topic.partitions = count_partitions(d->broker, source);
         if (shard_is_writable(metadata)) {
-                if (topics_make(d->broker, name, topic.partitions, source->name) == -ENOSPC && g)
+                if (topics_make(
+                            d->broker, name, topic.partitions, source->name, q.charged_user_id) ==
+                    -ENOSPC)
                         on_no_room(d, g);
                 return; /* the retry sees whether it is there */
         }
@@ -249,8 +280,11 @@ make_topic(struct dead_letters *d, struct group *g, const char *name, const stru
 
 /* A partition of the dead-letter topic on this shard; 0: there is none yet. The topic may be older than
  * the source, or than some of its partitions. */
-static uint64_t
-find_partition(struct dead_letters *d, const char *group, uint64_t partition_id, struct group *g) {
+static uint64_t find_partition(struct dead_letters *d,
+                               const char *group,
+                               uint64_t partition_id,
+                               struct group *g,
+                               struct conn *c) {
         const struct state *metadata = broker_metadata(d->broker)->state;
         const struct topic_partition *source = state_topic_partition(metadata, partition_id);
         char name[DEAD_LETTER_NAME_SIZE];
@@ -267,26 +301,33 @@ find_partition(struct dead_letters *d, const char *group, uint64_t partition_id,
                         return mirror_rejects_writers(d->broker, tp->id) ? 0 : tp->id;
         }
         if (!topic_is_mirrored(t))
-                make_topic(d, g, name, source->topic);
+                make_topic(d, g, name, source->topic, c);
         return 0;
 }
 
 static uint64_t find_target(struct dead_letters *d, struct group *g) {
-        const uint64_t target = redrive_may_write(d->broker, g)
-                                        ? find_partition(d, g->name, g->partition->id, g)
-                                        : 0;
+        const uint64_t target =
+                redrive_may_write(d->broker, g)
+                        ? find_partition(d, g->name, g->partition->id, g, /* c= */ NULL)
+                        : 0;
 
         if (target != 0)
                 g->lacks_topic = false;
         return target;
 }
 
-void dead_letters_make_topic(struct dead_letters *d, const char *name, const struct topic *source) {
-        make_topic(d, /* g= */ NULL, name, source);
+void dead_letters_make_topic(struct dead_letters *d,
+                             const char *name,
+                             const struct topic *source,
+                             struct conn *c) {
+        make_topic(d, /* g= */ NULL, name, source, c);
 }
 
-uint64_t dead_letters_target(struct dead_letters *d, const char *group, uint64_t partition_id) {
-        return find_partition(d, group, partition_id, /* g= */ NULL);
+uint64_t dead_letters_target(struct dead_letters *d,
+                             const char *group,
+                             uint64_t partition_id,
+                             struct conn *c) {
+        return find_partition(d, group, partition_id, /* g= */ NULL, c);
 }
 
 const char *
@@ -429,7 +470,8 @@ static bool letters_are_current(struct dead_letters *d) {
                 struct group *g = dying_group(d, d->outcomes[i]);
 
                 if (!g || redrive_is_denied(d->broker, g) ||
-                    find_partition(d, g->name, g->partition->id, g) != d->letters[i].target)
+                    find_partition(d, g->name, g->partition->id, g, /* c= */ NULL) !=
+                            d->letters[i].target)
                         return false;
         }
         return true;

@@ -14,7 +14,9 @@
 
 struct broker;
 struct coordinator;
+struct conn;
 struct dead_letters;
+struct group;
 struct shard;
 struct topic;
 
@@ -27,11 +29,22 @@ struct dead_letters *dead_letters_free(struct dead_letters *d);
 void dead_letters_go_on(struct dead_letters *d);
 /* For an ordered group: returns the partition of this shard that takes the dead letters of @partition_id. If
  * there is none yet, it returns 0 and begins to create it. */
-uint64_t dead_letters_target(struct dead_letters *d, const char *group, uint64_t partition_id);
+uint64_t dead_letters_target(struct dead_letters *d,
+                             const char *group,
+                             uint64_t partition_id,
+                             struct conn *c);
 /* Returns the name of the group's dead-letter topic if that is a mirror, which takes no letters. Otherwise NULL. */
 const char *
 dead_letters_mirror(const struct dead_letters *d, const char *group, uint64_t partition_id);
 /* Begins to create or extend the topic @name, so that it is on all shards of @source. */
-void dead_letters_make_topic(struct dead_letters *d, const char *name, const struct topic *source);
+void dead_letters_make_topic(struct dead_letters *d,
+                             const char *name,
+                             const struct topic *source,
+                             struct conn *c);
+/* Charges the client, which has joined @g, for the dead-letter topic that the group may need. The two functions
+ * above charge their client. @c may be NULL. */
+void dead_letters_charge(struct group *g, struct conn *c);
+/* Whether limits.partitions has kept it from creating a topic in the last few seconds. */
+bool dead_letters_lack_room(const struct dead_letters *d);
 /* We lead no more. */
 void dead_letters_stop(struct dead_letters *d);

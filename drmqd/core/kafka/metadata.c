@@ -5,6 +5,7 @@
 
 #include "base/text/parse.h"
 #include "base/text/topic-names.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/kafka/admin/acl.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/leaders.h"
@@ -247,6 +248,7 @@ static int create_missing(struct kafka_call *call) {
         if (create.n_topic == 0)
                 return find_leaders(call);
 
+        create.charged_user_id = reserve_user(call->conn);
         m->create = kafka_ask(call,
                               &(struct kafka_ask){
                                       .type = FRAME_TOPIC_CREATE,

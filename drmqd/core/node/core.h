@@ -51,7 +51,8 @@ struct broker_hooks {
         int (*make_topic)(struct broker *b,
                           const char *name,
                           uint32_t n_partitions,
-                          const char *with);
+                          const char *with,
+                          uint64_t charged_user_id);
         const char *(*request_label)(uint16_t type);
 };
 

@@ -21,6 +21,10 @@ void broker_drop_shard(struct broker *b, struct shard *s) {
         b->hooks->drop_shard(b, s);
 }
 
-int topics_make(struct broker *b, const char *name, uint32_t n_partitions, const char *with) {
-        return b->hooks->make_topic(b, name, n_partitions, with);
+int topics_make(struct broker *b,
+                const char *name,
+                uint32_t n_partitions,
+                const char *with,
+                uint64_t charged_user_id) {
+        return b->hooks->make_topic(b, name, n_partitions, with, charged_user_id);
 }

@@ -8,6 +8,8 @@
 #include "base/text/job-result.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/issuer.h"
+#include "drmqd/core/groups/coordinator.h"
+#include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/node/core.h"
@@ -330,6 +332,37 @@ static void check_dedup(const struct broker *b, struct problem_list *l) {
         }
 }
 
+static void check_limits(const struct broker *b, struct problem_list *l) {
+        for (size_t i = 0; i < b->n_shards; i++) {
+                const struct shard *s = b->shards[i];
+
+                if (!shard_is_leader(s) || !s->coordinator)
+                        continue;
+                if (dead_letters_lack_room(coordinator_dead_letters(s->coordinator)))
+                        problem_add(l,
+                                    PROBLEM_LIMIT_REACHED,
+                                    b->shard_config.node_id,
+                                    s->number,
+                                    "dead letters or results on shard %" PRIu64
+                                    " wait for a topic because of limits.partitions",
+                                    s->number);
+                if (MAX(s->state->groups.by_id.n_nodes + s->state->positions.n_nodes,
+                        s->state->groups.n_members) >= b->positions_max)
+                        problem_add(l,
+                                    PROBLEM_LIMIT_REACHED,
+                                    0,
+                                    s->number,
+                                    "shard %" PRIu64 " has reached limits.positions",
+                                    s->number);
+        }
+        if (broker_metadata_state(b)->topic_partitions.n_nodes >= b->partitions_max)
+                problem_add(l,
+                            PROBLEM_LIMIT_REACHED,
+                            0,
+                            PROBLEM_NO_SHARD,
+                            "the cluster has reached limits.partitions");
+}
+
 void broker_security_problems(const struct broker *b, struct problem_list *l) {
         const char *own = auth_certificate_problem(b);
         struct problem other = { problem_types[PROBLEM_CERTIFICATE],
@@ -375,6 +408,7 @@ static void (*const checks[])(const struct broker *b, struct problem_list *l) = 
         cold_find_problems,    broker_security_problems,
         issuer_find_problems,  check_process,
         backups_find_problems, check_clones,
+        check_limits,
 };
 
 static void find_problems(const struct broker *b, bool is_merged, struct problem_list *l) {

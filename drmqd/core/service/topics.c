@@ -215,17 +215,22 @@ static void fill_configs(const struct state *state, Drmq__Proto__Topic *answer, 
                 };
 }
 
+static uint64_t charged_user(const struct request *r) {
+        return !r ? 0 : r->conn ? reserve_user(r->conn) : r->charged_user_id;
+}
+
 /* Whether so many partitions may be made (limits.partitions). */
-static bool has_room(const struct broker *b, const struct request *r, uint64_t n_new) {
+static bool has_room(struct broker *b, uint64_t user_id, uint64_t n_new) {
         const struct state *metadata = broker_metadata(b)->state;
 
         return n_new == 0 || (metadata->topic_partitions.n_nodes + n_new <= b->partitions_max &&
-                              reserve_allows(r ? r->conn : NULL,
-                                             RESERVE_PARTITIONS,
-                                             0,
-                                             metadata->topic_partitions.n_nodes,
-                                             n_new,
-                                             b->partitions_max));
+                              reserve_allows_user(b,
+                                                  user_id,
+                                                  RESERVE_PARTITIONS,
+                                                  0,
+                                                  metadata->topic_partitions.n_nodes,
+                                                  n_new,
+                                                  b->partitions_max));
 }
 
 /* What is refused for want of room for partitions says of what. */
@@ -281,7 +286,7 @@ static void metadata_add(struct metadata *m,
                                           broker_metadata(b), /* index= */ 0, io_now(b->io))
                                           ? DRMQ_ERROR_NOT_LEADER
                                           : DRMQ_ERROR_DAMAGED)
-                       : creates && !has_room(b, m->request, b->default_partitions)
+                       : creates && !has_room(b, charged_user(m->request), b->default_partitions)
                                ? DRMQ_ERROR_TOO_MANY
                                : DRMQ_ERROR_UNKNOWN_TOPIC;
                 if (code == DRMQ_ERROR_UNKNOWN_TOPIC && creates && !default_class_is_possible(b))
@@ -677,7 +682,7 @@ static uint32_t change_reach(struct change *c,
              queue_dead_target(broker_metadata_state(c->broker), with) != t))
                 return 0;
         n = partitions_to_reach(t, with);
-        if (!has_room(c->broker, c->request, n_new + n - t->n_partitions)) {
+        if (!has_room(c->broker, charged_user(c->request), n_new + n - t->n_partitions)) {
                 *error = DRMQ_ERROR_TOO_MANY;
                 return 0;
         }
@@ -736,7 +741,7 @@ static void change_create(struct change *c, struct byte_writer *w) {
                         c->errors[i] = DRMQ_ERROR_UNKNOWN_TOPIC;
                 else if (n_new + n > PARTITIONS_PER_REQUEST_MAX)
                         c->errors[i] = DRMQ_ERROR_TOO_LARGE;
-                else if (!has_room(c->broker, c->request, n_new + n))
+                else if (!has_room(c->broker, charged_user(c->request), n_new + n))
                         c->errors[i] = DRMQ_ERROR_TOO_MANY;
                 else if (q->topic[i]->n_node_id > 0 ? !change_assign(c,
                                                                      /* t= */ NULL,
@@ -768,7 +773,7 @@ static void change_create_missing(struct change *c, struct byte_writer *w) {
                 return;
         for (size_t i = 0; i < q->n_topic; i++)
                 if (topic_name_is_creatable(q->topic[i]) && !state_topic(state, q->topic[i]) &&
-                    has_room(c->broker, c->request, n_new + n)) {
+                    has_room(c->broker, charged_user(c->request), n_new + n)) {
                         write_create(c, w, q->topic[i], /* with= */ NULL, k, n, &next_id);
                         n_new += n;
                 }
@@ -801,7 +806,7 @@ static void change_alter(struct change *c, struct byte_writer *w) {
                 c->errors[0] = DRMQ_ERROR_NOT_MIRRORING;
         else if (q->mirror_epoch == 0 && n > t->n_partitions && topic_is_mirrored(t))
                 c->errors[0] = DRMQ_ERROR_MIRRORED;
-        else if (!has_room(c->broker, c->request, n - t->n_partitions))
+        else if (!has_room(c->broker, charged_user(c->request), n - t->n_partitions))
                 c->errors[0] = DRMQ_ERROR_TOO_MANY;
         else if (!change_assign(c, t, q->node_id, q->n_node_id, n - t->n_partitions))
                 c->errors[0] = DRMQ_ERROR_UNPLACEABLE;
@@ -1611,6 +1616,7 @@ void handle_topic_create(struct request *r) {
         if (!request_unpack(r, &drmq__proto__topic_create_request__descriptor, (void **) &q))
                 return;
 
+        r->charged_user_id = r->conn ? reserve_user(r->conn) : q->charged_user_id;
         n = q->n_topic;
         for (size_t i = 0; i < n; i++)
                 if (!settings_are_valid(r, q->topic[i]) || !placement_is_valid(r, q->topic[i]) ||
@@ -1638,7 +1644,8 @@ void handle_topic_create(struct request *r) {
 int topics_make_internal(struct broker *b,
                          const char *name,
                          uint32_t n_partitions,
-                         const char *with) {
+                         const char *with,
+                         uint64_t charged_user_id) {
         const struct state *metadata = broker_metadata(b)->state;
         const struct topic *t = state_topic(metadata, name), *source = state_topic(metadata, with);
         Drmq__Proto__TopicCreateRequest q = DRMQ__PROTO__TOPIC_CREATE_REQUEST__INIT;
@@ -1649,7 +1656,7 @@ int topics_make_internal(struct broker *b,
         int k;
 
         if (!has_room(b,
-                      /* r= */ NULL,
+                      charged_user_id,
                       t ? partitions_to_reach(t, source) - t->n_partitions : n_partitions))
                 return -ENOSPC;
 
@@ -1697,6 +1704,7 @@ void handle_topic_alter(struct request *r) {
         if (t && policy_await_bucket(r, t, q->setting, q->n_setting, handle_topic_alter))
                 return;
 
+        r->charged_user_id = r->conn ? reserve_user(r->conn) : q->charged_user_id;
         change_begin(r, TAKE_PTR(q), 1, NULL);
 }
 

@@ -18,6 +18,7 @@
 #define ACLS_BYTES_MAX (4u << 20)
 #define ACL_REVOCATION_SLOTS 251u
 #define ACL_USER_PREFIX "User:"
+#define ACL_GROUP_PREFIX "Group:"
 #define ACL_CLUSTER_NAME "kafka-cluster"
 
 struct state;
@@ -47,23 +48,28 @@ enum acl_operation {
 };
 
 struct acl_entry {
-        struct map_node node;
+        struct map_node node, by_name;
         const char *principal, *host, *name;
         uint8_t resource, pattern, operation, permission;
+        uint8_t host_class, network[16]; /* the parsed host of a stored ACL */
 };
 
 struct acls {
-        struct map entries;
+        struct map entries; /* by permission and principal */
+        struct map by_name;
         size_t n_bytes; /* the sum of acl_bytes() */
-        size_t n_with_host;
+        size_t n_with_host, n_host_denies;
         /* By hash of the principal: the access version that last took reading away. It is not stored. */
         uint64_t revoked[ACL_REVOCATION_SLOTS];
 };
 
-/* Each field may be NULL. User:* matches every client. */
+/* Each field may be NULL. User:* matches every client, and Group:* every client that has a group. */
 struct acl_client {
         const char *user;
-        const char *subject; /* of its certificate */
+        const char *subject, *kafka_subject; /* two spellings of the subject of its certificate */
+        /* The caller for whom a gateway acts. Nothing proves this, so only denies look at it. If it is not an IP
+         * address, it is unknown, and the denies for all hosts apply. */
+        const char *forwarded;
         const char *address; /* with a port */
         const char *groups;  /* of an outside user: names, each followed by a newline */
 };
@@ -73,6 +79,8 @@ void acls_done(struct acls *a);
 
 /* Returns NULL if the ACL is valid. */
 const char *acl_problem(const struct acl_entry *e);
+/* Whether @host is "*", an IP address or a CIDR block. As in Kafka, any other host matches nothing. */
+bool acl_host_is_valid(const char *host);
 /* An upper bound for its size in a listing. */
 size_t acl_bytes(const struct acl_entry *e);
 bool acl_names_client(const struct acl_entry *e, const struct acl_client *c);
@@ -81,6 +89,16 @@ bool acl_matches_name(const struct acl_entry *e, const char *name);
 const char *acl_user(const struct acl_entry *e);
 /* Whether an ACL with this permission names exactly User:@user. @user may be NULL. */
 bool acls_name(const struct acls *a, enum acl_permission permission, const char *user);
+/* Whether any deny applies to one of the client's names. */
+bool acls_deny_client(const struct acls *a, const struct acl_client *c);
+/* Returns the next ACL that has all those fields of @filter that are not 0 or NULL. @previous is NULL at first.
+ * It skips the ranges that cannot match, and adds the number of ACLs that it visits to @n_steps. */
+const struct acl_entry *acls_next(const struct acls *a,
+                                  const struct acl_entry *filter,
+                                  const struct acl_entry *previous,
+                                  size_t *n_steps);
+/* Returns the stored ACL that equals @e, or NULL. */
+struct acl_entry *acls_find(const struct acls *a, const struct acl_entry *e);
 /* The operations in the ACLs that match, with bit N for operation N. Implied ones are not added. */
 unsigned acls_match(const struct acls *a,
                     const struct acl_client *c,

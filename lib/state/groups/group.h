@@ -302,6 +302,9 @@ struct group {
         struct group_removed removed;    /* by that entry; in no checkpoint */
         struct group_removed unreported; /* the leader's: no member has been told of these */
         struct list deadlines;           /* the leader's: leases by the time at which they end */
+        /* The leader's: whose share of limits.partitions the dead-letter topic uses (groups/dead-letter.h). */
+        uint64_t charged_user_id;
+        bool has_charged_user;
         bool lacks_topic; /* the leader's: what is dying waits for a topic that there is no room for */
 };
 

@@ -38,7 +38,7 @@ export function Acls() {
   return (
     <Card
       title="ACLs"
-      hint="A deny overrides rules, but not for administrators"
+      hint="For User:NAME or Group:NAME. A deny overrides rules, but not for administrators"
       actions={
         <DialogButton action="Add ACL" title="Add an ACL" needs={["admin"]} onSubmit={add} onDone={reload}>
           {FIELDS.map(({ key, title, choices, initial }) => (

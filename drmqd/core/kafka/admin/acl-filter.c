@@ -6,10 +6,10 @@
 #include "drmqd/core/kafka/admin/acl.h"
 #include "drmqd/core/kafka/apis.h"
 
-/* Of filters times rules in one request. */
+/* Of filters with rules and ACLs in one request. */
 #define COMPARISONS_MAX 1000000u
 
-/* A rule and its ACL without the operation, or a stored ACL, which has no @user. */
+/* A rule, and its ACL without the operation. */
 struct shown_rule {
         struct acl acl;
         const char *user;
@@ -43,17 +43,33 @@ static int show_rule(struct kafka_call *call,
         return ret->acl.name ? 0 : -ENOMEM;
 }
 
-static size_t count_shown(const struct access *users) {
-        return users->n_rules + users->acls.entries.n_nodes;
-}
-
-/* Returns all rules, sorted by user, and then the ACLs, or NULL without memory. They are valid only
+/* Returns the rules that the filters may select, sorted by user, or NULL without memory. They are valid only
  * within this step. */
-static struct shown_rule *show_rules(struct kafka_call *call, const struct access *users) {
-        struct shown_rule *all = kafka_new(call, struct shown_rule, count_shown(users)),
-                          *next = all;
+static struct shown_rule *show_rules(struct kafka_call *call,
+                                     const struct access *users,
+                                     const struct acl *filters,
+                                     size_t n_filters,
+                                     size_t *ret_n) {
+        const char *only = n_filters > 0 ? filters->principal : NULL;
+        const struct map_node *first = map_first(&users->users);
+        size_t n_rules = users->n_rules;
+        struct shown_rule *all, *next;
 
-        MAP_FOREACH(&users->users, n) {
+        for (size_t i = 1; only && i < n_filters; i++)
+                if (!filters[i].principal || !streq(filters[i].principal, only))
+                        only = NULL;
+        if (only) {
+                const struct access_user *u = access_find_user(
+                        users, acl_user(&(struct acl_entry){ .principal = only }) ?: "");
+
+                first = u ? &u->by_name : NULL;
+                n_rules = 0;
+                for (unsigned i = 0; u && i < _RESOURCE_MAX; i++)
+                        n_rules += u->rules[i].n_nodes;
+        }
+        *ret_n = n_rules;
+        all = next = kafka_new(call, struct shown_rule, n_rules);
+        for (const struct map_node *n = first; n; n = only ? NULL : map_next(n)) {
                 const struct access_user *u = CONTAINER_OF(n, struct access_user, by_name);
                 const size_t size = sizeof(ACL_USER_PREFIX) + strlen(u->name);
                 char *principal = kafka_new(call, char, size);
@@ -70,19 +86,6 @@ static struct shown_rule *show_rules(struct kafka_call *call, const struct acces
                                               next++) < 0)
                                         return NULL;
         }
-        MAP_FOREACH(&users->acls.entries, n) {
-                const struct acl_entry *e = CONTAINER_OF(n, struct acl_entry, node);
-
-                if (!all)
-                        return NULL;
-                (next++)->acl = (struct acl){ .resource = (int8_t) e->resource,
-                                              .name = e->name,
-                                              .pattern = (int8_t) e->pattern,
-                                              .principal = e->principal,
-                                              .host = e->host,
-                                              .operation = (int8_t) e->operation,
-                                              .permission = (int8_t) e->permission };
-        }
         return all;
 }
 
@@ -96,10 +99,6 @@ static void check_filter(struct kafka_call *call, struct acl *f) {
 }
 
 static bool covers(const struct shown_rule *s, const char *name) {
-        const struct acl_entry e = acl_to_entry(&s->acl);
-
-        if (!s->user)
-                return acl_matches_name(&e, name);
         return strlen(name) <= ACCESS_PATTERN_MAX && access_pattern_matches(s->rule.pattern, name);
 }
 
@@ -122,18 +121,59 @@ static unsigned selected_rights(const struct acl *f, const struct shown_rule *s)
         if (!is_match(f, s))
                 return 0;
         if (f->operation == ACL_ANY)
-                return s->user ? s->rule.rights : RIGHTS_ALL;
-        if (!s->user || s->rule.rights == RIGHTS_ALL)
-                return f->operation == (s->user ? ACL_ALL : s->acl.operation) ? RIGHTS_ALL : 0;
+                return s->rule.rights;
+        if (s->rule.rights == RIGHTS_ALL)
+                return f->operation == ACL_ALL ? RIGHTS_ALL : 0;
         for (unsigned right = RIGHT_READ; right <= RIGHT_MANAGE; right <<= 1)
                 if (acl_operations(s->rule.resource, right) & 1 << f->operation)
                         rights |= right;
         return rights & s->rule.rights;
 }
 
-/* Sets f->matches, and adds the matching rights to each rule's @revoked. */
+/* Counts the stored ACLs that match, and adds them if f->matches is set. Each is its own origin, and a copy,
+ * because the response outlives it. */
 static int
-apply_filter(struct kafka_call *call, struct acl *f, struct shown_rule *rules, size_t n) {
+add_stored(struct kafka_call *call, const struct acls *acls, struct acl *f, size_t *n_steps) {
+        const bool covers_name = f->name && f->pattern == ACL_MATCH;
+        struct acl_entry filter = acl_to_entry(f);
+
+        filter.name = covers_name ? NULL : f->name;
+        filter.resource = f->resource == ACL_ANY ? 0 : filter.resource;
+        filter.pattern = f->pattern <= ACL_MATCH ? 0 : filter.pattern;
+        filter.operation = f->operation == ACL_ANY ? 0 : filter.operation;
+        filter.permission = f->permission == ACL_ANY ? 0 : filter.permission;
+        for (const struct acl_entry *e = NULL; (e = acls_next(acls, &filter, e, n_steps));) {
+                struct acl *a = f->matches ? f->matches + f->n_matches : NULL;
+
+                if (covers_name && !acl_matches_name(e, f->name))
+                        continue;
+                f->n_matches++;
+                if (!a)
+                        continue;
+                *a = (struct acl){
+                        .resource = (int8_t) e->resource,
+                        .name = arena_string(&call->arena, e->name, strlen(e->name)),
+                        .pattern = (int8_t) e->pattern,
+                        .principal = arena_string(&call->arena, e->principal, strlen(e->principal)),
+                        .host = arena_string(&call->arena, e->host, strlen(e->host)),
+                        .operation = (int8_t) e->operation,
+                        .permission = (int8_t) e->permission,
+                        .origin = a,
+                };
+                if (!a->name || !a->principal || !a->host)
+                        return -ENOMEM;
+        }
+        return 0;
+}
+
+/* Sets f->matches, adds the matching rights to each rule's @revoked, and adds its work to @n_steps. */
+static int apply_filter(struct kafka_call *call,
+                        const struct acls *acls,
+                        struct acl *f,
+                        struct shown_rule *rules,
+                        size_t n,
+                        size_t *n_steps) {
+        *n_steps += n;
         /* The first pass counts. */
         for (int pass = 0; pass < 2; pass++) {
                 if (pass == 1 && !(f->matches = kafka_new(call, struct acl, f->n_matches)))
@@ -142,7 +182,7 @@ apply_filter(struct kafka_call *call, struct acl *f, struct shown_rule *rules, s
                 for (struct shown_rule *s = rules; s < rules + n; s++) {
                         const unsigned rights = selected_rights(f, s);
                         int32_t operations = rights == RIGHTS_ALL
-                                                     ? 1 << (s->user ? ACL_ALL : s->acl.operation)
+                                                     ? 1 << ACL_ALL
                                                      : acl_operations(s->rule.resource, rights);
 
                         s->revoked |= rights;
@@ -154,6 +194,8 @@ apply_filter(struct kafka_call *call, struct acl *f, struct shown_rule *rules, s
                                                 (int8_t) __builtin_ctz((unsigned) operations);
                                 }
                 }
+                if (add_stored(call, acls, f, n_steps) < 0)
+                        return -ENOMEM;
         }
         return 0;
 }
@@ -204,13 +246,14 @@ static void sort_matches(struct acl *f) {
 static int describe(struct kafka_call *call) {
         struct acl *f = call->body, response = {};
         const struct access *users = kafka_users(call, &f->item);
+        size_t n_rules, n_steps = 0;
         struct shown_rule *rules;
 
         check_filter(call, f);
         if (f->item.error)
                 return kafka_respond(call, f);
-        rules = show_rules(call, users);
-        if (!rules || apply_filter(call, f, rules, count_shown(users)) < 0 ||
+        rules = show_rules(call, users, f, 1, &n_rules);
+        if (!rules || apply_filter(call, &users->acls, f, rules, n_rules, &n_steps) < 0 ||
             !(response.matches = kafka_new(call, struct acl, f->n_matches)))
                 return -ENOMEM;
 
@@ -260,9 +303,6 @@ static int respond_deleted(struct kafka_call *call) {
         for (const struct acl *f = q->filters; f < q->filters + q->n_filters; f++)
                 for (struct acl *a = f->matches; a < f->matches + f->n_matches; a++) {
                         a->item = a->origin->item;
-                        a->name = a->origin->name;
-                        a->principal = a->origin->principal;
-                        a->host = a->origin->host;
                         kafka_user_item_finish(call, &a->item);
                 }
         return kafka_respond(call, q);
@@ -276,7 +316,7 @@ static int revoke_rules(struct kafka_call *call, struct shown_rule *rules, size_
         change.rule = kafka_new(call, Drmq__Proto__AccessRule *, n);
         if (!change.rule)
                 return -ENOMEM;
-        for (struct shown_rule *s = rules; s < rules + n && s->user; s++) {
+        for (struct shown_rule *s = rules; s < rules + n; s++) {
                 const struct kafka_reply *reply;
 
                 s->rule.rights = s->revoked;
@@ -295,24 +335,19 @@ static int revoke_rules(struct kafka_call *call, struct shown_rule *rules, size_
 }
 
 static int revoke(struct kafka_call *call, struct shown_rule *rules, size_t n) {
-        struct acl **acls = kafka_new(call, struct acl *, n);
-        size_t n_acls = 0;
+        const struct deletions *q = call->body;
+        size_t n_acls = 0, n_matches = 0;
+        struct acl **acls;
 
+        for (size_t i = 0; i < q->n_filters; i++)
+                n_matches += q->filters[i].n_matches;
+        acls = kafka_new(call, struct acl *, n_matches);
         if (!acls)
                 return -ENOMEM;
-        for (struct shown_rule *s = rules; s < rules + n; s++) {
-                struct acl *a = &s->acl;
-
-                if (s->user || s->revoked == 0)
-                        continue;
-                /* The response outlives the stored ACL. */
-                a->name = arena_string(&call->arena, a->name, strlen(a->name));
-                a->principal = arena_string(&call->arena, a->principal, strlen(a->principal));
-                a->host = arena_string(&call->arena, a->host, strlen(a->host));
-                if (!a->name || !a->principal || !a->host)
-                        return -ENOMEM;
-                acls[n_acls++] = a;
-        }
+        for (const struct acl *f = q->filters; f < q->filters + q->n_filters; f++)
+                for (struct acl *a = f->matches; a < f->matches + f->n_matches; a++)
+                        if (a->origin == a)
+                                acls[n_acls++] = a;
         if (revoke_rules(call, rules, n) < 0 ||
             kafka_change_acls(call, /* adds= */ false, acls, n_acls) < 0)
                 return -ENOMEM;
@@ -323,8 +358,9 @@ static int delete_matches(struct kafka_call *call) {
         const struct deletions *q = call->body;
         struct kafka_item whole = {};
         const struct access *users = kafka_users(call, &whole);
-        const size_t n_rules = users ? count_shown(users) : 0;
-        struct shown_rule *rules = users ? show_rules(call, users) : NULL;
+        size_t n_rules = 0, n_steps = 0;
+        struct shown_rule *rules =
+                users ? show_rules(call, users, q->filters, q->n_filters, &n_rules) : NULL;
 
         if (users && !rules)
                 return -ENOMEM;
@@ -333,12 +369,13 @@ static int delete_matches(struct kafka_call *call) {
 
                 f->item = whole;
                 check_filter(call, f);
-                if (i * n_rules > COMPARISONS_MAX)
+                if (n_steps > COMPARISONS_MAX)
                         kafka_item_fail(call,
                                         &f->item,
                                         KAFKA_POLICY_VIOLATION,
                                         "The request has too many filters. Send this one again");
-                if (!f->item.error && apply_filter(call, f, rules, n_rules) < 0)
+                if (!f->item.error &&
+                    apply_filter(call, &users->acls, f, rules, n_rules, &n_steps) < 0)
                         return -ENOMEM;
         }
         return users ? revoke(call, rules, n_rules) : kafka_respond(call, q);

@@ -3,6 +3,7 @@
 #include "base/text/parse.h"
 #include "base/text/topic-names.h"
 #include "drmqd/core/cluster/assignment.h"
+#include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/admin/topic-configs.h"
 #include "drmqd/core/node/route.h"
@@ -284,6 +285,7 @@ static int create(struct kafka_call *call) {
         if (native.n_topic == 0 || q->validate_only)
                 return describe_created(call);
 
+        native.charged_user_id = reserve_user(call->conn);
         q->reply = kafka_ask_controller(
                 call, FRAME_TOPIC_CREATE, &native, &drmq__proto__topic_create_response__descriptor);
         return kafka_then(call, on_created, KAFKA_CHANGE_USEC);
@@ -429,6 +431,7 @@ static int extend(struct kafka_call *call) {
                         continue;
                 native.name = (char *) t->item.name;
                 native.partitions = (uint32_t) t->n_partitions;
+                native.charged_user_id = reserve_user(call->conn);
                 native.node_id = t->node_ids;
                 native.n_node_id = t->n_node_ids;
                 t->item.reply =

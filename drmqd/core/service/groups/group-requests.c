@@ -153,7 +153,7 @@ static void answer_join(struct group_call *call, const uint8_t *results) {
                 seats_forget_absent(&call->request->conn->seats, q->n_partition);
         for (size_t i = 0; i < q->n_partition; i++) {
                 const uint64_t id = q->partition[i]->partition_id;
-                const struct group *g =
+                struct group *g =
                         i < call->n ? groups_find(&call->shard->state->groups, id, q->group) : NULL;
                 const bool is_gone = i >= call->n_known || is_orphaned(call->request, id);
                 enum drmq_error error = is_gone                       ? DRMQ_ERROR_UNKNOWN_PARTITION
@@ -163,6 +163,8 @@ static void answer_join(struct group_call *call, const uint8_t *results) {
                 struct member *m = g ? group_find_member(g, q->member) : NULL;
 
                 is_late = is_late || (is_gone && g);
+                if (m)
+                        dead_letters_charge(g, call->request->conn);
                 drmq__proto__group_joined__init(joined + i);
                 pointers[i] = joined + i;
                 joined[i].partition_id = id;

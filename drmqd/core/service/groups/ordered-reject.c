@@ -137,7 +137,7 @@ validate(struct request *r, const Drmq__Proto__OrderedRejectRequest *q, struct s
                 struct dead_letters *d = coordinator_dead_letters(s->coordinator);
                 const char *mirror = dead_letters_mirror(d, q->group, q->partition_id);
 
-                target = dead_letters_target(d, q->group, q->partition_id);
+                target = dead_letters_target(d, q->group, q->partition_id, r->conn);
                 if (mirror)
                         request_fail(r, DRMQ_ERROR_MIRRORED, MIRRORED_ERROR, mirror, mirror);
                 else if (target == 0)

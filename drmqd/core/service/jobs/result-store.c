@@ -124,7 +124,7 @@ const struct topic_partition *results_find_target(struct request *r,
                 request_fail(r, DRMQ_ERROR_MIRRORED, MIRRORED_ERROR, name, name);
         else {
                 dead_letters_make_topic(
-                        coordinator_dead_letters(s->coordinator), name, source->topic);
+                        coordinator_dead_letters(s->coordinator), name, source->topic, r->conn);
                 request_fail(r,
                              DRMQ_ERROR_BUSY,
                              "Topic %s does not exist yet; if this lasts, check limits.partitions",
