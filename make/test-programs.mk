@@ -33,6 +33,8 @@ $(B)/tests/fuzz/replay-cursor: $(B)/obj/drmq-gateway/api/cursor.o
 $(B)/tests/unit/tools/test-lease-token $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/api/lease-token.o
 $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/steps/format.o
 $(B)/tests/fuzz/replay-signature: $(B)/obj/drmq-gateway/backend/signature.o
+$(B)/tests/fuzz/replay-oidc: $(B)/obj/drmqd/oidc-token.o
+$(B)/tests/fuzz/replay-oidc: private libs += $(PKG_LIBS_drmqd)
 $(B)/tests/fuzz/replay-sqs-query: $(B)/obj/drmq-gateway/sqs/query.o $(B)/obj/drmq-gateway/sqs/request.o
 $(B)/tests/fuzz/replay-sqs-attributes: $(B)/obj/drmq-gateway/sqs/attributes.o $(B)/obj/drmq-gateway/sqs/request.o
 $(B)/tests/unit/tools/test-live $(B)/tests/unit/tools/test-credential $(B)/tests/fuzz/replay-credential: $(B)/obj/drmq-gateway/backend/credential.o
@@ -47,7 +49,8 @@ $(manager): $(B)/obj/tests/manager/main.o $(private_lib)
 	@mkdir -p $(@D)
 	$(call say,LINK)$(link)
 
-$(B)/tests/fuzz/replay-%: $(B)/obj/tests/fuzz/fuzz-%.o $(B)/obj/tests/fuzz/driver/replay-main.o $(test_lib) $(core_lib) $(private_lib)
+$(foreach s,$(fuzz_sources),$(eval $(B)/tests/fuzz/replay-$(call fuzz_name,$(s)): $(call objects,$(s))))
+$(B)/tests/fuzz/replay-%: $(B)/obj/tests/fuzz/driver/replay-main.o $(test_lib) $(core_lib) $(private_lib)
 	@mkdir -p $(@D)
 	$(call say,LINK)$(link)
 

@@ -16,6 +16,7 @@
 #include "base/time.h"
 #include "base/trace.h"
 #include "drmqd/core/node/config.h"
+#include "drmqd/core/node/issuer-jobs.h"
 #include "io/io.h"
 
 struct broker;

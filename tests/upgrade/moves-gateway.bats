@@ -5,9 +5,13 @@
 # A released gateway, and a user who logs in, across a split.
 
 load moves
+load ../lib/oidc
 
 setup() { moves_setup; }
-teardown() { released_teardown; }
+teardown() {
+        [ -z "${ISSUER:-}" ] || stop_provider
+        released_teardown
+}
 
 @test "a released gateway takes leases across a split" {
         local path=/consumer-groups/workers/topics/jobs
@@ -32,18 +36,23 @@ teardown() { released_teardown; }
         [ "$(drmqctl groups list --json | jq .lag)" = 0 ]
 }
 
-@test "the relayed requests of a user are served" {
+@test "the relayed requests of a local and of an outside user are served" {
         local ann=(env DRMQ_USER=ann "DRMQ_PASSWORD_FILE=$(password_file ann)" "$DRMQ_RELEASE/build/bin")
 
         drmqctl topics create orders --partitions 3
         add_user ann
-        drmqctl acl allow ann read,write --topic orders --group members
+        drmqctl acl allow ann write --topic orders
+        start_provider
+        drmqctl config set oidc.audience drmq
+        drmqctl config set oidc.issuer "$ISSUER"
+        drmqctl acl add Group:readers allow read --topic orders --group members
+        (umask 077 && provider_sign '{"sub": "bob", "groups": ["readers"]}' >token)
         client sender "${ann[@]::3}" "${ann[3]}/drmq-send" orders --json --offsets < <(numbers 3>&-)
-        client member "${ann[@]::3}" "${ann[3]}/drmq-recv" orders -g members
+        client member env DRMQ_TOKEN_FILE=token "${ann[3]}/drmq-recv" orders -g members
         advance member
         move 1 2 orders:1
         advance member
-        drmqctl -b "$(cluster_address 2)" connections --json | jq -se 'any(.user == "ann" and .protocol == "relayed")'
+        drmqctl -b "$(cluster_address 2)" connections --json | jq -se 'map(select(.protocol == "relayed").user) | unique == ["ann", "oidc:bob"]'
 
         touch stop
         finish sender

@@ -356,6 +356,24 @@ serves_store() { # NODE
         stop_drmqd redrive
 }
 
+@test "an outside user's schedule and redrive policy keep its groups" {
+        is_suspended() { drmqctl schedules list --json | jq -en 'input | .owner == "oidc:ann" and (.problem // "" | test("may not"))'; }
+
+        mkdir "$(drmqd_dir outside)"
+        tar -C "$(drmqd_dir outside)" -xzf "$golden/outside-owners/stopped.tar.gz"
+        start_drmqd_as outside
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/outside/socket
+        drmqctl users list | grep oidc:bob
+        is_suspended
+        # Without an audience, the node does not contact the issuer.
+        drmqctl config set oidc.issuer http://localhost
+        run ! is_suspended
+        drmq-send work one
+        timeout 30 drmq-recv work -g sqs --exec 'exit 100' -n 1
+        [ "$(timeout 30 drmq-recv dead -n 1)" = one ]
+        stop_drmqd outside
+}
+
 @test "a produce entry that commits the offset of an ordered group is read, and salvaged" {
         mkdir "$(drmqd_dir rejected)" "$(drmqd_dir rescued)"
         tar -C "$(drmqd_dir rejected)" -xzf "$golden/rejected/killed.tar.gz"

@@ -408,7 +408,7 @@ TEST(every_native_operation_has_a_row) {
         for (unsigned type = 1; type < _FRAME_TYPE_MAX; type++) {
                 const struct operation o = { &native, type, ROLE_ADMIN, 0, 0, EMPTY };
 
-                if (type == FRAME_PEER_HELLO || type == FRAME_LOGIN ||
+                if (type == FRAME_PEER_HELLO || type == FRAME_LOGIN || type == FRAME_ISSUER ||
                     native_error(&f.admin, &o) == DRMQ_ERROR_UNKNOWN_TYPE)
                         continue;
                 if (!has_row(&native, type))
@@ -421,8 +421,10 @@ TEST(every_native_operation_has_a_row) {
 TEST(every_frame_type_has_a_complete_row_in_the_request_table) {
         for (unsigned type = 0; type <= _FRAME_TYPE_MAX; type++) {
                 const struct request_type *t = request_type_find((uint16_t) type);
-                const bool is_unassigned = type == _FRAME_TYPE_MAX ||
-                                           (type > FRAME_GROUP_WHY && type < FRAME_PEER_HELLO);
+                const bool is_unassigned =
+                        type == _FRAME_TYPE_MAX ||
+                        (!t && type > FRAME_STEP_APPEND && type < FRAME_ISSUER) ||
+                        (type > FRAME_GROUP_WHY && type < FRAME_PEER_HELLO);
 
                 if (!t != is_unassigned)
                         printf("# check frame type %u in front/request-table.c\n", type);

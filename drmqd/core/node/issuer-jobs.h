@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* What the broker exchanges with broker_events.fetch_issuer and .verify_token. See conn/issuer.h. */
+
+#include "auth/oidc.h"
+#include "drmqd/core/node/config.h"
+#include "state/cluster/access.h"
+
+#define ISSUER_ERROR_MAX 512u
+
+/* Strings are padded with NULs, so that they can be compared with memcmp(). */
+struct issuer_settings {
+        struct token_rules {
+                char issuer[OIDC_TEXT_MAX + 1]; /* empty: there is none */
+                char audience[OIDC_TEXT_MAX + 1];
+                char user_claim[OIDC_TEXT_MAX + 1], groups_claim[OIDC_TEXT_MAX + 1];
+        } rules;
+        char client_id[OIDC_TEXT_MAX + 1], scope[OIDC_TEXT_MAX + 1], ca_file[OIDC_TEXT_MAX + 1];
+};
+
+struct issuer_metadata {
+        char *keys; /* a JSON array of public keys, or NULL; mem_free() */
+        char authorization_endpoint[OIDC_URL_MAX], token_endpoint[OIDC_URL_MAX];
+};
+
+/* fetch_issuer() returns 0 with the result, or a negative errno with the error. */
+struct issuer_fetch {
+        struct issuer_settings settings;
+        struct issuer_metadata result;
+        char error[ISSUER_ERROR_MAX];
+};
+
+/* verify_token() returns 0, -ENOMEM, or one of these with the error: -EACCES; -ENOKEY if other keys could help. */
+struct token_check {
+        struct token_rules rules;
+        char *keys; /* may be NULL */
+        int64_t now_ms;
+        char token[OIDC_TOKEN_BYTES_MAX];
+        size_t token_bytes;
+
+        char user[USER_NAME_MAX + 1];           /* after a failure, as claimed, or empty */
+        char groups[OIDC_GROUPS_BYTES_MAX + 1]; /* see struct acl_client */
+        int64_t expires_ms;
+        char error[ISSUER_ERROR_MAX]; /* printable ASCII */
+};
