@@ -39,6 +39,7 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
 @test "tokens that must not be accepted are rejected, with the reason in the log" { py_case oidc_wire bad_tokens; }
 @test "the forms of tokens that providers issue are accepted" { py_case oidc_wire good_tokens; }
 @test "a session ends when its token expires, unless the same user renews it" { py_case oidc_wire sessions; }
+@test "a renewal that loses the rights of a group ends the session" { py_case oidc_wire lost_group; }
 @test "tokens with unknown keys share a fetch" { py_case oidc_wire unknown_keys; }
 
 @test "librdkafka logs in, and meets the ACLs" {
@@ -194,4 +195,11 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
         drmqctl config set oidc.issuer "$ISSUER"
         as "$(provider_token alice)" drmqctl whoami
         drmqctl status
+
+        # A client that waits for a restarting node is not rejected for lack of settings or keys.
+        token=$(provider_token alice)
+        stop_drmqd other KILL
+        as "$token" drmqctl whoami --timeout 30s 3>&- &
+        start_drmqd_as other --set oidc.audience=drmq --listen "$KAFKA"
+        wait $!
 }

@@ -226,6 +226,15 @@ def sessions() -> None:
     assert late.log_in(sign(sub="boss"))[0] == 58 and not late.is_served()
 
 
+def lost_group() -> None:
+    assert os.system("drmqctl acl add Group:readers allow read --topic idle") == 0
+    connection = Native()
+    connection.log_in(sign(groups=["readers", "choir"]))
+    assert 3 in connection.log_in(sign(groups=["band", "readers"]), is_renewal=True)
+    connection.present(sign(groups=["readers2"]), is_renewal=True)
+    connection.input.read()  # times out unless the node closes the connection
+
+
 def librdkafka(token: str) -> None:
     from confluent_kafka import KafkaError, Producer
 

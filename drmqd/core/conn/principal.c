@@ -67,6 +67,36 @@ int conn_set_groups(struct conn *c, const char *groups) {
         return 0;
 }
 
+static bool has_group(const char *groups, const char *name, size_t n) {
+        for (; groups[0]; groups = strchr(groups, '\n') + 1)
+                if (strncmp(groups, name, n + 1) == 0)
+                        return true;
+        return false;
+}
+
+/* Whether an ACL with this permission names one of @groups that is not among @others. */
+static bool names_other_group(const struct conn *c,
+                              enum acl_permission permission,
+                              const char *groups,
+                              const char *others) {
+        char principal[ACL_TEXT_MAX + 1];
+        const struct acl_entry filter = { .principal = principal, .permission = permission };
+        size_t n_steps = 0;
+
+        for (size_t n; groups[0]; groups += n + 1) {
+                n = strcspn(groups, "\n");
+                (void) snprintf(
+                        principal, sizeof(principal), ACL_GROUP_PREFIX "%.*s", (int) n, groups);
+                if (acls_next(&auth_state(c->broker)->acls,
+                              &filter,
+                              /* previous= */ NULL,
+                              &n_steps) &&
+                    !has_group(others, groups, n))
+                        return true;
+        }
+        return false;
+}
+
 int conn_set_outside_user(struct conn *c,
                           const char *name,
                           const char *groups,
@@ -80,7 +110,10 @@ int conn_set_outside_user(struct conn *c,
         if (p->expires_ms == 0) {
                 principal_set(p, PRINCIPAL_USER, name, method);
                 p->user_id = text_stamp(name);
-        }
+        } else if (!streq(c->protocol->name, "kafka") &&
+                   (names_other_group(c, ACL_ALLOW, c->groups ?: "", groups) ||
+                    names_other_group(c, ACL_DENY, groups, c->groups ?: "")))
+                conn_close(c, CONN_END_ACCESS); /* I2 */
         p->expires_ms = expires_ms;
         c->has_expired = false;
         if (conn_set_groups(c, groups) < 0 ||

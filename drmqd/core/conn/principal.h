@@ -12,8 +12,8 @@
  *  I1  Rights are looked up for each request, so a change takes effect as soon as it is applied.
  *  I2  A connection whose user is removed, loses a right or has its token revoked is closed. That also
  *      ends its long polls and its group memberships. So is one that logged in with a password that has
- *      changed, unless it made the change itself. If an ACL takes reading away, only Kafka connections
- *      stay open, as they do in Kafka.
+ *      changed, unless it made the change itself. If an ACL takes reading away, or a renewed token
+ *      has groups with fewer rights, only Kafka connections stay open, as they do in Kafka.
  *  I3  A deny ACL overrides every other source of rights. ACLs do not apply to administrators, who are
  *      Kafka's super users, or to the metrics token.
  */

@@ -2,6 +2,7 @@
 #include "drmqd/core/front/login-outside.h"
 
 #include "base/alloc.h"
+#include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/conn/audit.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/issuer.h"
@@ -80,6 +81,12 @@ static void succeed(struct attempt *a) {
         }
 }
 
+/* Clients give up after a final error, so there is none while the settings may be about to change. */
+static bool is_catching_up(const struct broker *b) {
+        return decide_level_is_coming(b, FEATURE_LEVEL_OUTSIDE_USERS) ||
+               (!issuer_is_set(b) && b->stage == BROKER_STARTING);
+}
+
 static void verify(struct attempt *a) {
         struct broker *b = a->broker;
         const struct issuer *i = b->auth->issuer;
@@ -90,7 +97,9 @@ static void verify(struct attempt *a) {
         a->check.now_ms = io_wall_ms(b->io);
         a->used_fetch = i->n_ended;
 
-        if (!issuer_is_set(b))
+        if (is_catching_up(b))
+                fail(a, DRMQ_ERROR_BUSY, "the node is starting; try again");
+        else if (!issuer_is_set(b))
                 fail(a, DRMQ_ERROR_LOGIN_FAILED, "the node has no identity provider (oidc.issuer)");
         else if (broker_metadata_state(b)->cluster.feature_level < FEATURE_LEVEL_OUTSIDE_USERS)
                 fail(a,

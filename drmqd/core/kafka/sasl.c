@@ -52,7 +52,8 @@ static int handle_handshake(struct kafka_call *call) {
         /* Without PLAIN in the list, a client does not send its password in the clear. */
         if (stream->is_encrypted || stream->is_local)
                 mechanisms[response.n_offered++] = "PLAIN";
-        if (issuer_is_set(call->broker))
+        /* A node that has just started may not know the issuer yet. The login waits for that. */
+        if (issuer_is_set(call->broker) || streq(q->mechanism, "OAUTHBEARER"))
                 mechanisms[response.n_offered++] = "OAUTHBEARER";
 
         if (s->stage != SASL_POSSIBLE && !is_renewal) {
