@@ -25,7 +25,7 @@ await "test -S $work/http"
 
 create() {
         curl -fsS --unix-socket "$work/http" http://localhost/ -H 'X-Amz-Target: AmazonSQS.CreateQueue' \
-                -H "X-Amz-Security-Token: $(<"$work/token")" -d "$1" >/dev/null
+                -H "Authorization: Bearer $(<"$work/token")" -d "$1" >/dev/null
 }
 create '{"QueueName": "dead"}'
 create '{"QueueName": "work", "Attributes": {

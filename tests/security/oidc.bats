@@ -16,7 +16,7 @@ setup_file() {
         LOG=$(drmqd_dir)/log REQUESTS=$(provider_dir)/requests
         export LOG REQUESTS
         provider_user alice dev ops
-        for topic in idle orders dead; do drmqctl topics create "$topic"; done
+        for topic in idle orders; do drmqctl topics create "$topic"; done
         drmqctl acl add oidc:wire allow read --topic idle
 }
 
@@ -26,6 +26,7 @@ teardown_file() {
 }
 
 teardown() {
+        stop_gateway
         [ ! -e "$(drmqd_dir other)/pid" ] || stop_drmqd other
         [ -n "${BATS_TEST_COMPLETED:-}" ] || tail -n 20 "$LOG"
 }
@@ -100,6 +101,7 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
 @test "a schedule and a redrive policy run with the groups of their owner" {
         local token
         is_suspended() { drmqctl schedules list --json | jq -en 'input | .problem // "" | test("may not")'; }
+        create() { http POST / -H 'X-Amz-Target: AmazonSQS.CreateQueue' -H "Authorization: Bearer $token" -d "$1" && replies 200; }
         is_denied() { drmqctl groups describe sqs --json | jq -se 'any(.why_dying // "" | test("RedrivePolicy"))'; }
 
         token=$(provider_sign '{"sub": "carol", "groups": ["night shift", "all"]}')
@@ -107,9 +109,9 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
         as "$token" drmqctl topics create ticks
         as "$token" drmqctl schedules add tick ticks --every 1s --value x
         start_gateway -b "$KAFKA"
-        http POST / -H 'X-Amz-Target: AmazonSQS.CreateQueue' -H "X-Amz-Security-Token: $token" -d '{"QueueName": "work", "Attributes": {
+        create '{"QueueName": "dead"}'
+        create '{"QueueName": "work", "Attributes": {
                 "RedrivePolicy": "{\"deadLetterTargetArn\": \"arn:aws:sqs:us-east-1:000000000000:dead\", \"maxReceiveCount\": 1}"}}'
-        replies 200
         stop_gateway
         timeout 30 drmq-recv ticks -n 1
 
@@ -121,7 +123,7 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
         drmqctl acl remove Group:all deny write --topic dead
         [ "$(timeout 30 drmq-recv dead -n 1)" = one ]
 
-        as "$(provider_sign '{"sub": "carol", "groups": ["night shift"]}')" drmqctl schedules add tick ticks --every 1s --value x
+        as "$(provider_sign '{"sub": "carol", "groups": ["night shift"]}')" drmqctl schedules alter tick --value x
         run ! is_suspended
         drmqctl schedules remove tick
 }
