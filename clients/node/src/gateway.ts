@@ -12,7 +12,7 @@ export const RESPONSE_MS = 15_000;
 export const POLL_MS = 20_000;
 const IDLE_MS = 30_000;
 const CONNECT_MS = 3000; // if there is another gateway to try
-const RENEWAL_MS = 60_000; // how long a token file that has worked may be late with its next token
+const RENEWAL_MS = 60_000; // how long a token file may be late with its next token
 
 /** `url` can be a list with commas, and `ca` is the name of a file. */
 export type Address = { url: string; token?: string; tokenFile?: string; ca?: string };
@@ -34,7 +34,6 @@ export async function backoff(failures: number, signal?: AbortSignal): Promise<v
 
 /** A token, or a file that is read for each request. */
 class Login {
-  acceptedAt = -Infinity;
   #token: string;
 
   constructor(token: string | undefined, readonly file: string | undefined) {
@@ -56,8 +55,14 @@ class Login {
     return this.#token;
   }
 
+  /** Whether the file has another token, or the rejected one has only just expired. */
   mayBeRenewed(rejected: string): boolean {
-    return Boolean(this.file) && (this.token() !== rejected || performance.now() < this.acceptedAt + RENEWAL_MS);
+    if (!this.file || this.token() !== rejected) return Boolean(this.file);
+    try {
+      return Math.abs(Date.now() - JSON.parse(Buffer.from(rejected.split(".")[1], "base64url").toString()).exp * 1000) < RENEWAL_MS;
+    } catch {
+      return false;
+    }
   }
 }
 
@@ -136,9 +141,7 @@ export class Gateway {
     const current = this.#current;
     const token = this.#login.token();
     try {
-      const reply = await this.#endpoints[current].once<T>(token ? { ...call, headers: { ...call.headers, Authorization: `Bearer ${token}` } } : call);
-      this.#login.acceptedAt = performance.now();
-      return reply;
+      return await this.#endpoints[current].once<T>(token ? { ...call, headers: { ...call.headers, Authorization: `Bearer ${token}` } } : call);
     } catch (error) {
       if (error instanceof GatewayError && error.status === 401) Object.assign(error, { retriable: this.#login.mayBeRenewed(token) });
       const hasFailed = error instanceof GatewayError && (!error.status || error.status >= 500);

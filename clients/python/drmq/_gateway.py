@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Requests to drmq-gateway, over connections that are kept open."""
 
+import base64
 import contextlib
 import http.client
 import json
@@ -24,7 +25,7 @@ RESPONSE_SECONDS = 15.0
 IDLE_SECONDS = 30.0
 POLL_SECONDS = 20.0
 CONNECT_SECONDS = 3.0  # if there is another gateway to try
-RENEWAL_SECONDS = 60.0  # how long a token file that has worked may be late with its next token
+RENEWAL_SECONDS = 60.0  # how long a token file may be late with its next token
 
 Idle = list[tuple[http.client.HTTPConnection, int, float]]  # with the process id and the time of last use
 
@@ -44,7 +45,6 @@ class Login:
     def __init__(self, source: str | Path | None) -> None:
         self._file = source if isinstance(source, Path) else None
         self._token = source.strip() if isinstance(source, str) else ""
-        self.accepted_at = -math.inf
         if isinstance(source, str) and source and not re.fullmatch("[!-~]+", self._token):
             raise ValueError("The token contains blanks or characters that are not ASCII")
 
@@ -66,7 +66,14 @@ class Login:
         return self._token
 
     def may_be_renewed(self, rejected: str) -> bool:
-        return bool(self._file) and (self.token() != rejected or time.monotonic() < self.accepted_at + RENEWAL_SECONDS)
+        """Whether the file has another token, or the rejected one has only just expired."""
+        if not self._file or self.token() != rejected:
+            return bool(self._file)
+        try:
+            claims = json.loads(base64.urlsafe_b64decode(rejected.split(".")[1] + "=="))
+            return bool(abs(time.time() - claims["exp"]) < RENEWAL_SECONDS)
+        except (LookupError, TypeError, ValueError):
+            return False
 
 
 class Endpoint:
@@ -168,9 +175,7 @@ class Gateway:
         if key:
             extra["Idempotency-Key"] = key
         try:
-            reply = self._endpoints[current].request(method, path, body, extra, timeout)
-            self._login.accepted_at = time.monotonic()
-            return reply
+            return self._endpoints[current].request(method, path, body, extra, timeout)
         except GatewayError as error:
             if error.status == 401:
                 error.retriable = self._login.may_be_renewed(token)
