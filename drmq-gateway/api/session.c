@@ -85,7 +85,9 @@ static int list_rules(drmq_client *c, const struct drmq_caller_info *caller, jso
                         add_rule(rules, i, "*", is_admin ? data | DRMQ_RIGHT_MANAGE : data);
                 return 0;
         }
-        r = drmq_permissions_list(c, json_string_value(name), &own);
+        /* An outside user need not have a record that could be named. */
+        r = drmq_permissions_list(
+                c, caller->expires_ms != 0 ? NULL : json_string_value(name), &own);
         for (size_t i = 0; i < own.n_rules; i++)
                 add_rule(rules, own.rules[i].resource, own.rules[i].pattern, own.rules[i].rights);
         for (size_t i = 0; i < own.n_acls; i++)

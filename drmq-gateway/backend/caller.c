@@ -431,7 +431,8 @@ int caller_identify(struct http_request *q) {
                 return http_fail(
                         q,
                         401,
-                        "The Authorization header must hold Basic credentials or a Bearer token.");
+                        "The Authorization header must hold Basic credentials or a Bearer token of at most %u bytes.",
+                        CREDENTIAL_SECRET_MAX);
         /* A page from --allow-origin may use the API, but not the session of the dashboard. */
         if (!authorization && cookies && !q->allowed_origin) {
                 q->has_session = credential_from_cookies(cookies, &credential) > 0;

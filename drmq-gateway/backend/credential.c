@@ -141,7 +141,9 @@ json_t *token_claims(const char *token) {
 bool credential_from_aws(const char *authorization, const char *token, struct credential *ret) {
         if (authorization ? strncmp(authorization, "AWS", 3) != 0 : !token)
                 return false;
-        if (!token || strncmp(token, TOKEN_PREFIX, strlen(TOKEN_PREFIX)) != 0 ||
+        if (!token ||
+            (strncmp(token, TOKEN_PREFIX, strlen(TOKEN_PREFIX)) != 0 &&
+             !oidc_is_token(token, strlen(token))) ||
             set_token(ret, token, strlen(token)) < 0)
                 *ret = (struct credential){};
         return true;

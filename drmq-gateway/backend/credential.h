@@ -46,8 +46,8 @@ size_t cookie_find(const char *text, const char *name, const char **ret);
 /* The value of a Cookie header. Return: 1; 0 it has no well-formed session cookie. */
 int credential_from_cookies(const char *text, struct credential *ret);
 /* The Authorization and X-Amz-Security-Token headers of an AWS SDK; either may be NULL. The signature is
- * ignored. A session token that is not a DRMQ token is a placeholder, and makes the caller anonymous. Returns
- * false if the request has other credentials. */
+ * ignored. A session token that is neither a DRMQ token nor a JWT is a placeholder, and makes the caller anonymous.
+ * Returns false if the request has other credentials. */
 bool credential_from_aws(const char *authorization, const char *token, struct credential *ret);
 /* {"user": ..., "password": ...}. Return: 0; -EINVAL. */
 int credential_from_json(const char *text, size_t n, struct credential *ret);
