@@ -56,8 +56,8 @@ provider_token_file() {
         ln -s "$dir" "$dir/link" && mv -T "$dir/link" "$2.data" && { [ -L "$2" ] || ln -s "$2.data/token" "$2"; }
 }
 
-# token_has_expired TOKEN
-token_has_expired() { jq -eR 'split(".")[1] | gsub("-"; "+") | gsub("_"; "/") | @base64d | fromjson | .exp + 1 < now' <<<"$1" >/dev/null; }
+# await_expiry TOKEN
+await_expiry() { sleep "$(jq -R 'split(".")[1] | gsub("-"; "+") | gsub("_"; "/") | @base64d | fromjson | [.exp + 1 - now, 0] | max' <<<"$1")"; }
 
 # provider_rotate [RS256|PS256|ES256|EdDSA] signs with a new key. The earlier keys stay published until provider_retire.
 provider_rotate() { provider_curl "$ISSUER/test/rotate" -d "{\"alg\": \"${1:-RS256}\"}"; }
