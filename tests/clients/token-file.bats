@@ -54,7 +54,7 @@ END
                 DRMQ_TOKEN_FILE=token node --input-type=module -e "await (await import('./shop.mjs')).hold.send('$1')"
         }
         renew() { provider_set "{\"lifetime\": $1}" && provider_token_file app "$PWD/token"; }
-        is_done() { sleep 0.2 && prints_nothing drmq-recv python node -g workers --peek -e; }
+        is_done() { prints_nothing drmq-recv python node -g workers --peek -e; }
         patience=60
 
         renew 600
@@ -67,12 +67,9 @@ END
         renew 1
         await_expiry "$(<token)"
         touch finish
-        was_rejected() { sleep 0.2 && [ "$(grep -c 'Rejected login.*expired' "$BATS_FILE_TMPDIR/gateway/log")" -ge 6 ]; }
-        wait_until was_rejected
+        timeout 60 grep -m 8 'Rejected login.*expired' <(timeout 60 tail -s 0.1 -n +1 -f "$BATS_FILE_TMPDIR/gateway/log" --pid="${pids[0]}" 3>&-)
         provider_rotate
         renew 600
-        wait_until is_done
-
         send second
         wait_until has_lines runs 4
         wait_until is_done

@@ -51,9 +51,10 @@ bearer() { http "${@:2}" -H "Authorization: Bearer $1"; }
 
 @test "a worker keeps its connection and its lease beyond its first token, and reports a bad successor" {
         drmq-send "$topic" job
+        mkfifo finish
         begin_with_short_token
         spawn drmq-recv -b "$TCP" --token-file token "$topic" -g workers -n 1 \
-                --exec 'echo run >>runs; until [ -e finish ]; do sleep 0.1; done' 2>log
+                --exec 'echo run >>runs; cat finish' 2>log
         wait_until test -e runs
         provider_token_file other "$PWD/token"
         wait_until grep -q 'Cannot renew the login with the new token' log
@@ -63,7 +64,7 @@ bearer() { http "${@:2}" -H "Authorization: Bearer $1"; }
         before=$(port)
         await_expiry "$first"
         [[ -n $before && $(port) == "$before" ]]
-        touch finish
+        timeout 30 tee finish </dev/null
         wait "${pids[@]}"
         [ "$(<runs)" = run ]
         prints_nothing drmq-recv "$topic" -g workers --peek -e
