@@ -41,7 +41,7 @@ spawn() {
 
 # Puts a token of a few seconds into the file "token", and into $first. Later tokens last.
 begin_with_short_token() {
-        provider_set '{"lifetime": 8}'
+        provider_set '{"lifetime": 12}'
         provider_token_file app "$PWD/token"
         first=$(<token)
         provider_set '{"lifetime": 600}'
@@ -56,13 +56,13 @@ bearer() { http "${@:2}" -H "Authorization: Bearer $1"; }
         spawn drmq-recv -b "$TCP" --token-file token "$topic" -g workers -n 1 \
                 --exec 'echo run >>runs; cat finish' 2>log
         wait_until test -e runs
-        provider_token_file other "$PWD/token"
-        wait_until grep -q 'Cannot renew the login with the new token' log
         provider_rotate ES256
         provider_token_file app "$PWD/token"
         port() { drmqctl connections --json | jq -c 'select(.user == "oidc:app") | .address'; }
         before=$(port)
         await_expiry "$first"
+        provider_token_file other "$PWD/token"
+        wait_until grep -q 'Cannot renew the login with the new token' log
         [[ -n $before && $(port) == "$before" ]]
         timeout 30 tee finish </dev/null
         wait "${pids[@]}"

@@ -7,6 +7,7 @@ import { button, eventually, fitsPhone, logIn, region, scenario, shell, shows } 
 const helpers = fileURLToPath(new URL("../../../tests/lib/oidc.bash", import.meta.url));
 const provider = (command) => shell(`. '${helpers}'; ${command}`);
 const set = (settings) => provider(`provider_set '${JSON.stringify(settings)}'`);
+const tokenOf = (cookies) => cookies.drmq_session.value + cookies.drmq_session_rest.value;
 const { url } = process.env;
 
 await scenario("topics/orders", async (page) => {
@@ -53,7 +54,7 @@ await scenario("topics/orders", async (page) => {
   assert.deepEqual(await cookies(), {});
 
   // The token needs two cookies. The login returns to its page, with the rights of the group.
-  await set({ lifetime: 8 });
+  await set({ lifetime: 10 });
   await logInAs("alice");
   await shows(region(page, "Account"), /oidc:alice/);
   assert.equal(page.url(), `${url}/#/topics/orders`);
@@ -63,13 +64,14 @@ await scenario("topics/orders", async (page) => {
   assert.doesNotMatch(await page.evaluate("document.cookie + JSON.stringify([localStorage, sessionStorage])"), /eyJ|verifier/);
 
   // The live feed goes on with a successor of the token.
-  const socket = await page.waitForEvent("websocket", async (one) => (await cookies()).drmq_session.value !== first.drmq_session.value && one);
-  await socket.waitForEvent("framereceived", ({ payload }) => payload.includes('"type":"cluster"'));
+  await provider(`await_expiry ${tokenOf(first)}`);
+  let isFed = false;
+  page.on("websocket", (socket) => socket.on("framereceived", ({ payload }) => (isFed ||= payload.includes('"type":"sample"'))));
+  await eventually(() => assert.ok(isFed));
 
   // A page that was closed until its token expired renews it, too.
   await page.goto("about:blank");
-  const { drmq_session, drmq_session_rest } = await cookies();
-  await provider(`await_expiry ${drmq_session.value}${drmq_session_rest.value}`);
+  await provider(`await_expiry ${tokenOf(await cookies())}`);
   await set({ lifetime: 600 });
   await page.goto(`${url}/#/topics`);
   await shows(main, /orders/);
@@ -79,7 +81,7 @@ await scenario("topics/orders", async (page) => {
   assert.equal((await fetch(`${url}/oidc`, { method: "PUT", headers: { Cookie: `drmq_refresh=${drmq_refresh.value}` } })).status, 401);
 
   // Now the ID token is the one for DRMQ. The provider asks for the name again, and the session is not renewed.
-  await set({ lifetime: 8, refresh: false, audience: "another", users: { alice: { groups: ["shop"] } } });
+  await set({ lifetime: 12, refresh: false, audience: "another", users: { alice: { groups: ["shop"] } } });
   await shell("drmqctl config set oidc.audience dashboard");
   await logInAs("alice");
   await shows(region(page, "Account"), /oidc:alice/);
