@@ -68,9 +68,8 @@ with_ids() { seq "$1" "$2" | jq -c "{topic: $3, dedup_id: ., value: tostring}"; 
 
 @test "a reader is charged for its dead-letter topics, and status reports the letters that wait" {
         is_reported() { ! drmqctl status >status && grep -q 'wait for a topic because of limits.partitions' status; }
-        is_healthy() { drmqctl status; }
+        is_healthy() { drmqctl status >status; }
 
-        drmqctl config set limits.positions 1000
         drmqctl topics create filler --partitions 23
         drmq-send t v
         add_user reader
@@ -82,7 +81,7 @@ with_ids() { seq "$1" "$2" | jq -c "{topic: $3, dedup_id: ., value: tostring}"; 
         wait_until drmqctl topics describe dlq.own.t
         as modest drmqctl topics create own
 
-        drmqctl config set limits.partitions 100
+        drmqctl topics delete filler --yes
         wait_until is_healthy
         for i in {1..8}; do wait_until drmqctl topics describe "dlq.g$i.t"; done
 }

@@ -74,8 +74,8 @@ TEST(a_check_searches_among_thousands_of_hosts) {
                 ASSERT_LT(n_comparisons, 200u);
         }
         /* A walk through the hosts would find this one, which a search by network does not. */
-        CONTAINER_OF(map_first(&a.entries), struct acl_entry, node)->network[12] = 11;
-        ASSERT_FALSE(is_denied(&a, (struct acl_client){ .user = "u", .address = "11.0.0.7:1" }));
+        CONTAINER_OF(map_first(&a.by_name), struct acl_entry, by_name)->network[12] = 11;
+        ASSERT_FALSE(is_denied(&a, (struct acl_client){ .user = "u", .address = "11.0.1.7:1" }));
 }
 
 TEST(a_forwarded_address_only_adds_denies) {
