@@ -6,11 +6,11 @@
 #include <sys/resource.h>
 
 #include "api/denial.h"
+#include "auth/gateway-hints.h"
 #include "base/alloc.h"
 #include "base/fs.h"
 #include "base/logging.h"
 #include "cli/connect.h"
-#include "client/login.h"
 
 #include "drmq-gateway/backend/discovery.h"
 #include "drmq-gateway/backend/read-only.h"

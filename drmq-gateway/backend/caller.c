@@ -8,13 +8,13 @@
 
 #include "api/denial.h"
 #include "api/oidc/issuer.h"
+#include "auth/gateway-hints.h"
 #include "auth/token.h"
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/logging.h"
 #include "base/messages.h"
 #include "batch/partitioner.h"
-#include "client/login.h"
 
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/backend/read-only.h"

@@ -10,13 +10,13 @@
 #include <strings.h>
 
 #include "api/denial.h"
+#include "auth/gateway-hints.h"
 #include "api/trust.h"
 #include "auth/access-key.h"
 #include "auth/scram.h"
 #include "base/alloc.h"
 #include "base/text/base64.h"
 #include "base/text/format.h"
-#include "client/login.h"
 
 /* Room for both fields with every byte escaped. */
 #define JSON_BYTES_MAX 8192u

@@ -64,7 +64,7 @@ void credential_forget(struct credential *c);
 int credential_connect(const struct credential *c, const char *brokers, drmq_client **ret);
 /* Like credential_connect(), for a client that shares the loop of @other. */
 int credential_connect_shared(const struct credential *c, drmq_client *other, drmq_client **ret);
-/* The clients of all callers keep these (client/login.h) up to date. */
+/* The clients of all callers keep these (auth/gateway-hints.h) up to date. */
 const struct gateway_hints *credential_hints(void);
 /* Gives all later clients the CAs from the Unix socket (api/trust.h). Thread-safe. Return: 0; -ENOMEM. */
 int credential_share_ca(const char *ca);

@@ -7,10 +7,10 @@
 #include <stdio.h>
 
 #include "api/denial.h"
+#include "auth/gateway-hints.h"
 #include "auth/token.h"
 #include "base/alloc.h"
 #include "base/text/text.h"
-#include "client/login.h"
 
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/server/server.h"

@@ -5,6 +5,7 @@
  * counts as up. A password is proved with SCRAM-SHA-256, and the node must prove itself in return.
  * A login that expires is renewed on its connection when the credentials have another token. */
 
+#include "auth/gateway-hints.h"
 #include "auth/oidc.h"
 #include "auth/scram.h"
 #include "io/io.h"
@@ -19,12 +20,6 @@ enum credentials_kind {
         CREDENTIALS_TOKEN,
         CREDENTIALS_ANONYMOUS,
         CREDENTIALS_BROKEN, /* they could not be loaded, and `secret` says why */
-};
-
-/* What the nodes last told any client of a gateway. See LoginResponse and Error in drmq.proto. */
-struct gateway_hints {
-        _Atomic bool are_known, has_host_denies, is_crowded;
-        _Atomic bool needs_login; /* the last denial of an anonymous client */
 };
 
 /* Zero-initialize it. */

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# What many access keys and many ACLs for hosts cost, as ratios of CPU time. Messages are sent one at a time and without
-# syncs, so that the checks weigh as much as they can. A key's first use is a login, and is not measured.
+# What many access keys and many ACLs for hosts cost, as ratios of CPU time. Each message is a request of its own, without
+# a sync, so that the checks weigh as much as they can. A key's first use is a login, and is not measured.
 . "$(dirname "$0")/bench.bash"
 messages=5000
 bench_begin access "$@"
@@ -53,7 +53,7 @@ disown
 wait_for grep -q 'Listening on http' "$work/gateway.log"
 host=$(sed -n 's|.*Listening on http://\(.*\)/$|\1|p' "$work/gateway.log")
 send() { # KEYS MESSAGES
-        [ "$(head -n "$1" "$work/keys.txt" | python3 "$root/tests/lib/key_sends.py" "$host" orders "$2")" = "200: $2" ] ||
+        [ "$(head -n "$1" "$work/keys.txt" | python3 "$root/tests/lib/key_sends.py" "$host" orders "$2" 8)" = "200: $2" ] ||
                 die "some sends failed"
 }
 for n in 20 200 5000; do

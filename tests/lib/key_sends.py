@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""key_sends.py HOST:PORT QUEUE COUNT <KEYS: signs COUNT SendMessage requests with the access keys in turn.
+"""key_sends.py HOST:PORT QUEUE COUNT CONNECTIONS <KEYS: signs COUNT SendMessage requests with the keys in turn.
 
 Each line of KEYS has an id and a secret. It prints how many responses had each status."""
 import collections
@@ -9,18 +9,25 @@ import http.client
 import itertools
 import json
 import sys
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
-host, queue, count = sys.argv[1:]
+host, queue, count, n_connections = sys.argv[1:]
 body = json.dumps({"QueueUrl": queue, "MessageBody": "x"})
-connection = http.client.HTTPConnection(host, timeout=60)
+own = threading.local()
 
 
 def sha256(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()
 
 
-def send(key_id: str, secret: str) -> int:
+def connect() -> None:
+    own.connection = http.client.HTTPConnection(host, timeout=60)
+
+
+def send(line: str) -> int:
+    key_id, secret = line.split()
     now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
     scope = f"{now[:8]}/us-east-1/sqs/aws4_request"
     headers = {"content-type": "application/x-amz-json-1.0", "host": host, "x-amz-date": now,
@@ -32,12 +39,13 @@ def send(key_id: str, secret: str) -> int:
         key = hmac.digest(key, part.encode(), "sha256")
     headers["authorization"] = (f"AWS4-HMAC-SHA256 Credential={key_id}/{scope}, SignedHeaders={names}, "
                                 f"Signature={key.hex()}")
-    connection.request("POST", "/", body.encode(), headers)
-    response = connection.getresponse()
+    own.connection.request("POST", "/", body.encode(), headers)
+    response = own.connection.getresponse()
     response.read()
     return response.status
 
 
-keys = itertools.islice(itertools.cycle([line.split() for line in sys.stdin]), int(count))
-for status, n in sorted(collections.Counter(send(*key) for key in keys).items()):
-    print(f"{status}: {n}")
+keys = itertools.islice(itertools.cycle(sys.stdin), int(count))
+with ThreadPoolExecutor(int(n_connections), initializer=connect) as pool:
+    for status, n in sorted(collections.Counter(pool.map(send, keys)).items()):
+        print(f"{status}: {n}")

@@ -125,21 +125,21 @@ call() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_code}' -u 
 @test "an ACL names a subject as Kafka or as OpenSSL spells it" {
         local options=(-b "tls://$(tls_address)" --ca "$tls/ca.pem" --cert "$tls/k.pem" --cert-key "$tls/k.key") subject
         # From Java's X500Principal.getName().
-        local kafka='1.2.840.113549.1.9.1=#1603614062,CN=app,2.5.4.5=#13023432,OU=a\=b\#c+UID=u1234567,STREET=Stra\,sse,O=Müller,DC=org'
+        local spelled='1.2.840.113549.1.9.1=#1603614062,CN=app,2.5.4.5=#13023432,OU=a\=b\#c+UID=u1234567,STREET=Stra\,sse,O=Müller,DC=org'
 
         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -CA "$tls/ca.pem" -CAkey "$tls/ca.key" -utf8 \
                 -subj '/DC=org/O=Müller/street=Stra,sse/OU=a=b#c+UID=u1234567/serialNumber=42/CN=app/emailAddress=a@b' \
                 -keyout "$tls/k.key" -out "$tls/k.pem"
         subject=$(openssl x509 -in "$tls/k.pem" -noout -subject -nameopt RFC2253,-esc_msb)
         run -0 as anonymous drmqctl "${options[@]}" whoami
-        [[ $output == *"$kafka"* ]]
-        for subject in "$kafka" "${subject#subject=}"; do
+        [[ $output == *"$spelled"* ]]
+        for subject in "$spelled" "${subject#subject=}"; do
                 as anonymous drmq-send "${options[@]}" spelled one
                 drmqctl acl add "$subject" deny write --topic spelled
                 denied anonymous 'may not write' drmq-send "${options[@]}" spelled two
                 drmqctl acl remove "$subject" deny write --topic spelled
         done
-        grep -F "subject is $kafka" "$(drmqd_dir)/log"
+        grep -F "subject is $spelled" "$(drmqd_dir)/log"
 }
 
 @test "certificates without users have their own names and ids" {

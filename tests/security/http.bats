@@ -370,7 +370,7 @@ is_sent() { call app GET "/topics/orders-2/batches/$1" && [ "$(jq -r .state "$re
         replies 200
 }
 
-@test "more credentials than the cache holds all work, and their connections are bounded" {
+@test "many credentials all work, and their connections are bounded" {
         local args=() token
         add_user many
         start_gateway_as other

@@ -26,7 +26,7 @@ teardown() {
 }
 
 new_keys() { /usr/bin/python3 -B "$BATS_TEST_DIRNAME/../lib/bulk_access.py" keys "$1" "${2:-app}"; }
-send() { /usr/bin/python3 -B "$BATS_TEST_DIRNAME/../lib/key_sends.py" "${url#http://}" orders "$1"; }
+send() { /usr/bin/python3 -B "$BATS_TEST_DIRNAME/../lib/key_sends.py" "${url#http://}" orders "$1" 4; }
 logins() { drmqctl metrics | awk '/^drmq_requests_total.*"login"/ { print $2 }'; }
 descriptors() { find "/proc/$(cat "$BATS_FILE_TMPDIR/gateway/pid")/fd" -mindepth 1 | wc -l; }
 produce_from() { http POST /topics/orders/produce -d '{"value":"x"}' --interface "$@"; }
@@ -83,11 +83,13 @@ produce_from() { http POST /topics/orders/produce -d '{"value":"x"}' --interface
         [ "$(new_keys 1 | send 1)" = '200: 1' ]
 
         # The first requests of a gateway are checked with their addresses too.
-        stop_gateway && start_gateway
+        stop_gateway
+        start_gateway
         is_served 127.0.0.3 "${login[@]}"
         drmqctl config set auth.anonymous data
         drmqctl acl add anonymous deny write --topic orders --host 127.0.0.2
-        stop_gateway && start_gateway
+        stop_gateway
+        start_gateway
         is_served 127.0.0.3
         produce_from 127.0.0.2
         problem 401 'may not write'
