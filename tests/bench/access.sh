@@ -2,7 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # What many access keys and many ACLs for hosts cost, as ratios of CPU time. Each message is a request of its own, without
-# a sync, so that the checks weigh as much as they can. A key's first use is a login, and is not measured.
+# a sync, so that the checks weigh as much as they can. A key's first use is a login, and is not measured. Only the ACLs
+# are measured in several rounds.
 . "$(dirname "$0")/bench.bash"
 messages=5000
 bench_begin access "$@"
@@ -58,7 +59,7 @@ send() { # KEYS MESSAGES
 }
 for n in 20 200 5000; do
         send "$n" "$n"
-        for ((round = 1; round <= rounds; round++)); do measure "$n" "$gateway_pid $node_pid" send "$n" "$messages"; done
+        measure "$n" "$gateway_pid $node_pid" send "$n" "$messages"
         note "$n keys: CPU seconds${cpu[$n]}; gateway $(memory "$gateway_pid" VmRSS) KiB, node $(memory "$node_pid" VmRSS) KiB"
 done
 for n in 200 5000; do figure "$n access keys / 20, CPU time of a send" "<=2" "$(ratio "$n" 20)"; done

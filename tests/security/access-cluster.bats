@@ -166,6 +166,30 @@ never_serves_anonymous() {
         KAFKA=$(cluster_address 3) timeout 120 /usr/bin/python3 -B "$BATS_TEST_DIRNAME/kafka_forwarded.py"
 }
 
+@test "a user is charged for the partitions that another node requests for it" {
+        count() { drmqctl topics list | grep -c "^$1"; }
+        is_reported() { ! drmqctl status >"$BATS_TEST_TMPDIR/status" && grep -q 'wait for a topic' "$BATS_TEST_TMPDIR/status"; }
+
+        start_secured
+        drmqctl config set limits.partitions 24
+        drmqctl topics create filler --partitions 17
+        drmqctl acl allow billing read --group '*'
+        add_user maker
+        drmqctl acl allow maker write --topic 'made*'
+        drmqctl transfer-leader 0 --to 1
+        drmqctl transfer-leader 1 --to 2
+        TCP=$(cluster_address 3)
+        for i in 1 2 3 4; do as billing drmq-recv orders -g "g$i" --exec 'exit 100' -n 1; done
+        wait_until is_reported
+        [ "$(count dlq)" -le 3 ]
+        for i in 1 2 3; do
+                timeout 30 kcat -b "$TCP" -L -t "made$i" -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=SCRAM-SHA-256 \
+                        -X sasl.username=maker -X 'sasl.password=the secret of maker'
+        done
+        [ "$(count made)" -ge 1 ]
+        drmqctl topics create last
+}
+
 @test "a restored cluster is still closed, and its users and a new node work" {
         local node
 
