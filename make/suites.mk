@@ -102,7 +102,7 @@ lint-interop: kafka-jars
 	@tests/interop/compile.sh
 # Each suite runs several JVMs.
 check-interop: TEST_JOBS = 1
-check-interop: lint-interop product
+check-interop: lint-interop dashboard-checkers product
 	@tests/lib/deps.sh interop
 	@tests/interop/install.sh
 	$(call run_tests,$(sort $(wildcard tests/interop/*.bats)))

@@ -4,7 +4,7 @@
 # Helpers for the suites dashboard-*.bats, which run the scenarios of drmq-gateway/web/tests in Chromium. Each test
 # starts its own nodes and gateway. With SCREENSHOTS=DIRECTORY, the scenarios save what the pages look like.
 
-load gateway
+load ../gateway/gateway
 load ../lib/access
 
 setup() {

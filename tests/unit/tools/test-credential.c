@@ -52,10 +52,10 @@ TEST(only_the_session_cookie_counts) {
 
 TEST(the_digest_separates_the_user_from_the_secret) {
         static const struct credential all[] = {
-                { CREDENTIAL_PASSWORD, "ab", "c" },
-                { CREDENTIAL_PASSWORD, "a", "bc" },
-                { CREDENTIAL_TOKEN, "", "abc" },
-                { CREDENTIAL_ANONYMOUS, "", "" },
+                { CREDENTIAL_PASSWORD, .user = "ab", .secret = "c" },
+                { CREDENTIAL_PASSWORD, .user = "a", .secret = "bc" },
+                { CREDENTIAL_TOKEN, .user = "", .secret = "abc" },
+                { CREDENTIAL_ANONYMOUS, .user = "", .secret = "" },
         };
         uint8_t digests[ELEMENTSOF(all)][CREDENTIAL_DIGEST_BYTES];
 
