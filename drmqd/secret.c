@@ -18,6 +18,8 @@
 
 #define CREDENTIAL "cluster-secret"
 
+static const char secret_no_memory[] = "out of memory";
+
 static int refuse(const char *path, const char *what) {
         log_event(LOG_ERR,
                   DRMQ_MESSAGE_START_FAILED,
@@ -59,7 +61,7 @@ static const char *check_file(int fd) {
         return NULL;
 }
 
-static int read_from(const char *path, bool is_checked, struct secret *ret) {
+const char *secret_load(const char *path, bool is_checked, struct secret *ret) {
         /* one more than it may have, and its line end: so that what is longer is seen */
         uint8_t bytes[AUTH_SECRET_BYTES_MAX + 2];
         _cleanup_(fd_closep) int fd = -EBADF;
@@ -68,26 +70,31 @@ static int read_from(const char *path, bool is_checked, struct secret *ret) {
 
         fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
         if (fd < 0)
-                return refuse(path, strerrordesc_np(errno));
+                return strerrordesc_np(errno);
         wrong = is_checked ? check_file(fd) : NULL;
         if (wrong)
-                return refuse(path, wrong);
+                return wrong;
 
         n = fd_pread_full(fd, bytes, sizeof(bytes), 0);
         if (n < 0)
-                return refuse(path, strerrordesc_np((int) -n));
+                return strerrordesc_np((int) -n);
         n = auth_secret_length(bytes, (size_t) n);
         if (n >= 0)
                 ret->bytes = mem_dup(bytes, (size_t) n);
         auth_forget(bytes, sizeof(bytes));
         if (n < 0)
-                return refuse(path,
-                              n == -EMSGSIZE ? "it is longer than 4096 bytes"
-                                             : "it is shorter than 16 bytes");
+                return n == -EMSGSIZE ? "it is longer than 4096 bytes"
+                                      : "it is shorter than 16 bytes";
         if (!ret->bytes)
-                return no_memory();
+                return secret_no_memory;
         ret->n = (size_t) n;
-        return EX_OK;
+        return NULL;
+}
+
+static int read_from(const char *path, bool is_checked, struct secret *ret) {
+        const char *wrong = secret_load(path, is_checked, ret);
+
+        return !wrong ? EX_OK : wrong == secret_no_memory ? no_memory() : refuse(path, wrong);
 }
 
 int secret_read(const struct config *c, const char *credentials, struct secret *ret) {

@@ -24,6 +24,8 @@ struct secret {
  * taken, EX_OSERR no memory. What is wrong has been logged.
  */
 int secret_read(const struct config *c, const char *credentials, struct secret *ret);
+/* Reads one file, and checks its owner and mode if @is_checked. Returns NULL, or what is wrong with it. */
+const char *secret_load(const char *path, bool is_checked, struct secret *ret);
 /* Overwrites it. */
 void secret_done(struct secret *s);
 

@@ -27,6 +27,7 @@
 #include "drmqd/oidc-fetch.h"
 #include "drmqd/oidc-token.h"
 #include "drmqd/reload.h"
+#include "drmqd/rotation.h"
 #include "drmqd/secret.h"
 #include "drmqd/sockets.h"
 #include "drmqd/status-line.h"
@@ -57,6 +58,7 @@ struct shell {
         struct broker_setting *settings; /* what the broker tells of the configuration */
         struct secret secret;
         struct certificates certificates;
+        struct rotation rotation;
         struct config_drift drift;
         struct gateway_watch gateway;
         struct address_file addresses;
@@ -93,6 +95,7 @@ static void shell_done(struct shell *s) {
         config_settings_free(s->settings);
         config_nodes_free(s->nodes, s->n_nodes);
         secret_done(&s->secret);
+        rotation_done(&s->rotation);
         for (size_t i = 0; i < s->n_early; i++)
                 io_stream_close(s->early[i].stream);
         sockets_close(&s->sockets);
@@ -265,6 +268,7 @@ static void broker_find_problems(void *userdata, uint64_t node_id, struct proble
         struct shell *s = userdata;
 
         certificates_find_problems(&s->certificates, node_id, l);
+        rotation_find_problems(&s->rotation, node_id, l);
         gateway_watch_report(&s->gateway, node_id, l);
         address_file_report(&s->addresses, node_id, l);
         config_drift_update(&s->drift, s->config, s->sources);
@@ -278,12 +282,24 @@ static const struct backup_status *broker_read_backups(void *userdata) {
 }
 
 static int broker_read_join_secrets(void *userdata, struct join_secrets *ret) {
-        return secret_read_for_join(((struct shell *) userdata)->config, ret);
+        struct shell *s = userdata;
+
+        /* A removed machine can still create a join token with the old secret. */
+        rotation_refresh(&s->rotation, /* is_in_event= */ true);
+        return rotation_is_unfinished(&s->rotation, KEY_SECRET)
+                       ? -EBUSY
+                       : secret_read_for_join(s->config, ret);
+}
+
+static const char *
+broker_rotate(void *userdata, const struct rotation_call *call, struct rotation_state *ret) {
+        return rotation_step(&((struct shell *) userdata)->rotation, call, ret);
 }
 
 static void on_renewal_timer(struct io_timer *t, void *userdata) {
         struct shell *s = userdata;
 
+        rotation_refresh(&s->rotation, /* is_in_event= */ false);
         certificates_renew(&s->certificates, s->config);
         certificates_compare(&s->certificates);
         /* This cannot fail, because the timer was set before. */
@@ -410,6 +426,7 @@ static const struct broker_events broker_events = {
         .verify_token = oidc_verify,
         .read_backups = broker_read_backups,
         .read_join_secrets = broker_read_join_secrets,
+        .rotate = broker_rotate,
         .on_judge_setting = on_broker_judge_setting,
         .on_settings = on_broker_settings,
         .on_event_done = on_broker_event_done,
@@ -442,6 +459,7 @@ static void on_reload(struct shell *s, const struct signalfd_siginfo *si) {
                           "Reload failed, keeping the old configuration: %s",
                           r == -EINVAL ? "the new configuration is invalid" : strerrordesc_np(-r));
         s->drift = (struct config_drift){};
+        rotation_refresh(&s->rotation, /* is_in_event= */ false);
         s->certificates.next_renewal_warning_usec = 0;
         certificates_renew(&s->certificates, s->config);
         if (certificates_reload(&s->certificates) < 0)
@@ -563,6 +581,8 @@ static int shell_open(struct shell *s, usec_t started_usec) {
         r = check_listeners(s, &listeners);
         if (r == EX_OK)
                 r = auth_files_read(&files, c, &b);
+        if (r == EX_OK)
+                r = rotation_open(&s->rotation, c, &s->certificates);
         if (r == EX_OK)
                 r = certificates_add_listeners(&s->certificates, c, &s->sockets, &listeners);
         if (r == EX_OK)
@@ -739,7 +759,8 @@ static int shell_start(struct shell *s) {
         s->watchdog_timer = (struct io_timer){ .on_timer = on_watchdog_timer, .userdata = s };
         r = set_watchdog_timer(s);
         s->renewal_timer = (struct io_timer){ .on_timer = on_renewal_timer, .userdata = s };
-        if (r >= 0 && s->config->tls.certificate_file)
+        if (r >= 0 && (s->config->tls.certificate_file || s->secret.bytes ||
+                       s->config->metrics_token_file || getenv("CREDENTIALS_DIRECTORY")))
                 r = io_timer_set(
                         io_loop_io(s->loop), &s->renewal_timer, started_usec + RENEWAL_CHECK_USEC);
         if (r < 0)
@@ -772,6 +793,8 @@ static int shell_start(struct shell *s) {
         /* Who is a member is said by the cluster, not by the options. */
         r = check_reach(s, is_to_be_member(s->config) || broker_has_others(s->broker));
         if (r == EX_OK)
+                r = rotation_start(&s->rotation, s->broker);
+        if (r == EX_OK)
                 r = gateway_watch_start(&s->gateway, io_loop_io(s->loop), s->config);
         if (r == EX_OK && !s->config->is_drill &&
             address_file_start(
@@ -801,6 +824,7 @@ int shell_check(const struct config *c) {
         _cleanup_(auth_files_done) struct auth_files files = {};
         struct broker_config unused;
         _cleanup_(certificates_done) struct certificates certificates = {};
+        _cleanup_(rotation_done) struct rotation rotation = {};
         _cleanup_(s3_closep) struct io_bucket *bucket = NULL;
         const char *names[LISTEN_MAX];
         char *texts[LISTEN_MAX] = {};
@@ -816,6 +840,8 @@ int shell_check(const struct config *c) {
         if (r == EX_OK)
                 r = certificates_open(
                         &certificates, c, getenv("CREDENTIALS_DIRECTORY"), secret.n > 0);
+        if (r == EX_OK)
+                r = rotation_open(&rotation, c, &certificates);
         if (r == EX_OK)
                 r = bucket_open(c, /* is_check= */ true, &bucket);
         if (r == EX_OK)

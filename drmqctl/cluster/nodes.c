@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "api/health/failover.h"
+#include "api/join.h"
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/text/format.h"
@@ -187,7 +188,27 @@ static int warn_of_shortfalls(const struct view *v, uint64_t node) {
         return 0;
 }
 
+/* Appends ", NAME" to @held for each key that a node has. */
+static void list_keys(const struct view *v, char held[static 128]) {
+        static const char *const names[] = { "the cluster secret",
+                                             "the key of the CA",
+                                             "the metrics token" };
+        const struct drmq_cluster_info *info;
+        const uint64_t id = drmq_nodes(v->client, &info) < 0 ? 0 : info->node_id;
+
+        for (enum key_kind kind = 0; kind < _KEY_KIND_MAX; kind++) {
+                struct rotation_state s;
+
+                /* An older node cannot say which keys the cluster has. */
+                if (client_rotate(v->client, (struct rotation_call){ id, kind }, &s) < 0 ||
+                    (s.path[0] && (kind != KEY_CA || s.has_issuer)))
+                        (void) snprintf(
+                                held + strlen(held), 128 - strlen(held), ", %s", names[kind]);
+        }
+}
+
 static int node_remove(char **args, size_t n_args, void *userdata) {
+        char held[128] = "";
         const struct view *v = userdata;
         uint64_t node;
         int r;
@@ -202,12 +223,19 @@ static int node_remove(char **args, size_t n_args, void *userdata) {
         r = view_confirm("Permanently remove node %s from the cluster?", args[0]);
         if (r != 0)
                 return r;
-        return changed(v,
-                       drmq_node_remove(v->client, node),
-                       "remove",
-                       node,
-                       "The node's replicas are moving to other nodes; it will stop "
-                       "when it has none left");
+        list_keys(v, held); /* now, because the connected node may be the one that leaves */
+        r = changed(v,
+                    drmq_node_remove(v->client, node),
+                    "remove",
+                    node,
+                    "The node's replicas are moving to other nodes; it will stop "
+                    "when it has none left");
+        if (r == EXIT_DONE && held[0])
+                log_warning(
+                        "The machine keeps its copy of the data%s, and any saved password, such as admin.password. "
+                        "Unless you erase it, change those passwords, and run \"drmqctl cluster rotate all\" once the node has left",
+                        held);
+        return r;
 }
 
 static int node_set_drained(const struct view *v, char **args, bool on) {

@@ -13,6 +13,7 @@
 #include "base/logging.h"
 #include "base/replace-file.h"
 #include "drmqctl/setup/machine.h"
+#include "auth/rotation.h"
 
 #define HEADING "# Written by \"drmqctl cluster\". Put overrides into a file with a later name.\n"
 
@@ -177,6 +178,52 @@ static int prepare_directory(const struct machine *m, const struct machine_keys 
         return r < 0 ? log_error_errno(r, "Cannot prepare %s: %m", m->files) : 0;
 }
 
+static int move_key(const struct machine *m, const char *name) {
+        const char *path = machine_file(m, name), *target = setup_text("live/%s", name), *text;
+        const char *temporary = setup_text("%s.link", path);
+        struct stat st;
+        int r;
+
+        if (lstat(path, &st) < 0 || !S_ISREG(st.st_mode))
+                return 0;
+        if (setup_read(path, false, &text) < 0)
+                return -EIO;
+        (void) unlink(temporary);
+        r = replace_file(
+                machine_file(m, target), text, streq(name, "ca.pem") ? 0644 : 0600, m->owner);
+        if (r >= 0)
+                r = symlink(target, temporary) < 0 || rename(temporary, path) < 0
+                            ? -errno
+                            : fs_sync_dir(m->files);
+        return r < 0 ? log_error_errno(r, "Cannot move %s to live/: %m", path) : 0;
+}
+
+int machine_move_keys(const struct machine *m) {
+        if (access(m->drop_in, F_OK) < 0)
+                return log_error_errno(
+                        -ENOENT, "Cannot find %s, which \"drmqctl cluster\" writes", m->drop_in);
+        return move_key(m, "secret") ?: move_key(m, "metrics-token") ?: move_key(m, "issuer.pem") ?: move_key(m, "ca.pem");
+}
+
+int machine_forget_rotations(const struct machine *m) {
+        static const char *const names[] = { "secret", "metrics-token", "ca.pem" };
+
+        for (size_t i = 0; i < 4 * ELEMENTSOF(names); i++) {
+                const char *path = setup_text("%s/%s%s%s",
+                                              m->files,
+                                              i & 1 ? "live/" : "",
+                                              names[i / 4],
+                                              i & 2 ? INCOMING_SUFFIX : OUTGOING_SUFFIX);
+
+                if (access(path, F_OK) >= 0 &&
+                    (replace_file(machine_file(m, "restart-needed"), "", 0644, OWNER_UNCHANGED) <
+                             0 ||
+                     unlink(path) < 0)) /* I2 */
+                        return log_error_errno(-EIO, "Cannot remove %s", path);
+        }
+        return 0;
+}
+
 /* A later file may undo the drop-in, and so leave the node open on its new addresses. That is an error in the first
  * run. Afterwards it is the operator's choice. */
 static int check_overrides(const struct machine *m, bool is_first) {
@@ -238,7 +285,7 @@ int machine_write(const struct machine *m, const struct machine_keys *k, const c
         r = check_overrides(m, is_first);
         if (r < 0 && is_first && unlink(m->drop_in) < 0)
                 return log_error_errno(-errno, "Cannot remove %s: %m", m->drop_in);
-        return r;
+        return r < 0 || m->dir ? r : machine_move_keys(m);
 }
 
 int machine_get_join(const struct machine *m, const char **ret) {

@@ -140,7 +140,9 @@ int setup_init(struct machine *m, struct view *v, usec_t lifetime_usec) {
         log_info("The cluster serves clients at tls://%s, and the dashboard at https://%s",
                  setup_address(m->advertise.host, m->tls_port),
                  setup_address(m->advertise.host, m->https_port));
-        log_info("Clients must trust %s/ca.pem", m->files);
+        log_info(
+                "Clients must trust %s/ca.pem. Do not add it to the trusted CAs of a browser or a system",
+                m->files);
         if (access(machine_file(m, "admin.password"), F_OK) >= 0)
                 log_info("Log in as admin, whose first password is in %s/admin.password", m->files);
         return setup_token(m, v, lifetime_usec);
@@ -207,7 +209,7 @@ int setup_token(const struct machine *m, struct view *v, usec_t lifetime_usec) {
                 return connect_error(v->client, r, "Cannot create a join token");
 
         log_info(
-                "The join token gives full control for %s. Revoke it with: drmqctl tokens revoke %016" PRIx64,
+                "The join token lets any machine become a node, with all keys, for %s. Revoke it with: drmqctl tokens revoke %016" PRIx64,
                 format_duration(lifetime, lifetime_usec),
                 id);
         log_info("Run this on each further machine:");

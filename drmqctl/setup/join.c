@@ -243,6 +243,8 @@ int setup_join(struct machine *m,
                 (void) unlink(machine_file(m, "live/addresses"));
                 r = machine_write_peers(m, NULL);
         }
+        if (r >= 0 && !m->is_dry_run)
+                r = machine_forget_rotations(m);
         if (r >= 0)
                 r = machine_write(m, &k, p.others);
         if (r >= 0 && !p.is_member && !m->dir)

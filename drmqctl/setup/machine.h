@@ -92,6 +92,10 @@ int machine_choose_listeners(struct machine *m);
 int machine_read_certificates(const char *dir, struct machine_keys *k);
 int machine_certify(const struct machine *m, struct machine_keys *k);
 int machine_write(const struct machine *m, const struct machine_keys *k, const char *join);
+/* Moves the keys that rotate to live/, where the daemon can replace them, and leaves links in their places. */
+int machine_move_keys(const struct machine *m);
+/* Removes the files of rotations that the cluster has finished without this node. */
+int machine_forget_rotations(const struct machine *m);
 /* The value of cluster.join that machine_write() has written, or NULL. */
 int machine_get_join(const struct machine *m, const char **ret);
 /* Gives the node new addresses of all others, for a cluster that has moved as a whole. NULL takes them back. */

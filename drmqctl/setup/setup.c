@@ -29,6 +29,7 @@ static uint64_t arg_replaced_id;
 static unsigned arg_format;
 static const char *arg_password_file, *arg_gateway, *arg_peers;
 static struct restore_options arg_restore;
+static struct rotate_options arg_rotate;
 
 /* Two nodes in one directory would share the data and the PID files. */
 static bool has_other_node(const struct machine *m) {
@@ -107,11 +108,10 @@ int setup_find_user(drmq_client *c, const char *name, const struct drmq_user_inf
 }
 
 /* The verbs act as the node's owner, whatever login the caller's environment has. */
-static int begin(struct view *v, bool needs_cluster) {
+static int locate(struct view *v, bool needs_cluster) {
         static const char *const variables[] = {
                 "DRMQ_USER", "DRMQ_PASSWORD_FILE", "DRMQ_TOKEN_FILE", "DRMQ_CA"
         };
-        int r;
 
         /* A node that was configured by hand may have its socket anywhere. */
         if (needs_cluster && v->brokers && strncmp(v->brokers, "unix:", strlen("unix:")) == 0 &&
@@ -125,8 +125,13 @@ static int begin(struct view *v, bool needs_cluster) {
         for (size_t i = 0; i < ELEMENTSOF(variables); i++)
                 (void) unsetenv(variables[i]);
         arg_machine.timeout_usec = v->timeout_usec;
-        r = machine_locate(&arg_machine);
-        if (r < 0 || !needs_cluster)
+        return machine_locate(&arg_machine);
+}
+
+static int begin(struct view *v, bool needs_cluster) {
+        int r = locate(v, needs_cluster);
+
+        if (r != 0 || !needs_cluster)
                 return r;
         r = machine_connect(&arg_machine, v);
         return r >= 0 && (v->brokers || access(arg_machine.drop_in, F_OK) < 0)
@@ -193,6 +198,38 @@ static int verb_address(char **args, size_t n_args, void *v) {
         return begin(v, false)
                        ?: end(setup_change_address(
                                   &arg_machine, v, n_args > 0 ? args[0] : NULL, arg_peers));
+}
+
+static int verb_rotate(char **args, size_t n_args, void *userdata) {
+        struct rotate_options *o = &arg_rotate;
+        struct view *v = userdata;
+        const char *error = NULL;
+        int r;
+
+        o->has_kind = n_args > 0;
+        while (o->has_kind && o->kind < _KEY_KIND_MAX && !streq(args[0], key_kind_name(o->kind)))
+                o->kind++;
+        if (o->has_kind ? o->kind == _KEY_KIND_MAX && !streq(args[0], "all") : o->is_finishing)
+                error = "Name the key: secret, ca, metrics-token or all";
+        else if (o->is_forced && !o->is_finishing)
+                error = "--force needs --finish";
+        else if (o->is_preparing && (o->has_kind || v->brokers))
+                error = "--prepare takes neither a key nor --brokers";
+        else if (arg_machine.certificates &&
+                 (o->is_finishing || (o->kind != KEY_CA && o->kind != _KEY_KIND_MAX)))
+                error = "--certificates is only for the start of a rotation of the CA";
+        if (error) {
+                log_error("%s", error);
+                return EXIT_USAGE;
+        }
+
+        r = locate(v, /* needs_cluster= */ true);
+        if (r == 0 && (o->is_preparing || (o->has_kind && !v->brokers && !arg_machine.dir &&
+                                           access(arg_machine.drop_in, F_OK) >= 0)))
+                r = machine_move_keys(&arg_machine);
+        if (r != 0 || o->is_preparing)
+                return r;
+        return machine_connect(&arg_machine, v) ?: end(setup_rotate(&arg_machine, v, o));
 }
 
 static int parse_name(const struct options *o, int is_removed, const char *value) {
@@ -279,6 +316,14 @@ static const struct verb_option restore_options[] = {
         OPTION_LIFETIME,
         {},
 };
+static const struct verb_option rotate_options[] = {
+        { "finish", NULL, "make the old key invalid", .flag = &arg_rotate.is_finishing },
+        { "force", NULL, "with --finish: leave out nodes that do not respond", .flag = &arg_rotate.is_forced },
+        { "certificates", "DIR", "the new CA is your own, in DIR/ca.pem", .text = &arg_machine.certificates },
+        { "prepare", NULL, "only let this machine's node write its keys", .flag = &arg_rotate.is_preparing },
+        OPTIONS_LOCATION,
+        {},
+};
 static const struct verb_option client_options[] = {
         { "format", "KIND", "drmq (default), librdkafka, java, aws or jobs", "drmq|librdkafka|java|aws|jobs", .parse = parse_format },
         { "gateway", "URL", "for aws and jobs: the gateways' load balancer", .parse = parse_gateway },
@@ -308,6 +353,10 @@ const struct verb setup_verbs[] = {
         { "cluster token", "", "print a join command with a new token", verb_token,
           .example = "cluster token --dir ./node --expires 10min",
           .options = token_options, .is_offline = true },
+        { "cluster rotate", "[KEY]", "replace the secret, the CA or the metrics token", verb_rotate,
+          .example = "cluster rotate secret --dir ./node", .completes = "secret|ca|metrics-token|all",
+          .details = "KEY is secret, ca, metrics-token or all. Old and new are valid until --finish. Without KEY, it shows each node's keys.",
+          .options = rotate_options, .is_offline = true },
         { "cluster client", "USER DIR", "write a user's client settings to DIR", verb_client,
           .example = "cluster client billing ./billing --format java --dir ./node",
           .options = client_options, .is_offline = true },

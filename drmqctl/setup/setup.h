@@ -4,6 +4,7 @@
 /* The verbs of "drmqctl cluster". They return 0, or a negative errno after logging it. */
 
 #include "drmqctl/setup/machine.h"
+#include "auth/rotation.h"
 
 #define PLAIN_DEFAULT_PORT 9092u
 
@@ -16,6 +17,13 @@ int setup_join(struct machine *m,
                uint64_t replaced_id);
 /* @address and @peers may be NULL. */
 int setup_change_address(struct machine *m, struct view *v, const char *address, const char *peers);
+
+struct rotate_options {
+        bool has_kind;      /* otherwise the state is shown */
+        enum key_kind kind; /* _KEY_KIND_MAX: all */
+        bool is_finishing, is_forced, is_preparing;
+};
+int setup_rotate(const struct machine *m, struct view *v, const struct rotate_options *o);
 
 /* Takes the CA and the TLS address from a running node that was configured by hand. */
 int setup_adopt(struct machine *m, struct view *v);

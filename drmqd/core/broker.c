@@ -1001,6 +1001,17 @@ void broker_reconfigure(struct broker *b, const struct broker_config *config) {
         broker_settle(b); /* there may be room now */
 }
 
+int broker_set_keys(struct broker *b, const struct broker_keys *keys, bool is_in_event) {
+        int r = auth_set_keys(b, keys);
+
+        for (unsigned i = 0; r >= 0 && i < 2 && keys->secrets[0].bytes; i++)
+                r = peers_set_secret(b->peers, i > 0, keys->secrets[i].bytes, keys->secrets[i].n);
+        peers_check_links(b->peers, keys->closes_links);
+        if (!is_in_event)
+                broker_settle(b);
+        return r;
+}
+
 void broker_set_settings(struct broker *b, const struct broker_setting *settings, size_t n) {
         assert(b);
         assert(settings || n == 0);

@@ -61,6 +61,10 @@ int broker_accept_on(struct broker *b, struct io_stream *s, uint16_t port);
  * on_stopped(). */
 void broker_stop(struct broker *b);
 
+/* Replaces the keys, and ends the connections that depend on one that is gone. @is_in_event: the broker
+ * is the caller, or has not started. Return: 0; -ENOMEM. */
+int broker_set_keys(struct broker *b, const struct broker_keys *keys, bool is_in_event);
+
 /* What it answers from now on; borrows until the next call, or broker_free(). */
 void broker_set_settings(struct broker *b, const struct broker_setting *settings, size_t n);
 

@@ -48,3 +48,40 @@ int client_reach(drmq_client *c, const char *address) {
         return client_call(
                 c, FRAME_CONFIG, &m, &drmq__proto__config_response__descriptor, on_reach, NULL);
 }
+
+struct rotating {
+        drmq_client *client;
+        struct rotation_state *state;
+};
+
+static int on_rotated(int r, const ProtobufCMessage *response, void *userdata) {
+        const Drmq__Proto__RotateResponse *m = (const Drmq__Proto__RotateResponse *) response;
+        const struct rotating *x = userdata;
+        struct rotation_state *s = x->state;
+
+        if (r < 0)
+                return r;
+        *s = (struct rotation_state){
+                .path = client_keep_string(x->client, m->path),
+                .current = client_keep_string(x->client, m->current),
+                .incoming = client_keep_string(x->client, m->incoming),
+                .key = client_keep_string(x->client, m->key),
+                .is_unfinished = m->is_unfinished,
+                .has_issuer = m->has_issuer,
+        };
+        return s->path && s->current && s->incoming && s->key ? 0 : client_no_memory(x->client);
+}
+
+int client_rotate(drmq_client *c, struct rotation_call call, struct rotation_state *ret) {
+        Drmq__Proto__RotateRequest m = DRMQ__PROTO__ROTATE_REQUEST__INIT;
+        struct rotating x = { c, ret };
+
+        client_forget(c);
+        m.node_id = call.node_id;
+        m.kind = call.kind;
+        m.step = call.step;
+        m.id = (char *) call.id;
+        m.key = (char *) call.key;
+        return client_call(
+                c, FRAME_ROTATE, &m, &drmq__proto__rotate_response__descriptor, on_rotated, &x);
+}

@@ -3,6 +3,7 @@
 
 #include "drmq.h"
 #include "proto/reach.h"
+#include "auth/rotation.h"
 
 /* Valid until the client's next call. A text is empty if the node has no such file. */
 struct cluster_secrets {
@@ -13,3 +14,5 @@ struct cluster_secrets {
 int client_cluster_secrets(drmq_client *c, struct cluster_secrets *ret);
 /* Makes the client's node try a connection to HOST:PORT. Returns an enum reach, or a negative errno. */
 int client_reach(drmq_client *c, const char *address);
+/* Takes a step of a key rotation on the client's node. */
+int client_rotate(drmq_client *c, struct rotation_call call, struct rotation_state *ret);

@@ -115,8 +115,13 @@ char *authority_new_key(void) {
 char *authority_new_issuer(void) {
         _cleanup_(key_freep) EVP_PKEY *key = EVP_EC_gen("P-256");
         _cleanup_(x509_freep) X509 *x = X509_new();
+        uint32_t number = 0;
+        char name[32];
 
-        if (!key || !x || !describe(x, x, "DRMQ cluster CA", key) ||
+        /* Clients trust two CAs during a rotation, and some tell them apart only by their names. */
+        (void) RAND_bytes((uint8_t *) &number, sizeof(number));
+        (void) snprintf(name, sizeof(name), "DRMQ cluster CA %08x", (unsigned) number);
+        if (!key || !x || !describe(x, x, name, key) ||
             !extend(x, x, NID_basic_constraints, "critical,CA:TRUE,pathlen:0") ||
             !extend(x, x, NID_key_usage, "critical,keyCertSign") || !sign(x, key, CA_DAYS))
                 return NULL;
@@ -170,6 +175,21 @@ int authority_renew(const char *issuer, const char *certificate, char **ret) {
         }
         *ret = sign(x, key, NODE_DAYS) ? to_pem(x, ca, NULL) : NULL;
         return *ret ? 1 : -EBADMSG;
+}
+
+char *authority_reissue(const char *issuer, const char *certificate) {
+        _cleanup_(x509_freep) X509 *ca = read_certificate(issuer),
+                                   *x = read_certificate(certificate);
+        _cleanup_(key_freep) EVP_PKEY *key = read_key(issuer);
+
+        if (!ca || !x || !key)
+                return NULL;
+        X509_EXTENSION_free(
+                X509_delete_ext(x, X509_get_ext_by_NID(x, NID_authority_key_identifier, -1)));
+        if (!X509_set_issuer_name(x, X509_get_subject_name(ca)) ||
+            !extend(x, ca, NID_authority_key_identifier, "keyid") || !sign(x, key, NODE_DAYS))
+                return NULL;
+        return to_pem(x, ca, NULL);
 }
 
 static const char *verify(STACK_OF(X509) * chain, STACK_OF(X509) * trusted) {

@@ -17,6 +17,8 @@ char *authority_new_key(void);
 char *authority_issue(const char *issuer, const char *key, const char *const *hosts, size_t n);
 /* Gives a certificate new dates. Return: 1; 0 it is not due; -EKEYREJECTED it is another CA's; -EBADMSG. */
 int authority_renew(const char *issuer, const char *certificate, char **ret);
+/* Signs a certificate with another CA, for the same names and key. */
+char *authority_reissue(const char *issuer, const char *certificate);
 
 bool is_ip_address(const char *host);
 bool certificate_covers(const char *chain, const char *host);

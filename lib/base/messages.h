@@ -30,6 +30,7 @@
 #define DRMQ_MESSAGE_SOCKET_REFUSED "559ded63cbd141b18587c741c2d56bb1"
 #define DRMQ_MESSAGE_CONNECTION_REFUSED "cf9a3d9cc2ce40d4b07aa3f0a7c94efc"
 #define DRMQ_MESSAGE_TLS_HANDSHAKE_FAILED "5b0c7e1f8a3d4c62b9e4f17d20a6c385"
+#define DRMQ_MESSAGE_ROTATION_FAILED "7c41d9b2e6a5483f90b7a3c5d18e2f64"
 #define DRMQ_MESSAGE_CERTIFICATE_PROBLEM "e27a94c1d05b4f38a6c3719be84f0d52"
 
 /* The log on disk: an unfinished write that was cut at a start; what was acknowledged before it was

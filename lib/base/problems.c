@@ -98,6 +98,8 @@ const struct problem_type problem_types[_PROBLEM_MAX] = {
                 "Replace the node's TLS certificate and key. Its journal has the details." },
         [PROBLEM_CERTIFICATE_EXPIRING] = { "certificate-expiring", SEVERITY_NOTICE, LOCAL,
                 "Replace the node's TLS certificate. If it should have renewed itself, the journal has the cause." },
+        [PROBLEM_ROTATION_UNFINISHED] = { "rotation-unfinished", SEVERITY_NOTICE, LOCAL,
+                "The old key is still valid. See \"drmqctl cluster rotate\", and complete the rotation with --finish." },
         [PROBLEM_GATEWAY_DOWN] = { "gateway-down", SEVERITY_DEGRADED, LOCAL,
                 "Start drmq-gateway on the node's machine. The node's journal has the details." },
         [PROBLEM_CONFIG_CHANGED] = { "config-changed", SEVERITY_NOTICE, LOCAL,

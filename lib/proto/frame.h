@@ -150,6 +150,7 @@ enum frame_type {
         FRAME_STEP_STORE = 96,
         FRAME_STEP_APPEND = 97,
 
+        FRAME_ROTATE = 98,
         FRAME_ISSUER = 101,
         _FRAME_TYPE_MAX,
 };

@@ -459,6 +459,17 @@ overwrite() {
         in_tools peers-ignored 'a cluster of its own'
 }
 
+@test "a rotation that is not finished" {
+        echo the-first-metrics-token >token
+        cluster_start 1 --set "auth.metrics_token_file=$PWD/token"
+        echo the-second-metrics-token >token.incoming
+        drmqd --reload "$(cluster_pid 1)"
+        everywhere rotation-unfinished 'a key rotation is unfinished .metrics-token.'
+        mv token.incoming token
+        drmqd --reload "$(cluster_pid 1)"
+        drmqctl status --json | jq -e '.problems == []'
+}
+
 @test "a gateway that is stopped, and an address file that cannot be written" {
         local port
 

@@ -21,15 +21,62 @@ static_assert(_SCRAM_HASH_MAX * sizeof(struct scram_credential) == ACCESS_CREDEN
 static_assert(AUTH_PROOF_BYTES == ACCESS_HASH_BYTES, "the state stores it");
 static_assert(SCRAM_NAME_MAX == USER_NAME_MAX, "every user can log in");
 
-static int derive_ticket_key(struct auth *a, const uint8_t *secret, size_t n) {
+static int derive_ticket_key(const uint8_t *secret, size_t n, uint8_t *ret) {
         static const char purpose[] = "DRMQ ticket key";
         size_t offset = 0;
 
         n = auth_secret_trim(secret, n, &offset);
-        return auth_hmac_sha256(secret + offset, n, purpose, strlen(purpose), a->ticket_key);
+        return auth_hmac_sha256(secret + offset, n, purpose, strlen(purpose), ret);
+}
+
+uint64_t auth_key_id(const uint8_t key[static AUTH_PROOF_BYTES]) {
+        return le64_load(key) | 1;
+}
+
+bool auth_has_dropped_key(const struct broker *b, uint64_t id) {
+        for (unsigned i = 0; id != 0 && i < 2; i++)
+                if (id == auth_key_id(b->auth->ticket_keys[i]) ||
+                    id == auth_key_id(b->auth->metrics_token_hashes[i]))
+                        return false;
+        return id != 0;
+}
+
+static int derive_keys(struct auth *a, const struct broker_keys *keys) {
+        a->local_ca = keys->local_ca;
+        for (unsigned i = 0; i < 2; i++) {
+                const unsigned s = keys->secrets[i].bytes ? i : 0;
+                const unsigned t = keys->metrics_tokens[i].bytes ? i : 0;
+
+                if ((keys->secrets[s].bytes && derive_ticket_key(keys->secrets[s].bytes,
+                                                                 keys->secrets[s].n,
+                                                                 a->ticket_keys[i]) < 0) ||
+                    (keys->metrics_tokens[t].bytes && token_hash(keys->metrics_tokens[t].bytes,
+                                                                 keys->metrics_tokens[t].n,
+                                                                 a->metrics_token_hashes[i]) < 0))
+                        return -ENOMEM;
+        }
+        return 0;
+}
+
+int auth_set_keys(struct broker *b, const struct broker_keys *keys) {
+        const int r = derive_keys(b->auth, keys);
+
+        LIST_FOREACH(&b->conns, c, struct conn, link)
+                if (auth_has_dropped_key(b, c->principal.node_key_id) ||
+                    (keys->closes_certified_clients && c->stream && c->stream->certificate_name)) {
+                        conn_close(c, CONN_END_ACCESS);
+                        conn_touch(c);
+                }
+        return r;
 }
 
 int auth_new(struct broker *b, const struct broker_config *config) {
+        const char *token = config->metrics_token;
+        const struct broker_keys keys = {
+                .secrets[0] = { config->secret, config->secret_bytes },
+                .metrics_tokens[0] = { (const uint8_t *) token, token ? strlen(token) : 0 },
+                .local_ca = config->local_ca,
+        };
         struct auth *a = b->auth = new0(struct auth, 1);
 
         if (!a)
@@ -44,15 +91,9 @@ int auth_new(struct broker *b, const struct broker_config *config) {
         a->is_reachable = config->must_have_secret;
         a->has_secret = config->secret != NULL;
         a->requires_tls = config->requires_tls;
-        a->local_ca = config->local_ca;
         a->requires_certificate = config->verifies_clients;
-        if (a->has_secret && derive_ticket_key(a, config->secret, config->secret_bytes) < 0)
-                return -ENOMEM;
-
-        a->has_metrics_token = config->metrics_token != NULL;
-        if (config->metrics_token && token_hash(config->metrics_token,
-                                                strlen(config->metrics_token),
-                                                a->metrics_token_hash) < 0)
+        a->has_metrics_token = token != NULL;
+        if (derive_keys(a, &keys) < 0)
                 return -ENOMEM;
 
         if (config->admin_password) {
@@ -203,14 +244,12 @@ uint64_t auth_bad_certificate_node(const struct broker *b) {
         return other != 0 && peers_is_up(b->peers, other) ? other : 0;
 }
 
-int auth_ticket_password(const struct broker *b,
+int auth_ticket_password(const uint8_t key[static AUTH_PROOF_BYTES],
                          const char *name,
                          char ret[static TICKET_PASSWORD_BYTES]) {
         uint8_t proof[AUTH_PROOF_BYTES];
 
-        assert(b->auth->has_secret);
-
-        if (auth_hmac_sha256(b->auth->ticket_key, AUTH_PROOF_BYTES, name, strlen(name), proof) < 0)
+        if (auth_hmac_sha256(key, AUTH_PROOF_BYTES, name, strlen(name), proof) < 0)
                 return -ENOMEM;
         base64_write(ret, proof, sizeof(proof));
         return 0;

@@ -40,11 +40,12 @@ struct auth {
         bool has_secret;
         bool requires_tls;
         const char *local_ca;
-        bool requires_certificate;            /* see conn_transport_error() */
-        uint8_t ticket_key[AUTH_PROOF_BYTES]; /* derived from the cluster secret */
-        uint8_t local_key[AUTH_PROOF_BYTES];  /* random; never leaves the node */
+        bool requires_certificate; /* see conn_transport_error() */
+        /* The first is in use. The second is the other key of a rotation, or equals the first. */
+        uint8_t ticket_keys[2][AUTH_PROOF_BYTES]; /* derived from the cluster secrets */
+        uint8_t local_key[AUTH_PROOF_BYTES];      /* random; never leaves the node */
         bool has_metrics_token;
-        uint8_t metrics_token_hash[AUTH_PROOF_BYTES];
+        uint8_t metrics_token_hashes[2][AUTH_PROOF_BYTES];
         char first_admin[USER_NAME_MAX + 1]; /* empty: none is configured */
         struct scram_verifier first_admin_verifier;
         struct issuer *issuer; /* issuer.h */
@@ -101,7 +102,14 @@ void auth_on_ping(struct broker *b, uint64_t node_id, bool has_certificate_probl
 /* Returns another node that has reported a problem with its certificate, or 0. */
 uint64_t auth_bad_certificate_node(const struct broker *b);
 
+/* Return: 0; -ENOMEM. */
+int auth_set_keys(struct broker *b, const struct broker_keys *keys);
+/* The id of a ticket key or of the hash of a metrics token. It is never 0. */
+uint64_t auth_key_id(const uint8_t key[static AUTH_PROOF_BYTES]);
+/* Whether a rotation has removed the key with this id. It is false for 0. */
+bool auth_has_dropped_key(const struct broker *b, uint64_t id);
+
 /* The password of the ticket with this SCRAM user name. Return: 0; -ENOMEM. */
-int auth_ticket_password(const struct broker *b,
+int auth_ticket_password(const uint8_t key[static AUTH_PROOF_BYTES],
                          const char *name,
                          char ret[static TICKET_PASSWORD_BYTES]);

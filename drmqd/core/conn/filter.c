@@ -220,7 +220,9 @@ static void add_ticket(struct filter *f, struct conn *c, Drmq__Proto__MetadataRe
                                 c->principal.kind == PRINCIPAL_OWNER ? "owner" : "local",
                                 io_wall_ms(b->io) + TICKET_LIFETIME_MS,
                                 c->principal.name);
-        if (!f->text || auth_ticket_password(b, f->text, f->text + TICKET_NAME_BYTES) < 0) {
+        if (!f->text ||
+            auth_ticket_password(b->auth->ticket_keys[0], f->text, f->text + TICKET_NAME_BYTES) <
+                    0) {
                 f->failed = true;
                 return;
         }

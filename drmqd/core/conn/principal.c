@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "auth/access-key.h"
+#include "auth/token.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "base/text/job-result.h"
@@ -166,9 +167,12 @@ static void find_user_of_transport(struct conn *c) {
         const struct access_user *u;
 
         if (p->kind == PRINCIPAL_LOCAL) {
+                const uint64_t node_key_id = p->node_key_id;
+
                 u = access_find_user(auth_state(c->broker), p->name);
                 if (u)
                         principal_set_user(p, u, p->method);
+                p->node_key_id = node_key_id;
         } else if (!p->has_logged_in && c->stream && c->stream->certificate_name &&
                    !user_is_outside(c->stream->certificate_name)) {
                 u = access_find_user(auth_state(c->broker), c->stream->certificate_name);
@@ -257,6 +261,14 @@ static struct grants login_grants(const struct conn *c, const struct access_user
         const struct access_token *t =
                 id != 0 ? access_find_token(auth_state(c->broker), id) : NULL;
 
+        /* Any other credential of that user gets no rights. */
+        if (u && u->role == ROLE_ADMIN && streq(u->name, JOIN_USER))
+                return (struct grants){
+                        .is_admitted = true,
+                        .role = ROLE_USER,
+                        .user = u,
+                        .is_joining = t && !t->topic && !t->is_key,
+                };
         /* A signed request must not lead to new credentials, or to a backup, which holds all keys. */
         if (t && t->is_key) {
                 struct grants g = user_grants(u);
@@ -313,6 +325,8 @@ static struct grants grants_without_acls(struct conn *c) {
 
         if (c->principal.kind == PRINCIPAL_ANONYMOUS || c->principal.kind == PRINCIPAL_LOCAL)
                 find_user_of_transport(c);
+        if (auth_has_dropped_key(c->broker, c->principal.node_key_id))
+                return (struct grants){ 0 };
 
         switch (c->principal.kind) {
         case PRINCIPAL_OWNER:
@@ -398,7 +412,7 @@ bool conn_has_lost_rights(struct conn *c) {
         /* The gateway logs in again, and learns that it must give the addresses of its callers. */
         if (c->takes_hints && !c->knows_host_denies && g.acls && g.acls->n_host_denies > 0)
                 return true;
-        if (kind == PRINCIPAL_USER)
+        if (kind == PRINCIPAL_USER || c->principal.node_key_id != 0)
                 return !g.is_admitted;
         /* It had more rights than the user that its uid or its certificate now stands for. */
         if (c->principal.kind == PRINCIPAL_USER)
@@ -525,6 +539,8 @@ unsigned grants_rights(const struct grants *g, enum access_resource resource, co
         struct grants all;
         unsigned rights;
 
+        if (g->is_joining)
+                return 0;
         if (!g->limit)
                 return rights_without_limit(g, resource, name);
         if (resource != RESOURCE_TOPIC || !streq(name, g->limit->topic))

@@ -40,6 +40,8 @@ struct principal {
         uint64_t token_id;               /* 0: it did not log in with a token */
         uint64_t password_stamp;         /* of the password that it logged in with; 0: none */
         uint64_t next_password_stamp;    /* of the password that it has asked to set */
+        uint64_t
+                node_key_id; /* of the secret or metrics token behind its login (auth.h); 0: none */
         uint64_t first_version; /* 1 + the access version at its first check; 0: none yet */
         int64_t key_expires_ms; /* 0: it did not log in with an access key */
         uint8_t signing_key[ACCESS_HASH_BYTES];
@@ -55,6 +57,7 @@ struct grants {
         const struct access_user *user; /* its rules and quotas; NULL: it is no user */
         /* The limited token that it logged in with, or NULL. With one, the role is ROLE_USER. */
         const struct access_token *limit;
+        bool is_joining; /* it has a join token, and no rights on topics or groups: front/joining.h */
         unsigned role_rights;    /* @rights before deny ACLs, any of which makes @rights 0 */
         const struct acls *acls; /* NULL: none apply */
         struct acl_client client;

@@ -213,13 +213,42 @@ static void conclude(struct request *r, int error) {
 
 /* Verifiers */
 
+/* Sets the credential that the ticket has under one of the node's secrets. Return: 0; -ENOMEM. */
+static int use_ticket_key(struct login_state *l, const uint8_t *key) {
+        static const uint8_t salt[SCRAM_SALT_BYTES];
+        char password[TICKET_PASSWORD_BYTES];
+        struct scram_verifier v;
+
+        if (auth_ticket_password(key, l->user, password) < 0 ||
+            scram_verifier_make(password, salt, /* iterations= */ 1, &v) < 0)
+                return -ENOMEM;
+        (void) scram_credential_get(&v, sizeof(v), l->hash, &l->credential);
+        l->principal.node_key_id = auth_key_id(key);
+        return 0;
+}
+
+/* A ticket may come from either secret of a rotation. Both give the same challenge, so each is tried. */
+static int finish_scram(struct login_state *l, ProtobufCBinaryData data) {
+        const struct scram challenged = l->scram;
+        int r = -EACCES;
+
+        if (l->principal.node_key_id == 0)
+                return scram_server_finish(&l->scram, data.data, data.len);
+        for (unsigned i = 0; r == -EACCES && i < 2; i++) {
+                if (use_ticket_key(l, l->broker->auth->ticket_keys[i]) < 0)
+                        return -ENOMEM;
+                l->scram = challenged;
+                memcpy(l->scram.stored_key, l->credential.stored_key, sizeof(l->scram.stored_key));
+                memcpy(l->scram.server_key, l->credential.server_key, sizeof(l->scram.server_key));
+                r = scram_server_finish(&l->scram, data.data, data.len);
+        }
+        return r;
+}
+
 /* "ticket/KIND/EXPIRY/uid:NUMBER". Only a node can make its password, so the name is well-formed if the
  * login succeeds. */
 static int find_ticket(struct login_state *l) {
-        static const uint8_t salt[SCRAM_SALT_BYTES];
         const char *kind = l->user + strlen(TICKET_PREFIX), *p = strchr(kind, '/');
-        char password[TICKET_PASSWORD_BYTES];
-        struct scram_verifier v;
         uint64_t expires_ms = 0;
 
         for (p = p ? p + 1 : ""; *p >= '0' && *p <= '9' && expires_ms < INT64_MAX / 10; p++)
@@ -232,11 +261,7 @@ static int find_ticket(struct login_state *l) {
                               p + 1,
                               "ticket");
 
-        if (auth_ticket_password(l->broker, l->user, password) < 0 ||
-            scram_verifier_make(password, salt, /* iterations= */ 1, &v) < 0)
-                return -ENOMEM;
-        (void) scram_credential_get(&v, sizeof(v), l->hash, &l->credential);
-        return 0;
+        return use_ticket_key(l, l->broker->auth->ticket_keys[0]);
 }
 
 /* PLAIN can use the credential for either hash. */
@@ -360,7 +385,8 @@ static bool is_metrics_token(const struct auth *a, ProtobufCBinaryData data) {
         uint8_t hash[AUTH_PROOF_BYTES];
 
         return a->has_metrics_token && token_hash(data.data, data.len, hash) >= 0 &&
-               auth_is_equal(hash, a->metrics_token_hash);
+               (auth_is_equal(hash, a->metrics_token_hashes[0]) ||
+                auth_is_equal(hash, a->metrics_token_hashes[1]));
 }
 
 static void start_key(struct request *r, const struct key_proof *proof) {
@@ -411,9 +437,10 @@ static void start_token(struct request *r, ProtobufCBinaryData data) {
                 fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;
         }
-        if (is_metrics_token(l->broker->auth, data))
+        if (is_metrics_token(l->broker->auth, data)) {
                 principal_set(&l->principal, PRINCIPAL_METRICS, "metrics-token", l->mechanism);
-        else if (!t || t->is_key || !auth_is_equal(hash, t->hash))
+                l->principal.node_key_id = auth_key_id(hash);
+        } else if (!t || t->is_key || !auth_is_equal(hash, t->hash))
                 l->failure = "no such token";
         else if (t->expires_ms != 0 && io_wall_ms(l->broker->io) >= t->expires_ms)
                 l->failure = "the token has expired";
@@ -558,5 +585,5 @@ void handle_login(struct request *r) {
         else if (!l)
                 request_fail(r, DRMQ_ERROR_MALFORMED, "No login is in progress");
         else
-                conclude(r, scram_server_finish(&l->scram, q->data.data, q->data.len));
+                conclude(r, finish_scram(l, q->data));
 }

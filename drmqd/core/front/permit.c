@@ -8,6 +8,7 @@
 #include "drmqd/core/cluster/users.h"
 #include "drmqd/core/conn/audit.h"
 #include "drmqd/core/conn/auth.h"
+#include "drmqd/core/front/joining.h"
 #include "drmqd/core/front/permit-rules.h"
 #include "drmqd/core/front/request-table.h"
 #include "drmqd/core/node/route.h"
@@ -102,6 +103,12 @@ static void report_denial(const struct check *k, const char *operation, char *te
                 (void) snprintf(text, PERMIT_TEXT_MAX, LOGINS_SUSPENDED);
         else if (!k->grants.is_admitted)
                 (void) snprintf(text, PERMIT_TEXT_MAX, "The login of user %s has expired", p->name);
+        else if (k->grants.is_joining)
+                (void) snprintf(
+                        text,
+                        PERMIT_TEXT_MAX,
+                        "A join token may not %s. It can only add a machine, or replace one that is down",
+                        what);
         else if (k->grants.limit)
                 (void) snprintf(
                         text,
@@ -159,6 +166,12 @@ static void decide(struct check *k, const struct request_type *row, const void *
         k->what = row->what;
         if (k->grants.role == ROLE_ADMIN)
                 return;
+        /* Every client needs metadata, whose check finds that a join token has no rights on topics. */
+        if (k->grants.is_joining && row != permit_row(FRAME_METADATA)) {
+                k->error =
+                        joining_may(k, row, message) ? DRMQ_ERROR_NONE : DRMQ_ERROR_NOT_PERMITTED;
+                return;
+        }
         if ((row->role != ROLE_USER &&
              (k->conn->principal.key_expires_ms != 0 ||
               !grants_cluster_right(&k->grants, row->role, row->cluster_right))) ||

@@ -13,6 +13,7 @@
 #include "drmqd/core/front/login.h"
 #include "drmqd/core/front/permit-rules.h"
 #include "drmqd/core/front/relay.h"
+#include "drmqd/core/front/rotate.h"
 #include "drmqd/core/repair/mend.h"
 #include "drmqd/core/repair/refill.h"
 #include "drmqd/core/repair/scrub.h"
@@ -261,6 +262,10 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
         [FRAME_CONFIG] = {
                 .name = "config", .client = handle_config,
                 .what = "read the cluster's settings", .cluster_right = RIGHT_DESCRIBE_CONFIGS, .role = ROLE_MONITOR },
+        [FRAME_ROTATE] = {
+                .name = "rotate", .client = handle_rotate,
+                .what = "rotate the cluster's keys", .role = ROLE_ADMIN, .is_change = true,
+                .descriptor = MESSAGE(rotate), .describe = describe_rotate },
         [FRAME_CONNECTIONS] = {
                 .name = "connections", .client = handle_connections,
                 .what = "list the cluster's connections", .cluster_right = RIGHT_DESCRIBE, .role = ROLE_MONITOR },

@@ -7,6 +7,7 @@
 #include "base/time.h"
 #include "base/trace.h"
 #include "state/cluster/review.h"
+#include "auth/rotation.h"
 
 #define REQUEST_BUDGET_BYTES_DEFAULT (UINT64_C(48) << 20)
 #define FETCH_BUDGET_BYTES_DEFAULT (UINT64_C(32) << 20)
@@ -47,6 +48,17 @@ struct token_check;
 /* The contents of the files that a new node needs. The receiver frees them. */
 struct join_secrets {
         char *secret, *metrics_token, *issuer;
+};
+
+/* The keys that a rotation changes. Of each pair, the first is used, and the second is also accepted or is NULL. */
+struct broker_keys {
+        struct {
+                const uint8_t *bytes;
+                size_t n;
+        } secrets[2], metrics_tokens[2];
+        const char *local_ca; /* borrowed until the next change */
+        /* The CAs for these certificates have changed, so their connections must be verified again. */
+        bool closes_certified_clients, closes_links;
 };
 
 /* See listeners.h. */
@@ -226,7 +238,11 @@ struct broker_events {
         int (*verify_token)(struct token_check *t);
         /* Returns an array by enum backup_task. May be NULL. */
         const struct backup_status *(*read_backups)(void *userdata);
-        /* Returns -EPERM unless cluster.join_tokens is set. May be NULL. */
+        /* Returns NULL, or why the step has failed. May be NULL. */
+        const char *(*rotate)(void *userdata,
+                              const struct rotation_call *call,
+                              struct rotation_state *ret);
+        /* Returns -EPERM unless cluster.join_tokens is set, and -EBUSY while the secret rotates. May be NULL. */
         int (*read_join_secrets)(void *userdata, struct join_secrets *ret);
         /* Whether the cluster can set a key of the configuration: asked where shard 0 is led, before it is
          * logged. @value: empty: it is to set it no more. NULL: it can set none. Return: 0; -EINVAL, and why

@@ -862,7 +862,9 @@ static int link_next(struct link *l) {
         if (r <= 0)
                 return r;
 
-        if (l->stage == LINK_STANDS)
+        if (l->stage == LINK_STANDS && f.type == FRAME_PEER_PROOF && l->is_proved)
+                r = link_take_new_proofs(l, &f);
+        else if (l->stage == LINK_STANDS)
                 r = l->lane == PEER_CONTROL ? link_take_control(l, &f) : link_take_bulk(l, &f);
         else if (l->stage == LINK_HELD || l->is_dialed != ((f.flags & FRAME_ANSWER) != 0))
                 r = -EPROTO;

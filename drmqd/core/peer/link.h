@@ -24,6 +24,10 @@
  *     PEER_PROOF: bound proof                 ->
  *                                             <-       PEER_PROOF: bound proof, if theirs was right
  *
+ * During a rotation a node has two secrets. It sends a bound proof for each, and one match is enough. When its
+ * secrets change, it sends new proofs on the links that are up, so those need no reconnection. It ends each link
+ * whose latest proofs match none of its secrets.
+ *
  * Two secret files may hold the same text with different line ends. Older nodes key their proofs
  * with the untrimmed secret, so that remains the first choice. If auth_secret_trim() changes its
  * secret, the accepting node adds a proof made with the trimmed one. The dialing node responds with

@@ -38,7 +38,8 @@ struct link {
         struct peer_hello mine, theirs;
         uint8_t my_digest[AUTH_PROOF_BYTES], their_digest[AUTH_PROOF_BYTES]; /* of the hellos */
         bool has_started_tls;
-        bool is_proved;        /* by a bound proof */
+        bool is_proved;                            /* by a bound proof */
+        uint8_t their_proofs[2][AUTH_PROOF_BYTES]; /* the latest bound ones; zero: none */
         bool is_probe;         /* it only finds out whether they are an old node */
         bool is_hinted;        /* it was dialed at the peer's hint instead of its name */
         struct io_timer timer; /* until it stands */
@@ -133,6 +134,9 @@ struct peers {
         uint8_t *secret;
         size_t secret_bytes;
         size_t trimmed_offset, trimmed_bytes; /* within secret: auth_secret_trim() */
+        uint8_t *other_secret; /* during a rotation, it is accepted too; trimmed; or NULL */
+        size_t other_secret_bytes;
+        bool has_new_secrets, has_new_first_secret; /* since peers_check_links() */
         bool must_have_secret;
         bool verifies_nodes;
         bool has_met_old_node; /* one that we dialed has proved itself with the old handshake */
@@ -216,6 +220,8 @@ const char *link_check_old(struct link *l);
 /* Advances LINK_ENCRYPTING. Return: 1 the stage has ended; 0 it waits. */
 int link_encrypt(struct link *l);
 int link_take_bound_proof(struct link *l, const struct frame *f);
+/* A PEER_PROOF on a link that is up: the other node's secrets have changed. */
+int link_take_new_proofs(struct link *l, const struct frame *f);
 
 /* endpoints.c */
 

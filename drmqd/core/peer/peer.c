@@ -983,15 +983,11 @@ int peers_new(const struct peers_config *config,
         list_init(&p->seeds);
         list_init(&p->links);
         list_init(&p->dirty);
-        if (config->secret) {
-                p->secret = mem_dup(config->secret, config->secret_bytes);
-                if (!p->secret) {
-                        mem_free(p);
-                        return -ENOMEM;
-                }
-                p->secret_bytes = config->secret_bytes;
-                p->trimmed_bytes = auth_secret_trim(p->secret, p->secret_bytes, &p->trimmed_offset);
+        if (peers_set_secret(p, /* is_other= */ false, config->secret, config->secret_bytes) < 0) {
+                mem_free(p);
+                return -ENOMEM;
         }
+        p->has_new_secrets = false;
 
         *ret = p;
         return 0;
@@ -1019,9 +1015,8 @@ struct peers *peers_free(struct peers *p) {
         while ((peer = list_first(&p->seeds, struct peer, link)))
                 peer_free(peer);
         io_timer_cancel(p->io, &p->tick);
-        if (p->secret)
-                auth_forget(p->secret, p->secret_bytes);
-        mem_free(p->secret);
+        (void) peers_set_secret(p, /* is_other= */ false, NULL, 0);
+        (void) peers_set_secret(p, /* is_other= */ true, NULL, 0);
         return mem_free(p);
 }
 

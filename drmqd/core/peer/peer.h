@@ -334,3 +334,8 @@ uint64_t peers_find_member(const struct peers *p);
 bool peers_is_cloned(const struct peers *p, uint64_t node_id);
 /* Connections that have not proved who they are, and those refused so far. */
 size_t peers_n_strangers(const struct peers *p, uint64_t *ret_refused);
+
+/* Replaces the secret in use, or the other one of a rotation. @secret may be NULL. Return: 0; -ENOMEM. */
+int peers_set_secret(struct peers *p, bool is_other, const uint8_t *secret, size_t n);
+/* Call it afterwards. It ends the links that depend on a secret that is gone, or all links. */
+void peers_check_links(struct peers *p, bool ends_all);

@@ -63,7 +63,8 @@ void reach_check(struct request *r, const char *address) {
         struct io *io = r->broker->io;
         struct attempt *a;
 
-        if (!r->conn || conn_grants(r->conn).role != ROLE_ADMIN) {
+        if (!r->conn ||
+            (conn_grants(r->conn).role != ROLE_ADMIN && !conn_grants(r->conn).is_joining)) {
                 if (r->conn)
                         audit_denial(r->conn, "config", "check an address");
                 request_fail(

@@ -213,7 +213,7 @@ static void send_join_secrets(struct request *r) {
         int k;
 
         if (!c || !c->stream || !c->stream->is_encrypted || c->principal.token_id == 0 ||
-            !streq(c->principal.name, JOIN_USER) || conn_grants(c).role != ROLE_ADMIN) {
+            !conn_grants(c).is_joining) {
                 if (c)
                         audit_denial(c, "config", what);
                 request_fail(r,
@@ -224,11 +224,14 @@ static void send_join_secrets(struct request *r) {
 
         k = b->events->read_join_secrets ? b->events->read_join_secrets(b->userdata, &s) : -EPERM;
         if (k < 0)
-                request_fail(r,
-                             DRMQ_ERROR_NOT_PERMITTED,
-                             "%s",
-                             k == -EPERM ? "This node accepts no join tokens (cluster.join_tokens)"
-                                         : "This node cannot read its secrets; see its journal");
+                request_fail(
+                        r,
+                        DRMQ_ERROR_NOT_PERMITTED,
+                        "%s",
+                        k == -EPERM ? "This node accepts no join tokens (cluster.join_tokens)"
+                        : k == -EBUSY
+                                ? "No machine can join until the rotation of the secret is finished"
+                                : "This node cannot read its secrets; see its journal");
         else {
                 audit_change(c, "config", what);
                 response.secret = s.secret;
@@ -256,6 +259,11 @@ void handle_config(struct request *r) {
         }
         if (q->reach[0]) {
                 reach_check(r, q->reach);
+                return;
+        }
+        if (r->conn && conn_grants(r->conn).is_joining) {
+                audit_denial(r->conn, "config", "read the cluster's settings");
+                request_fail(r, DRMQ_ERROR_NOT_PERMITTED, "A join token may not read the settings");
                 return;
         }
 

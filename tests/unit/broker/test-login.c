@@ -302,12 +302,13 @@ TEST(a_ticket_holds_for_its_own_name_and_time) {
 
         start();
         f.node.broker->auth->has_secret = true;
-        ASSERT_OK(
-                auth_ticket_password(f.node.broker, "ticket/local/99999999999999/uid:0", password));
+        ASSERT_OK(auth_ticket_password(f.node.broker->auth->ticket_keys[0],
+                                       "ticket/local/99999999999999/uid:0",
+                                       password));
         ASSERT_EQ(access_log_in(&c, names[0], password), DRMQ_ERROR_LOGIN_FAILED);
-        ASSERT_OK(auth_ticket_password(f.node.broker, names[1], password));
+        ASSERT_OK(auth_ticket_password(f.node.broker->auth->ticket_keys[0], names[1], password));
         ASSERT_EQ(access_log_in(&c, names[1], password), DRMQ_ERROR_LOGIN_FAILED);
-        ASSERT_OK(auth_ticket_password(f.node.broker, names[0], password));
+        ASSERT_OK(auth_ticket_password(f.node.broker->auth->ticket_keys[0], names[0], password));
         ASSERT_EQ(access_log_in(&c, names[0], password), DRMQ_ERROR_NONE);
         ASSERT_TRUE(may(FRAME_SNAPSHOT_LIST));
         finish();

@@ -206,6 +206,7 @@ static const struct operation operations[] = {
         { &native, FRAME_WATCH, ROLE_USER, 0, 0, EMPTY },
         { &native, FRAME_METRICS, ROLE_USER, 0, 0, EMPTY },
         { &native, FRAME_BALANCE, ROLE_USER, 0, 0, EMPTY },
+        { &native, FRAME_ROTATE, ROLE_ADMIN, 0, 0, EMPTY },
         { &native, FRAME_CONFIG, ROLE_MONITOR, 0, 0, EMPTY },
         { &native, FRAME_CONFIG, ROLE_ADMIN, 0, 0, REQUEST(Config, config, .reach = "broker:9092") },
         { &native, FRAME_CONNECTIONS, ROLE_MONITOR, 0, 0, EMPTY },
