@@ -30,6 +30,7 @@ bullmq=(redis-server)
 command -v npm >/dev/null || bullmq+=(npm)
 java=(default-jdk-headless maven)
 interop=(postgresql python3-venv)
+command -v npm >/dev/null || interop+=(npm)
 deb=(build-essential debhelper "${dashboard[@]}")
 package=(git lintian protobuf-compiler)
 more=(git clang libclang-rt-dev clang-format clang-tidy shellcheck flake8 mandoc groff-base valgrind e2fsprogs xfsprogs zsh fish

@@ -68,9 +68,9 @@ int conn_set_groups(struct conn *c, const char *groups) {
         return 0;
 }
 
-static bool has_group(const char *groups, const char *name, size_t n) {
-        for (; groups[0]; groups = strchr(groups, '\n') + 1)
-                if (strncmp(groups, name, n + 1) == 0)
+static bool has_group(const char *list, const char *name, size_t n) {
+        for (; list[0]; list = strchr(list, '\n') + 1)
+                if (strncmp(list, name, n + 1) == 0)
                         return true;
         return false;
 }
