@@ -71,7 +71,8 @@ static const char *host_of(const struct http_request *q, char dest[static HOST_B
 }
 
 /* Callers share a backend only while no deny names a host. Behind a proxy, their addresses stay unknown. An
- * anonymous caller has no login before its request that could bring the first hint. */
+ * anonymous caller has no login before its request that could bring the first hint, so it gives its address,
+ * except for a live feed, which later viewers must be able to share. */
 static void set_address(const struct http_request *q, struct credential *c) {
         static const char *const of_proxies[] = { "Forwarded",         "X-Forwarded-For",
                                                   "X-Forwarded-Proto", PREFIX_HEADER,
@@ -79,7 +80,8 @@ static void set_address(const struct http_request *q, struct credential *c) {
         const struct gateway_hints *hints = credential_hints();
 
         c->address[0] = '\0';
-        if (hints->are_known ? !hints->has_host_denies : c->kind != CREDENTIAL_ANONYMOUS)
+        if (hints->are_known ? !hints->has_host_denies
+                             : c->kind != CREDENTIAL_ANONYMOUS || http_header(q, "Upgrade"))
                 return;
         for (size_t i = 0; i < ELEMENTSOF(of_proxies); i++)
                 if (http_header(q, of_proxies[i]))
