@@ -33,6 +33,7 @@ B := build$(addprefix /,$(VARIANT))
 LIBRARIES := libsystemd libprotobuf-c libzstd liblz4 zlib jansson libssl libcrypto expat
 # Of one tool alone: LIBRARIES_tool.
 LIBRARIES_drmqctl := libedit
+LIBRARIES_drmqd := jose
 LIBRARIES_drmq-gateway := libmicrohttpd gnutls
 # protoc-c is deprecated. Without it, protoc finds the same generator as its plugin protoc-gen-c.
 PROTOC_C ?= $(if $(shell command -v protoc-c),protoc-c,protoc)
@@ -128,7 +129,9 @@ completions := $(tools:%=$(C)/bash/%) $(tools:%=$(C)/zsh/_%) $(tools:%=$(C)/fish
 pages := $(patsubst man/drmq-protocol.7,$(B)/man/drmq-protocol.7,$(wildcard man/*.[1-8]))
 
 unit_tests := $(patsubst %.c,$(B)/%,$(sort $(wildcard tests/unit/*/test-*.c)))
-fuzz_names := $(patsubst tests/fuzz/fuzz-%.c,%,$(sort $(wildcard tests/fuzz/fuzz-*.c)))
+fuzz_sources := $(sort $(wildcard tests/fuzz/fuzz-*.c tests/fuzz/*/fuzz-*.c))
+fuzz_name = $(patsubst fuzz-%.c,%,$(notdir $(1)))
+fuzz_names := $(call fuzz_name,$(fuzz_sources))
 replays := $(addprefix $(B)/tests/fuzz/replay-,$(fuzz_names))
 sim_suites := $(sort $(wildcard tests/sim/*.bats))
 crash_suites := $(sort $(wildcard tests/crash/*.bats))
@@ -216,6 +219,7 @@ $(B)/packages.mk: Makefile tests/lib/deps.sh
 	$(quiet){ echo "PKG_CFLAGS := $$($(PKG_CONFIG) --cflags $(LIBRARIES))" && \
 	  echo "PKG_LIBS := $$($(PKG_CONFIG) --libs $(LIBRARIES))" && \
 	  echo "PKG_LIBS_drmq-gateway := $$($(PKG_CONFIG) --libs $(LIBRARIES_drmq-gateway)) -lwslay" && \
+	  echo "PKG_LIBS_drmqd := $$($(PKG_CONFIG) --libs $(LIBRARIES_drmqd))" && \
 	  echo "PKG_LIBS_drmqctl := $$($(PKG_CONFIG) --libs $(LIBRARIES_drmqctl))"; } > $@
 
 # Anything built depends on the flags it was built with.

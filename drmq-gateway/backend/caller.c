@@ -7,6 +7,8 @@
 #include <stdio.h>
 
 #include "api/denial.h"
+#include "api/oidc/issuer.h"
+#include "auth/gateway-hints.h"
 #include "auth/token.h"
 #include "base/alloc.h"
 #include "base/bytes.h"
@@ -20,7 +22,10 @@
 #include "drmq-gateway/server/routes.h"
 #include "drmq-gateway/server/server.h"
 
-/* A burst of failures is free, and then each one takes an interval. The brokers see one address for all
+/* Only passwords are throttled. Tokens and keys are too long to guess, and retries with a revoked one must not
+ * lock out the others at its address.
+ *
+ * A burst of failures is free, and then each one takes an interval. The brokers see one address for all
  * callers. Their limit for a user is wider than this one, so one caller cannot use it up for the others. */
 #define USER_BURST 5u
 #define USER_INTERVAL_USEC (2 * USEC_PER_SEC)
@@ -29,7 +34,7 @@
 #define THROTTLE_SLOTS 4096u
 #define LOG_WINDOW_USEC (10 * USEC_PER_SEC)
 #define LOG_ENTRIES_PER_WINDOW 50u
-#define HOST_BYTES 64u
+#define HOST_BYTES CREDENTIAL_ADDRESS_BYTES
 
 /* One try of a credential. All requests that present it meanwhile wait for the result. */
 struct login_attempt {
@@ -39,6 +44,7 @@ struct login_attempt {
         char host[HOST_BYTES];
         int result;
         bool is_limited, lacks_quorum;
+        usec_t end_usec;
         uint8_t signing_key[AUTH_PROOF_BYTES];
         char text[512]; /* the user's name, or the error message */
 };
@@ -62,6 +68,26 @@ static const char *host_of(const struct http_request *q, char dest[static HOST_B
                         NI_NUMERICHOST) != 0)
                 (void) snprintf(dest, HOST_BYTES, "local");
         return dest;
+}
+
+/* Callers share a backend only while no deny names a host. Behind a proxy, their addresses stay unknown. An
+ * anonymous caller has no login before its request that could bring the first hint, so it gives its address,
+ * except for a live feed, which later viewers must be able to share. */
+static void set_address(const struct http_request *q, struct credential *c) {
+        static const char *const of_proxies[] = { "Forwarded",         "X-Forwarded-For",
+                                                  "X-Forwarded-Proto", PREFIX_HEADER,
+                                                  "X-Real-IP",         "Via" };
+        const struct gateway_hints *hints = credential_hints();
+
+        c->address[0] = '\0';
+        if (hints->are_known ? !hints->has_host_denies
+                             : c->kind != CREDENTIAL_ANONYMOUS || http_header(q, "Upgrade"))
+                return;
+        for (size_t i = 0; i < ELEMENTSOF(of_proxies); i++)
+                if (http_header(q, of_proxies[i]))
+                        return;
+        if (!server_is_unix(q))
+                (void) host_of(q, c->address);
 }
 
 /* ---- The journal ---- */
@@ -124,19 +150,18 @@ static void charge(const char *host, const struct credential *c, bool is_refund)
         usec_t *slots[] = { slot_of(by_host, host, ""), slot_of(by_user, host, c->user) };
         const usec_t intervals[] = { HOST_INTERVAL_USEC, USER_INTERVAL_USEC };
 
-        for (size_t i = 0; i < (c->kind == CREDENTIAL_PASSWORD ? 2u : 1u); i++)
+        for (size_t i = 0; c->kind == CREDENTIAL_PASSWORD && i < ELEMENTSOF(slots); i++)
                 *slots[i] = is_refund ? usec_sub(*slots[i], intervals[i])
                                       : MAX(*slots[i], now_monotonic_usec()) + intervals[i];
 }
 
 static int throttle(struct http_request *q, const char *host, const struct credential *c) {
         const usec_t now = now_monotonic_usec();
-        usec_t wait = usec_sub(*slot_of(by_host, host, ""), now + HOST_BURST * HOST_INTERVAL_USEC);
+        const usec_t wait =
+                MAX(usec_sub(*slot_of(by_host, host, ""), now + HOST_BURST * HOST_INTERVAL_USEC),
+                    usec_sub(*slot_of(by_user, host, c->user),
+                             now + (USER_BURST - 1) * USER_INTERVAL_USEC));
 
-        if (c->kind == CREDENTIAL_PASSWORD)
-                wait = MAX(wait,
-                           usec_sub(*slot_of(by_user, host, c->user),
-                                    now + (USER_BURST - 1) * USER_INTERVAL_USEC));
         if (wait == 0)
                 return 0;
         audit(NULL, c->user, host, "too many failures");
@@ -154,6 +179,7 @@ static void try_login(struct job *j, drmq_client *c) {
         l->lacks_quorum = l->result < 0 && client_lacks_quorum(c);
         if (l->result >= 0 && caller->signing_key)
                 memcpy(l->signing_key, caller->signing_key, sizeof(l->signing_key));
+        l->end_usec = client_token_end_usec(c);
         l->is_limited = l->result >= 0 && caller->token_right != 0;
         (void) snprintf(l->text,
                         sizeof(l->text),
@@ -180,6 +206,7 @@ static int adopt_signing_key(const struct login_attempt *l) {
         (void) key_parse_scope(old->credential.user, &proof);
         memcpy(proof.value, l->signing_key, sizeof(proof.value));
         credential_from_proof(&proof, &credential);
+        memcpy(credential.address, old->credential.address, sizeof(credential.address));
         auth_forget(&proof, sizeof(proof));
         backend_uncache(old);
         r = backend_get(old->all, &credential, &b);
@@ -190,6 +217,7 @@ static int adopt_signing_key(const struct login_attempt *l) {
                 b->is_verified = true;
                 (void) printable(b->name, sizeof(b->name), l->text);
                 memcpy(b->signing_key, l->signing_key, sizeof(b->signing_key));
+                backend_make_room(b);
         }
         backend_unref(b);
         return 0;
@@ -208,9 +236,12 @@ static void on_login_done(struct job *j, _unused_ bool has_run) {
         b->login = NULL;
         b->is_verified = l->result >= 0;
         b->is_limited = l->is_limited;
+        b->end_usec = l->end_usec;
         if (b->is_verified) {
                 (void) printable(b->name, sizeof(b->name), l->text);
                 charge(l->host, &b->credential, /* is_refund= */ true);
+                if (!is_key)
+                        backend_make_room(b);
         } else
                 backend_uncache(b);
         if (is_rejected)
@@ -224,6 +255,12 @@ static void on_login_done(struct job *j, _unused_ bool has_run) {
                         /* The brokers have seen only the signature of the first request. */
                         backend_release(q);
                         (void) caller_identify(q);
+                } else if (b->is_verified && !b->credential.address[0] &&
+                           credential_hints()->has_host_denies && !q->has_relogged) {
+                        /* This login has brought the hint. */
+                        q->has_relogged = true;
+                        backend_release(q);
+                        (void) caller_log_in(q, &b->credential, q->after_login);
                 } else if (b->is_verified || (!is_rejected && q->route->works_without_brokers))
                         (void) q->after_login(q);
                 else {
@@ -242,7 +279,7 @@ static int start_login(struct backend *b, const char *host) {
         if (!l)
                 return -ENOMEM;
         *l = (struct login_attempt){
-                .job = { .run = try_login, .done = on_login_done },
+                .job = { .run = try_login, .done = on_login_done, .user = l->host },
                 .backend = b,
                 .result = -EAGAIN,
                 .text = "Earlier logins are still waiting for the brokers.",
@@ -274,6 +311,7 @@ static int log_in(struct http_request *q,
                   const struct credential *credential,
                   const struct key_proof *proof,
                   int (*next)(struct http_request *q)) {
+        _cleanup_(credential_forget) struct credential placed = *credential;
         char host[HOST_BYTES];
         struct backend *b;
         int r;
@@ -282,7 +320,8 @@ static int log_in(struct http_request *q,
         if (credential->kind == CREDENTIAL_PASSWORD &&
             throttle(q, host_of(q, host), credential) < 0)
                 return -EUSERS;
-        r = backend_get(q->gateway->backends, credential, &q->backend);
+        set_address(q, &placed);
+        r = backend_get(q->gateway->backends, &placed, &q->backend);
         if (r < 0)
                 return http_fail_errno(q, r, NULL);
         b = q->backend;
@@ -291,13 +330,10 @@ static int log_in(struct http_request *q,
         if (b->is_verified || credential->kind == CREDENTIAL_ANONYMOUS)
                 return next(q);
 
-        if (!b->login) {
-                if (throttle(q, host_of(q, host), credential) >= 0 && start_login(b, host) < 0)
-                        (void) http_fail(q, 503, "Too many logins are in progress.");
-                if (!b->login) {
-                        backend_uncache(b);
-                        return -EBUSY;
-                }
+        if (!b->login && start_login(b, host_of(q, host)) < 0) {
+                (void) http_fail(q, 503, "Too many logins are in progress.");
+                backend_uncache(b);
+                return -EBUSY;
         }
         q->after_login = next;
         list_append(&b->login->waiting, &q->in_login);
@@ -397,7 +433,8 @@ int caller_identify(struct http_request *q) {
                 return http_fail(
                         q,
                         401,
-                        "The Authorization header must hold Basic credentials or a Bearer token.");
+                        "The Authorization header must hold Basic credentials or a Bearer token of at most %u bytes.",
+                        CREDENTIAL_SECRET_MAX);
         /* A page from --allow-origin may use the API, but not the session of the dashboard. */
         if (!authorization && cookies && !q->allowed_origin) {
                 q->has_session = credential_from_cookies(cookies, &credential) > 0;
@@ -428,6 +465,7 @@ void caller_guess(const struct http_request *q, char *name, size_t size) {
                                 ? credential_from_authorization(authorization, &c)
                                 : credential_from_cookies(http_header(q, "Cookie") ?: "", &c));
         /* Looking up a password would reveal whether it is right, without the throttle. */
+        set_address(q, &c);
         if (c.kind == CREDENTIAL_TOKEN)
                 user = backends_find_user(q->gateway->backends, &c) ?: user;
         else if (c.kind != CREDENTIAL_KEY)
@@ -437,23 +475,47 @@ void caller_guess(const struct http_request *q, char *name, size_t size) {
 
 /* ---- Responses ---- */
 
-void caller_set_cookie(const struct http_request *q,
+static bool has_cookie(const struct http_request *q, const char *name) {
+        const char *value;
+
+        return cookie_find(http_header(q, "Cookie"), name, &value) > 0;
+}
+
+static void add_cookie(const struct http_request *q,
                        struct MHD_Response *response,
-                       const char *token,
+                       const char *name,
+                       const char *value,
                        usec_t lifetime_usec) {
         const bool is_secure =
                 server_is_https(q) || strncmp(http_header(q, "Origin") ?: "", "https:", 6) == 0;
-        char text[256];
+        char text[COOKIE_BYTES_MAX + 128];
 
         /* Without a Path, the cookie covers the prefix at which a proxy serves the gateway. */
         (void) snprintf(text,
                         sizeof(text),
-                        SESSION_COOKIE "=%s; Max-Age=%" PRIu64 "; HttpOnly; SameSite=Strict%s",
-                        token ?: "",
-                        lifetime_usec / USEC_PER_SEC,
+                        "%s=%.*s; Max-Age=%" PRIu64 "; HttpOnly; SameSite=Strict%s",
+                        name,
+                        (int) COOKIE_BYTES_MAX,
+                        value ?: "",
+                        value ? lifetime_usec / USEC_PER_SEC : 0,
                         is_secure ? "; Secure" : "");
         if (response)
                 (void) MHD_add_response_header(response, "Set-Cookie", text);
+}
+
+void caller_set_cookie(const struct http_request *q,
+                       struct MHD_Response *response,
+                       const char *token,
+                       const char *refresh_token,
+                       usec_t lifetime_usec) {
+        const char *rest =
+                token && strlen(token) > COOKIE_BYTES_MAX ? token + COOKIE_BYTES_MAX : NULL;
+
+        add_cookie(q, response, SESSION_COOKIE, token, lifetime_usec);
+        if (rest || has_cookie(q, SESSION_REST_COOKIE))
+                add_cookie(q, response, SESSION_REST_COOKIE, rest, lifetime_usec);
+        if (refresh_token || has_cookie(q, REFRESH_COOKIE))
+                add_cookie(q, response, REFRESH_COOKIE, refresh_token, lifetime_usec);
 }
 
 void caller_finish(struct http_request *q) {
@@ -480,6 +542,7 @@ void caller_finish(struct http_request *q) {
                 (void) MHD_add_response_header(
                         q->response, "WWW-Authenticate", "Basic realm=\"DRMQ\", charset=\"UTF-8\"");
         (void) MHD_add_response_header(q->response, "WWW-Authenticate", "Bearer realm=\"DRMQ\"");
-        if (q->has_session && streq(q->path, "/session"))
-                caller_set_cookie(q, q->response, NULL, 0);
+        if (q->has_session && streq(q->path, "/session") &&
+            !(streq(q->method, "GET") && has_cookie(q, REFRESH_COOKIE)))
+                caller_set_cookie(q, q->response, NULL, NULL, 0);
 }

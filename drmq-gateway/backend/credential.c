@@ -9,8 +9,11 @@
 #include <string.h>
 #include <strings.h>
 
+#include "api/denial.h"
+#include "auth/gateway-hints.h"
 #include "api/trust.h"
 #include "auth/access-key.h"
+#include "auth/scram.h"
 #include "base/alloc.h"
 #include "base/text/base64.h"
 #include "base/text/format.h"
@@ -31,7 +34,7 @@ static int set_password(
         struct credential *c, const char *user, size_t n_user, const char *password, size_t n) {
         c->kind = CREDENTIAL_PASSWORD;
         return copy_field(c->user, CREDENTIAL_USER_MAX, user, n_user) &&
-                               copy_field(c->secret, CREDENTIAL_SECRET_MAX, password, n)
+                               copy_field(c->secret, PASSWORD_BYTES_MAX, password, n)
                        ? 0
                        : -EINVAL;
 }
@@ -87,24 +90,60 @@ int credential_from_authorization(const char *text, struct credential *ret) {
         return strncasecmp(text, "Bearer ", 7) == 0 ? set_token(ret, value, n) : -EINVAL;
 }
 
-int credential_from_cookies(const char *text, struct credential *ret) {
-        static const char start[] = SESSION_COOKIE "=";
-        const size_t n_start = sizeof(start) - 1;
+size_t cookie_find(const char *text, const char *name, const char **ret) {
+        const size_t n_name = strlen(name);
 
+        *ret = "";
+        if (!text)
+                return 0;
         for (text += strspn(text, "; "); *text; text += strspn(text, "; ")) {
                 const size_t n = strcspn(text, ";");
 
-                if (strncmp(text, start, n_start) == 0)
-                        return set_token(ret, text + n_start, n - n_start) >= 0;
+                if (strncmp(text, name, n_name) == 0 && text[n_name] == '=') {
+                        *ret = text + n_name + 1;
+                        return n - n_name - 1;
+                }
                 text += n;
         }
         return 0;
 }
 
+int credential_from_cookies(const char *text, struct credential *ret) {
+        char joined[2 * COOKIE_BYTES_MAX];
+        const char *start, *rest;
+        const size_t n = cookie_find(text, SESSION_COOKIE, &start);
+        const size_t n_rest = cookie_find(text, SESSION_REST_COOKIE, &rest);
+
+        if (n != COOKIE_BYTES_MAX || n_rest > COOKIE_BYTES_MAX)
+                return set_token(ret, start, n) >= 0;
+        memcpy(mempcpy(joined, start, n), rest, n_rest);
+        return set_token(ret, joined, n + n_rest) >= 0;
+}
+
+json_t *token_claims(const char *token) {
+        const char *payload = token ? strchr(token, '.') : NULL;
+        size_t n = payload ? strcspn(++payload, ".") : 0;
+        char text[CREDENTIAL_SECRET_MAX + 4];
+        uint8_t bytes[CREDENTIAL_SECRET_MAX];
+        ssize_t k;
+
+        if (n == 0 || n > CREDENTIAL_SECRET_MAX)
+                return NULL;
+        for (size_t i = 0; i < n; i++)
+                text[i] = (char) (payload[i] == '-' ? '+' : payload[i] == '_' ? '/' : payload[i]);
+        while (n % 4 != 0)
+                text[n++] = '=';
+        k = base64_read(text, n, bytes, sizeof(bytes));
+        return k < 0 ? NULL
+                     : json_loadb((const char *) bytes, (size_t) k, JSON_REJECT_DUPLICATES, NULL);
+}
+
 bool credential_from_aws(const char *authorization, const char *token, struct credential *ret) {
         if (authorization ? strncmp(authorization, "AWS", 3) != 0 : !token)
                 return false;
-        if (!token || strncmp(token, TOKEN_PREFIX, strlen(TOKEN_PREFIX)) != 0 ||
+        if (!token ||
+            (strncmp(token, TOKEN_PREFIX, strlen(TOKEN_PREFIX)) != 0 &&
+             !oidc_is_token(token, strlen(token))) ||
             set_token(ret, token, strlen(token)) < 0)
                 *ret = (struct credential){};
         return true;
@@ -131,17 +170,16 @@ int credential_from_json(const char *text, size_t n, struct credential *ret) {
 }
 
 int credential_digest(const struct credential *c, uint8_t ret[static CREDENTIAL_DIGEST_BYTES]) {
-        unsigned char text[sizeof(c->user) + sizeof(c->secret)];
-        const size_t n_user = strlen(c->user) + 1;
-        const size_t n = n_user + (c->kind == CREDENTIAL_KEY ? 0 : strlen(c->secret));
+        unsigned char text[sizeof(c->address) + sizeof(c->user) + sizeof(c->secret)], *end;
+        const bool has_secret = c->kind != CREDENTIAL_KEY && c->kind != CREDENTIAL_ANONYMOUS;
         bool is_done;
+        size_t n;
 
-        if (c->kind == CREDENTIAL_ANONYMOUS) {
-                memset(ret, 0, CREDENTIAL_DIGEST_BYTES);
-                return 0;
-        }
-        memcpy(text, c->user, n_user);
-        memcpy(text + n_user, c->secret, n - n_user);
+        end = mempcpy(text, c->address, strlen(c->address) + 1);
+        end = mempcpy(end, c->user, strlen(c->user) + 1);
+        n = (size_t) ((unsigned char *) mempcpy(
+                              end, c->secret, has_secret ? strlen(c->secret) : 0) -
+                      text);
         is_done = SHA256(text, n, ret) != NULL;
         explicit_bzero(text, n);
         return is_done ? 0 : -ENOMEM;
@@ -166,13 +204,18 @@ int credential_share_ca(const char *ca) {
         return 0;
 }
 
-int credential_connect(const struct credential *c, const char *brokers, drmq_client **ret) {
-        drmq_client *client = NULL;
+static struct gateway_hints hints;
+
+const struct gateway_hints *credential_hints(void) {
+        return &hints;
+}
+
+/* Takes @client. */
+static int prepare_client(const struct credential *c, drmq_client *client, drmq_client **ret) {
         int r;
 
-        r = drmq_client_new(brokers, &client);
-        if (r < 0)
-                return r;
+        if (c)
+                client_act_for(client, c->address, &hints);
         pthread_mutex_lock(&ca_lock);
         r = client_trust(client, shared_ca ?: "");
         pthread_mutex_unlock(&ca_lock);
@@ -187,4 +230,18 @@ int credential_connect(const struct credential *c, const char *brokers, drmq_cli
         }
         *ret = client;
         return 0;
+}
+
+int credential_connect(const struct credential *c, const char *brokers, drmq_client **ret) {
+        drmq_client *client = NULL;
+        const int r = drmq_client_new(brokers, &client);
+
+        return r < 0 ? r : prepare_client(c, client, ret);
+}
+
+int credential_connect_shared(const struct credential *c, drmq_client *other, drmq_client **ret) {
+        drmq_client *client = NULL;
+        const int r = drmq_client_new_shared(other, &client);
+
+        return r < 0 ? r : prepare_client(c, client, ret);
 }

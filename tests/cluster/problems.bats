@@ -114,7 +114,13 @@ overwrite() {
         grep -F '"replication_ok":true' status.json
         page_has 1 /health ' 200$'
 
-        for key in limits.dedup_ids transactions.max_ids transactions.max_aborted; do drmqctl config set "$key" 100; done
+        drmqctl config set limits.partitions 1
+        everywhere limit-reached 'has reached limits.partitions'
+        drmq-recv orders --single -g reader -e
+        drmqctl config set limits.positions 1
+        wait_until status_lists limit-reached 'shard 1 has reached limits.positions'
+
+        for key in limits.partitions limits.positions limits.dedup_ids transactions.max_ids transactions.max_aborted; do drmqctl config set "$key" 100; done
         cluster_wait_healthy
 }
 
@@ -453,6 +459,17 @@ overwrite() {
         in_tools peers-ignored 'a cluster of its own'
 }
 
+@test "a rotation that is not finished" {
+        echo the-first-metrics-token >token
+        cluster_start 1 --set "auth.metrics_token_file=$PWD/token"
+        echo the-second-metrics-token >token.incoming
+        drmqd --reload "$(cluster_pid 1)"
+        everywhere rotation-unfinished 'a key rotation is unfinished .metrics-token.'
+        mv token.incoming token
+        drmqd --reload "$(cluster_pid 1)"
+        drmqctl status --json | jq -e '.problems == []'
+}
+
 @test "a gateway that is stopped, and an address file that cannot be written" {
         local port
 
@@ -466,6 +483,15 @@ overwrite() {
         mkdir live
         cluster_until 20 drmqctl status
         grep -x "http://127.0.0.1:$port" live/addresses
+}
+
+@test "an identity provider that cannot be reached" {
+        cluster_start 1
+        drmqctl config set oidc.audience drmq
+        drmqctl config set oidc.issuer "http://127.0.0.1:$(cluster_ports 1)"
+        everywhere issuer-unavailable 'keys cannot be fetched'
+        drmqctl config unset oidc.issuer
+        cluster_wait_healthy
 }
 
 @test "suspended logins, which admit no caller of the gateway" {

@@ -7,12 +7,17 @@
 #include <stdio.h>
 
 #include "auth/access-key.h"
+#include "auth/token.h"
+#include "base/alloc.h"
 #include "base/text/parse.h"
 #include "base/text/job-result.h"
 #include "base/text/text.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/conn.h"
 #include "state/groups/dead-letter.h"
+
+/* An outside user needs no record. Without one, its id is a hash of its name with this bit, which no record has. */
+#define UNLISTED_ID (UINT64_C(1) << 63)
 
 void principal_set(struct principal *p,
                    enum principal_kind kind,
@@ -43,6 +48,89 @@ void principal_set_user(struct principal *p, const struct access_user *u, const 
                 p->password_stamp = password_stamp(u);
 }
 
+static uint64_t text_stamp(const char *text) {
+        uint8_t hash[AUTH_PROOF_BYTES];
+
+        key_sha256(text, strlen(text), hash);
+        return le64_load(hash) | UNLISTED_ID;
+}
+
+int conn_set_groups(struct conn *c, const char *groups) {
+        if (!streq(groups, c->groups ?: "")) {
+                char *copy = groups[0] ? mem_strdup(groups) : NULL;
+
+                if (groups[0] && !copy)
+                        return -ENOMEM;
+                mem_free(c->groups);
+                c->groups = copy;
+        }
+        c->principal.groups_stamp = groups[0] ? text_stamp(groups) : 0;
+        return 0;
+}
+
+static bool has_group(const char *list, const char *name, size_t n) {
+        for (; list[0]; list = strchr(list, '\n') + 1)
+                if (strncmp(list, name, n + 1) == 0)
+                        return true;
+        return false;
+}
+
+/* Whether an ACL with this permission names one of @groups that is not among @others. */
+static bool names_other_group(const struct conn *c,
+                              enum acl_permission permission,
+                              const char *groups,
+                              const char *others) {
+        char principal[ACL_TEXT_MAX + 1];
+        const struct acl_entry filter = { .principal = principal, .permission = permission };
+        size_t n_steps = 0;
+
+        for (size_t n; groups[0]; groups += n + 1) {
+                n = strcspn(groups, "\n");
+                (void) snprintf(
+                        principal, sizeof(principal), ACL_GROUP_PREFIX "%.*s", (int) n, groups);
+                if (acls_next(&auth_state(c->broker)->acls,
+                              &filter,
+                              /* previous= */ NULL,
+                              &n_steps) &&
+                    !has_group(others, groups, n))
+                        return true;
+        }
+        return false;
+}
+
+int conn_set_outside_user(struct conn *c,
+                          const char *name,
+                          const char *groups,
+                          int64_t expires_ms,
+                          const char *method) {
+        struct io *io = c->broker->io;
+        const usec_t left_usec =
+                (usec_t) MAX(expires_ms - io_wall_ms(io), INT64_C(0)) * USEC_PER_MSEC;
+        struct principal *p = &c->principal;
+
+        if (p->expires_ms == 0) {
+                principal_set(p, PRINCIPAL_USER, name, method);
+                p->user_id = text_stamp(name);
+        } else if (!streq(c->protocol->name, "kafka") &&
+                   (names_other_group(c, ACL_ALLOW, c->groups ?: "", groups) ||
+                    names_other_group(c, ACL_DENY, groups, c->groups ?: "")))
+                conn_close(c, CONN_END_ACCESS); /* I2 */
+        p->expires_ms = expires_ms;
+        c->has_expired = false;
+        if (conn_set_groups(c, groups) < 0 ||
+            io_timer_set(io, &c->session_timer, io_now(io) + left_usec) < 0) {
+                conn_close(c, CONN_END_MEMORY);
+                return -ENOMEM;
+        }
+        return 0;
+}
+
+void conn_end_session(struct conn *c) {
+        io_timer_cancel(c->broker->io, &c->session_timer);
+        c->groups = mem_free(c->groups);
+        c->has_expired = false;
+}
+
 void principal_expect_password(struct principal *p, const struct access_user *next) {
         p->next_password_stamp = password_stamp(next);
 }
@@ -69,20 +157,43 @@ const char *conn_address(const struct conn *c) {
                                                  : "unknown";
 }
 
+const char *conn_subject(const struct conn *c) {
+        return c->stream && !c->principal.has_logged_in ? c->stream->kafka_subject ?: "" : "";
+}
+
 /* The user that a uid or a certificate stands for may be added while the connection is open. */
 static void find_user_of_transport(struct conn *c) {
         struct principal *p = &c->principal;
         const struct access_user *u;
 
         if (p->kind == PRINCIPAL_LOCAL) {
+                const uint64_t node_key_id = p->node_key_id;
+
                 u = access_find_user(auth_state(c->broker), p->name);
                 if (u)
                         principal_set_user(p, u, p->method);
-        } else if (!p->has_logged_in && c->stream && c->stream->certificate_name) {
+                p->node_key_id = node_key_id;
+        } else if (!p->has_logged_in && c->stream && c->stream->certificate_name &&
+                   !user_is_outside(c->stream->certificate_name)) {
                 u = access_find_user(auth_state(c->broker), c->stream->certificate_name);
                 if (u)
                         principal_set_user(p, u, "certificate");
         }
+}
+
+/* Whether the client is an outside user without a record. One that is added counts at once. */
+static bool is_unlisted(struct conn *c) {
+        struct principal *p = &c->principal;
+        const struct access_user *u;
+
+        if (!(p->user_id & UNLISTED_ID))
+                return false;
+        u = access_find_user(auth_state(c->broker), p->name);
+        if (u) {
+                p->user_id = u->id;
+                p->n_revocations = u->n_revocations;
+        }
+        return !u;
 }
 
 /* Returns NULL if the login is no longer valid. */
@@ -137,14 +248,12 @@ void grants_add_acls(struct grants *g, const struct acls *acls, struct acl_clien
         if (acls->entries.n_nodes == 0)
                 return;
         g->acls = acls;
-        if (g->rights != 0 &&
-            (acls_name(acls, ACL_DENY, "*") || acls_name(acls, ACL_DENY, client.user) ||
-             acls_name(acls, ACL_DENY, client.subject)))
+        if (g->rights != 0 && acls_deny_client(acls, &client))
                 g->rights = 0;
 }
 
 struct grants user_grants(const struct access_user *u) {
-        return grants_of(u->role, 0, u);
+        return grants_of(u ? u->role : ROLE_USER, 0, u);
 }
 
 static struct grants login_grants(const struct conn *c, const struct access_user *u) {
@@ -152,6 +261,14 @@ static struct grants login_grants(const struct conn *c, const struct access_user
         const struct access_token *t =
                 id != 0 ? access_find_token(auth_state(c->broker), id) : NULL;
 
+        /* Any other credential of that user gets no rights. */
+        if (u && u->role == ROLE_ADMIN && streq(u->name, JOIN_USER))
+                return (struct grants){
+                        .is_admitted = true,
+                        .role = ROLE_USER,
+                        .user = u,
+                        .is_joining = t && !t->topic && !t->is_key,
+                };
         /* A signed request must not lead to new credentials, or to a backup, which holds all keys. */
         if (t && t->is_key) {
                 struct grants g = user_grants(u);
@@ -208,6 +325,8 @@ static struct grants grants_without_acls(struct conn *c) {
 
         if (c->principal.kind == PRINCIPAL_ANONYMOUS || c->principal.kind == PRINCIPAL_LOCAL)
                 find_user_of_transport(c);
+        if (auth_has_dropped_key(c->broker, c->principal.node_key_id))
+                return (struct grants){ 0 };
 
         switch (c->principal.kind) {
         case PRINCIPAL_OWNER:
@@ -218,6 +337,9 @@ static struct grants grants_without_acls(struct conn *c) {
         case PRINCIPAL_METRICS:
                 return grants_of(ROLE_MONITOR, 0, NULL);
         case PRINCIPAL_USER:
+                if (is_unlisted(c))
+                        return auth_review(c->broker) == REVIEW_USERS ? (struct grants){ 0 }
+                                                                      : user_grants(NULL);
                 u = valid_user(c);
                 return u ? login_grants(c, u) : (struct grants){ 0 };
         case PRINCIPAL_ANONYMOUS:
@@ -254,10 +376,13 @@ struct grants conn_grants(struct conn *c) {
         const struct access *state = auth_state(c->broker);
         struct grants g = grants_without_acls(c);
         struct principal *p = &c->principal;
-        const struct acl_client client = {
+        struct acl_client client = {
                 .user = p->kind == PRINCIPAL_ANONYMOUS ? "ANONYMOUS" : p->name,
                 .subject = c->stream && !p->has_logged_in ? c->stream->certificate_subject : NULL,
+                .kafka_subject = conn_subject(c)[0] ? conn_subject(c) : NULL,
+                .forwarded = c->forwarded[0] ? c->forwarded : NULL,
                 .address = conn_address(c),
+                .groups = c->groups,
         };
 
         if (p->first_version == 0)
@@ -265,13 +390,13 @@ struct grants conn_grants(struct conn *c) {
         /* A certificate needs no user if an ACL names its subject. */
         if (p->kind == PRINCIPAL_ANONYMOUS && !g.is_admitted &&
             auth_review(c->broker) != REVIEW_USERS && client.subject &&
-            acls_name(&state->acls, ACL_ALLOW, client.subject)) {
+            (acls_name(&state->acls, ACL_ALLOW, client.subject) ||
+             acls_name(&state->acls, ACL_ALLOW, client.kafka_subject))) {
                 name_after_subject(p, client.subject);
                 g = grants_of(ROLE_USER, 0, NULL);
-                grants_add_acls(&g,
-                                &state->acls,
-                                (struct acl_client){ client.subject, NULL, client.address });
-        } else if (p->kind != PRINCIPAL_METRICS)
+                client.user = TAKE_PTR(client.subject);
+        }
+        if (p->kind != PRINCIPAL_METRICS)
                 grants_add_acls(&g, &state->acls, client);
         return g;
 }
@@ -284,7 +409,10 @@ bool conn_has_lost_rights(struct conn *c) {
             acls_revoked_since(
                     &auth_state(c->broker)->acls, &g.client, c->principal.first_version - 1))
                 return true;
-        if (kind == PRINCIPAL_USER)
+        /* The gateway logs in again, and learns that it must give the addresses of its callers. */
+        if (c->takes_hints && !c->knows_host_denies && g.acls && g.acls->n_host_denies > 0)
+                return true;
+        if (kind == PRINCIPAL_USER || c->principal.node_key_id != 0)
                 return !g.is_admitted;
         /* It had more rights than the user that its uid or its certificate now stands for. */
         if (c->principal.kind == PRINCIPAL_USER)
@@ -411,6 +539,8 @@ unsigned grants_rights(const struct grants *g, enum access_resource resource, co
         struct grants all;
         unsigned rights;
 
+        if (g->is_joining)
+                return 0;
         if (!g->limit)
                 return rights_without_limit(g, resource, name);
         if (resource != RESOURCE_TOPIC || !streq(name, g->limit->topic))

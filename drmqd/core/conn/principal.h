@@ -12,8 +12,8 @@
  *  I1  Rights are looked up for each request, so a change takes effect as soon as it is applied.
  *  I2  A connection whose user is removed, loses a right or has its token revoked is closed. That also
  *      ends its long polls and its group memberships. So is one that logged in with a password that has
- *      changed, unless it made the change itself. If an ACL takes reading away, only Kafka connections
- *      stay open, as they do in Kafka.
+ *      changed, unless it made the change itself. If an ACL takes reading away, or a renewed token
+ *      has groups with fewer rights, only Kafka connections stay open, as they do in Kafka.
  *  I3  A deny ACL overrides every other source of rights. ACLs do not apply to administrators, who are
  *      Kafka's super users, or to the metrics token.
  */
@@ -40,9 +40,13 @@ struct principal {
         uint64_t token_id;               /* 0: it did not log in with a token */
         uint64_t password_stamp;         /* of the password that it logged in with; 0: none */
         uint64_t next_password_stamp;    /* of the password that it has asked to set */
+        uint64_t
+                node_key_id; /* of the secret or metrics token behind its login (auth.h); 0: none */
         uint64_t first_version; /* 1 + the access version at its first check; 0: none yet */
         int64_t key_expires_ms; /* 0: it did not log in with an access key */
         uint8_t signing_key[ACCESS_HASH_BYTES];
+        int64_t expires_ms;    /* of the token of an outside user (issuer.h); 0: it is not one */
+        uint64_t groups_stamp; /* changes with conn.groups; 0: there are none */
 };
 
 /* A client's current rights. Valid until the next entry is applied. */
@@ -53,6 +57,7 @@ struct grants {
         const struct access_user *user; /* its rules and quotas; NULL: it is no user */
         /* The limited token that it logged in with, or NULL. With one, the role is ROLE_USER. */
         const struct access_token *limit;
+        bool is_joining; /* it has a join token, and no rights on topics or groups: front/joining.h */
         unsigned role_rights;    /* @rights before deny ACLs, any of which makes @rights 0 */
         const struct acls *acls; /* NULL: none apply */
         struct acl_client client;
@@ -63,13 +68,23 @@ void principal_set(struct principal *p,
                    const char *name,
                    const char *method);
 void principal_set_user(struct principal *p, const struct access_user *u, const char *method);
+/* Replaces conn.groups with a copy of @groups, which may be empty. Return: 0; -ENOMEM. */
+int conn_set_groups(struct conn *c, const char *groups);
+/* Starts or renews the session of an outside user. Return: 0; -ENOMEM. */
+int conn_set_outside_user(struct conn *c,
+                          const char *name,
+                          const char *groups,
+                          int64_t expires_ms,
+                          const char *method);
+/* Forgets the groups and the expiry time of an outside user. */
+void conn_end_session(struct conn *c);
 /* Keeps the login valid if the password changes to that of @next. */
 void principal_expect_password(struct principal *p, const struct access_user *next);
 /* Gives a new connection the identity of its transport. */
 void conn_init_principal(struct conn *c);
 
 struct grants conn_grants(struct conn *c);
-/* The rights of a login of @u with a password. */
+/* The rights of a login of @u with a password. NULL stands for an outside user without a record. */
 struct grants user_grants(const struct access_user *u);
 /* Applies the ACLs to @g. conn_grants() has done that. */
 void grants_add_acls(struct grants *g, const struct acls *acls, struct acl_client client);
@@ -89,6 +104,8 @@ const char *conn_tls_ca(const struct conn *c);
 const char *conn_certificate_note(const struct conn *c, char dest[static CERTIFICATE_NOTE_MAX]);
 /* I2. It is also true for an anonymous client that is no longer admitted. */
 bool conn_has_lost_rights(struct conn *c);
+/* The subject of the certificate as Kafka spells it, if ACLs match it. Otherwise "". */
+const char *conn_subject(const struct conn *c);
 /* For the journal: "10.0.0.1:4711", or "local" on a Unix socket. */
 const char *conn_address(const struct conn *c);
 

@@ -4,11 +4,14 @@
 #include <stdio.h>
 
 #include "auth/access-key.h"
+#include "auth/oidc.h"
 #include "auth/token.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "drmqd/core/conn/audit.h"
 #include "drmqd/core/conn/auth.h"
+#include "drmqd/core/conn/reserve.h"
+#include "drmqd/core/front/login-outside.h"
 #include "drmqd/core/front/permit.h"
 #include "drmqd/core/node/route.h"
 
@@ -19,7 +22,6 @@
 #define HOST_BURST 100u
 #define HOST_INTERVAL_USEC (50 * USEC_PER_MSEC)
 #define DELAY_USEC_MAX (3 * USEC_PER_SEC)
-#define PASSWORD_JOBS_MAX 256u
 #define TICKET_PREFIX "ticket/"
 
 /* conn.login: a login in progress. */
@@ -49,6 +51,15 @@ static void fail(struct request *r, enum drmq_error code, const char *text) {
         request_fail(r, code, "%s", text);
 }
 
+void login_add_hints(struct conn *c, Drmq__Proto__LoginResponse *response) {
+        if (!c->takes_hints)
+                return;
+        c->knows_host_denies = auth_state(c->broker)->acls.n_host_denies > 0;
+        response->has_hints = true;
+        response->has_host_denies = c->knows_host_denies;
+        response->is_crowded = c->broker->n_conns > reserve_start(c->broker->connections_max);
+}
+
 static void respond(struct request *r, bool is_done) {
         Drmq__Proto__LoginResponse response = DRMQ__PROTO__LOGIN_RESPONSE__INIT;
         char data[SCRAM_MESSAGE_MAX + 1];
@@ -57,6 +68,7 @@ static void respond(struct request *r, bool is_done) {
         memcpy(data, c->login->scram.out, sizeof(data));
         response.data = (ProtobufCBinaryData){ strlen(data), (uint8_t *) data };
         response.is_done = is_done;
+        login_add_hints(c, &response);
         if (is_done) {
                 c->principal = c->login->principal;
                 response.user = c->principal.name;
@@ -201,13 +213,42 @@ static void conclude(struct request *r, int error) {
 
 /* Verifiers */
 
+/* Sets the credential that the ticket has under one of the node's secrets. Return: 0; -ENOMEM. */
+static int use_ticket_key(struct login_state *l, const uint8_t *key) {
+        static const uint8_t salt[SCRAM_SALT_BYTES];
+        char password[TICKET_PASSWORD_BYTES];
+        struct scram_verifier v;
+
+        if (auth_ticket_password(key, l->user, password) < 0 ||
+            scram_verifier_make(password, salt, /* iterations= */ 1, &v) < 0)
+                return -ENOMEM;
+        (void) scram_credential_get(&v, sizeof(v), l->hash, &l->credential);
+        l->principal.node_key_id = auth_key_id(key);
+        return 0;
+}
+
+/* A ticket may come from either secret of a rotation. Both give the same challenge, so each is tried. */
+static int finish_scram(struct login_state *l, ProtobufCBinaryData data) {
+        const struct scram challenged = l->scram;
+        int r = -EACCES;
+
+        if (l->principal.node_key_id == 0)
+                return scram_server_finish(&l->scram, data.data, data.len);
+        for (unsigned i = 0; r == -EACCES && i < 2; i++) {
+                if (use_ticket_key(l, l->broker->auth->ticket_keys[i]) < 0)
+                        return -ENOMEM;
+                l->scram = challenged;
+                memcpy(l->scram.stored_key, l->credential.stored_key, sizeof(l->scram.stored_key));
+                memcpy(l->scram.server_key, l->credential.server_key, sizeof(l->scram.server_key));
+                r = scram_server_finish(&l->scram, data.data, data.len);
+        }
+        return r;
+}
+
 /* "ticket/KIND/EXPIRY/uid:NUMBER". Only a node can make its password, so the name is well-formed if the
  * login succeeds. */
 static int find_ticket(struct login_state *l) {
-        static const uint8_t salt[SCRAM_SALT_BYTES];
         const char *kind = l->user + strlen(TICKET_PREFIX), *p = strchr(kind, '/');
-        char password[TICKET_PASSWORD_BYTES];
-        struct scram_verifier v;
         uint64_t expires_ms = 0;
 
         for (p = p ? p + 1 : ""; *p >= '0' && *p <= '9' && expires_ms < INT64_MAX / 10; p++)
@@ -220,11 +261,7 @@ static int find_ticket(struct login_state *l) {
                               p + 1,
                               "ticket");
 
-        if (auth_ticket_password(l->broker, l->user, password) < 0 ||
-            scram_verifier_make(password, salt, /* iterations= */ 1, &v) < 0)
-                return -ENOMEM;
-        (void) scram_credential_get(&v, sizeof(v), l->hash, &l->credential);
-        return 0;
+        return use_ticket_key(l, l->broker->auth->ticket_keys[0]);
 }
 
 /* PLAIN can use the credential for either hash. */
@@ -348,7 +385,8 @@ static bool is_metrics_token(const struct auth *a, ProtobufCBinaryData data) {
         uint8_t hash[AUTH_PROOF_BYTES];
 
         return a->has_metrics_token && token_hash(data.data, data.len, hash) >= 0 &&
-               auth_is_equal(hash, a->metrics_token_hash);
+               (auth_is_equal(hash, a->metrics_token_hashes[0]) ||
+                auth_is_equal(hash, a->metrics_token_hashes[1]));
 }
 
 static void start_key(struct request *r, const struct key_proof *proof) {
@@ -399,9 +437,10 @@ static void start_token(struct request *r, ProtobufCBinaryData data) {
                 fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;
         }
-        if (is_metrics_token(l->broker->auth, data))
+        if (is_metrics_token(l->broker->auth, data)) {
                 principal_set(&l->principal, PRINCIPAL_METRICS, "metrics-token", l->mechanism);
-        else if (!t || t->is_key || !auth_is_equal(hash, t->hash))
+                l->principal.node_key_id = auth_key_id(hash);
+        } else if (!t || t->is_key || !auth_is_equal(hash, t->hash))
                 l->failure = "no such token";
         else if (t->expires_ms != 0 && io_wall_ms(l->broker->io) >= t->expires_ms)
                 l->failure = "the token has expired";
@@ -416,7 +455,7 @@ static void start_token(struct request *r, ProtobufCBinaryData data) {
 
 static const char *find_mechanism(const char *name) {
         static const char *const names[] = {
-                "SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "TOKEN", "ANONYMOUS",
+                "SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "TOKEN", "OAUTHBEARER", "ANONYMOUS",
         };
 
         for (size_t i = 0; i < ELEMENTSOF(names); i++)
@@ -463,8 +502,16 @@ static void start(struct request *r, const Drmq__Proto__LoginRequest *q) {
         struct conn *c = r->conn;
 
         conn_set_client_name(c, q->client_name);
+        c->takes_hints = q->forwarded_for[0];
+        /* A gateway before version 0.6.0 does not say for whom it acts. */
+        if (c->takes_hints || streq(q->client_name, "drmq-gateway"))
+                (void) snprintf(c->forwarded,
+                                sizeof(c->forwarded),
+                                "%s",
+                                c->takes_hints ? q->forwarded_for : "unknown");
         c->principal.has_logged_in = true;
         principal_set(&c->principal, PRINCIPAL_NOBODY, "anonymous", "none"); /* I1 */
+        conn_end_session(c);
         login_state_free(c);
         if (!mechanism) {
                 fail(r,
@@ -490,6 +537,13 @@ static void start(struct request *r, const Drmq__Proto__LoginRequest *q) {
             needs_certificate(r->broker, q)) {
                 audit_failed_login(c, "", mechanism, "logins are suspended after a repair");
                 fail(r, DRMQ_ERROR_LOGIN_FAILED, LOGINS_SUSPENDED);
+                return;
+        }
+
+        if (streq(mechanism, "OAUTHBEARER") ||
+            (streq(mechanism, "TOKEN") && oidc_is_token(q->data.data, q->data.len) &&
+             !is_metrics_token(r->broker->auth, q->data))) {
+                login_outside(r, q);
                 return;
         }
 
@@ -521,13 +575,15 @@ void handle_login(struct request *r) {
 
         if (!request_unpack(r, &drmq__proto__login_request__descriptor, (void **) &q))
                 return;
-        if (l && l->request)
+        if ((l && l->request) || r->conn->is_verifying)
                 request_fail(
                         r, DRMQ_ERROR_MALFORMED, "The previous step of the login has not ended");
+        else if (q->is_renewal)
+                login_outside(r, q);
         else if (q->mechanism[0])
                 start(r, q);
         else if (!l)
                 request_fail(r, DRMQ_ERROR_MALFORMED, "No login is in progress");
         else
-                conclude(r, scram_server_finish(&l->scram, q->data.data, q->data.len));
+                conclude(r, finish_scram(l, q->data));
 }

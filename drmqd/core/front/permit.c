@@ -8,6 +8,7 @@
 #include "drmqd/core/cluster/users.h"
 #include "drmqd/core/conn/audit.h"
 #include "drmqd/core/conn/auth.h"
+#include "drmqd/core/front/joining.h"
 #include "drmqd/core/front/permit-rules.h"
 #include "drmqd/core/front/request-table.h"
 #include "drmqd/core/node/route.h"
@@ -45,6 +46,12 @@ static void describe_denial(const struct check *k, bool names_topic, char *dest,
                                 k->name);
 }
 
+/* Only a gateway is told this, and it has no certificate of its callers. */
+static bool login_may_help(const struct conn *c) {
+        return c->takes_hints && c->principal.kind == PRINCIPAL_ANONYMOUS &&
+               !conn_transport_error(c);
+}
+
 static void report_denial(const struct check *k, const char *operation, char *text) {
         const struct principal *p = &k->conn->principal;
         /* A partition id must not reveal the name of a topic. */
@@ -53,19 +60,24 @@ static void report_denial(const struct check *k, const char *operation, char *te
         char what[280], note[CERTIFICATE_NOTE_MAX];
 
         describe_denial(k, /* names_topic= */ true, what, sizeof(what));
-        /* This denial is the normal response to a gateway's health check: see deny_shards(). */
+        /* This denial is the normal response to a gateway's health check: see note_leaders(). */
         if (p->kind != PRINCIPAL_ANONYMOUS || !streq(operation, permit_row(FRAME_SHARDS)->name))
                 audit_denial(k->conn, operation, what);
         describe_denial(k, is_named, what, sizeof(what));
 
-        if (k->grants.acls && !k->grants.limit && k->grants.client.user &&
-            (k->grants.user || k->conn->stream->certificate_subject))
+        if (login_may_help(k->conn))
+                (void) snprintf(text, PERMIT_TEXT_MAX, "User anonymous may not %s", what);
+        else if (k->grants.acls && !k->grants.limit && k->grants.client.user &&
+                 (p->kind == PRINCIPAL_USER || k->conn->stream->certificate_subject))
                 (void) snprintf(
                         text,
                         PERMIT_TEXT_MAX,
-                        "User %.128s may not %s. See the rules and deny ACLs in drmqctl acl list",
+                        "User %.128s may not %s. See the rules and deny ACLs in drmqctl acl list%s",
                         k->grants.client.user,
-                        what);
+                        what,
+                        k->grants.acls->n_host_denies > 0 && streq(k->conn->forwarded, "unknown")
+                                ? ". The caller's address is unknown"
+                                : "");
         else if (p->kind == PRINCIPAL_ANONYMOUS && conn_transport_error(k->conn))
                 (void) snprintf(text,
                                 PERMIT_TEXT_MAX,
@@ -91,6 +103,12 @@ static void report_denial(const struct check *k, const char *operation, char *te
                 (void) snprintf(text, PERMIT_TEXT_MAX, LOGINS_SUSPENDED);
         else if (!k->grants.is_admitted)
                 (void) snprintf(text, PERMIT_TEXT_MAX, "The login of user %s has expired", p->name);
+        else if (k->grants.is_joining)
+                (void) snprintf(
+                        text,
+                        PERMIT_TEXT_MAX,
+                        "A join token may not %s. It can only add a machine, or replace one that is down",
+                        what);
         else if (k->grants.limit)
                 (void) snprintf(
                         text,
@@ -99,7 +117,7 @@ static void report_denial(const struct check *k, const char *operation, char *te
                         what,
                         k->grants.limit->right == RIGHT_READ ? "reading" : "writing to",
                         k->grants.limit->topic);
-        else if (k->name && is_named && k->grants.user)
+        else if (k->name && is_named && p->kind == PRINCIPAL_USER)
                 (void) snprintf(
                         text,
                         PERMIT_TEXT_MAX,
@@ -148,6 +166,12 @@ static void decide(struct check *k, const struct request_type *row, const void *
         k->what = row->what;
         if (k->grants.role == ROLE_ADMIN)
                 return;
+        /* Every client needs metadata, whose check finds that a join token has no rights on topics. */
+        if (k->grants.is_joining && row != permit_row(FRAME_METADATA)) {
+                k->error =
+                        joining_may(k, row, message) ? DRMQ_ERROR_NONE : DRMQ_ERROR_NOT_PERMITTED;
+                return;
+        }
         if ((row->role != ROLE_USER &&
              (k->conn->principal.key_expires_ms != 0 ||
               !grants_cluster_right(&k->grants, row->role, row->cluster_right))) ||
@@ -225,20 +249,28 @@ static bool needs_message(const struct check *k, const struct request_type *row)
 }
 
 /* /health tells this to anyone. A gateway that has no login needs it for its own health check. */
-static void deny_shards(struct request *r, char text[static PERMIT_TEXT_MAX]) {
-        const struct shard *s = broker_leaderless_shard(r->broker);
+static void
+note_leaders(const struct broker *b, Drmq__Proto__Error *error, char text[static PERMIT_TEXT_MAX]) {
+        const struct shard *s = broker_leaderless_shard(b);
         const size_t n = strlen(text);
-        Drmq__Proto__Error error;
 
         if (s) /* gateways before version 0.5.0 search for this */
                 (void) snprintf(text + n,
                                 PERMIT_TEXT_MAX - n,
                                 ". Also, shard %" PRIu64 " has no leader",
                                 s->number);
+        error->leaders = !s                            ? DRMQ__PROTO__LEADERS__LEADERS_KNOWN
+                         : s->number == SHARD_METADATA ? DRMQ__PROTO__LEADERS__LEADERS_LACK_METADATA
+                                                       : DRMQ__PROTO__LEADERS__LEADERS_LACK_DATA;
+}
+
+static void deny(struct request *r, char text[static PERMIT_TEXT_MAX]) {
+        Drmq__Proto__Error error;
+
         error_init(&error, r->broker, DRMQ_ERROR_NOT_PERMITTED, text);
-        error.leaders = !s                            ? DRMQ__PROTO__LEADERS__LEADERS_KNOWN
-                        : s->number == SHARD_METADATA ? DRMQ__PROTO__LEADERS__LEADERS_LACK_METADATA
-                                                      : DRMQ__PROTO__LEADERS__LEADERS_LACK_DATA;
+        error.needs_login = login_may_help(r->conn);
+        if (r->type == FRAME_SHARDS)
+                note_leaders(r->broker, &error, text);
         request_fail_with(r, &error);
 }
 
@@ -248,7 +280,7 @@ bool request_permit(struct request *r, void (*resume)(struct request *r)) {
         struct check k = { .conn = r->conn, .table = r->frame.table };
         char text[PERMIT_TEXT_MAX];
 
-        if (r->type == FRAME_LOGIN)
+        if (r->type == FRAME_LOGIN || r->type == FRAME_ISSUER)
                 return true;
         if (must_wait(r) && permit_await_current(r, resume)) /* I3 */
                 return false;
@@ -280,8 +312,8 @@ bool request_permit(struct request *r, void (*resume)(struct request *r)) {
         if (k.error == DRMQ_ERROR_UNKNOWN_PARTITION && r->awaited & AWAITED_IN_VAIN)
                 k.error = DRMQ_ERROR_NOT_LEADER;
         explain(&k, row, text);
-        if (r->type == FRAME_SHARDS && k.error == DRMQ_ERROR_NOT_PERMITTED)
-                deny_shards(r, text);
+        if (k.error == DRMQ_ERROR_NOT_PERMITTED)
+                deny(r, text);
         else
                 request_fail_of(r, k.shard, k.error, "%s", text);
         return false;

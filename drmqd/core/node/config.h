@@ -7,6 +7,7 @@
 #include "base/time.h"
 #include "base/trace.h"
 #include "state/cluster/review.h"
+#include "auth/rotation.h"
 
 #define REQUEST_BUDGET_BYTES_DEFAULT (UINT64_C(48) << 20)
 #define FETCH_BUDGET_BYTES_DEFAULT (UINT64_C(32) << 20)
@@ -41,10 +42,23 @@
 #define LISTENER_GATEWAY "/gateway"
 
 struct problem_list;
+struct issuer_fetch;
+struct token_check;
 
 /* The contents of the files that a new node needs. The receiver frees them. */
 struct join_secrets {
         char *secret, *metrics_token, *issuer;
+};
+
+/* The keys that a rotation changes. Of each pair, the first is used, and the second is also accepted or is NULL. */
+struct broker_keys {
+        struct {
+                const uint8_t *bytes;
+                size_t n;
+        } secrets[2], metrics_tokens[2];
+        const char *local_ca; /* borrowed until the next change */
+        /* The CAs for these certificates have changed, so their connections must be verified again. */
+        bool closes_certified_clients, closes_links;
 };
 
 /* See listeners.h. */
@@ -79,6 +93,15 @@ struct tiering_config {
         usec_t sweep_usec;
         usec_t tick_usec; /* how often it looks for work, and the first wait after a failure */
         uint64_t catalog_max;
+};
+
+#define OIDC_TEXT_MAX 255u
+#define OIDC_REFRESH_USEC_DEFAULT (5 * USEC_PER_MINUTE)
+
+/* See conn/issuer.h. NULL stands for the default. */
+struct oidc_config {
+        char *issuer, *audience, *user_claim, *groups_claim, *ca_file, *client_id, *scope;
+        usec_t refresh_usec;
 };
 
 struct broker_config {
@@ -160,6 +183,7 @@ struct broker_config {
         /* The user that is created if the cluster has no administrator. NULL password: none is. */
         const char *admin_user, *admin_password;
         const char *metrics_token; /* NULL: none */
+        struct oidc_config oidc;
         usec_t election_timeout_usec;
         usec_t heartbeat_usec;
         uint64_t feature_level; /* the highest that it offers; 0: that of this build */
@@ -209,9 +233,16 @@ struct broker_events {
         const char *(*certificate_problem)(void *userdata);
         /* Adds the problems that only the process layer can see. May be NULL. */
         void (*find_problems)(void *userdata, uint64_t node_id, struct problem_list *l);
+        /* These two block, and run in a job: see conn/issuer.h. They may be NULL if there is no issuer. */
+        int (*fetch_issuer)(struct issuer_fetch *f);
+        int (*verify_token)(struct token_check *t);
         /* Returns an array by enum backup_task. May be NULL. */
         const struct backup_status *(*read_backups)(void *userdata);
-        /* Returns -EPERM unless cluster.join_tokens is set. May be NULL. */
+        /* Returns NULL, or why the step has failed. May be NULL. */
+        const char *(*rotate)(void *userdata,
+                              const struct rotation_call *call,
+                              struct rotation_state *ret);
+        /* Returns -EPERM unless cluster.join_tokens is set, and -EBUSY while the secret rotates. May be NULL. */
         int (*read_join_secrets)(void *userdata, struct join_secrets *ret);
         /* Whether the cluster can set a key of the configuration: asked where shard 0 is led, before it is
          * logged. @value: empty: it is to set it no more. NULL: it can set none. Return: 0; -EINVAL, and why

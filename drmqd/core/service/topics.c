@@ -62,6 +62,7 @@ struct change {
         size_t n_errors;
         const char *invalid_settings; /* why the settings of an alter request were rejected */
         struct principal author;      /* it outlives the connection */
+        char *author_groups;
         enum admin_op op;
         const char *names[TRACED_MAX]; /* the first topics that it concerns; of the message */
         size_t n_topics;
@@ -104,6 +105,7 @@ static struct change *change_free(struct change *c) {
         plan_spread_free(c->spread);
         mem_free(c->errors);
         mem_free(c->dropped);
+        mem_free(c->author_groups);
         return mem_free(c);
 }
 DEFINE_CLEANUP(struct change *, change_free)
@@ -213,17 +215,22 @@ static void fill_configs(const struct state *state, Drmq__Proto__Topic *answer, 
                 };
 }
 
+static uint64_t charged_user(const struct request *r) {
+        return !r ? 0 : r->conn ? reserve_user(r->conn) : r->charged_user_id;
+}
+
 /* Whether so many partitions may be made (limits.partitions). */
-static bool has_room(const struct broker *b, const struct request *r, uint64_t n_new) {
+static bool has_room(struct broker *b, uint64_t user_id, uint64_t n_new) {
         const struct state *metadata = broker_metadata(b)->state;
 
         return n_new == 0 || (metadata->topic_partitions.n_nodes + n_new <= b->partitions_max &&
-                              reserve_allows(r ? r->conn : NULL,
-                                             RESERVE_PARTITIONS,
-                                             0,
-                                             metadata->topic_partitions.n_nodes,
-                                             n_new,
-                                             b->partitions_max));
+                              reserve_allows_user(b,
+                                                  user_id,
+                                                  RESERVE_PARTITIONS,
+                                                  0,
+                                                  metadata->topic_partitions.n_nodes,
+                                                  n_new,
+                                                  b->partitions_max));
 }
 
 /* What is refused for want of room for partitions says of what. */
@@ -279,7 +286,7 @@ static void metadata_add(struct metadata *m,
                                           broker_metadata(b), /* index= */ 0, io_now(b->io))
                                           ? DRMQ_ERROR_NOT_LEADER
                                           : DRMQ_ERROR_DAMAGED)
-                       : creates && !has_room(b, m->request, b->default_partitions)
+                       : creates && !has_room(b, charged_user(m->request), b->default_partitions)
                                ? DRMQ_ERROR_TOO_MANY
                                : DRMQ_ERROR_UNKNOWN_TOPIC;
                 if (code == DRMQ_ERROR_UNKNOWN_TOPIC && creates && !default_class_is_possible(b))
@@ -675,7 +682,7 @@ static uint32_t change_reach(struct change *c,
              queue_dead_target(broker_metadata_state(c->broker), with) != t))
                 return 0;
         n = partitions_to_reach(t, with);
-        if (!has_room(c->broker, c->request, n_new + n - t->n_partitions)) {
+        if (!has_room(c->broker, charged_user(c->request), n_new + n - t->n_partitions)) {
                 *error = DRMQ_ERROR_TOO_MANY;
                 return 0;
         }
@@ -699,7 +706,8 @@ write_settings(const struct change *c, struct byte_writer *w, const Drmq__Proto_
                 d.policy.values[POLICY_CLEANUP] = CLEANUP_ACKED;
         if (policy_change(c->broker, &d, t->setting, t->n_setting))
                 return;
-        (void) redrive_set_owner(c->broker, &d, t->setting, t->n_setting, owner_of(&c->author));
+        (void) redrive_set_owner(
+                c->broker, &d, t->setting, t->n_setting, owner_of(&c->author, c->author_groups));
         topic_draft_write(w, t->name, /* t= */ NULL, &d);
 }
 
@@ -733,7 +741,7 @@ static void change_create(struct change *c, struct byte_writer *w) {
                         c->errors[i] = DRMQ_ERROR_UNKNOWN_TOPIC;
                 else if (n_new + n > PARTITIONS_PER_REQUEST_MAX)
                         c->errors[i] = DRMQ_ERROR_TOO_LARGE;
-                else if (!has_room(c->broker, c->request, n_new + n))
+                else if (!has_room(c->broker, charged_user(c->request), n_new + n))
                         c->errors[i] = DRMQ_ERROR_TOO_MANY;
                 else if (q->topic[i]->n_node_id > 0 ? !change_assign(c,
                                                                      /* t= */ NULL,
@@ -765,7 +773,7 @@ static void change_create_missing(struct change *c, struct byte_writer *w) {
                 return;
         for (size_t i = 0; i < q->n_topic; i++)
                 if (topic_name_is_creatable(q->topic[i]) && !state_topic(state, q->topic[i]) &&
-                    has_room(c->broker, c->request, n_new + n)) {
+                    has_room(c->broker, charged_user(c->request), n_new + n)) {
                         write_create(c, w, q->topic[i], /* with= */ NULL, k, n, &next_id);
                         n_new += n;
                 }
@@ -785,10 +793,12 @@ static void change_alter(struct change *c, struct byte_writer *w) {
 
         n = q->partitions == 0 && q->n_setting > 0 ? t->n_partitions : q->partitions;
         topic_draft_init(&d, t);
-        c->invalid_settings =
-                policy_change(c->broker, &d, q->setting, q->n_setting)
-                        ?: redrive_set_owner(
-                                   c->broker, &d, q->setting, q->n_setting, owner_of(&c->author));
+        c->invalid_settings = policy_change(c->broker, &d, q->setting, q->n_setting)
+                                      ?: redrive_set_owner(c->broker,
+                                                           &d,
+                                                           q->setting,
+                                                           q->n_setting,
+                                                           owner_of(&c->author, c->author_groups));
         if (c->invalid_settings || n < t->n_partitions || n > PARTITIONS_PER_TOPIC_MAX)
                 c->errors[0] = DRMQ_ERROR_INVALID_ARGUMENT;
         else if (q->mirror_epoch != 0 && (!t->mirror || t->mirror->epoch != q->mirror_epoch ||
@@ -796,7 +806,7 @@ static void change_alter(struct change *c, struct byte_writer *w) {
                 c->errors[0] = DRMQ_ERROR_NOT_MIRRORING;
         else if (q->mirror_epoch == 0 && n > t->n_partitions && topic_is_mirrored(t))
                 c->errors[0] = DRMQ_ERROR_MIRRORED;
-        else if (!has_room(c->broker, c->request, n - t->n_partitions))
+        else if (!has_room(c->broker, charged_user(c->request), n - t->n_partitions))
                 c->errors[0] = DRMQ_ERROR_TOO_MANY;
         else if (!change_assign(c, t, q->node_id, q->n_node_id, n - t->n_partitions))
                 c->errors[0] = DRMQ_ERROR_UNPLACEABLE;
@@ -1497,6 +1507,8 @@ static void change_begin(struct request *r, void *message, size_t n_topics, char
                 list_init(&c->link);
                 c->errors = new0(enum drmq_error, n_topics);
         }
+        if (c && r->conn && r->conn->groups && !(c->author_groups = mem_strdup(r->conn->groups)))
+                k = -ENOMEM;
         if (k < 0 || !c || !c->errors) {
                 message_free(message);
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
@@ -1550,8 +1562,11 @@ static bool settings_are_valid(struct request *r, const Drmq__Proto__NewTopic *t
         topic_draft_init(&d, /* t= */ NULL);
         problem = policy_change(r->broker, &d, t->setting, t->n_setting);
         if (!problem && r->conn)
-                problem = redrive_set_owner(
-                        r->broker, &d, t->setting, t->n_setting, owner_of(&r->conn->principal));
+                problem = redrive_set_owner(r->broker,
+                                            &d,
+                                            t->setting,
+                                            t->n_setting,
+                                            owner_of(&r->conn->principal, r->conn->groups));
         if (!problem)
                 return t->n_setting == 0 || policies_are_known(r);
         request_fail(r, DRMQ_ERROR_INVALID_ARGUMENT, "The settings are not valid: %s", problem);
@@ -1601,6 +1616,7 @@ void handle_topic_create(struct request *r) {
         if (!request_unpack(r, &drmq__proto__topic_create_request__descriptor, (void **) &q))
                 return;
 
+        r->charged_user_id = r->conn ? reserve_user(r->conn) : q->charged_user_id;
         n = q->n_topic;
         for (size_t i = 0; i < n; i++)
                 if (!settings_are_valid(r, q->topic[i]) || !placement_is_valid(r, q->topic[i]) ||
@@ -1628,7 +1644,8 @@ void handle_topic_create(struct request *r) {
 int topics_make_internal(struct broker *b,
                          const char *name,
                          uint32_t n_partitions,
-                         const char *with) {
+                         const char *with,
+                         uint64_t charged_user_id) {
         const struct state *metadata = broker_metadata(b)->state;
         const struct topic *t = state_topic(metadata, name), *source = state_topic(metadata, with);
         Drmq__Proto__TopicCreateRequest q = DRMQ__PROTO__TOPIC_CREATE_REQUEST__INIT;
@@ -1639,7 +1656,7 @@ int topics_make_internal(struct broker *b,
         int k;
 
         if (!has_room(b,
-                      /* r= */ NULL,
+                      charged_user_id,
                       t ? partitions_to_reach(t, source) - t->n_partitions : n_partitions))
                 return -ENOSPC;
 
@@ -1687,6 +1704,7 @@ void handle_topic_alter(struct request *r) {
         if (t && policy_await_bucket(r, t, q->setting, q->n_setting, handle_topic_alter))
                 return;
 
+        r->charged_user_id = r->conn ? reserve_user(r->conn) : q->charged_user_id;
         change_begin(r, TAKE_PTR(q), 1, NULL);
 }
 

@@ -124,9 +124,16 @@ access_rule_rights(const struct access_user *u, enum access_resource resource, c
         return rights;
 }
 
+bool user_is_outside(const char *name) {
+        return strncmp(name, OIDC_USER_PREFIX, strlen(OIDC_USER_PREFIX)) == 0;
+}
+
 bool user_name_is_valid(const char *name) {
         const size_t n = strlen(name);
 
+        if (user_is_outside(name))
+                return n > strlen(OIDC_USER_PREFIX) && n <= USER_NAME_MAX &&
+                       strspn(name, NAME_CHARACTERS "!#$%&'()*+,/:;<=>?@[]^`{|}~") == n;
         if (strncmp(name, "uid:", 4) == 0)
                 return n > 4 && n <= 14 && strspn(name + 4, DIGITS) == n - 4 && name[4] != '0';
         return n > 0 && n <= USER_NAME_MAX && strspn(name, NAME_CHARACTERS "@") == n &&

@@ -43,8 +43,9 @@ enum schedule_op {
 enum schedule_owner {
         SCHEDULE_OWNER_ANONYMOUS = 0,
         SCHEDULE_OWNER_USER = 1,
-        SCHEDULE_OWNER_LOCAL = 2, /* a uid on the Unix socket */
-        SCHEDULE_OWNER_ROOT = 3,  /* root or the daemon's user on the Unix socket */
+        SCHEDULE_OWNER_LOCAL = 2,   /* a uid on the Unix socket */
+        SCHEDULE_OWNER_ROOT = 3,    /* root or the daemon's user on the Unix socket */
+        SCHEDULE_OWNER_OUTSIDE = 4, /* a user of the identity provider */
         _SCHEDULE_OWNER_MAX,
 };
 
@@ -61,7 +62,8 @@ struct schedule {
         int64_t created_ms;
         enum schedule_owner owner_kind;
         char *owner;
-        uint64_t owner_id; /* SCHEDULE_OWNER_USER */
+        uint64_t owner_id;  /* SCHEDULE_OWNER_USER */
+        char *owner_groups; /* SCHEDULE_OWNER_OUTSIDE: see struct acl_client; otherwise NULL */
         uint8_t priority;
         uint8_t *message; /* see schedule_message_decode() */
         size_t message_bytes;
@@ -109,6 +111,8 @@ const struct schedule *schedule_find_id(const struct state *s, uint64_t id);
 const struct schedule_status *schedule_status_find(const struct state *s, uint64_t id);
 /* Whether a schedule with a message of this size fits, in place of @old unless that is NULL. */
 bool schedules_have_room(const struct state *s, const struct schedule *old, size_t message_bytes);
+/* What counts against SCHEDULES_BYTES_MAX: the message and the owner's groups. */
+size_t schedule_bytes(const struct schedule *x);
 
 /* Each writes an ADMIN_SCHEDULE operation. If it takes effect, the state remembers a nonzero @call. */
 void schedule_write_add(struct byte_writer *w, uint64_t call, const struct schedule *x);
