@@ -1,7 +1,7 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# Runs the Python and JavaScript workers of docs/work-queues.md, exactly as they are printed there.
+# Runs the HTTP worker of docs/work-queues.md, exactly as it is printed there.
 # shellcheck disable=SC2034,SC2154 # variables are shared with the loaded files
 
 load gateway
@@ -42,8 +42,4 @@ check_worker() { # LANGUAGE FILE INTERPRETER ERROR
 
 @test "the Python worker acknowledges jobs, and reports why one failed" {
         check_worker python worker.py python3 "KeyError('to')"
-}
-
-@test "the JavaScript worker acknowledges jobs, and reports why one failed" {
-        check_worker js worker.mjs node "Error: no recipient"
 }

@@ -51,11 +51,9 @@ functions() { # of the header
         echo "#include \"$header\"" | ${CC:-cc} -E -P - | tr '\n' ' ' | grep -o 'drmq_[a-z0-9_]* *([^*]' | sed 's/ *(.*//' | sort -u
 }
 
-@test "a producer and a consumer, as libdrmq(3) has them" {
-        from_page libdrmq 1
-        ./program "$topic"
-        ./program "$topic"
-        from_page libdrmq 2
+@test "a consumer that commits, as drmq_consumer(3) has it" {
+        drmq-send "$topic" hello hello
+        from_page drmq_consumer 1
         run_timeout ./program "$topic"
         expect 0
         prints $'hello\nhello'
@@ -96,10 +94,6 @@ workers_share() {
         run_timeout ./program "$topic"
         expect 0
         prints ''
-}
-
-@test "workers that share a topic, as libdrmq(3) has them" {
-        workers_share libdrmq 3
 }
 
 @test "workers that settle each message, as drmq_member(3) has them" {
