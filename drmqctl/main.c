@@ -54,6 +54,7 @@ static const struct verb_group groups[] = {
         { NULL, "inspect and change replicas and leaders", { shards_verbs } },
         { NULL, "inspect and pause the balancer", { balance_verbs } },
         { NULL, "show and change the configuration", { config_verbs } },
+        { NULL, "keep topics, users and permissions in files", { apply_verbs } },
         { "Look after the data",
           "free disk space; verify and repair files",
           { clean_verbs, scrub_verbs } },

@@ -56,7 +56,7 @@ static bool find_prefixes(void) {
         return true;
 }
 
-static bool host_is_valid(const char *host) {
+bool acl_host_is_valid(const char *host) {
         const char *slash = strchr(host, '/');
         char text[TEXT_BYTES];
         struct in6_addr ip;
@@ -93,7 +93,7 @@ static int change(const struct view *v, char **args, bool adds) {
         if (!arg_literal && !find_prefixes())
                 problem =
                         "In an ACL, * can only end a name. If it is part of the name, use --literal";
-        if (adds && !host_is_valid(arg_host))
+        if (adds && !acl_host_is_valid(arg_host))
                 problem = "--host needs an IP address, a CIDR block or *";
         (void) snprintf(principal,
                         sizeof(principal),

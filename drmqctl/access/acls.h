@@ -11,3 +11,4 @@ int acl_add(char **args, size_t n_args, void *userdata);
 int acl_remove(char **args, size_t n_args, void *userdata);
 /* Writes one row of acl list. */
 void output_acl(struct output *o, const struct drmq_acl *a);
+bool acl_host_is_valid(const char *host);

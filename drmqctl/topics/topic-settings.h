@@ -27,3 +27,6 @@ size_t
 topic_settings_columns(const struct output_column *columns, size_t n, struct output_column *ret);
 /* Fills "policy" and those columns. */
 void topic_settings_output(struct output *o, const struct drmq_topic_usage *u);
+
+/* After a topic has grown, warns if it matters that keys have moved. It is defined in topics.c. */
+void warn_of_new_partitions(drmq_client *c, const char *name);

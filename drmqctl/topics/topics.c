@@ -516,6 +516,14 @@ static void warn_of_moved_keys(drmq_client *c, const char *topic) {
                             drmq_client_error(c));
 }
 
+void warn_of_new_partitions(drmq_client *c, const char *name) {
+        if (topic_is_compacted(c, name) > 0)
+                log_warning(
+                        "Topic %s is compacted, and most keys now map to another partition. Their old values stay: neither a new value nor a tombstone replaces them. To delete one, send a tombstone to its old partition with drmq-send --partition",
+                        name);
+        warn_of_moved_keys(c, name);
+}
+
 static int alter_one(const struct view *v, const char *name) {
         const struct drmq_topic_info *t;
         bool grows;
@@ -526,12 +534,8 @@ static int alter_one(const struct view *v, const char *name) {
         r = drmq_topic_alter(v->client, name, arg_n_partitions, arg_settings.items, arg_settings.n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot alter %s", name);
-        if (grows && topic_is_compacted(v->client, name) > 0)
-                log_warning(
-                        "Topic %s is compacted, and most keys now map to another partition. Their old values stay: neither a new value nor a tombstone replaces them. To delete one, send a tombstone to its old partition with drmq-send --partition",
-                        name);
         if (grows)
-                warn_of_moved_keys(v->client, name);
+                warn_of_new_partitions(v->client, name);
         return 0;
 }
 

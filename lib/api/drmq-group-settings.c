@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "api/api.h"
+#include "api/groups/configured.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "proto/drmq.pb-c.h"
@@ -121,6 +122,37 @@ drmq_group_settings(drmq_client *c, const char *group, struct drmq_group_setting
 
         m.group = (char *) group;
         return ask(c, ROSTER_ANY, &m, &(struct reading){ ret, n });
+}
+
+struct listing {
+        void (*on_group)(const char *name, void *userdata);
+        void *userdata;
+};
+
+static int on_names(int r, const ProtobufCMessage *answer, void *userdata) {
+        const Drmq__Proto__GroupAlterResponse *m = (const void *) answer;
+        const struct listing *l = userdata;
+
+        for (size_t i = 0; r >= 0 && i < m->n_config; i++)
+                l->on_group(m->config[i]->key, l->userdata);
+        return r;
+}
+
+int client_configured_groups(drmq_client *c,
+                             void (*on_group)(const char *name, void *userdata),
+                             void *userdata) {
+        const Drmq__Proto__GroupAlterRequest m = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
+        const int r = client_call(c,
+                                  FRAME_GROUP_ALTER,
+                                  &m,
+                                  &drmq__proto__group_alter_response__descriptor,
+                                  on_names,
+                                  &(struct listing){ on_group, userdata });
+
+        if (r >= 0 || c->error_code != DRMQ_ERROR_INVALID_NAME)
+                return r;
+        client_say(c, "the node is too old to list the settings of groups; upgrade it");
+        return -EOPNOTSUPP;
 }
 
 static int on_why(int r, const ProtobufCMessage *answer, void *userdata) {

@@ -14,7 +14,8 @@ enum exit_code {
         EXIT_TIMED_OUT = 4,
         EXIT_UNREACHABLE = 5, /* no leader, or nobody answers */
         EXIT_NOT_PERMITTED = 6,
-        EXIT_PARTLY = 7, /* a part was done; stderr says how much */
+        EXIT_PARTLY = 7,  /* a part was done; stderr says how much */
+        EXIT_DIFFERS = 8, /* drmqctl apply --dry-run has found differences */
 };
 
 /* What a result of drmq.h or of run() comes to: a negative errno, or a status already. */

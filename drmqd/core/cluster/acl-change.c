@@ -2,56 +2,17 @@
 #include "drmqd/core/cluster/acl-change.h"
 
 #include "base/text/parse.h"
-
-/* Each list is in the order of Kafka's numbers, which start at this one. */
-#define FIRST 2u
-static const char *const resources[] = {
-        "topic", "group", "cluster", "transactional-id", "delegation-token", "user", NULL
-};
-static const char *const patterns[] = { "match", "literal", "prefixed", NULL };
-static const char *const permissions[] = { "deny", "allow", NULL };
-static const char *const operations[] = { "all",
-                                          "read",
-                                          "write",
-                                          "create",
-                                          "delete",
-                                          "alter",
-                                          "describe",
-                                          "cluster-action",
-                                          "describe-configs",
-                                          "alter-configs",
-                                          "idempotent-write",
-                                          "create-tokens",
-                                          "describe-tokens",
-                                          "two-phase-commit",
-                                          NULL };
-static_assert(ELEMENTSOF(operations) - 1 + FIRST == _ACL_OPERATION_MAX, "each has a word");
-
-/* Also accepts Kafka's spellings, AlterConfigs and ALTER_CONFIGS. Returns 0 for an unknown word. */
-static uint8_t number_of(const char *const *words, const char *text) {
-        for (unsigned i = 0; words[i]; i++)
-                for (const char *w = words[i], *t = text;; w++, t++) {
-                        if (*w == '-') {
-                                w++;
-                                t += *t == '-' || *t == '_';
-                        }
-                        if (*w != (*t >= 'A' && *t <= 'Z' ? *t - 'A' + 'a' : *t))
-                                break;
-                        if (!*w)
-                                return (uint8_t) (i + FIRST);
-                }
-        return 0;
-}
+#include "state/cluster/acl-words.h"
 
 void acl_to_message(const struct acl_entry *e, Drmq__Proto__AccessAcl *ret) {
         drmq__proto__access_acl__init(ret);
         ret->principal = (char *) e->principal;
         ret->host = (char *) e->host;
         ret->name = (char *) e->name;
-        ret->resource = (char *) resources[e->resource - FIRST];
-        ret->pattern_type = (char *) patterns[e->pattern - FIRST];
-        ret->operation = (char *) operations[e->operation - FIRST];
-        ret->permission = (char *) permissions[e->permission - FIRST];
+        ret->resource = (char *) acl_resource_words[e->resource - ACL_FIRST_WORD];
+        ret->pattern_type = (char *) acl_pattern_words[e->pattern - ACL_FIRST_WORD];
+        ret->operation = (char *) acl_operation_words[e->operation - ACL_FIRST_WORD];
+        ret->permission = (char *) acl_permission_words[e->permission - ACL_FIRST_WORD];
 }
 
 bool acl_is_change(const Drmq__Proto__AccessChangeRequest *q) {
@@ -88,10 +49,10 @@ enum drmq_error acl_validate_change(const struct state *s,
                         .principal = m->principal,
                         .host = m->host,
                         .name = m->name,
-                        .resource = number_of(resources, m->resource),
-                        .pattern = number_of(patterns, m->pattern_type),
-                        .operation = number_of(operations, m->operation),
-                        .permission = number_of(permissions, m->permission),
+                        .resource = acl_word_number(acl_resource_words, m->resource),
+                        .pattern = acl_word_number(acl_pattern_words, m->pattern_type),
+                        .operation = acl_word_number(acl_operation_words, m->operation),
+                        .permission = acl_word_number(acl_permission_words, m->permission),
                 };
                 bool exists;
 

@@ -388,7 +388,7 @@ void check_group_alter(struct check *k, const void *message) {
 
         if (q->queue[0] && q->n_setting == 0)
                 need(k, RIGHT_MANAGE, RESOURCE_TOPIC, q->queue);
-        else
+        else if (q->group[0] || q->n_setting > 0) /* the handler filters the list of groups */
                 need(k,
                      q->n_setting > 0 ? RIGHT_ALTER_CONFIGS : RIGHT_DESCRIBE,
                      RESOURCE_GROUP,

@@ -117,6 +117,33 @@ static void answer_settings(struct request *r, const char *group) {
         request_answer(r, &answer, NULL, 0, NULL, 0);
 }
 
+/* Lists the groups that have configs of any kind, and that the client may see. */
+static void answer_names(struct request *r) {
+        const struct map *all = &broker_metadata_state(r->broker)->group_configs;
+        Drmq__Proto__GroupAlterResponse a = DRMQ__PROTO__GROUP_ALTER_RESPONSE__INIT;
+        _cleanup_(mem_freep)
+                Drmq__Proto__GroupConfig *rows = new (Drmq__Proto__GroupConfig, all->n_nodes + 1),
+                                         **pointers =
+                                                 new (Drmq__Proto__GroupConfig *, all->n_nodes + 1);
+
+        if (!rows || !pointers) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+        MAP_FOREACH(all, n) {
+                char *group = CONTAINER_OF(n, struct group_config, by_key)->group;
+
+                if ((a.n_config > 0 && streq(rows[a.n_config - 1].key, group)) ||
+                    !conn_may(r->conn, RIGHT_DESCRIBE, RESOURCE_GROUP, group))
+                        continue;
+                pointers[a.n_config] = rows + a.n_config;
+                drmq__proto__group_config__init(rows + a.n_config);
+                rows[a.n_config++].key = group;
+        }
+        a.config = pointers;
+        request_answer(r, &a, NULL, 0, NULL, 0);
+}
+
 /* ---- Changes ---- */
 
 /* Returns the shard if this node leads it, or NULL if the request is answered or deferred. */
@@ -296,7 +323,10 @@ void handle_group_alter(struct request *r) {
         if (!request_unpack(r, &drmq__proto__group_alter_request__descriptor, (void **) &q))
                 return;
         is_change = q->n_setting + q->n_add_topic + q->n_remove_topic > 0;
-        if (!group_name_is_valid(q->group))
+        if (!q->group[0] && !is_change && !q->queue[0] && q->shard == SHARD_METADATA && r->conn) {
+                if (!request_await_news(r, handle_group_alter))
+                        answer_names(r);
+        } else if (!group_name_is_valid(q->group))
                 request_fail(r,
                              DRMQ_ERROR_INVALID_NAME,
                              "\"%.64s\" is not a valid group name: " GROUP_NAME_RULE,

@@ -1,0 +1,242 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Reads the objects of a cluster as items. */
+#include "api/groups/configured.h"
+#include "api/queues.h"
+#include "auth/token.h"
+#include "base/alloc.h"
+#include "base/dead-letter-name.h"
+#include "base/logging.h"
+#include "base/text/job-result.h"
+#include "cli/connect.h"
+#include "drmqctl/apply/plan.h"
+
+/* A request for replicas may name 100,000 partitions, and its last topic may add VIEW_PARTITIONS_MAX. */
+#define REPLICAS_PARTITIONS_MAX 50000u
+
+#define SECTION(p, k, n) items_add(&(p)->present, NULL, (struct item){ .kind = (k), .name = (n) })
+#define ADD(p, section, k, ...)                                                                    \
+        items_add(&(p)->present, (section), (struct item){ .key = (k), __VA_ARGS__ })
+
+bool is_internal(enum kind kind, const char *name) {
+        if (kind != KIND_TOPIC)
+                return kind == KIND_USER && streq(name, JOIN_USER);
+        return strncmp(name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) == 0 ||
+               result_topic_origin(name) || step_origin(name);
+}
+
+static void add_number(struct plan *p, struct item *section, enum key key, uint64_t number) {
+        if (number > 0)
+                (void) ADD(p, section, key, .number = number, .is_implied = section->is_implied);
+}
+
+static int read_users(struct plan *p) {
+        const struct drmq_user_info *users;
+        struct drmq_permissions all = {};
+        size_t n = 0;
+        int r = drmq_users_list(p->view->client, /* user= */ NULL, &users, &n);
+
+        for (size_t i = 0; i < n; i++) {
+                struct item *user = SECTION(p, KIND_USER, users[i].name);
+
+                user->is_implied = is_internal(KIND_USER, user->name);
+                add_number(p, user, KEY_ROLE, users[i].role);
+                if (users[i].has_password && (p->wanted || !user->is_implied))
+                        (void) ADD(p, user, KEY_PASSWORD, .is_implied = true);
+                for (enum key k = KEY_QUOTA; k < KEY_RULE; k++)
+                        add_number(p, user, k, users[i].quotas[k - KEY_QUOTA]);
+        }
+        if (r >= 0)
+                r = drmq_permissions_list(p->view->client, /* user= */ NULL, &all);
+        for (size_t i = 0; i < all.n_rules; i++) {
+                const struct drmq_rule *x = all.rules + i;
+                const struct item *user = SECTION(p, KIND_USER, x->user);
+                struct drmq_acl a = {
+                        NULL, "*", resource_words[x->resource], x->pattern, "literal"
+                };
+
+                for (unsigned k = 0; (a.operation = right_words[k]); k++)
+                        if (x->rights & 1u << k)
+                                (void) ADD(p,
+                                           user,
+                                           KEY_RULE,
+                                           .acl = a,
+                                           .number = (uint64_t) x->resource << 32 | 1u << k,
+                                           .is_implied = user->is_implied);
+        }
+        for (size_t i = 0; i < all.n_acls; i++)
+                (void) ADD(p,
+                           SECTION(p, KIND_ACL, all.acls[i].principal),
+                           streq(all.acls[i].permission, "deny") ? KEY_DENY : KEY_ALLOW,
+                           .acl = all.acls[i]);
+        return r;
+}
+
+/* The count of a topic that has not asked for one is not exported, so that it fits a cluster of any size. */
+static int read_replicas(struct plan *p, const char **names, const uint64_t *shards, size_t n) {
+        const struct drmq_topic_replicas *topics;
+        const struct drmq_shard_view *views;
+        size_t n_views = 0;
+        int r = drmq_topics_replicas(p->view->client, names, n, &topics);
+
+        for (size_t i = 0; r >= 0 && i < n; i++) {
+                struct item *topic = SECTION(p, KIND_TOPIC, names[i]);
+                const bool is_own = !is_internal(KIND_TOPIC, names[i]);
+
+                (void) ADD(p,
+                           topic,
+                           KEY_REPLICAS,
+                           .number = topics[i].n_replicas,
+                           .is_implied = !is_own || topics[i].n_pending == 0);
+                if (topics[i].is_rack_aware)
+                        (void) ADD(p, topic, KEY_RACK_AWARE, .number = 1, .is_implied = !is_own);
+        }
+        if (r >= 0 && !p->wanted && p->is_admin)
+                r = drmq_shards(p->view->client, &views, &n_views, /* ret_node_id= */ NULL);
+        for (size_t k = 0; k < n_views; k++)
+                for (size_t i = 0; views[k].is_on_demand && i < n; i++)
+                        if (shards[i] == views[k].shard && !is_internal(KIND_TOPIC, names[i]))
+                                items_find(&p->present, KIND_TOPIC, names[i], KEY_REPLICAS)
+                                        ->is_implied = false;
+        return r == -EOPNOTSUPP && p->wanted ? 0 : r;
+}
+
+static int read_topics(struct plan *p) {
+        const struct queue_info *topics;
+        size_t n = 0, n_partitions = 0;
+        int r = client_queues_list(p->view->client, &topics, &n);
+        const char **names = items_keep(&p->present, (void *) new (const char *, n + 1));
+        uint64_t *shards = items_keep(&p->present, new (uint64_t, n + 1));
+
+        for (size_t i = 0; i < n; i++) {
+                struct item *topic = SECTION(p, KIND_TOPIC, topics[i].topic->name);
+                const bool is_own = !is_internal(KIND_TOPIC, topic->name);
+
+                names[i] = topic->name;
+                shards[i] = topics[i].topic->partitions[0].shard;
+                (void) ADD(p,
+                           topic,
+                           KEY_PARTITIONS,
+                           .number = topics[i].topic->n_partitions,
+                           .is_implied = !is_own);
+                for (unsigned k = 0; k < TOPIC_SETTINGS; k++)
+                        add_number(p, topic, KEY_TOPIC_SETTING + k, topics[i].settings[k]);
+                topic->is_implied = !is_own && bytes_are_zero(topics[i].settings,
+                                                              TOPIC_SETTINGS * sizeof(uint64_t));
+        }
+        for (size_t i = 0, first = 0; r >= 0 && i < n; i++) {
+                n_partitions += items_number(&p->present, KIND_TOPIC, names[i], KEY_PARTITIONS);
+                if (i + 1 < n && n_partitions < REPLICAS_PARTITIONS_MAX)
+                        continue;
+                r = read_replicas(p, names + first, shards + first, i + 1 - first);
+                first = i + 1;
+                n_partitions = 0;
+        }
+        return r;
+}
+
+static void on_group(const char *name, void *userdata) {
+        SECTION((struct plan *) userdata, KIND_GROUP, name)->is_implied = true;
+}
+
+/* What workers and Kafka clients have set is not the files' concern. */
+static int read_groups(struct plan *p) {
+        struct drmq_group_setting s[DRMQ_GROUP_KEYS];
+        int r = !p->wanted || p->prunes ? client_configured_groups(p->view->client, on_group, p)
+                                        : 0;
+
+        if (p->wanted)
+                ITEMS_FOREACH(i, p->wanted)
+                        if (i->kind == KIND_GROUP)
+                                on_group(i->name, p);
+        ITEMS_FOREACH(i, &p->present) {
+                if (r < 0 || i->kind != KIND_GROUP || i->key != KEY_SECTION)
+                        continue;
+                r = drmq_group_settings(p->view->client, i->name, s, ELEMENTSOF(s));
+                for (unsigned k = 0; r >= 0 && k < ELEMENTSOF(s); k++)
+                        if (s[k].source == DRMQ_GROUP_BY_ADMIN) {
+                                i->is_implied = false;
+                                add_number(p,
+                                           i,
+                                           KEY_GROUP_SETTING + k,
+                                           (uint64_t) s[k].second << 32 | s[k].value);
+                        }
+        }
+        return r;
+}
+
+static void add_schedule(struct plan *p, const struct drmq_schedule_info *info) {
+        const struct drmq_schedule *s = &info->schedule;
+        const struct item *owner = items_find(&p->present, KIND_USER, info->owner, KEY_SECTION);
+        struct item *x = SECTION(p, KIND_SCHEDULE, s->name);
+
+        (void) ADD(p, x, KEY_TOPIC, .data = s->topic);
+        (void) ADD(p,
+                   x,
+                   KEY_ZONE,
+                   .data = s->zone ?: "UTC",
+                   .is_implied = streq(s->zone ?: "UTC", "UTC"));
+        (void) ADD(p, x, KEY_OWNER, .data = info->owner, .is_implied = !owner || owner->is_implied);
+        (void) ADD(p,
+                   x,
+                   KEY_PARTITION,
+                   .number = s->partition,
+                   .is_implied =
+                           items_number(&p->present, KIND_TOPIC, s->topic, KEY_PARTITIONS) == 1);
+        (void) ADD(p,
+                   x,
+                   KEY_VALUE,
+                   .data = s->value ?: "",
+                   .size = s->value_size,
+                   .is_implied = s->value_size == 0);
+        if (s->cron)
+                (void) ADD(p, x, KEY_CRON, .data = s->cron);
+        if (s->key)
+                (void) ADD(p, x, KEY_KEY, .data = s->key, .size = s->key_size);
+        add_number(p, x, KEY_EVERY, s->every_usec / USEC_PER_MSEC);
+        add_number(p, x, KEY_PRIORITY, s->priority);
+        add_number(p, x, KEY_PAUSED, info->state == DRMQ_SCHEDULE_PAUSED);
+        add_number(p, x, KEY_TOMBSTONE, !s->value);
+        for (unsigned i = 0; i < s->n_headers; i++)
+                (void) ADD(p,
+                           x,
+                           KEY_HEADER + i,
+                           .header = s->headers[i].name,
+                           .data = s->headers[i].value,
+                           .size = s->headers[i].value_size);
+}
+
+int plan_read_cluster(struct plan *p) {
+        const bool needs_all = !p->wanted || p->prunes;
+        const bool needs_users = p->wanted && (p->prunes || p->wanted->has_kind[KIND_USER] ||
+                                               p->wanted->has_kind[KIND_ACL]);
+        const struct drmq_schedule_info *schedules;
+        const struct drmq_caller_info *caller;
+        drmq_client *c = p->view->client;
+        size_t n = 0;
+        int r = drmq_caller(c, &caller);
+
+        if (r < 0)
+                return connect_error(c, r, "Cannot read the cluster");
+        p->caller = items_printf(&p->present, "%s", caller->name);
+        p->is_admin = caller->role == DRMQ_ROLE_ADMIN;
+        if (needs_users && !p->is_admin)
+                return log_error_errno(
+                        -EPERM,
+                        "Users, ACLs and --prune need an administrator, which %s is not. Nothing was changed",
+                        p->caller);
+        r = (p->is_admin ? read_users(p) : 0) ?: read_topics(p) ?: read_groups(p);
+        if (r >= 0 && (needs_all || p->wanted->has_kind[KIND_SCHEDULE]))
+                r = drmq_schedules_list(c, /* name= */ NULL, &schedules, &n);
+        if (r < 0)
+                return connect_error(c, r, "Cannot read the cluster");
+        for (size_t i = 0; i < n; i++) {
+                if (schedules[i].state == DRMQ_SCHEDULE_UNKNOWN)
+                        return log_error_errno(-EAGAIN,
+                                               "Cannot read schedule %s: %s",
+                                               schedules[i].schedule.name,
+                                               schedules[i].problem);
+                if (!schedules[i].is_message_hidden)
+                        add_schedule(p, schedules + i);
+        }
+        return 0;
+}

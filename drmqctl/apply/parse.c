@@ -1,0 +1,344 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Parses the files of drmq-apply(5). Whatever concerns more than one line is checked by plan.c. */
+#include <stdio.h>
+
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "base/text/cron.h"
+#include "base/text/ini.h"
+#include "base/text/nearest.h"
+#include "base/text/text.h"
+#include "base/text/topic-names.h"
+#include "cli/group-settings.h"
+#include "drmqctl/apply/items.h"
+#include "drmqctl/topics/topic-settings.h"
+#include "io/zone-file.h"
+#include "state/cluster/access.h"
+#include "state/cluster/acl-words.h"
+#include "state/topics/schedule-message.h"
+
+#define BLANKS " \t"
+#define ERRORS_MAX 20u
+
+struct parser {
+        struct items *items;
+        const char *path;
+        const struct item *section; /* NULL after a heading that is not valid */
+        char *rest;                 /* of the line */
+        unsigned n_sections, n_errors;
+        struct options options; /* for the parsers of the command line; its origin is FILE:LINE */
+        struct option_spec spec;
+};
+
+#define reject(p, ...) options_error(&(p)->options, __VA_ARGS__)
+
+static bool is_at_end(struct parser *p) {
+        p->rest += strspn(p->rest, BLANKS);
+        return !*p->rest || strchr("#;", *p->rest);
+}
+
+/* Takes a string in quotes, or else the text up to one of @ends. Only with @ret_size may it contain a NUL. */
+static int take(struct parser *p, const char *ends, const char **ret, size_t *ret_size) {
+        char *s = p->rest + strspn(p->rest, BLANKS), *word;
+        const bool is_quoted = *s == '"' || *s == '\'';
+        size_t n = is_quoted ? 1 : strcspn(s, ends);
+
+        while (is_quoted && s[n] && s[n] != *s)
+                n += *s == '"' && s[n] == '\\' && s[n + 1] ? 2 : 1;
+        if (is_quoted && !s[n])
+                return reject(p, "The closing quote is missing");
+        p->rest = s + n + is_quoted;
+        n -= is_quoted;
+        *ret = word = items_keep(p->items, mem_strndup(s + is_quoted, n));
+        if (*s == '"' &&
+            (parse_escapes(*ret, &word, &n) < 0 || !(*ret = items_keep(p->items, word))))
+                return reject(
+                        p, "A backslash starts no known escape. Double it, or use single quotes");
+        if (ret_size)
+                *ret_size = n;
+        return ret_size || strlen(word) == n ? 0
+                                             : reject(p, "Only a message can contain a NUL byte");
+}
+
+/* Takes the rest of the line as one value. */
+static int take_value(struct parser *p, bool is_message, struct item *i) {
+        p->rest += strspn(p->rest, BLANKS);
+        if (!strchr("\"'", *p->rest) && ini_cut_comment(p->rest, /* is_list= */ false) &&
+            is_message)
+                return reject(
+                        p,
+                        "A # or ; could be a comment or part of the message. Put the message in quotes");
+        if (take(p, "", &i->data, is_message ? &i->size : NULL) < 0)
+                return -EINVAL;
+        if (!is_at_end(p))
+                return reject(
+                        p,
+                        "There is text after the closing quote. Put the whole value in single quotes");
+        return is_message || i->data[0] ? 0 : reject(p, "%s has no value", p->spec.name);
+}
+
+static int take_choice(struct parser *p, const char *const *words, unsigned *ret) {
+        const char *word = "";
+
+        if (take(p, BLANKS ",", &word, /* ret_size= */ NULL) < 0)
+                return -EINVAL;
+        *ret = acl_word_number(words, word) - ACL_FIRST_WORD;
+        return acl_word_number(words, word) > 0 ? 0 : options_choice(&p->options, word, words, ret);
+}
+
+static int parse_section(struct parser *p) {
+        struct item i = { .where = p->options.origin };
+        unsigned kind;
+
+        p->n_sections++;
+        p->section = NULL;
+        if (take_choice(p, kind_names, &kind) < 0 ||
+            take(p, BLANKS, &i.name, /* ret_size= */ NULL) < 0)
+                return -EINVAL;
+        if (!i.name[0] || p->rest[0])
+                return reject(p, "Expected [%s NAME]", kind_names[kind]);
+        i.kind = kind;
+        if (kind == KIND_USER ? !user_name_is_valid(i.name)
+                              : kind != KIND_ACL && !topic_name_is_valid(i.name))
+                return reject(p,
+                              "'%.249s' is not a valid %s name: %s%s",
+                              i.name,
+                              kind_names[kind],
+                              kind == KIND_USER ? USER_NAME_RULE : TOPIC_NAME_RULE,
+                              text_invisible_note(i.name));
+        p->section = items_add(p->items, /* section= */ NULL, i);
+        return 0;
+}
+
+/* Takes "NAME [literal|prefixed] [host ADDRESS]". */
+static int take_pattern(struct parser *p, bool is_acl, struct drmq_acl *a) {
+        static const char *const words[] = { "host", "literal", "prefixed", NULL };
+        const char *star;
+        unsigned word;
+
+        if (streq(a->resource, "cluster") && !strstr(p->rest, ACL_CLUSTER_NAME))
+                a->name = ACL_CLUSTER_NAME;
+        else if (is_at_end(p))
+                return reject(p,
+                              "Expected a name after %s, as in: read,write topic orders*",
+                              a->resource);
+        else if (take(p, BLANKS, &a->name, /* ret_size= */ NULL) < 0)
+                return -EINVAL;
+        while (is_acl && !is_at_end(p)) {
+                if (take_choice(p, words, &word) < 0 ||
+                    (word == 0 && take(p, BLANKS, &a->host, /* ret_size= */ NULL) < 0))
+                        return -EINVAL;
+                a->pattern_type = word > 0 ? words[word] : a->pattern_type;
+        }
+        if (!is_at_end(p))
+                return reject(p,
+                              "There is text after the pattern. Write one line for each pattern");
+        star = is_acl && !a->pattern_type && !streq(a->name, "*") ? strchr(a->name, '*') : NULL;
+        if (star && star[1])
+                return reject(
+                        p,
+                        "In an ACL, * can only end a name. If it is part of the name, add the word literal");
+        if (star)
+                a->name = items_printf(p->items, "%.*s", (int) (star - a->name), a->name);
+        a->pattern_type = a->pattern_type ?: star ? "prefixed" : "literal";
+        return 0;
+}
+
+/* Adds one item for each right or operation. */
+static int parse_permission(struct parser *p, struct item i) {
+        const bool is_acl = i.key != KEY_RULE;
+        const char *const *operations = is_acl ? acl_operation_words : right_words,
+                          *const *resources = is_acl ? acl_resource_words : resource_words;
+        struct drmq_acl *a = &i.acl;
+        const char *problem;
+        unsigned mask = 0, n;
+
+        do {
+                if (take_choice(p, operations, &n) < 0)
+                        return -EINVAL;
+                mask |= !is_acl && streq(operations[n], "all") ? RIGHTS_ALL : 1u << n;
+        } while (!is_at_end(p) && *p->rest == ',' && p->rest++);
+        if (take_choice(p, resources, &n) < 0)
+                return -EINVAL;
+        *a = (struct drmq_acl){
+                is_acl ? p->section->name : NULL, "*", resources[n], .permission = p->spec.name
+        };
+        if (take_pattern(p, is_acl, a) < 0)
+                return -EINVAL;
+        problem =
+                is_acl ? acl_problem(&(struct acl_entry){
+                                 {},
+                                 a->principal,
+                                 a->host,
+                                 a->name,
+                                 (uint8_t) (n + ACL_FIRST_WORD),
+                                 acl_word_number(acl_pattern_words, a->pattern_type),
+                                 ACL_ALL,
+                                 ACL_ALLOW })
+                : access_pattern_is_valid(n, a->name)
+                        ? NULL
+                        : "The pattern is not valid: use a name, in which * stands for any characters";
+        if (problem)
+                return reject(p, "%s%s", problem, text_invisible_note(a->name));
+        for (unsigned k = 0; operations[k]; k++) {
+                a->operation = operations[k];
+                i.number = (uint64_t) n << 32 | 1u << k;
+                if (mask & 1u << k)
+                        (void) items_add(p->items, p->section, i);
+        }
+        return 0;
+}
+
+static int parse_topic_setting(struct parser *p,
+                               const struct setting_def *d,
+                               const char *value,
+                               uint64_t *ret) {
+        const size_t n = strspn(value, "0123456789");
+        struct topic_settings s = {};
+        int r;
+
+        /* Other interfaces store values that the options reject. They are exported in the smallest unit. */
+        if (streq(value + n, d->type == SETTING_SIZE ? "B" : "ms") && d->type <= SETTING_SIZE &&
+            parse_uint64_range(items_printf(p->items, "%.*s", (int) n, value), 1, d->max, ret) >= 0)
+                return 0;
+        r = topic_settings_parse(&s, &p->options, d->key, value);
+        *ret = s.items[0].value;
+        return r;
+}
+
+static int parse_number(struct parser *p, struct item *i, char *value) {
+        const struct key_def d = key_def(i->key);
+        const size_t n = strlen(value);
+        struct drmq_group_setting g = {};
+        bool is_on = false;
+        unsigned role = 0;
+        int r = 0;
+
+        if (d.type == VALUE_TOPIC_SETTING)
+                return parse_topic_setting(
+                        p, topic_setting_def(i->key - KEY_TOPIC_SETTING), value, &i->number);
+        if (d.kind == KIND_USER && d.min > 0 && n > 2 && streq(value + n - 2, "/s"))
+                value[n - 2] = '\0';
+        if (word_is(value, d.kind == KIND_GROUP ? "default" : "none") &&
+            (d.kind == KIND_GROUP || (d.kind == KIND_USER && d.min > 0)))
+                return 0;
+        if (d.type == VALUE_COUNT || d.type == VALUE_SIZE)
+                return (d.type == VALUE_SIZE ? options_size : options_uint)(
+                        &p->options, value, d.min, d.max, &i->number);
+        if (d.type == VALUE_DURATION) {
+                r = options_duration(&p->options, value, &i->number);
+                i->number /= USEC_PER_MSEC;
+                return r < 0 || (i->number >= d.min && i->number <= d.max)
+                               ? r
+                               : reject(p, "'%.80s' is not between 1 second and 10 years", value);
+        }
+        if (d.type == VALUE_GROUP_SETTING)
+                r = group_setting_parse(&p->options, i->key - KEY_GROUP_SETTING, value, &g);
+        else if (d.type == VALUE_ROLE)
+                r = options_choice(&p->options, value, role_words, &role);
+        else if (parse_bool(value, &is_on) < 0)
+                r = reject(p, "'%.80s' is not yes or no", value);
+        i->number = (uint64_t) g.second << 32 | g.value | role | is_on;
+        return r;
+}
+
+static int check_text(struct parser *p, const struct item *i) {
+        char error[CRON_ERROR_MAX];
+
+        if (i->key == KEY_CRON && !cron_parse(i->data, &(struct cron){}, error))
+                return reject(p, "In the cron expression, %s", error);
+        if (i->key == KEY_TOPIC && !topic_name_is_valid(i->data))
+                return reject(p, "'%.249s' is not a valid topic name: " TOPIC_NAME_RULE, i->data);
+        if (i->key == KEY_ZONE && !zone_name_is_valid(i->data))
+                return reject(p, "'%.80s' is not a time zone, such as Europe/Berlin", i->data);
+        if (i->key == KEY_ZONE)
+                zone_file_respell((char *) i->data);
+        return 0;
+}
+
+static int parse_header(struct parser *p, struct item *i) {
+        while (items_find(p->items, KIND_SCHEDULE, p->section->name, i->key))
+                if (++i->key == KEY_TOPIC_SETTING)
+                        return reject(
+                                p, "A schedule may have at most %u headers", SCHEDULE_HEADERS_MAX);
+        if (is_at_end(p) || *p->rest == '=')
+                return reject(p, "Expected header = NAME=VALUE");
+        if (take(p, BLANKS "=", &i->header, /* ret_size= */ NULL) < 0)
+                return -EINVAL;
+        if (strncmp(i->header, SCHEDULE_HEADER, strlen(SCHEDULE_HEADER)) == 0)
+                return reject(p,
+                              "Names of headers that begin with " SCHEDULE_HEADER " are reserved");
+        if (is_at_end(p))
+                return 0;
+        return *p->rest++ == '=' ? take_value(p, /* is_message= */ true, i)
+                                 : reject(p, "Expected header = NAME=VALUE");
+}
+
+static int find_key(struct parser *p, const char *name, enum key *ret) {
+        const char *known = "";
+
+        for (*ret = 0; *ret < _KEY_MAX; ++*ret)
+                if (key_def(*ret).kind == p->section->kind &&
+                    nearest_is_same(name, key_def(*ret).name))
+                        return 0;
+        for (enum key k = 0; k < _KEY_MAX; k++)
+                if (key_def(k).kind == p->section->kind &&
+                    (k <= KEY_HEADER || k >= KEY_TOPIC_SETTING))
+                        known = items_printf(p->items, "%s %s", known, key_def(k).name);
+        return reject(p,
+                      "Unknown key '%.64s'%s. The keys of [%s] are:%s",
+                      name,
+                      text_invisible_note(name),
+                      kind_names[p->section->kind],
+                      known);
+}
+
+static int parse_assignment(struct parser *p, const char *key) {
+        struct item i = { .where = p->options.origin };
+        const struct item *stored;
+        enum value_type type;
+        int r;
+
+        if (!p->section)
+                return p->n_sections > 0
+                               ? 0
+                               : reject(p, "Expected a section first, such as [topic orders]");
+        if (find_key(p, key, &i.key) < 0)
+                return -EINVAL;
+        p->spec.name = key_def(i.key).name;
+        type = key_def(i.key).type;
+        if (type == VALUE_PERMISSION)
+                return parse_permission(p, i);
+        r = type == VALUE_HEADER ? parse_header(p, &i) : take_value(p, type == VALUE_BYTES, &i);
+        if (r >= 0)
+                r = type < VALUE_TEXT ? parse_number(p, &i, (char *) i.data) : check_text(p, &i);
+        if (r < 0)
+                return r;
+        stored = items_add(p->items, p->section, i);
+        return stored->where == i.where
+                       ? 0
+                       : reject(p, "%s is already set in %s", p->spec.name, stored->where);
+}
+
+static int on_line(void *userdata, const struct ini_line *line) {
+        struct parser *p = userdata;
+        int r;
+
+        p->options.origin = items_printf(p->items, "%s:%u", p->path, line->number);
+        if (line->kind == INI_MALFORMED)
+                r = reject(p, "%s", line->why);
+        else {
+                p->rest = items_printf(p->items, "%s", line->value ?: line->section);
+                r = line->kind == INI_SECTION ? parse_section(p) : parse_assignment(p, line->key);
+        }
+        return r < 0 && ++p->n_errors == ERRORS_MAX ? r : 0;
+}
+
+int items_parse(struct items *s, const char *path, const char *text, size_t n) {
+        struct parser p = { .items = s, .path = path, .spec = { OPTION_LONG(0), "section" } };
+
+        p.options.current = &p.spec;
+        if (ini_parse(text, n, on_line, &p) == -ENOMEM)
+                return log_oom();
+        return p.n_errors > 0 ? -EINVAL : (int) p.n_sections;
+}

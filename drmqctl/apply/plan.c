@@ -1,0 +1,292 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Compares the files with the cluster, and validates the result before anything changes. */
+#include "drmqctl/apply/plan.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "base/text/topic-names.h"
+#include "cli/connect.h"
+#include "drmqctl/access/acls.h"
+#include "drmqctl/topics/topic-settings.h"
+#include "io/zone-file.h"
+
+#define reject(p, item, format, ...)                                                               \
+        ((p)->error = log_error_errno(                                                             \
+                 -EINVAL, "%s: " format, (item)->where ?: "--prune", ##__VA_ARGS__))
+
+void plan_done(struct plan *p) {
+        items_done(&p->present);
+        mem_free(p->changes);
+}
+
+/* Whether a present item that the files omit is removed. A schedule is always replaced as a whole. */
+static bool is_removed(const struct plan *p, const struct item *i) {
+        if (i->is_implied || key_def(i->key).is_kept || is_internal(i->kind, i->name))
+                return false;
+        return p->prunes ||
+               (i->kind == KIND_SCHEDULE && items_find(p->wanted, i->kind, i->name, KEY_SECTION));
+}
+
+/* Returns the item that the cluster has after the changes, or NULL. */
+static const struct item *
+outcome(const struct plan *p, enum kind kind, const char *name, enum key key) {
+        const struct item *i = items_find(&p->present, kind, name, key);
+
+        return items_find(p->wanted, kind, name, key) ?: i && !is_removed(p, i) ? i : NULL;
+}
+
+static uint64_t
+outcome_number(const struct plan *p, enum kind kind, const char *name, enum key key) {
+        const struct item *i = outcome(p, kind, name, key);
+
+        return i ? i->number : 0;
+}
+
+/* A setting that is added or removed counts as shorter, because the limits of the nodes apply in its absence. */
+static const char *
+find_danger(const struct plan *p, const struct item *i, uint64_t before, uint64_t after) {
+        const struct setting_def *d = topic_setting_def(i->key - KEY_TOPIC_SETTING);
+
+        if (i->kind != KIND_TOPIC || !items_find(&p->present, KIND_TOPIC, i->name, KEY_SECTION))
+                return NULL;
+        if (i->key == KEY_SECTION)
+                return "deletes the topic and its messages";
+        if (i->key == KEY_REPLICAS && after < before)
+                return "deletes replicas";
+        if (!d || !(d->flags & SETTING_DELETION) ||
+            (after == DRMQ_RETENTION_FOREVER && (d->flags & SETTING_FOREVER)))
+                return NULL;
+        return d->choices || before == 0 || after < before ? "can delete messages" : NULL;
+}
+
+static unsigned find_phase(const struct plan *p, const struct change *c) {
+        const struct item *i = c->item,
+                          *rack = items_find(p->wanted, i->kind, i->name, KEY_RACK_AWARE);
+
+        if (i->key == KEY_DENY)
+                return c->wanted ? PHASE_DENY : PHASE_UNDENY;
+        if ((i->key == KEY_REPLICAS || i->key == KEY_RACK_AWARE) &&
+            items_find(&p->present, i->kind, i->name, KEY_SECTION))
+                return PHASE_REPLICAS +
+                       3 * (unsigned) items_number(p->wanted, i->kind, i->name, KEY_REPLICAS) +
+                       (rack ? 1 + (unsigned) rack->number : 0);
+        if (i->key == KEY_SECTION && !c->wanted)
+                return i->kind == KIND_TOPIC ? PHASE_DELETE : PHASE_REMOVE;
+        if (i->key == KEY_ROLE && c->present && c->present->number == DRMQ_ROLE_ADMIN)
+                return PHASE_REMOVE;
+        return c->wanted || i->kind >= KIND_TOPIC ? PHASE_ADD : PHASE_REMOVE;
+}
+
+static void add_change(struct plan *p, const struct item *wanted, const struct item *present) {
+        struct change c = { .item = wanted ?: present, .wanted = wanted, .present = present };
+
+        /* ACLs and groups consist of their items alone. */
+        if (c.item->key == KEY_SECTION && (c.item->kind == KIND_ACL || c.item->kind == KIND_GROUP))
+                return;
+        c.phase = find_phase(p, &c);
+        c.danger =
+                find_danger(p, c.item, present ? present->number : 0, wanted ? wanted->number : 0);
+        if (grow(p->changes, p->n_allocated, p->n_changes + 1))
+                p->changes[p->n_changes++] = c;
+        else
+                p->error = log_oom();
+}
+
+/* Only a login can tell. Setting the same password again would close the user's connections. */
+static bool has_password(struct plan *p, const struct item *i) {
+        _cleanup_(drmq_client_freep) drmq_client *c = NULL;
+        int r = client_for_password(p->view->client, i, &c);
+
+        if (r >= 0)
+                r = drmq_caller(c, &(const struct drmq_caller_info *){ NULL });
+        if (r < 0 && r != -EACCES)
+                p->error = connect_error(c ?: p->view->client,
+                                         r,
+                                         "%s: Cannot compare the password of %s",
+                                         i->where,
+                                         i->name);
+        return r != -EACCES;
+}
+
+static bool is_present(struct plan *p, const struct item *i, const struct item *present) {
+        if (!present)
+                return key_def(i->key).type < VALUE_TEXT && i->number == 0;
+        if (i->key == KEY_PASSWORD)
+                return p->error < 0 || has_password(p, i);
+        return i->key == KEY_SECTION || streq(i->text, present->text);
+}
+
+static void check_topic(struct plan *p, const struct item *t) {
+        const bool is_compacted =
+                outcome_number(p, KIND_TOPIC, t->name, KEY_TOPIC_SETTING + DRMQ_SETTING_CLEANUP) ==
+                DRMQ_CLEANUP_COMPACT;
+        struct topic_settings s = { .n = TOPIC_SETTINGS };
+        const char *conflict;
+
+        /* The node drops the settings of a compaction that ends. */
+        for (unsigned k = 0; k < TOPIC_SETTINGS; k++)
+                s.items[k] = (struct drmq_topic_setting){
+                        k,
+                        is_compacted || !(topic_setting_def(k)->flags & SETTING_COMPACTION)
+                                ? outcome_number(p, KIND_TOPIC, t->name, KEY_TOPIC_SETTING + k)
+                                : items_number(
+                                          p->wanted, KIND_TOPIC, t->name, KEY_TOPIC_SETTING + k)
+                };
+        conflict = topic_settings_conflict(&s, /* is_new= */ true);
+        if (s.items[DRMQ_SETTING_LOCAL_RETENTION_MS].value > 0 &&
+            s.items[DRMQ_SETTING_CLEANUP].value != DRMQ_CLEANUP_DELETE)
+                conflict = "local-retention needs cleanup = delete";
+        if (topic_name_is_reserved(t->name) && !items_match(&p->present, t))
+                conflict = TOPIC_NAME_RESERVED_ERROR;
+        if (conflict)
+                reject(p, t, "Topic %s: %s", t->name, conflict);
+}
+
+/* A machine without any zones leaves the decision to the nodes. */
+static bool zone_is_unknown(const char *name) {
+        _cleanup_(mem_freep) char *zone = NULL, *utc = NULL;
+        size_t n;
+
+        return zone_file_read(/* io= */ NULL, name, &zone, &n) < 0 &&
+               zone_file_read(/* io= */ NULL, "Europe/Berlin", &utc, &n) >= 0;
+}
+
+static void check_schedule(struct plan *p, const struct item *x) {
+        const struct item *v[KEY_TOPIC_SETTING];
+        size_t n_bytes = 0;
+
+        for (enum key k = KEY_TOPIC; k < KEY_TOPIC_SETTING; k++) {
+                v[k] = items_find(p->wanted, KIND_SCHEDULE, x->name, k);
+                if (v[k] && k >= KEY_KEY && k != KEY_TOMBSTONE)
+                        n_bytes += v[k]->size + strlen(v[k]->header ?: "");
+        }
+        if (!v[KEY_TOPIC] || !v[KEY_CRON] == !v[KEY_EVERY] || (v[KEY_ZONE] && !v[KEY_CRON])) {
+                reject(p,
+                       x,
+                       "Schedule %s needs a topic, and either every, or cron with an optional zone",
+                       x->name);
+                return;
+        }
+        const char *topic = v[KEY_TOPIC]->data;
+        const uint64_t n_partitions = outcome_number(p, KIND_TOPIC, topic, KEY_PARTITIONS);
+
+        if (!outcome(p, KIND_TOPIC, topic, KEY_SECTION))
+                reject(p, v[KEY_TOPIC], "There would be no topic %s. Add [topic %s]", topic, topic);
+        if (v[KEY_PARTITION] && v[KEY_PARTITION]->number >= MAX(n_partitions, UINT64_C(1)))
+                reject(p,
+                       v[KEY_PARTITION],
+                       "Topic %s would have no partition %s",
+                       topic,
+                       v[KEY_PARTITION]->text);
+        if (v[KEY_OWNER] && p->is_admin && !outcome(p, KIND_USER, v[KEY_OWNER]->data, KEY_SECTION))
+                reject(p, v[KEY_OWNER], "There would be no user %s", v[KEY_OWNER]->text);
+        if (v[KEY_ZONE] && zone_is_unknown(v[KEY_ZONE]->data))
+                reject(p, v[KEY_ZONE], "The time zone %s is not known", v[KEY_ZONE]->text);
+        if (v[KEY_VALUE] && v[KEY_TOMBSTONE] && v[KEY_TOMBSTONE]->number)
+                reject(p, v[KEY_VALUE], "A tombstone has no value");
+        if (n_bytes > SCHEDULE_MESSAGE_BYTES_MAX)
+                reject(p, x, "The key, value and headers of a schedule may have 64 KiB in total");
+        if (!v[KEY_KEY] && !items_match(&p->present, x) &&
+            outcome_number(p, KIND_TOPIC, topic, KEY_TOPIC_SETTING + DRMQ_SETTING_CLEANUP) ==
+                    DRMQ_CLEANUP_COMPACT)
+                reject(p,
+                       x,
+                       "Schedule %s needs a key, because topic %s is compacted",
+                       x->name,
+                       topic);
+}
+
+static void check_change(struct plan *p, const struct change *c) {
+        const struct item *i = c->item;
+        const struct drmq_cluster_info *cluster;
+
+        if (i->key == KEY_PARTITIONS && c->present && i->number < c->present->number)
+                reject(p,
+                       i,
+                       "Topic %s has %s partitions, and their number can only grow",
+                       i->name,
+                       c->present->text);
+        if (i->kind == KIND_ACL && c->wanted && !acl_host_is_valid(i->acl.host))
+                reject(p, i, "The host must be an IP address, a CIDR block or *");
+        if (i->kind == KIND_ACL && c->wanted && strncasecmp(i->name, "User:", 5) == 0 &&
+            strncmp(i->name, "User:", 5) != 0)
+                reject(p, i, "This ACL would match nobody. Write User:%s", i->name + 5);
+        /* The nodes may be about to join, so this is no error of the file. */
+        if (i->key == KEY_REPLICAS && i->number > 1 && p->error == 0 &&
+            drmq_nodes(p->view->client, &cluster) >= 0 && i->number > cluster->n_nodes)
+                p->error = log_error_errno(
+                        -ENODEV, "%s: The cluster has fewer than %s nodes", i->where, i->text);
+}
+
+static void check_admins(struct plan *p) {
+        const struct item *lost = NULL;
+        bool has_admin = false;
+
+        ITEMS_FOREACH(i, p->wanted)
+                has_admin |= i->key == KEY_ROLE && i->number == DRMQ_ROLE_ADMIN &&
+                             !is_internal(KIND_USER, i->name);
+        ITEMS_FOREACH(i, &p->present) {
+                if (i->key != KEY_ROLE || i->number != DRMQ_ROLE_ADMIN || i->is_implied)
+                        continue;
+                if (outcome_number(p, KIND_USER, i->name, KEY_ROLE) == DRMQ_ROLE_ADMIN)
+                        has_admin = true;
+                else if (!lost || !streq(lost->name, p->caller))
+                        lost = items_match(p->wanted, i) ?: i;
+        }
+        if (lost && (!has_admin || streq(lost->name, p->caller)))
+                reject(p,
+                       lost,
+                       "User %s is %s, and must keep that role. Give it role = admin in [user %s]",
+                       lost->name,
+                       has_admin ? "the administrator who applies the files"
+                                 : "the last administrator",
+                       lost->name);
+}
+
+static int change_compare(const void *a, const void *b) {
+        const struct change *x = a, *y = b;
+
+        return CMP(x->phase, y->phase) ?: CMP(x->item->kind, y->item->kind) ?: strcmp(x->item->name, y->item->name) ?: CMP(x->item->key, y->item->key) ?: strcmp(x->item->text ?: "", y->item->text ?: "");
+}
+
+int plan_make(struct plan *p) {
+        const char *checked = NULL;
+
+        ITEMS_FOREACH(i, p->wanted) {
+                if (i->kind == KIND_SCHEDULE && i->key == KEY_SECTION)
+                        check_schedule(p, i);
+                if (!is_present(p, i, items_match(&p->present, i)))
+                        add_change(p, i, items_match(&p->present, i));
+        }
+        ITEMS_FOREACH(i, &p->present) {
+                const bool is_named = items_find(p->wanted, i->kind, i->name, KEY_SECTION);
+
+                if (items_match(p->wanted, i))
+                        continue;
+                if (is_removed(p, i) && (is_named || i->key == KEY_SECTION || i->kind == KIND_ACL ||
+                                         i->kind == KIND_GROUP))
+                        add_change(p, /* wanted= */ NULL, i);
+                else if (is_named && !i->is_implied && !key_def(i->key).is_kept &&
+                         !is_internal(i->kind, i->name))
+                        p->n_unlisted++;
+        }
+        if (p->n_changes > 0)
+                qsort(p->changes, p->n_changes, sizeof(*p->changes), change_compare);
+
+        /* A topic that stays as it is may have settings that only other interfaces allow. */
+        for (size_t k = 0; k < p->n_changes; k++) {
+                const struct item *i = p->changes[k].item;
+
+                check_change(p, p->changes + k);
+                if (i->kind == KIND_TOPIC && p->changes[k].phase == PHASE_ADD &&
+                    !streq(checked ?: "", i->name))
+                        check_topic(
+                                p,
+                                items_find(p->wanted, KIND_TOPIC, checked = i->name, KEY_SECTION));
+        }
+        check_admins(p);
+        return p->error;
+}

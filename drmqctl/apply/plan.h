@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The changes that make a cluster match its files. The functions that return a negative errno have logged it. */
+
+#include "drmqctl/apply/items.h"
+#include "drmqctl/view.h"
+
+/* In this order, an interrupted run never grants more than the old or the new permissions do together. */
+enum phase {
+        PHASE_DENY,
+        PHASE_ADD,
+        PHASE_REMOVE,
+        PHASE_UNDENY,
+        PHASE_DELETE,
+        PHASE_REPLICAS, /* and above: one for each count and rack rule, because tied topics must change together */
+};
+
+struct change {
+        const struct item *item;             /* the wanted one, or else the present one */
+        const struct item *wanted, *present; /* either may be NULL */
+        unsigned phase;
+        const char *danger; /* why it needs --yes, or NULL */
+};
+
+struct plan {
+        struct view *view;
+        const struct items *wanted; /* NULL for an export */
+        bool prunes;
+
+        struct items present;
+        const char *caller;
+        bool is_admin;
+
+        struct change *changes;
+        size_t n_changes, n_allocated;
+        size_t n_unlisted; /* items in the files' sections that only --prune would remove */
+        int error;
+};
+
+void plan_done(struct plan *p);
+/* Whether DRMQ creates this topic or user by itself. */
+bool is_internal(enum kind kind, const char *name);
+/* Reads as much of the cluster as the plan needs. */
+int plan_read_cluster(struct plan *p);
+/* Finds the changes. Returns -EINVAL if the files ask for something that is not possible. */
+int plan_make(struct plan *p);
+/* Sends the change @c, and those after it that belong in the same request. Returns their number in @ret_n.
+ * Return: 0; an error of libdrmq, which is not logged. */
+int plan_send(const struct plan *p, const struct change *c, size_t *ret_n);
+/* Creates a client that logs in with the password of this item. */
+int client_for_password(drmq_client *c, const struct item *password, drmq_client **ret);

@@ -1,0 +1,12 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+#include "base/macro.h"
+
+/* The words for the numbers of acls.h. Each list ends with NULL, and its first word has this number. */
+#define ACL_FIRST_WORD 2u
+extern const char *const acl_resource_words[],
+        *const acl_pattern_words[], *const acl_permission_words[], *const acl_operation_words[];
+
+/* Also accepts Kafka's spellings, AlterConfigs and ALTER_CONFIGS. Returns 0 for an unknown word. */
+uint8_t acl_word_number(const char *const *words, const char *text);

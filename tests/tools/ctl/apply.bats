@@ -1,0 +1,273 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# drmqctl apply and drmqctl export: the format of drmq-apply(5), and what protects messages and access.
+
+load ../../lib/drmq
+load ../../lib/access
+
+everything=$BATS_TEST_DIRNAME/../../fuzz/corpus/apply/everything
+
+setup() {
+        cd "$BATS_TEST_TMPDIR" || return
+        start_drmqd_as "d$BATS_TEST_NUMBER" --set log.sync=never
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/d$BATS_TEST_NUMBER/socket
+        TCP=$(cat "$BATS_FILE_TMPDIR/d$BATS_TEST_NUMBER/address")
+}
+teardown() { stop_drmqd "d$BATS_TEST_NUMBER"; }
+
+# apply STATUS TEXT [OPTION]...: in the text, | ends a line.
+apply() {
+        tr '|' '\n' <<<"$2" >a.conf
+        run_timeout drmqctl apply a.conf "${@:3}" </dev/null
+        expect "$1"
+}
+
+# Expects these changes, without their empty columns.
+changes() { [ "$(sed 's/\t-//g; s/\t/ /g' <<<"$output" | paste -sd'|')" = "$1" ] || { echo "$output" >&2 && return 1; }; }
+
+@test "a file of everything is applied, and its export is the same file" {
+        run_timeout drmqctl apply --dry-run "$everything"
+        expect 8
+        planned=$output
+        prints_nothing drmqctl export
+        run_timeout drmqctl apply "$everything"
+        expect 0
+        prints "$planned"
+        drmqctl export | diff - "$everything"
+        prints_nothing drmqctl apply --prune - <"$everything"
+        prints_nothing drmqctl apply --prune --dry-run "$everything"
+
+        # Other commands see the same objects.
+        drmqctl topics describe orders --json | jq -e '.retention_ms == 604800000 and (.partitions | length) == 3'
+        drmqctl groups describe billing --json | jq -e 'any(.settings[]; .setting == "rate" and .value == "100/15min")'
+        drmqctl quota list app --json | jq -e '.produce_bytes_per_second == 10485760'
+        drmqctl acl list --json | jq -se 'any(.pattern == "secret*" and .type == "prefixed" and .rights == "deny:read")'
+        drmqctl schedules list odd --json | jq -e '.value_base64 == "AP8KIiAjIFw=" and .key == "" and .state == "paused"'
+}
+
+@test "every setting of the tables can be set, exported and pruned" {
+        for kind in topic group; do
+                apply 2 "[$kind x]|none = 1"
+                for option in $(drmqctl --complete "${kind}s" alter x -- | sed -n 's/^--\([a-z-]*\)\t.*/\1/p'); do
+                        drmqctl --complete "${kind}s" alter "--$option" '' | grep -qx default || continue
+                        says " $option( |$)"
+                        grep -q "^$option = " "$everything" || [ "$option" = local-retention ] # which needs a bucket
+                        n=$((${n:-0} + 1))
+                done
+        done
+        [ "$n" -ge 18 ]
+        drmqctl apply "$everything"
+        apply 0 '[topic orders]|[topic state]|[user app]|[user root]|role = admin' --prune --yes
+        [ "$(drmqctl export | xargs)" = '[user app] [user root] role = admin [topic orders] partitions = 3 [topic state] partitions = 1' ]
+}
+
+@test "other spellings mean the same" {
+        apply 0 '[topic t]|retention = 1d|[user u]|produce = 1M|allow = all topic t|[acl User:u]|deny = alter-configs topic t'
+        printf '%s\r\n' $'\xef\xbb\xbf[ Topic "t" ] ; note' ' Retention="24h" # note' 'RACK_AWARE = no' '[user u]' 'produce = 1024K/s' \
+                'requests = none' "allow = Read, write,manage \\" "topic 't'" '[acl User:u]' 'deny = ALTER_CONFIGS topic t literal host *' >b.conf
+        prints_nothing drmqctl apply --prune b.conf
+}
+
+@test "each mistake names its line, and nothing is changed" {
+        drmqctl topics create old --partitions 2
+        before=$(drmqctl export)
+        n=0
+        while IFS='~' read -r text error; do
+                apply 2 "[topic new]|$text"
+                says "^drmqctl: a.conf:$error"
+                n=$((n + 1))
+        done <<'END'
+retension = 1d~2: Unknown key 'retension'. The keys of \[topic\] are: partitions
+retention = 7~2: '7' is not a duration
+retention =~2: retention has no value
+retention = 1d|[topic new]|retention = 2d~4: retention is already set in a.conf:2
+retention: 1d~2: expected \[section\] or key=value
+[queue q]~2: 'queue' is not one of user, acl
+[topic]~2: Expected \[topic NAME\]
+[topic a/b]~2: 'a/b' is not a valid topic name
+[topic __consumer_offsets]~2: .* is reserved
+[topic old]|partitions = 1~3: Topic old has 2 partitions
+min-compaction-lag = 1h~1: .* needs --cleanup compact
+cleanup = acked|local-retention = 1h~1: .* needs cleanup = delete
+[group g]|tries = 0~3: '0' is not a number
+[user u]|password = hunter2~3: Unknown key 'password'\. The keys
+[user u]|password-file = nowhere~3: Cannot read the password from nowhere
+[user u]|allow = read topic a b~3: There is text after the pattern
+[user u]|allow = read topic~3: Expected a name after topic
+[user u]|allow = read topic a/b~3: The pattern is not valid
+[user u]|allow = delete topic a~3: 'delete' is not one of read
+[acl bob]|deny = read topic a~3: The principal must have the form
+[acl user:bob]|deny = read topic a~3: This ACL would match nobody
+[acl User:bob]|deny = read topic a*b~3: In an ACL, \* can only end a name
+[acl User:bob]|deny = read topic a host example.org~3: The host must be
+[schedule s]|topic = new~2: Schedule s needs a topic, and either
+[schedule s]|topic = absent|every = 1h~3: There would be no topic absent
+[schedule s]|topic = old|every = 1h|partition = 2~5: Topic old would have no partition 2
+[schedule s]|topic = old|every = 1h|owner = eve~5: There would be no user eve
+[schedule s]|topic = old|cron = 61 * * * *~4: In the cron expression
+[schedule s]|topic = old|cron = @daily|zone = Mars/Olympus~5: The time zone Mars/Olympus is not known
+cleanup = compact|[schedule s]|topic = new|every = 1h~3: Schedule s needs a key
+[schedule s]|value = issue #1~3: A # or ; could be a comment
+[schedule s]|value = "a" b~3: There is text after the closing quote
+[schedule s]|value = "C:\dir"~3: A backslash starts no known escape
+[schedule s]|value = "a~3: The closing quote is missing
+[schedule s]|header = a: b~3: Expected header = NAME=VALUE
+END
+        [ "$n" -eq 35 ]
+        apply 1 '[topic new]|[topic wide]|replicas = 3'
+        says 'a.conf:3: The cluster has fewer than 3 nodes'
+        apply 2 'partitions = 1|[topic a]|x = 1'
+        [ "${#stderr_lines[@]}" -eq 2 ]
+        [ "$(drmqctl export)" = "$before" ]
+}
+
+@test "whatever can delete messages needs --yes, and without it nothing changes" {
+        apply 0 '[topic t]|retention = 7d|retention-bytes = 1G|[topic plain]|[topic c]|cleanup = compact|min-compaction-lag = 1h'
+        before=$(drmqctl export)
+        for text in 't]|retention = 6d' 't]|retention = default' 't]|retention-bytes = 1M' 't]|cleanup = compact' 'plain]|cleanup = acked' \
+                'plain]|retention = 100d' 'c]|cleanup = delete' 'c]|tombstone-retention = 1h' 'c]|min-compaction-lag = 1min'; do
+                apply 2 "[topic new]|[topic $text"
+                says 'a.conf:3: .* can delete messages'
+        done
+        apply 2 '[topic t]|[topic plain]|[topic c]' --prune
+        says 'retention of topic t can delete messages'
+        apply 2 '[group g]|tries = 2' --prune
+        says 'Removing topic plain deletes the topic and its messages'
+        apply 8 '[topic t]|retention = 1d' --dry-run --json
+        jq -e '.action == "change" and .old == "7d" and .new == "1d" and .warning == "can delete messages"' <<<"$output"
+        [ "$(drmqctl export)" = "$before" ]
+
+        apply 0 '[topic t]|retention = 8d|partitions = 2|max-message-bytes = 1K|[topic plain]|retention = forever'
+        apply 0 '[topic c]|partitions = 2'
+        says 'Topic c is compacted, and most keys now map to another partition'
+        apply 0 '[topic t]|retention = 1d' --yes
+        changes 'change topic t retention 8d 1d can delete messages'
+}
+
+@test "only --prune removes, and it spares what DRMQ and workers have made" {
+        kept='[topic t]|retention = 1d|[user u]|allow = read topic t'
+        apply 0 "$kept|connections = 5|allow = write topic t|[user v]|[topic gone]|[group g]|tries = 2|[acl User:u]|deny = read topic t"
+        drmqctl schedules add s t --every 1h
+        drmq-send t poison
+        timeout 30 drmq-recv t -g w --tries 1 --rate 100/s --exec false -e || true
+        wait_until all_of dlq.w.t
+        drmqctl topics create drmq-results.t drmq-steps.t --with t
+        drmqctl users add cluster-join --admin --no-password
+
+        apply 0 "$kept"
+        changes ''
+        says '2 further setting'
+        apply 0 "$kept" --prune --yes
+        changes 'remove group g tries 2|remove user u connections 5|remove user u allow write topic t|remove user v|remove schedule s|remove acl User:u deny read topic t|remove topic gone deletes the topic and its messages'
+        [ "$(all_of dlq.w.t)" = poison ]
+        [ "$(drmqctl topics list | wc -l)" -eq 4 ]
+        drmqctl topics describe dlq.w.t --json | jq -e .retention_forever
+        drmqctl groups describe w --json | jq -e 'any(.settings[]; .setting == "rate")'
+        drmqctl users list cluster-join
+
+        # A dead-letter topic grows by itself, which must not invalidate an export.
+        drmqctl export >all.conf
+        drmqctl topics alter dlq.w.t --partitions 3
+        prints_nothing drmqctl apply --prune all.conf
+}
+
+@test "a directory is read as a whole, and an empty one prunes nothing" {
+        mkdir -p d/..data empty
+        echo secret >d/pw
+        printf '[user u]\npassword-file = pw\n[schedule s]\ntopic = t\nevery = 1h\n' >d/..data/a.conf
+        ln -s ..data/a.conf d/a.conf
+        echo '[topic t]' >d/b.conf
+        echo nonsense | tee d/.b.conf >d/b.conf.orig
+        drmqctl apply d
+        [ "$(DRMQ_USER=u DRMQ_PASSWORD_FILE=d/pw drmqctl -b "$TCP" whoami | cut -f1)" = u ]
+        before=$(drmqctl export)
+
+        run_timeout drmqctl apply empty
+        expect 0
+        says 'has no sections'
+        echo '# nothing' >d/b.conf
+        for path in empty d /dev/null absent; do
+                run_timeout drmqctl apply --prune --yes "$path"
+                expect 2
+        done
+        [ "$(drmqctl export)" = "$before" ]
+}
+
+@test "a password is set only if it differs, even one's own, and is never shown" {
+        add_user boss --admin
+        drmqctl config set auth.anonymous none
+        apply 0 "[user boss]|password-file = $(password_file boss)"
+        changes ''
+        echo 'new secret' >pw
+        apply 8 '[user boss]|password-file = pw|[topic t]' --dry-run
+        run --separate-stderr as boss drmqctl apply a.conf
+        expect 0
+        changes 'change user boss password-file pw|add topic t'
+        cp pw "$(password_file boss)"
+        as boss drmqctl export >all.conf
+        [ "$(grep -c secret all.conf)" -eq 0 ]
+        prints_nothing as boss drmqctl apply --prune all.conf
+        as boss drmqctl whoami
+}
+
+@test "neither the caller nor the last administrator loses that role" {
+        add_user boss --admin
+        drmqctl users add cluster-join --admin --no-password
+        for text in '[user other]' '[user boss]' '[user boss]|role = monitor'; do
+                apply 2 "$text" --prune --yes
+                says 'boss is the last administrator'
+        done
+        apply 8 '[user other]|role = admin' --prune --dry-run
+        run --separate-stderr as boss drmqctl apply --prune a.conf
+        expect 2
+        says 'boss is the administrator who applies'
+        apply 0 '[user other]|role = admin|[acl User:boss]|allow = read topic t' --prune
+        [ "$(drmqctl export | xargs)" = '[user other] role = admin [acl User:boss] allow = read topic t' ]
+}
+
+@test "a user who sees a part of the cluster can apply that part, and cannot prune" {
+        add_user team
+        apply 0 '[user team]|allow = all topic team.*|allow = all group team.*|[topic hidden]|[group hidden]|tries = 2'
+        drmqctl config set auth.anonymous none
+        printf '[topic team.a]\n[group team.g]\ntries = 3\n[schedule s]\ntopic = team.a\nevery = 1h\n' >team.conf
+        as team drmqctl apply team.conf
+        denied team 'need an administrator' drmqctl apply --prune --yes team.conf
+        denied team 'need an administrator' drmqctl apply --dry-run a.conf
+        run --separate-stderr as team drmqctl export
+        expect 7
+        [[ $output = '# This export is incomplete'*'[group team.g]'* && $output != *hidden* ]]
+
+        printf '[topic team.b]\n[topic zoo]\n' >team.conf
+        run --separate-stderr as team drmqctl apply team.conf
+        expect 7
+        changes 'add topic team.b'
+        says 'team.conf:2: Cannot change topic zoo'
+}
+
+@test "a schedule is replaced as a whole, and keeps its pause" {
+        apply 0 '[topic a]|[topic b]|[schedule s]|topic = a|cron = @daily|zone = europe/berlin|key = k|value = v|header = h=1'
+        drmqctl schedules pause s
+        apply 0 '[schedule s]|topic = b|every = 1h'
+        [ "$(drmqctl export | sed -n '/schedule/,$p' | xargs)" = '[schedule s] topic = b every = 1h paused = yes' ]
+        apply 0 '[schedule s]|topic = b|every = 1h|paused = no'
+        changes 'change schedule s paused yes no'
+}
+
+@test "a run that is killed can be repeated, by several clients at once" {
+        for i in $(seq 300); do
+                printf '[topic t%s]\npartitions = 2\n[group g%s]\ntries = 2\n[user u%s]\nallow = read topic t\n' "$i" "$i" "$i"
+                printf '[schedule s%s]\ntopic = t%s\nevery = 1d\n' "$i" "$i"
+        done >big.conf
+        drmqctl topics create t{1..100}
+        drmqctl apply big.conf >/dev/null 3>&- &
+        wait_until drmqctl users list u1
+        kill -KILL $! || true
+        for i in 1 2 3; do
+                timeout 100 drmqctl apply big.conf >/dev/null 3>&- &
+                pids[i]=$!
+        done
+        for pid in "${pids[@]}"; do wait "$pid"; done
+        prints_nothing drmqctl apply --dry-run --prune big.conf
+        [ "$(drmqctl export | grep -c '^\[')" -eq 1200 ]
+}
