@@ -4,11 +4,11 @@
 #include "api/queues.h"
 #include "auth/token.h"
 #include "base/alloc.h"
-#include "base/dead-letter-name.h"
 #include "base/logging.h"
 #include "base/text/job-result.h"
 #include "cli/connect.h"
 #include "drmqctl/apply/plan.h"
+#include "state/groups/dead-letter.h"
 
 /* A request for replicas may name 100,000 partitions, and its last topic may add VIEW_PARTITIONS_MAX. */
 #define REPLICAS_PARTITIONS_MAX 50000u
@@ -17,11 +17,15 @@
 #define ADD(p, section, k, ...)                                                                    \
         items_add(&(p)->present, (section), (struct item){ .key = (k), __VA_ARGS__ })
 
+/* Returns the topic whose dead letters, results or steps a topic of this name holds, or NULL. */
+static const char *origin_of(const char *name) {
+        char group[TOPIC_NAME_MAX + 1];
+
+        return dead_letter_split(name, group) ?: result_topic_origin(name) ?: step_origin(name);
+}
+
 bool is_internal(enum kind kind, const char *name) {
-        if (kind != KIND_TOPIC)
-                return kind == KIND_USER && streq(name, JOIN_USER);
-        return strncmp(name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) == 0 ||
-               result_topic_origin(name) || step_origin(name);
+        return kind == KIND_TOPIC ? !!origin_of(name) : kind == KIND_USER && streq(name, JOIN_USER);
 }
 
 static void add_number(struct plan *p, struct item *section, enum key key, uint64_t number) {
@@ -107,11 +111,13 @@ static int read_topics(struct plan *p) {
         const char **names = items_keep(&p->present, (void *) new (const char *, n + 1));
         uint64_t *shards = items_keep(&p->present, new (uint64_t, n + 1));
 
+        for (size_t i = 0; i < n; i++)
+                names[i] = SECTION(p, KIND_TOPIC, topics[i].topic->name)->name;
         for (size_t i = 0; i < n; i++) {
-                struct item *topic = SECTION(p, KIND_TOPIC, topics[i].topic->name);
-                const bool is_own = !is_internal(KIND_TOPIC, topic->name);
+                struct item *topic = SECTION(p, KIND_TOPIC, names[i]);
+                const bool is_own = !items_find(
+                        &p->present, KIND_TOPIC, origin_of(names[i]) ?: "", KEY_SECTION);
 
-                names[i] = topic->name;
                 shards[i] = topics[i].topic->partitions[0].shard;
                 (void) ADD(p,
                            topic,

@@ -81,7 +81,7 @@ const char *items_quote(struct items *s, const char *p, size_t n) {
                 const uint8_t c = (uint8_t) p[i];
 
                 k = c >= 0x80 ? utf8_sequence_length(p + i, n - i) : 1;
-                is_plain = is_plain && c > ' ' && c < 0x7f && !strchr("\"'\\#;=]", c);
+                is_plain = is_plain && c > ' ' && c < 0x7f && !strchr("\"'\\#;,=]", c);
                 if (c == '"' || c == '\\')
                         out += sprintf(out, "\\%c", c);
                 else if (k > 0 && text_span(p + i, k) == k)
@@ -170,7 +170,7 @@ static const char *format_value(struct items *s, const struct item *i) {
         }
 }
 
-static int item_compare(const void *key, const struct map_node *node) {
+int item_compare(const void *key, const struct map_node *node) {
         const struct item *a = key, *b = CONTAINER_OF(node, struct item, node);
         const int r = CMP(a->kind, b->kind) ?: strcmp(a->name, b->name) ?: CMP(a->key, b->key);
 

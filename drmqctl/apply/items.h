@@ -86,6 +86,8 @@ const char *items_quote(struct items *s, const char *p, size_t n);
 /* Adds a copy of @value to @section, or as a section if that is NULL. Returns the item with that identity, which may
  * be an earlier one. @value.size may be 0 if the data is a string. */
 struct item *items_add(struct items *s, const struct item *section, struct item value);
+/* The order of a set. @key is an item. */
+int item_compare(const void *key, const struct map_node *node);
 /* These return NULL or 0 if there is no such item. */
 struct item *items_match(const struct items *s, const struct item *like);
 struct item *items_find(const struct items *s, enum kind kind, const char *name, enum key key);

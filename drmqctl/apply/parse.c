@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Parses the files of drmq-apply(5). Whatever concerns more than one line is checked by plan.c. */
-#include <stdio.h>
-
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/text/cron.h"
@@ -50,10 +48,10 @@ static int take(struct parser *p, const char *ends, const char **ret, size_t *re
         p->rest = s + n + is_quoted;
         n -= is_quoted;
         *ret = word = items_keep(p->items, mem_strndup(s + is_quoted, n));
-        if (*s == '"' &&
-            (parse_escapes(*ret, &word, &n) < 0 || !(*ret = items_keep(p->items, word))))
-                return reject(
-                        p, "A backslash starts no known escape. Double it, or use single quotes");
+        if (*s == '"' && parse_escapes(*ret, &word, &n) < 0)
+                return reject(p, "A backslash starts no known escape. Double it");
+        if (*s == '"')
+                *ret = items_keep(p->items, word);
         if (ret_size)
                 *ret_size = n;
         return ret_size || strlen(word) == n ? 0
@@ -65,15 +63,11 @@ static int take_value(struct parser *p, bool is_message, struct item *i) {
         p->rest += strspn(p->rest, BLANKS);
         if (!strchr("\"'", *p->rest) && ini_cut_comment(p->rest, /* is_list= */ false) &&
             is_message)
-                return reject(
-                        p,
-                        "A # or ; could be a comment or part of the message. Put the message in quotes");
+                return reject(p, "A # or ; could be a comment. Put the message in quotes");
         if (take(p, "", &i->data, is_message ? &i->size : NULL) < 0)
                 return -EINVAL;
         if (!is_at_end(p))
-                return reject(
-                        p,
-                        "There is text after the closing quote. Put the whole value in single quotes");
+                return reject(p, "There is text after the closing quote");
         return is_message || i->data[0] ? 0 : reject(p, "%s has no value", p->spec.name);
 }
 
@@ -119,25 +113,21 @@ static int take_pattern(struct parser *p, bool is_acl, struct drmq_acl *a) {
         if (streq(a->resource, "cluster") && !strstr(p->rest, ACL_CLUSTER_NAME))
                 a->name = ACL_CLUSTER_NAME;
         else if (is_at_end(p))
-                return reject(p,
-                              "Expected a name after %s, as in: read,write topic orders*",
-                              a->resource);
-        else if (take(p, BLANKS, &a->name, /* ret_size= */ NULL) < 0)
+                return reject(p, "Expected a name after %s", a->resource);
+        else if (take(p, BLANKS ",", &a->name, /* ret_size= */ NULL) < 0)
                 return -EINVAL;
-        while (is_acl && !is_at_end(p)) {
+        while (is_acl && !is_at_end(p) && *p->rest != ',') {
                 if (take_choice(p, words, &word) < 0 ||
                     (word == 0 && take(p, BLANKS, &a->host, /* ret_size= */ NULL) < 0))
                         return -EINVAL;
                 a->pattern_type = word > 0 ? words[word] : a->pattern_type;
         }
         if (!is_at_end(p))
-                return reject(p,
-                              "There is text after the pattern. Write one line for each pattern");
+                return reject(p, "There is text after the pattern. Each needs its own line");
         star = is_acl && !a->pattern_type && !streq(a->name, "*") ? strchr(a->name, '*') : NULL;
         if (star && star[1])
-                return reject(
-                        p,
-                        "In an ACL, * can only end a name. If it is part of the name, add the word literal");
+                return reject(p,
+                              "In an ACL, * can only end a name, unless the word literal follows");
         if (star)
                 a->name = items_printf(p->items, "%.*s", (int) (star - a->name), a->name);
         a->pattern_type = a->pattern_type ?: star ? "prefixed" : "literal";
@@ -150,7 +140,7 @@ static int parse_permission(struct parser *p, struct item i) {
         const char *const *operations = is_acl ? acl_operation_words : right_words,
                           *const *resources = is_acl ? acl_resource_words : resource_words;
         struct drmq_acl *a = &i.acl;
-        const char *problem;
+        struct acl_entry e;
         unsigned mask = 0, n;
 
         do {
@@ -165,21 +155,17 @@ static int parse_permission(struct parser *p, struct item i) {
         };
         if (take_pattern(p, is_acl, a) < 0)
                 return -EINVAL;
-        problem =
-                is_acl ? acl_problem(&(struct acl_entry){
-                                 {},
-                                 a->principal,
-                                 a->host,
-                                 a->name,
-                                 (uint8_t) (n + ACL_FIRST_WORD),
-                                 acl_word_number(acl_pattern_words, a->pattern_type),
-                                 ACL_ALL,
-                                 ACL_ALLOW })
-                : access_pattern_is_valid(n, a->name)
-                        ? NULL
-                        : "The pattern is not valid: use a name, in which * stands for any characters";
-        if (problem)
-                return reject(p, "%s%s", problem, text_invisible_note(a->name));
+        e = (struct acl_entry){ .principal = a->principal,
+                                .host = a->host,
+                                .name = a->name,
+                                .resource = (uint8_t) (n + ACL_FIRST_WORD),
+                                .pattern = ACL_LITERAL,
+                                .operation = ACL_ALL,
+                                .permission = ACL_ALLOW };
+        if (is_acl && acl_problem(&e))
+                return reject(p, "%s", acl_problem(&e));
+        if (!is_acl && !access_pattern_is_valid(n, a->name))
+                return reject(p, "The pattern is not a valid name%s", text_invisible_note(a->name));
         for (unsigned k = 0; operations[k]; k++) {
                 a->operation = operations[k];
                 i.number = (uint64_t) n << 32 | 1u << k;

@@ -2,9 +2,9 @@
 /* Compares the files with the cluster, and validates the result before anything changes. */
 #include "drmqctl/apply/plan.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 
+#include "api/denial.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/text/topic-names.h"
@@ -12,6 +12,7 @@
 #include "drmqctl/access/acls.h"
 #include "drmqctl/topics/topic-settings.h"
 #include "io/zone-file.h"
+#include "state/cluster/access.h"
 
 #define reject(p, item, format, ...)                                                               \
         ((p)->error = log_error_errno(                                                             \
@@ -38,11 +39,15 @@ outcome(const struct plan *p, enum kind kind, const char *name, enum key key) {
         return items_find(p->wanted, kind, name, key) ?: i && !is_removed(p, i) ? i : NULL;
 }
 
-static uint64_t
-outcome_number(const struct plan *p, enum kind kind, const char *name, enum key key) {
-        const struct item *i = outcome(p, kind, name, key);
+static uint64_t topic_outcome(const struct plan *p, const char *name, enum key key) {
+        const struct item *i = outcome(p, KIND_TOPIC, name, key);
 
         return i ? i->number : 0;
+}
+
+static bool is_compacted(const struct plan *p, const char *topic) {
+        return topic_outcome(p, topic, KEY_TOPIC_SETTING + DRMQ_SETTING_CLEANUP) ==
+               DRMQ_CLEANUP_COMPACT;
 }
 
 /* A setting that is added or removed counts as shorter, because the limits of the nodes apply in its absence. */
@@ -56,6 +61,8 @@ find_danger(const struct plan *p, const struct item *i, uint64_t before, uint64_
                 return "deletes the topic and its messages";
         if (i->key == KEY_REPLICAS && after < before)
                 return "deletes replicas";
+        if (d && d->key == DRMQ_SETTING_LOCAL_RETENTION_MS && after == 0 && p->prunes)
+                return "can delete messages";
         if (!d || !(d->flags & SETTING_DELETION) ||
             (after == DRMQ_RETENTION_FOREVER && (d->flags & SETTING_FOREVER)))
                 return NULL;
@@ -98,43 +105,36 @@ static void add_change(struct plan *p, const struct item *wanted, const struct i
 /* Only a login can tell. Setting the same password again would close the user's connections. */
 static bool has_password(struct plan *p, const struct item *i) {
         _cleanup_(drmq_client_freep) drmq_client *c = NULL;
-        int r = client_for_password(p->view->client, i, &c);
+        const int r = client_for_password(p->view->client, i, &c) ?: client_await_login(c);
 
-        if (r >= 0)
-                r = drmq_caller(c, &(const struct drmq_caller_info *){ NULL });
         if (r < 0 && r != -EACCES)
-                p->error = connect_error(c ?: p->view->client,
-                                         r,
-                                         "%s: Cannot compare the password of %s",
-                                         i->where,
-                                         i->name);
+                p->error = connect_error(c ?: p->view->client, r, "%s: Cannot log in", i->where);
         return r != -EACCES;
 }
 
 static bool is_present(struct plan *p, const struct item *i, const struct item *present) {
         if (!present)
                 return key_def(i->key).type < VALUE_TEXT && i->number == 0;
+        if (i->key == KEY_PARTITIONS && is_internal(KIND_TOPIC, i->name))
+                return i->number <= present->number; /* such a topic grows by itself */
         if (i->key == KEY_PASSWORD)
                 return p->error < 0 || has_password(p, i);
         return i->key == KEY_SECTION || streq(i->text, present->text);
 }
 
 static void check_topic(struct plan *p, const struct item *t) {
-        const bool is_compacted =
-                outcome_number(p, KIND_TOPIC, t->name, KEY_TOPIC_SETTING + DRMQ_SETTING_CLEANUP) ==
-                DRMQ_CLEANUP_COMPACT;
         struct topic_settings s = { .n = TOPIC_SETTINGS };
         const char *conflict;
 
         /* The node drops the settings of a compaction that ends. */
-        for (unsigned k = 0; k < TOPIC_SETTINGS; k++)
-                s.items[k] = (struct drmq_topic_setting){
-                        k,
-                        is_compacted || !(topic_setting_def(k)->flags & SETTING_COMPACTION)
-                                ? outcome_number(p, KIND_TOPIC, t->name, KEY_TOPIC_SETTING + k)
-                                : items_number(
-                                          p->wanted, KIND_TOPIC, t->name, KEY_TOPIC_SETTING + k)
-                };
+        SETTING_FOREACH(d, topic_setting_defs) {
+                const enum key k = KEY_TOPIC_SETTING + d->key;
+
+                s.items[d->key].key = d->key;
+                if (!(d->flags & SETTING_COMPACTION) || is_compacted(p, t->name) ||
+                    items_find(p->wanted, KIND_TOPIC, t->name, k))
+                        s.items[d->key].value = topic_outcome(p, t->name, k);
+        }
         conflict = topic_settings_conflict(&s, /* is_new= */ true);
         if (s.items[DRMQ_SETTING_LOCAL_RETENTION_MS].value > 0 &&
             s.items[DRMQ_SETTING_CLEANUP].value != DRMQ_CLEANUP_DELETE)
@@ -164,23 +164,16 @@ static void check_schedule(struct plan *p, const struct item *x) {
                         n_bytes += v[k]->size + strlen(v[k]->header ?: "");
         }
         if (!v[KEY_TOPIC] || !v[KEY_CRON] == !v[KEY_EVERY] || (v[KEY_ZONE] && !v[KEY_CRON])) {
-                reject(p,
-                       x,
-                       "Schedule %s needs a topic, and either every, or cron with an optional zone",
-                       x->name);
+                reject(p, x, "A schedule needs a topic, and either every or cron and its zone");
                 return;
         }
         const char *topic = v[KEY_TOPIC]->data;
-        const uint64_t n_partitions = outcome_number(p, KIND_TOPIC, topic, KEY_PARTITIONS);
+        const uint64_t n_partitions = topic_outcome(p, topic, KEY_PARTITIONS);
 
         if (!outcome(p, KIND_TOPIC, topic, KEY_SECTION))
                 reject(p, v[KEY_TOPIC], "There would be no topic %s. Add [topic %s]", topic, topic);
         if (v[KEY_PARTITION] && v[KEY_PARTITION]->number >= MAX(n_partitions, UINT64_C(1)))
-                reject(p,
-                       v[KEY_PARTITION],
-                       "Topic %s would have no partition %s",
-                       topic,
-                       v[KEY_PARTITION]->text);
+                reject(p, v[KEY_PARTITION], "Topic %s would have no such partition", topic);
         if (v[KEY_OWNER] && p->is_admin && !outcome(p, KIND_USER, v[KEY_OWNER]->data, KEY_SECTION))
                 reject(p, v[KEY_OWNER], "There would be no user %s", v[KEY_OWNER]->text);
         if (v[KEY_ZONE] && zone_is_unknown(v[KEY_ZONE]->data))
@@ -189,14 +182,23 @@ static void check_schedule(struct plan *p, const struct item *x) {
                 reject(p, v[KEY_VALUE], "A tombstone has no value");
         if (n_bytes > SCHEDULE_MESSAGE_BYTES_MAX)
                 reject(p, x, "The key, value and headers of a schedule may have 64 KiB in total");
-        if (!v[KEY_KEY] && !items_match(&p->present, x) &&
-            outcome_number(p, KIND_TOPIC, topic, KEY_TOPIC_SETTING + DRMQ_SETTING_CLEANUP) ==
-                    DRMQ_CLEANUP_COMPACT)
-                reject(p,
-                       x,
-                       "Schedule %s needs a key, because topic %s is compacted",
-                       x->name,
-                       topic);
+        if (!v[KEY_KEY] && !items_match(&p->present, x) && is_compacted(p, topic))
+                reject(p, x, "The schedule needs a key, because topic %s is compacted", topic);
+}
+
+/* Returns why an ACL that the node would accept cannot work, or NULL. */
+static const char *find_acl_mistake(const struct drmq_acl *a) {
+        const size_t n = strlen(ACL_USER_PREFIX);
+
+        if (!acl_host_is_valid(a->host))
+                return "The host must be an IP address, a CIDR block or *";
+        if (streq(a->resource, "topic") && !access_pattern_is_valid(RESOURCE_TOPIC, a->name))
+                return "No topic can have this name";
+        if (strncasecmp(a->principal, ACL_USER_PREFIX, n) == 0 &&
+            (strncmp(a->principal, ACL_USER_PREFIX, n) != 0 ||
+             streq(a->principal + n, "anonymous")))
+                return "This ACL would match nobody. Write User:NAME or User:ANONYMOUS";
+        return NULL;
 }
 
 static void check_change(struct plan *p, const struct change *c) {
@@ -204,16 +206,9 @@ static void check_change(struct plan *p, const struct change *c) {
         const struct drmq_cluster_info *cluster;
 
         if (i->key == KEY_PARTITIONS && c->present && i->number < c->present->number)
-                reject(p,
-                       i,
-                       "Topic %s has %s partitions, and their number can only grow",
-                       i->name,
-                       c->present->text);
-        if (i->kind == KIND_ACL && c->wanted && !acl_host_is_valid(i->acl.host))
-                reject(p, i, "The host must be an IP address, a CIDR block or *");
-        if (i->kind == KIND_ACL && c->wanted && strncasecmp(i->name, "User:", 5) == 0 &&
-            strncmp(i->name, "User:", 5) != 0)
-                reject(p, i, "This ACL would match nobody. Write User:%s", i->name + 5);
+                reject(p, i, "The topic has %s partitions, and cannot shrink", c->present->text);
+        if (i->kind == KIND_ACL && c->wanted && find_acl_mistake(&i->acl))
+                reject(p, i, "%s", find_acl_mistake(&i->acl));
         /* The nodes may be about to join, so this is no error of the file. */
         if (i->key == KEY_REPLICAS && i->number > 1 && p->error == 0 &&
             drmq_nodes(p->view->client, &cluster) >= 0 && i->number > cluster->n_nodes)
@@ -231,7 +226,9 @@ static void check_admins(struct plan *p) {
         ITEMS_FOREACH(i, &p->present) {
                 if (i->key != KEY_ROLE || i->number != DRMQ_ROLE_ADMIN || i->is_implied)
                         continue;
-                if (outcome_number(p, KIND_USER, i->name, KEY_ROLE) == DRMQ_ROLE_ADMIN)
+                const struct item *role = outcome(p, KIND_USER, i->name, KEY_ROLE);
+
+                if (role && role->number == DRMQ_ROLE_ADMIN)
                         has_admin = true;
                 else if (!lost || !streq(lost->name, p->caller))
                         lost = items_match(p->wanted, i) ?: i;
@@ -249,7 +246,7 @@ static void check_admins(struct plan *p) {
 static int change_compare(const void *a, const void *b) {
         const struct change *x = a, *y = b;
 
-        return CMP(x->phase, y->phase) ?: CMP(x->item->kind, y->item->kind) ?: strcmp(x->item->name, y->item->name) ?: CMP(x->item->key, y->item->key) ?: strcmp(x->item->text ?: "", y->item->text ?: "");
+        return CMP(x->phase, y->phase) ?: item_compare(x->item, &y->item->node);
 }
 
 int plan_make(struct plan *p) {

@@ -47,6 +47,6 @@ int plan_read_cluster(struct plan *p);
 int plan_make(struct plan *p);
 /* Sends the change @c, and those after it that belong in the same request. Returns their number in @ret_n.
  * Return: 0; an error of libdrmq, which is not logged. */
-int plan_send(const struct plan *p, const struct change *c, size_t *ret_n);
+int plan_send(struct plan *p, const struct change *c, size_t *ret_n);
 /* Creates a client that logs in with the password of this item. */
 int client_for_password(drmq_client *c, const struct item *password, drmq_client **ret);

@@ -87,10 +87,9 @@ static int send_topic(const struct plan *p, const struct change *c, size_t n) {
         return r;
 }
 
-static int send_replicas(const struct plan *p, const struct change *c, size_t n) {
+static int send_replicas(struct plan *p, const struct change *c, size_t n) {
         const struct item *rack = WANTED(p, c->item, KEY_RACK_AWARE);
-        const char **names =
-                items_keep((struct items *) &p->present, (void *) new (const char *, n));
+        const char **names = items_keep(&p->present, (void *) new (const char *, n));
         unsigned flags = !rack          ? 0
                          : rack->number ? DRMQ_REPLICAS_RACK_AWARE
                                         : DRMQ_REPLICAS_NOT_RACK_AWARE;
@@ -171,7 +170,7 @@ static bool is_same_request(const struct change *first, const struct change *c) 
                (a->kind >= KIND_TOPIC || (a->key == KEY_SECTION && b->key <= KEY_PASSWORD));
 }
 
-int plan_send(const struct plan *p, const struct change *c, size_t *ret_n) {
+int plan_send(struct plan *p, const struct change *c, size_t *ret_n) {
         const enum kind kind = c->item->kind;
         size_t n = 1;
 
@@ -179,7 +178,7 @@ int plan_send(const struct plan *p, const struct change *c, size_t *ret_n) {
                 n++;
         *ret_n = n;
         if (kind == KIND_TOPIC)
-                return (c->phase >= PHASE_REPLICAS ? send_replicas : send_topic)(p, c, n);
+                return c->phase >= PHASE_REPLICAS ? send_replicas(p, c, n) : send_topic(p, c, n);
         return kind < KIND_TOPIC ? send_access(p, c)
                                  : (kind == KIND_GROUP ? send_group : send_schedule)(p, c, n);
 }

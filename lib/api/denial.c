@@ -23,3 +23,15 @@ bool client_denial_lacks_leader(const drmq_client *c) {
 bool client_exceeds_transaction_timeout(const drmq_client *c) {
         return c->error_code == DRMQ_ERROR_TRANSACTION_TIMEOUT;
 }
+
+int client_await_login(drmq_client *c) {
+        const usec_t deadline_usec = client_deadline(c);
+        int r = 0;
+
+        roster_connect(c->roster);
+        while (r >= 0 && !roster_is_up(c->roster) && !roster_is_denied(c->roster))
+                r = client_run(c, deadline_usec);
+        if (roster_is_up(c->roster) || (r < 0 && r != -ETIMEDOUT))
+                return r == -ETIMEDOUT ? 0 : MIN(r, 0);
+        return roster_describe(c->roster, ROSTER_ANY, c->text, sizeof(c->text));
+}

@@ -16,3 +16,7 @@ bool client_lacks_quorum(const drmq_client *c);
 /* The node that denied drmq_shards() knows no leader for one of its shards. */
 bool client_denial_lacks_leader(const drmq_client *c);
 bool client_exceeds_transaction_timeout(const drmq_client *c);
+
+/* Connects and waits for the login. It sends no request, so it also works for a user who is at a quota.
+ * Return: 0; -EACCES the credentials are wrong; any other error of drmq.h. */
+int client_await_login(drmq_client *c);

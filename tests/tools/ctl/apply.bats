@@ -49,7 +49,7 @@ changes() { [ "$(sed 's/\t-//g; s/\t/ /g' <<<"$output" | paste -sd'|')" = "$1" ]
 @test "every setting of the tables can be set, exported and pruned" {
         for kind in topic group; do
                 apply 2 "[$kind x]|none = 1"
-                for option in $(drmqctl --complete "${kind}s" alter x -- | sed -n 's/^--\([a-z-]*\)\t.*/\1/p'); do
+                for option in $(drmqctl --complete "${kind}s" alter x -- | sed -n 's/^--\([a-z-]*\)=.*/\1/p'); do
                         drmqctl --complete "${kind}s" alter "--$option" '' | grep -qx default || continue
                         says " $option( |$)"
                         grep -q "^$option = " "$everything" || [ "$option" = local-retention ] # which needs a bucket
@@ -87,7 +87,7 @@ retention: 1d~2: expected \[section\] or key=value
 [topic]~2: Expected \[topic NAME\]
 [topic a/b]~2: 'a/b' is not a valid topic name
 [topic __consumer_offsets]~2: .* is reserved
-[topic old]|partitions = 1~3: Topic old has 2 partitions
+[topic old]|partitions = 1~3: The topic has 2 partitions, and cannot shrink
 min-compaction-lag = 1h~1: .* needs --cleanup compact
 cleanup = acked|local-retention = 1h~1: .* needs cleanup = delete
 [group g]|tries = 0~3: '0' is not a number
@@ -95,26 +95,29 @@ cleanup = acked|local-retention = 1h~1: .* needs cleanup = delete
 [user u]|password-file = nowhere~3: Cannot read the password from nowhere
 [user u]|allow = read topic a b~3: There is text after the pattern
 [user u]|allow = read topic~3: Expected a name after topic
-[user u]|allow = read topic a/b~3: The pattern is not valid
+[user u]|allow = read topic a/b~3: The pattern is not a valid name
 [user u]|allow = delete topic a~3: 'delete' is not one of read
 [acl bob]|deny = read topic a~3: The principal must have the form
+[acl User:bob]|deny = read topic a,b~3: There is text after the pattern
+[acl User:bob]|deny = read topic a/b~3: No topic can have this name
+[acl User:anonymous]|deny = read topic a~3: This ACL would match nobody
 [acl user:bob]|deny = read topic a~3: This ACL would match nobody
 [acl User:bob]|deny = read topic a*b~3: In an ACL, \* can only end a name
 [acl User:bob]|deny = read topic a host example.org~3: The host must be
-[schedule s]|topic = new~2: Schedule s needs a topic, and either
+[schedule s]|topic = new~2: A schedule needs a topic, and either
 [schedule s]|topic = absent|every = 1h~3: There would be no topic absent
-[schedule s]|topic = old|every = 1h|partition = 2~5: Topic old would have no partition 2
+[schedule s]|topic = old|every = 1h|partition = 2~5: Topic old would have no such partition
 [schedule s]|topic = old|every = 1h|owner = eve~5: There would be no user eve
 [schedule s]|topic = old|cron = 61 * * * *~4: In the cron expression
 [schedule s]|topic = old|cron = @daily|zone = Mars/Olympus~5: The time zone Mars/Olympus is not known
-cleanup = compact|[schedule s]|topic = new|every = 1h~3: Schedule s needs a key
+cleanup = compact|[schedule s]|topic = new|every = 1h~3: The schedule needs a key
 [schedule s]|value = issue #1~3: A # or ; could be a comment
 [schedule s]|value = "a" b~3: There is text after the closing quote
 [schedule s]|value = "C:\dir"~3: A backslash starts no known escape
 [schedule s]|value = "a~3: The closing quote is missing
 [schedule s]|header = a: b~3: Expected header = NAME=VALUE
 END
-        [ "$n" -eq 35 ]
+        [ "$n" -eq 38 ]
         apply 1 '[topic new]|[topic wide]|replicas = 3'
         says 'a.conf:3: The cluster has fewer than 3 nodes'
         apply 2 'partitions = 1|[topic a]|x = 1'
@@ -170,6 +173,10 @@ END
         drmqctl export >all.conf
         drmqctl topics alter dlq.w.t --partitions 3
         prints_nothing drmqctl apply --prune all.conf
+
+        # These only look like dead-letter topics.
+        drmqctl topics create dlq.mine dlq.mine.v1 --partitions 2
+        [ "$(drmqctl export | grep -A1 mine | grep -c 'partitions = 2')" -eq 2 ]
 }
 
 @test "a directory is read as a whole, and an empty one prunes nothing" {
@@ -209,6 +216,18 @@ END
         [ "$(grep -c secret all.conf)" -eq 0 ]
         prints_nothing as boss drmqctl apply --prune all.conf
         as boss drmqctl whoami
+}
+
+@test "the password of a user who has used up its connections can be compared" {
+        add_user busy
+        apply 0 "[topic t]|[user busy]|password-file = $(password_file busy)|connections = 1|allow = read topic t"
+        DRMQ_USER=busy DRMQ_PASSWORD_FILE=$(password_file busy) timeout 60 drmq-recv -b "$TCP" t >/dev/null 3>&- &
+        is_connected() { drmqctl connections busy | grep -q busy; }
+        wait_until is_connected
+        run_timeout drmqctl apply a.conf
+        kill $!
+        expect 0
+        changes ''
 }
 
 @test "neither the caller nor the last administrator loses that role" {
