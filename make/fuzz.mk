@@ -28,7 +28,8 @@ $(F)/obj/%.o: %.c $(B)/packages.mk | $(proto_header)
 	$(call say,CLANG)$(CLANG) $(our_cppflags) $(our_cflags) $(fuzz_flags) $(fuzz_coverage) $(FUZZ_CFLAGS) -MMD -MP -c -o $@ $<
 $(F)/libdrmq-fuzz.a: $(fuzz_obj)
 	$(call say,AR)rm -f $@ && ar rcs $@ $^
-$(F)/fuzz-%: $(F)/obj/tests/fuzz/fuzz-%.o $(F)/obj/tests/fuzz/driver/plant.o $(F)/libdrmq-fuzz.a
+$(foreach s,$(fuzz_sources),$(eval $(F)/fuzz-$(call fuzz_name,$(s)): $(F)/obj/$(s:.c=.o)))
+$(F)/fuzz-%: $(F)/obj/tests/fuzz/driver/plant.o $(F)/libdrmq-fuzz.a
 	$(call say,LINK)$(CLANG) $(our_ldflags) $(fuzz_flags) $(fuzz_link) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(libs)
 $(F)/fuzz-credential: $(F)/obj/drmq-gateway/backend/credential.o
 $(F)/fuzz-cursor: $(F)/obj/drmq-gateway/api/cursor.o
@@ -38,6 +39,7 @@ $(F)/fuzz-sqs-query: $(F)/obj/drmq-gateway/sqs/query.o $(F)/obj/drmq-gateway/sqs
 $(F)/fuzz-sqs-attributes: $(F)/obj/drmq-gateway/sqs/attributes.o $(F)/obj/drmq-gateway/sqs/request.o
 $(F)/fuzz-sqs-request: $(F)/obj/drmq-gateway/sqs/request.o $(F)/obj/drmq-gateway/sqs/message.o
 $(F)/fuzz-live-meter: $(F)/obj/drmq-gateway/live/live-meter.o
+$(F)/fuzz-apply: $(apply_parser:%=$(F)/%)
 $(F)/fuzz-mirror-file: $(F)/obj/drmq-mirror/config.o
 $(F)/fuzz-worker-file: $(F)/obj/drmq-recv/worker-file.o
 $(F)/fuzz-mirror-properties $(F)/fuzz-mirror-response: $(mirror_parsers:%=$(F)/%)

@@ -40,6 +40,8 @@ $(B)/tests/unit/tools/test-sqs-message $(B)/tests/fuzz/replay-sqs-request: $(cal
 $(B)/tests/unit/tools/test-live: $(call objects,$(addprefix drmq-gateway/live/live-,health.c merge.c probe.c))
 $(B)/tests/fuzz/replay-mirror-file: $(B)/obj/drmq-mirror/config.o
 $(B)/tests/unit/tools/test-worker-file $(B)/tests/fuzz/replay-worker-file: $(B)/obj/drmq-recv/worker-file.o
+apply_parser := $(patsubst %,obj/drmqctl/%.o,apply/items apply/parse topics/topic-settings)
+$(B)/tests/fuzz/replay-apply: $(apply_parser:%=$(B)/%)
 mirror_parsers := $(patsubst %,obj/drmq-mirror/kafka/%.o,properties records settings wire)
 $(B)/tests/unit/tools/test-mirror-kafka $(addprefix $(B)/tests/fuzz/replay-mirror-,properties response): $(mirror_parsers:%=$(B)/%)
 
@@ -47,7 +49,8 @@ $(manager): $(B)/obj/tests/manager/main.o $(private_lib)
 	@mkdir -p $(@D)
 	$(call say,LINK)$(link)
 
-$(B)/tests/fuzz/replay-%: $(B)/obj/tests/fuzz/fuzz-%.o $(B)/obj/tests/fuzz/driver/replay-main.o $(test_lib) $(core_lib) $(private_lib)
+$(foreach s,$(fuzz_sources),$(eval $(B)/tests/fuzz/replay-$(call fuzz_name,$(s)): $(call objects,$(s))))
+$(B)/tests/fuzz/replay-%: $(B)/obj/tests/fuzz/driver/replay-main.o $(test_lib) $(core_lib) $(private_lib)
 	@mkdir -p $(@D)
 	$(call say,LINK)$(link)
 

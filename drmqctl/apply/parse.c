@@ -293,8 +293,15 @@ static int parse_assignment(struct parser *p, const char *key) {
                 return -EINVAL;
         p->spec.name = key_def(i.key).name;
         type = key_def(i.key).type;
-        if (type == VALUE_PERMISSION)
+        if (type == VALUE_PERMISSION) {
+                struct item whole = { .data = p->rest };
+
+                if ((*p->rest == '"' || *p->rest == '\'') &&
+                    take_value(p, /* is_message= */ false, &whole) < 0)
+                        return -EINVAL;
+                p->rest = (char *) whole.data;
                 return parse_permission(p, i);
+        }
         r = type == VALUE_HEADER ? parse_header(p, &i) : take_value(p, type == VALUE_BYTES, &i);
         if (r >= 0)
                 r = type < VALUE_TEXT ? parse_number(p, &i, (char *) i.data) : check_text(p, &i);

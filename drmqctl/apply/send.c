@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Turns changes into requests. */
+#include "api/groups/configured.h"
 #include "base/alloc.h"
 #include "cli/connect.h"
 #include "drmqctl/apply/plan.h"
@@ -114,7 +115,7 @@ static int send_group(const struct plan *p, const struct change *c, size_t n) {
                 s[k] = (struct drmq_group_setting){ c[k].item->key - KEY_GROUP_SETTING,
                                                     (uint32_t) new_number(c + k),
                                                     new_number(c + k) >> 32 };
-        return drmq_group_alter(p->view->client, c->item->name, DRMQ_GROUP_BY_ADMIN, s, n);
+        return client_store_group(p->view->client, c->item->name, DRMQ_GROUP_BY_ADMIN, s, n);
 }
 
 static int send_definition(const struct plan *p, const struct item *x) {

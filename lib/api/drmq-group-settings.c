@@ -74,15 +74,13 @@ static int await_shards(drmq_client *c, const char *group) {
         }
 }
 
-_public_ int drmq_group_alter(drmq_client *c,
-                              const char *group,
-                              enum drmq_group_source by,
-                              const struct drmq_group_setting *settings,
-                              size_t n) {
+int client_store_group(drmq_client *c,
+                       const char *group,
+                       enum drmq_group_source by,
+                       const struct drmq_group_setting *settings,
+                       size_t n) {
         Drmq__Proto__GroupAlterRequest m = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
         Drmq__Proto__GroupStoredSetting rows[DRMQ_GROUP_KEYS], *pointers[DRMQ_GROUP_KEYS];
-        char name[TOPIC_NAME_MAX + 1] = "", why[CALL_TEXT_MAX];
-        int r;
 
         assert_return(c && group && settings, -EINVAL);
         assert_return(by == DRMQ_GROUP_BY_ADMIN || by == DRMQ_GROUP_BY_WORKER, -EINVAL);
@@ -100,7 +98,17 @@ _public_ int drmq_group_alter(drmq_client *c,
         m.n_setting = n;
         m.is_worker = by == DRMQ_GROUP_BY_WORKER;
         m.call = client_new_call(c);
-        r = ask(c, ROSTER_SHARD_METADATA, &m, NULL);
+        return ask(c, ROSTER_SHARD_METADATA, &m, NULL);
+}
+
+_public_ int drmq_group_alter(drmq_client *c,
+                              const char *group,
+                              enum drmq_group_source by,
+                              const struct drmq_group_setting *settings,
+                              size_t n) {
+        char name[TOPIC_NAME_MAX + 1] = "", why[CALL_TEXT_MAX];
+        int r = client_store_group(c, group, by, settings, n);
+
         if (r < 0)
                 return r;
 

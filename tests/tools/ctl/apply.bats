@@ -65,7 +65,7 @@ changes() { [ "$(sed 's/\t-//g; s/\t/ /g' <<<"$output" | paste -sd'|')" = "$1" ]
 @test "other spellings mean the same" {
         apply 0 '[topic t]|retention = 1d|[user u]|produce = 1M|allow = all topic t|[acl User:u]|deny = alter-configs topic t'
         printf '%s\r\n' $'\xef\xbb\xbf[ Topic "t" ] ; note' ' Retention="24h" # note' 'RACK_AWARE = no' '[user u]' 'produce = 1024K/s' \
-                'requests = none' "allow = Read, write,manage \\" "topic 't'" '[acl User:u]' 'deny = ALTER_CONFIGS topic t literal host *' >b.conf
+                'requests = none' "allow = Read, write,manage \\" "topic 't'" '[acl User:u]' 'deny = "ALTER_CONFIGS topic t literal host *"' >b.conf
         prints_nothing drmqctl apply --prune b.conf
 }
 
