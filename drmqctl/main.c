@@ -45,7 +45,7 @@ static const struct verb_group groups[] = {
         { NULL, "find, retry and cancel dead letters and single jobs", { dlq_verbs, jobs_verbs } },
         { NULL, "send messages at recurring times", { schedules_verbs } },
         { NULL, "inspect transactions and de-duplication", { transactions_verbs, dedup_verbs } },
-        { NULL, "send and receive interactively", { shell_verbs } },
+        { NULL, "send and receive interactively; run a node to try", { shell_verbs, dev_verbs } },
         { "Monitor", "show health, rates and lag", { status_verbs, top_verbs } },
         { NULL, "follow cluster events; print Prometheus metrics", { watch_verbs, metrics_verbs } },
         { "Manage the cluster",

@@ -39,6 +39,7 @@ bool view_ask(const char *format, ...) _printf_(1, 2);
 
 /* The verbs (cli/verbs.h): @userdata is the struct view. Return: a status of cli/exit-code.h, or a
  * negative errno, logged. */
+extern const struct verb dev_verbs[];
 extern const struct verb balance_verbs[], clean_verbs[], cold_verbs[], config_verbs[],
         dedup_verbs[], dlq_verbs[], groups_alter_verbs[], groups_verbs[], jobs_verbs[], log_verbs[],
         metrics_verbs[], mirrors_verbs[], nodes_verbs[], offsets_verbs[], quotas_verbs[],

@@ -230,10 +230,18 @@ json_t *sqs_queue_url(const struct http_request *q, const char *topic) {
                 strncasecmp(http_header(q, "X-Forwarded-Proto") ?: "", "https", 5) == 0;
         const char *prefix = prefix_of(q); /* dispatch() has validated it */
         const size_t n = strlen(prefix);
+        const char *host = http_header(q, "Host") ?: "localhost";
+        /* A client that was configured with a wildcard address has connected to its own machine. */
+        const size_t n_host =
+                *host == '[' ? strcspn(host, "]") + !!strchr(host, ']') : strcspn(host, ":");
+        const bool is_wildcard = n_host > 0 && strspn(host, "0.:[]") >= n_host;
 
-        return json_sprintf("%s://%s%s%s" SQS_ACCOUNT "/%s",
+        return json_sprintf("%s://%s%s%s%s" SQS_ACCOUNT "/%s",
                             is_https ? "https" : "http",
-                            http_header(q, "Host") ?: "localhost",
+                            !is_wildcard   ? ""
+                            : *host == '[' ? "[::1]"
+                                           : "127.0.0.1",
+                            is_wildcard ? host + n_host : host,
                             prefix,
                             n > 0 && prefix[n - 1] == '/' ? "" : "/",
                             topic);

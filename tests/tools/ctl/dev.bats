@@ -1,0 +1,88 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# drmqctl dev, which runs a node and a gateway.
+
+load ../../lib/drmq
+
+patience=60
+
+setup() {
+        cd "$BATS_TEST_TMPDIR" || return
+        mkdir tmp
+        export TMPDIR=$PWD/tmp no_proxy='*'
+}
+
+teardown() {
+        [ -z "${dev:-}" ] || { kill "$dev" && wait "$dev"; } || true
+        [ -n "${BATS_TEST_COMPLETED:-}" ] || cat log
+}
+
+start_dev() { # [OPTION]...
+        rm -f addresses
+        drmqctl dev --port 0 --http-port 0 "$@" >addresses 2>log </dev/null 3>&- &
+        dev=$!
+        wait_until has_lines addresses 2
+        DRMQ_BROKERS=$(sed -n 's/^DRMQ_BROKERS=//p' addresses) url=$(sed -n 's/^DRMQ_URL=//p' addresses)
+        export DRMQ_BROKERS
+}
+
+ends_with() { # STATUS
+        local status=0
+
+        wait "$dev" || status=$?
+        dev=
+        [ "$status" -eq "$1" ]
+}
+
+sqs() { # ACTION JSON [CURL-OPTION]...
+        curl -sSf "$url/" -H "X-Amz-Target: AmazonSQS.$1" -H 'Content-Type: application/x-amz-json-1.0' -d "$2" "${@:3}"
+}
+
+is_closed() { ! curl -s -o /dev/null "$1"; }
+
+@test "it serves native, HTTP and SQS clients without a login, and leaves nothing behind" {
+        DRMQ_AUTH_ANONYMOUS=none DRMQ_TOKEN=for-another-cluster start_dev --allow-host queue --set topics.partitions=3
+        curl -sSf "$url/topics/t/produce" -H 'Host: queue' -d '{"value":"hello"}'
+        [ "$(drmq-recv t -e)" = hello ]
+        drmqctl config show | grep -P '^topics.partitions\t3\t'
+        sqs CreateQueue '{"QueueName":"q"}' | grep -F "\"$url/"
+        sqs GetQueueUrl '{"QueueName":"q"}' -H 'Host: 0.0.0.0:81' | grep -F '"http://127.0.0.1:81/'
+        sqs GetQueueUrl '{"QueueName":"q"}' -H 'Host: [::]:81' | grep -F '"http://[::1]:81/'
+
+        run_timeout drmqctl dev --port 0 --http-port "${url##*:}"
+        expect 1
+        says 'Address already in use. Choose another with --http-port'
+
+        kill "$dev"
+        ends_with 0
+        is_closed "$url"
+        is_closed "$DRMQ_BROKERS"
+        prints_nothing ls -A tmp
+}
+
+@test "--data-dir keeps the messages, and the death of one program ends the others" {
+        start_dev --data-dir data
+        drmq-send t kept
+        kill -KILL "$(pgrep -P "$dev" -x drmqd)"
+        ends_with 1
+        grep 'drmqd was killed by signal 9' log
+        is_closed "$url"
+
+        start_dev --data-dir data
+        [ "$(drmq-recv t -e)" = kept ]
+        kill -KILL "$dev"
+        ends_with 137
+        wait_until is_closed "$url"
+        wait_until is_closed "$DRMQ_BROKERS"
+}
+
+@test "wrong options are reported, and no address is printed" {
+        for option in --bind=localhost --set=no.such=1 --allow-host=a:1; do
+                run_timeout drmqctl dev --port 0 --http-port 0 "$option"
+                expect 2
+                says "${option%%=*}"
+                prints ''
+        done
+        prints_nothing ls -A tmp
+}
