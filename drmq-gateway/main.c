@@ -12,6 +12,7 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/options.h"
+#include "cli/process/memory-limit.h"
 #include "loop/journal.h"
 
 #include "drmq-gateway/backend/backend.h"
@@ -186,6 +187,14 @@ parse_option(const struct options *o, int id, const char *value, struct gateway_
         }
 }
 
+/* libdrmq copies the bodies, and a node may share the cgroup, so the bodies get a quarter of its limit. */
+static uint64_t default_max_memory(uint64_t max_body) {
+        const uint64_t usual = 256u << 20, share = memory_limit() / 4;
+        const uint64_t fitted = MAX(share, 2 * max_body);
+
+        return MIN(fitted, usual);
+}
+
 static int parse_argv(int argc, char **argv, struct gateway_config *c) {
         struct options o;
         const char *value;
@@ -201,6 +210,8 @@ static int parse_argv(int argc, char **argv, struct gateway_config *c) {
                 return id;
         if (o.n_args > 0)
                 return options_error(&o, "unexpected argument '%s'", o.args[0]);
+        if (c->max_memory == 0)
+                c->max_memory = default_max_memory(c->max_body);
         if (c->max_body > c->max_memory / 2)
                 return options_error(&o, "--max-memory must be at least twice --max-body");
         return 0;
@@ -298,7 +309,6 @@ int main(int argc, char **argv) {
                         .timeout_usec = 10 * USEC_PER_SEC,
                         .client_timeout_usec = 10 * USEC_PER_SEC,
                         .max_body = 16u << 20,
-                        .max_memory = 256u << 20,
                         .max_connections = 4096,
                 },
         };

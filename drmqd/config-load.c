@@ -453,6 +453,31 @@ static const struct config_key *environment_key(const char *variable, const char
         return NULL;
 }
 
+/* Warns of a variable that lacks the section of a key, and perhaps its "_FILE", as DRMQ_ADMIN_PASSWORD does. Short names
+ * such as DRMQ_URL and DRMQ_CA belong to the clients. */
+static int check_guessed_variable(const char *variable, struct config_notes *notes) {
+        const char *guess = variable + strlen(ENVIRONMENT_PREFIX);
+        const size_t n = strcspn(guess, "=");
+        char name[128];
+
+        for (size_t i = 0; n > strlen("URL") && i < config_n_keys; i++) {
+                const char *key = strchr(config_keys[i].name, '.') + 1;
+
+                if (strncasecmp(key, guess, n) != 0 || (key[n] && !streq(key + n, "_file")))
+                        continue;
+                environment_name(name, sizeof(name), config_keys + i);
+                return config_notes_add(notes,
+                                        LOG_WARNING,
+                                        /* file= */ NULL,
+                                        "Unknown variable " ENVIRONMENT_PREFIX
+                                        "%.*s, which is ignored; did you mean %s?",
+                                        (int) n,
+                                        guess,
+                                        name);
+        }
+        return 0;
+}
+
 /* A variable that looks like a key of ours: DRMQ_, a section, an underscore. Others are somebody
  * else's. */
 static int check_foreign_variable(const char *variable, struct config_notes *notes) {
@@ -465,7 +490,7 @@ static int check_foreign_variable(const char *variable, struct config_notes *not
         underscore = strchr(rest, '_');
         equals = strchr(rest, '=');
         if (!underscore || !equals || underscore > equals)
-                return 0;
+                return check_guessed_variable(variable, notes);
 
         section = mem_strndup(rest, (size_t) (underscore - rest));
         key = mem_strndup(underscore + 1, (size_t) (equals - underscore - 1));
@@ -475,7 +500,7 @@ static int check_foreign_variable(const char *variable, struct config_notes *not
                 if (*p >= 'A' && *p <= 'Z')
                         *p = (char) (*p | 0x20);
         if (!config_section_is_known(section, strlen(section)))
-                return 0;
+                return check_guessed_variable(variable, notes);
 
         suggestion = config_suggest(section, key);
         if (!suggestion)

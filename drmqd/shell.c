@@ -15,15 +15,18 @@
 #include "base/fs.h"
 #include "base/logging.h"
 #include "base/messages.h"
+#include "cli/process/memory-limit.h"
 #include "drmqd/address-file.h"
 #include "drmqd/auth-files.h"
 #include "drmqd/backups.h"
 #include "drmqd/bucket.h"
+#include "drmqd/budgets.h"
 #include "drmqd/certificates.h"
 #include "drmqd/config-cluster.h"
 #include "drmqd/config-drift.h"
 #include "drmqd/config-listeners.h"
 #include "drmqd/gateway-watch.h"
+#include "drmqd/own-address.h"
 #include "drmqd/reload.h"
 #include "drmqd/secret.h"
 #include "drmqd/sockets.h"
@@ -58,6 +61,8 @@ struct shell {
         struct config_drift drift;
         struct gateway_watch gateway;
         struct address_file addresses;
+        struct own_address own_address;
+        uint64_t memory_limit_bytes;
         struct backups backups;
         struct io_bucket *bucket;
         struct broker_peer *nodes; /* that the configuration names */
@@ -275,6 +280,14 @@ static const struct backup_status *broker_read_backups(void *userdata) {
         return backups_read(&s->backups, s->config);
 }
 
+static const char *broker_own_address(void *userdata, struct io_stream *client) {
+        struct shell *s = userdata;
+
+        /* The stream of a relayed client does not belong to the loop. */
+        return own_address_for(&s->own_address,
+                               client && client->io == io_loop_io(s->loop) ? client : NULL);
+}
+
 static int broker_read_join_secrets(void *userdata, struct join_secrets *ret) {
         return secret_read_for_join(((struct shell *) userdata)->config, ret);
 }
@@ -340,6 +353,7 @@ static void shell_reconfigure(struct shell *s) {
         int r;
 
         log_set_max_level((int) s->config->log_level);
+        budgets_fit(s->config, s->memory_limit_bytes);
         broker_reconfigure(s->broker, &s->config->broker);
         r = config_settings_new(s->config, &settings);
         if (r < 0) {
@@ -404,6 +418,7 @@ static const struct broker_events broker_events = {
         .on_usage = on_broker_usage,
         .certificate_problem = broker_certificate_problem,
         .find_problems = broker_find_problems,
+        .own_address = broker_own_address,
         .read_backups = broker_read_backups,
         .read_join_secrets = broker_read_join_secrets,
         .on_judge_setting = on_broker_judge_setting,
@@ -518,6 +533,27 @@ static const char *sandbox_hint(int r, const char *dir) {
                "/var/lib/drmq/NAME it must be added to ReadWritePaths= with \"systemctl edit\"";
 }
 
+/* Returns advice if this user may not write to the data directory, or else NULL. Free it with mem_free(). */
+static char *permission_hint(int r, const char *dir) {
+        const unsigned uid = geteuid(), gid = getegid();
+
+        if (r == -EROFS)
+                return mem_asprintf(
+                        "; user %u needs a writable file system there: mount a volume, without \"ro\"",
+                        uid);
+        if (r != -EACCES && r != -EPERM)
+                return NULL;
+        return mem_asprintf(
+                "; the node runs as user %u and group %u: run \"mkdir -p %s; chown -R %u:%u %s\" as root, "
+                "or start it as the directory's owner (in Kubernetes, set fsGroup)",
+                uid,
+                gid,
+                dir,
+                uid,
+                gid,
+                dir);
+}
+
 /* Fails if a listener's port is not among the sockets, which may have been passed by systemd. */
 static int check_listeners(const struct shell *s, const struct config_listeners *l) {
         for (size_t i = 0; i < l->n; i++) {
@@ -583,6 +619,7 @@ static int shell_open(struct shell *s, usec_t started_usec) {
         b.secret = s->secret.bytes;
         b.secret_bytes = s->secret.n;
         b.must_have_secret = s->is_open;
+        b.lacks_unix_socket = !sockets_has_unix(&s->sockets);
         b.verifies_nodes = tls_context_config(s->certificates.nodes)->ca_file != NULL;
         b.local_ca = s->certificates.local_ca;
         b.verifies_clients = c->tls.requires_certificate;
@@ -602,6 +639,9 @@ static int shell_open(struct shell *s, usec_t started_usec) {
                 return EX_OK;
         }
         if (r < 0) {
+                _cleanup_(mem_freep) char *remedy =
+                        notify_is_on() ? NULL : permission_hint(r, c->data_dir);
+
                 hint = open_error_hint(r, /* is_explained= */ what != NULL, b.n_nodes > 0);
                 log_event(LOG_ERR,
                           DRMQ_MESSAGE_START_FAILED,
@@ -611,7 +651,7 @@ static int shell_open(struct shell *s, usec_t started_usec) {
                           what ? what : "",
                           what && hint ? ": " : "",
                           hint ? hint : "",
-                          sandbox_hint(r, c->data_dir));
+                          remedy ?: sandbox_hint(r, c->data_dir));
                 return open_error_status(r);
         }
 
@@ -752,6 +792,10 @@ static int shell_start(struct shell *s) {
         r = check_reach(s, is_to_be_member(s->config));
         if (r != EX_OK)
                 return r;
+        own_address_init(&s->own_address, s->config->advertise);
+        s->memory_limit_bytes = memory_limit();
+        budgets_fit(s->config, s->memory_limit_bytes);
+        budgets_report(s->config, s->memory_limit_bytes);
         r = config_settings_new(s->config, &s->settings);
         if (r >= 0)
                 r = address_file_nodes(s->config, &s->nodes, &s->n_nodes);

@@ -303,13 +303,20 @@ static void open_by_name(struct opening *o) {
         struct listener *l;
         int r;
 
-        for (size_t i = 0; i < o->out->n; i++)
-                if (listener_port(o->out->listeners[i]) == 0)
-                        return;
+        if (sockets_has_unix(o->out))
+                return;
 
         dir = socket_dir();
-        if (!dir)
+        if (!dir) {
+                log_event(
+                        LOG_WARNING,
+                        DRMQ_MESSAGE_LISTEN_SKIPPED,
+                        FIELDS(FIELD_PEER(SOCKET_DIR)),
+                        "This node has no Unix socket, because user %u can write neither to " SOCKET_DIR
+                        " nor to $XDG_RUNTIME_DIR. Make one of them writable, or add unix:PATH to node.listen",
+                        (unsigned) geteuid());
                 return;
+        }
 
         a.path = mem_asprintf("%s/%s.sock", dir, o->config->node_name);
         if (!a.path)
@@ -496,6 +503,13 @@ int sockets_check_advertised(const struct config *c) {
                   "node.advertise to an address that other nodes can connect to",
                   name);
         return EX_CONFIG;
+}
+
+bool sockets_has_unix(const struct sockets *s) {
+        for (size_t i = 0; i < s->n; i++)
+                if (listener_port(s->listeners[i]) == 0)
+                        return true;
+        return false;
 }
 
 bool sockets_is_tls(const struct sockets *s, const struct listener *l) {

@@ -50,6 +50,7 @@ int sockets_open(struct io_loop *loop,
  * Return: as sockets_open(); EX_CONFIG it listens on all addresses, and says none.
  */
 int sockets_check_advertised(const struct config *c);
+bool sockets_has_unix(const struct sockets *s);
 /* Returns the IP address on which the advertised port listens, in @dest, or NULL if it listens on all. */
 const char *
 sockets_listen_ip(const struct sockets *s, const struct config *c, char dest[static IO_REMOTE_MAX]);

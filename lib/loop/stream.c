@@ -269,12 +269,12 @@ static void note_peer(struct stream *s) {
         s->stream.uid = peer.uid;
 }
 
-static void note_remote(struct stream *s) {
+static void name_end(const struct stream *s, bool is_own, char dest[static IO_REMOTE_MAX]) {
         union socket_address there = {};
         socklen_t n = sizeof(there);
         char host[INET6_ADDRSTRLEN];
 
-        if (getpeername(s->fd, &there.sa, &n) < 0)
+        if ((is_own ? getsockname : getpeername)(s->fd, &there.sa, &n) < 0)
                 return;
         if (there.sa.sa_family == AF_INET)
                 (void) inet_ntop(AF_INET, &there.in.sin_addr, host, sizeof(host));
@@ -284,11 +284,15 @@ static void note_remote(struct stream *s) {
                 (void) inet_ntop(AF_INET, there.in6.sin6_addr.s6_addr + 12, host, sizeof(host));
         else
                 (void) inet_ntop(AF_INET6, &there.in6.sin6_addr, host, sizeof(host));
-        (void) snprintf(s->stream.remote,
-                        sizeof(s->stream.remote),
+        (void) snprintf(dest,
+                        IO_REMOTE_MAX,
                         strchr(host, ':') ? "[%s]:%u" : "%s:%u",
                         host,
                         ntohs(there.in.sin_port));
+}
+
+void stream_local_address(struct io_stream *stream, char dest[static IO_REMOTE_MAX]) {
+        name_end(stream_of(stream), /* is_own= */ true, dest);
 }
 
 /* TLS */
@@ -418,7 +422,7 @@ static void on_connect_event(struct stream *s) {
         s->stream.n_addresses = (unsigned) (s->n_places - s->next_place + 1);
         s->state = STREAM_OPEN;
         note_peer(s);
-        note_remote(s);
+        name_end(s, /* is_own= */ false, s->stream.remote);
         set_unsent(s, STREAM_UNSENT_BYTES);
         set_hurry(s);
         if (!s->tls)
@@ -764,7 +768,7 @@ int stream_adopt(struct io_loop *l,
                 return r;
         }
         note_peer(s);
-        note_remote(s);
+        name_end(s, /* is_own= */ false, s->stream.remote);
 
         *ret = &s->stream;
         return 0;

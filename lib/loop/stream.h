@@ -28,6 +28,9 @@ struct tls_context;
 #define STREAM_SILENT_USEC (3 * USEC_PER_SEC)
 #define STREAM_HANDSHAKE_USEC (10 * USEC_PER_SEC)
 
+/* Writes this end's "HOST:PORT" to @dest, which stays unchanged unless the stream is a TCP connection. */
+void stream_local_address(struct io_stream *stream, char dest[static IO_REMOTE_MAX]);
+
 /**
  * stream_adopt() - make a stream of a connected socket
  * @fd: takes on success; made non-blocking

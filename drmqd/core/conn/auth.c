@@ -38,6 +38,7 @@ int auth_new(struct broker *b, const struct broker_config *config) {
         a->anonymous = a->seen_anonymous = (enum anonymous_access) config->anonymous;
         a->own_uid = config->uid;
         a->is_reachable = config->must_have_secret;
+        a->lacks_unix_socket = config->lacks_unix_socket;
         a->has_secret = config->secret != NULL;
         a->requires_tls = config->requires_tls;
         a->local_ca = config->local_ca;

@@ -35,6 +35,7 @@ struct auth {
         enum anonymous_access anonymous; /* use auth_anonymous() */
         uint32_t own_uid;
         bool is_reachable; /* from other machines */
+        bool lacks_unix_socket;
         bool has_secret;
         bool requires_tls;
         const char *local_ca;

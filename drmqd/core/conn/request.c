@@ -45,8 +45,10 @@ void error_set_leader(Drmq__Proto__Error *e, const struct request *r, uint64_t s
         e->leader_node_id = broker_leader(b, shard, &address);
         e->leader_term = s && s->raft ? raft_term(s->raft) : 0;
         if (address && e->code == DRMQ_ERROR_NOT_LEADER)
-                e->leader =
-                        (char *) listeners_translate(b, r->conn ? r->conn->listener : 0, address);
+                e->leader = (char *) listeners_translate(b,
+                                                         r->conn ? r->conn->listener : 0,
+                                                         r->conn ? r->conn->stream : NULL,
+                                                         address);
 }
 
 bool broker_hold(struct broker *b, struct request *r, void (*handler)(struct request *r)) {

@@ -80,13 +80,15 @@ static void report_denial(const struct check *k, const char *operation, char *te
                         what,
                         note);
         else if (p->kind == PRINCIPAL_ANONYMOUS || p->kind == PRINCIPAL_NOBODY)
-                (void) snprintf(
-                        text,
-                        PERMIT_TEXT_MAX,
-                        "User anonymous may not %s. Log in with DRMQ_USER and "
-                        "DRMQ_PASSWORD_FILE, or use the node's Unix socket. An administrator "
-                        "creates a login with: drmqctl users add NAME",
-                        what);
+                (void) snprintf(text,
+                                PERMIT_TEXT_MAX,
+                                "User anonymous may not %s. Log in with DRMQ_USER and "
+                                "DRMQ_PASSWORD_FILE%s. An administrator "
+                                "creates a login with: drmqctl users add NAME",
+                                what,
+                                k->conn->broker->auth->lacks_unix_socket
+                                        ? ""
+                                        : ", or use the node's Unix socket");
         else if (!k->grants.is_admitted && auth_review(k->conn->broker) == REVIEW_USERS)
                 (void) snprintf(text, PERMIT_TEXT_MAX, LOGINS_SUSPENDED);
         else if (!k->grants.is_admitted)

@@ -110,7 +110,7 @@ find_node(struct kafka_call *call, uint64_t node_id, bool with_down, struct kafk
 
         if (!address || (is_down && !with_down))
                 return -ENOENT;
-        r = parse_address(address, KAFKA_PORT, &a);
+        r = parse_address(listeners_translate(b, 0, call->conn->stream, address), KAFKA_PORT, &a);
         if (r < 0 || !a.host)
                 return r == -ENOMEM ? r : -ENOENT;
 

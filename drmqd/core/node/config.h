@@ -145,6 +145,7 @@ struct broker_config {
         const void *secret; /* that the nodes of a cluster share; NULL: none */
         size_t secret_bytes;
         bool must_have_secret; /* it can be reached from outside: without one no node gets in */
+        bool lacks_unix_socket;
         bool verifies_nodes;   /* by certificate, so no link may be unencrypted */
         bool verifies_clients; /* tls.require_client_certificate */
         bool requires_tls;     /* tls.required */
@@ -209,6 +210,8 @@ struct broker_events {
         const char *(*certificate_problem)(void *userdata);
         /* Adds the problems that only the process layer can see. May be NULL. */
         void (*find_problems)(void *userdata, uint64_t node_id, struct problem_list *l);
+        /* Returns what replaces a wildcard in @advertise for this client, or else NULL. @client may be NULL, and so may this. */
+        const char *(*own_address)(void *userdata, struct io_stream *client);
         /* Returns an array by enum backup_task. May be NULL. */
         const struct backup_status *(*read_backups)(void *userdata);
         /* Returns -EPERM unless cluster.join_tokens is set. May be NULL. */

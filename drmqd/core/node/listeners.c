@@ -123,7 +123,12 @@ const char *broker_client_address(const struct broker *b, unsigned listener, uin
         return h && h->addresses[listener - 1] ? h->addresses[listener - 1] : node->address;
 }
 
-const char *listeners_translate(const struct broker *b, unsigned listener, const char *address) {
+const char *listeners_translate(const struct broker *b,
+                                unsigned listener,
+                                struct io_stream *client,
+                                const char *address) {
+        if (listener == 0 && b->events->own_address && address && streq(address, b->advertise))
+                return b->events->own_address(b->userdata, client) ?: address;
         if (listener == 0)
                 return address;
         if (streq(address, b->advertise))
@@ -181,7 +186,9 @@ char *listeners_list_addresses(const struct broker *b, bool *ret_is_complete) {
                 if (b->listeners && n->id != datadir_identity(b->datadir)->node_id &&
                     !find_heard(b->listeners, n->id))
                         *ret_is_complete = false;
-                add_line(&w, "", broker_client_address(b, 0, n->id));
+                add_line(&w,
+                         "",
+                         listeners_translate(b, 0, NULL, broker_client_address(b, 0, n->id)));
                 add_line(&w, TLS_SCHEME, advertised(b, tls, n->id));
                 add_line(&w, "", advertised(b, gateway, n->id));
         }

@@ -24,7 +24,11 @@ void listeners_on_ping(struct broker *b, uint64_t node_id, const Drmq__Proto__Pe
 
 /* The address of a node for a client of @listener, or NULL if the node is not a member. */
 const char *broker_client_address(const struct broker *b, unsigned listener, uint64_t node_id);
-/* The same for the node whose usual address is @address. Returns @address if there is none. */
-const char *listeners_translate(const struct broker *b, unsigned listener, const char *address);
+/* The same for the node whose usual address is @address. Returns @address if there is none. If this node advertises a
+ * wildcard address, the result is one that @client can reach; NULL stands for a client on this machine. */
+const char *listeners_translate(const struct broker *b,
+                                unsigned listener,
+                                struct io_stream *client,
+                                const char *address);
 /* See broker_list_addresses(). */
 char *listeners_list_addresses(const struct broker *b, bool *ret_is_complete);

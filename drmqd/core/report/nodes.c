@@ -147,7 +147,7 @@ void handle_nodes(struct request *r) {
         for (size_t i = 0; r->conn && !streq(r->conn->principal.name, JOIN_USER) && i < view->n;
              i++)
                 view->pointers[i]->address = (char *) listeners_translate(
-                        b, r->conn->listener, view->pointers[i]->address);
+                        b, r->conn->listener, r->conn->stream, view->pointers[i]->address);
         answer.node_id = id->node_id;
         answer.cluster_id.data = (uint8_t *) id->cluster_id;
         answer.cluster_id.len = sizeof(id->cluster_id);

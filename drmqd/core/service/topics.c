@@ -431,8 +431,8 @@ static void metadata_answer(struct request *r, const Drmq__Proto__MetadataReques
         answer.tls_ca = (char *) conn_tls_ca(r->conn);
         metadata_fill_cluster(&m, b, &answer);
         for (size_t i = 0; r->conn && i < answer.n_node; i++)
-                m.nodes[i].address =
-                        (char *) listeners_translate(b, r->conn->listener, m.nodes[i].address);
+                m.nodes[i].address = (char *) listeners_translate(
+                        b, r->conn->listener, r->conn->stream, m.nodes[i].address);
         answer.is_current =
                 r->awaited & AWAITED_METADATA && shard_knows_its_end(broker_metadata(b));
         request_answer(r, &answer, NULL, 0, NULL, 0);
