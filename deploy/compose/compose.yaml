@@ -5,7 +5,6 @@
 #
 #     ../make-secrets.sh secrets
 #     docker compose build && docker compose up -d
-name: drmq
 
 x-drmq: &drmq
   image: drmq:0.6.0

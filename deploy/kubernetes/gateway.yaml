@@ -16,6 +16,9 @@ metadata:
   name: drmq-gateway
 spec:
   replicas: 2
+  strategy:
+    rollingUpdate:
+      maxUnavailable: 0
   selector:
     matchLabels:
       app.kubernetes.io/name: drmq-gateway
@@ -26,10 +29,10 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
+      terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
+        # On OpenShift, remove fsGroup; it assigns the user and the group itself.
         fsGroup: 10001
         seccompProfile:
           type: RuntimeDefault
@@ -57,6 +60,11 @@ spec:
           ports:
             - name: http
               containerPort: 8080
+          # The service drops a pod only after its termination has begun, so the gateway keeps serving until then.
+          lifecycle:
+            preStop:
+              exec:
+                command: [sleep, "15"]
           # Neither probe depends on the nodes, because the dashboard is most useful when they fail.
           livenessProbe:
             httpGet:

@@ -59,8 +59,7 @@ spec:
       terminationGracePeriodSeconds: 120
       securityContext:
         runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
+        # On OpenShift, remove fsGroup; it assigns the user and the group itself.
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:

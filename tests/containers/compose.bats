@@ -40,6 +40,11 @@ teardown_file() { runtime_teardown; }
         jq -e 'all(.services[].ports[]; .host_ip == "127.0.0.1")' "$work/compose.json"
 }
 
+@test "Debian's docker-compose accepts the file, and the project keeps its name" {
+        /usr/bin/docker-compose -f "$work/deploy/compose/compose.yaml" config --quiet
+        [ "$(jq -r .name "$work/compose.json")" = drmq ]
+}
+
 @test "a node is unhealthy alone, and three nodes form a healthy cluster without root" {
         start_service drmq1
         wait_until runc exec drmq1 drmq-container alive

@@ -135,3 +135,13 @@ teardown_file() {
         curl -sSf -u "admin:$(<"$secrets/admin-password")" -H 'Host: drmq-gateway.drmq.svc:8080' http://drmq-gateway:8080/topics |
                 grep '"name":"numbers"'
 }
+
+@test "a gateway serves during its preStop hook, and then has time to stop" {
+        hook=$(jq '.spec.containers[0].lifecycle.preStop.exec.command' "$work/gateway.json")
+        started=$SECONDS
+        exec_json drmq-gateway "$hook"
+        probe drmq-gateway gateway readinessProbe
+        [ $((SECONDS - started)) -ge 10 ]
+        jq -e --argjson hook "$hook" '.spec.terminationGracePeriodSeconds >= ($hook[1] | tonumber) + 30' "$work/gateway.json"
+        stop_container drmq-gateway
+}

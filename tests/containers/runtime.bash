@@ -55,7 +55,7 @@ attach() {
 }
 
 # start_container NAME < SPECIFICATION - the JSON has "env" (an object), "args" (empty for the image's command) and "mounts"
-# (as in runc's configuration). The user and the entry point are the image's. The root is read-only, without capabilities.
+# (as in runc's configuration). It may have a "user" and a limit of "memory". The root is read-only, without capabilities.
 start_container() {
         mkdir -p "$work/$1"
         jq --arg name "$1" --arg work "$work" --arg root "$DRMQ_CONTAINERS/bundle/rootfs" --arg id "$$" \
@@ -66,8 +66,10 @@ start_container() {
                 | .process.args = $image.Entrypoint + (if $c.args | length > 0 then $c.args else $image.Cmd end)
                 | .process.env = ([$image.Env[] | select(split("=")[0] | in($c.env) | not)]
                         + [$c.env | to_entries[] | "\(.key)=\(.value)"])
-                | .mounts = [.mounts[] | select(.destination | test("^/(proc|dev)"))] + $c.mounts
+                | .mounts = [.mounts[] | select(.destination | test("^/(proc|dev|sys)"))] + $c.mounts
                         + [{destination: "/etc/hosts", source: "\($work)/hosts", options: ["bind", "ro"]}]
+                | .process.user = ($c.user // .process.user)
+                | if $c.memory then .linux.resources.memory = {limit: $c.memory} else . end
                 | .linux.cgroupsPath = "drmq-test-\($id)-\($name)"
                 | (.linux.namespaces[] | select(.type == "network")).path = "/run/netns/\($name)"' >"$work/$1/config.json"
         rm -f "$work/$1/status"
@@ -77,7 +79,11 @@ start_container() {
                 echo "$status" >"$work/$1/status"
         ) </dev/null >>"$work/$1.log" 2>&1 3>&- &
         disown
-        wait_until runc exec "$1" true
+        wait_until has_started "$1"
+}
+
+has_started() { # NAME
+        [ -s "$work/$1/status" ] || runc exec "$1" true
 }
 
 # Sends the image's stop signal. The container must exit with status 0.

@@ -34,7 +34,7 @@ deb=(build-essential debhelper "${dashboard[@]}")
 package=(git lintian protobuf-compiler)
 more=(git clang libclang-rt-dev clang-format clang-tidy shellcheck flake8 mandoc groff-base valgrind e2fsprogs xfsprogs zsh fish
         nftables python3 user-mode-linux btrfs-progs kmod qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
-containers=(buildah mmdebstrap runc umoci)
+containers=(buildah docker-compose mmdebstrap runc umoci)
 systemd=(systemd-container dbus libnss-systemd sudo nginx-light libnginx-mod-stream python3-boto3)
 
 only_check=
