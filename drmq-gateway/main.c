@@ -192,7 +192,11 @@ static uint64_t default_max_memory(uint64_t max_body) {
         const uint64_t usual = 256u << 20, share = memory_limit() / 4;
         const uint64_t fitted = MAX(share, 2 * max_body);
 
-        return MIN(fitted, usual);
+        if (fitted >= usual)
+                return usual;
+        log_info("Because of the memory limit, --max-memory defaults to %uM",
+                 (unsigned) (fitted >> 20));
+        return fitted;
 }
 
 static int parse_argv(int argc, char **argv, struct gateway_config *c) {

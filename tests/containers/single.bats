@@ -49,11 +49,11 @@ exits_with() { [ "$(<"$work/drmq/status")" -eq "$1" ]; }
 }
 
 @test "by default a login is required, and any user of group 0 has the socket on a read-only root" {
-        start '{user: {uid: 1000650000, gid: 0}, env: {DRMQ_ADMIN_PASSWORD: "x", DRMQ_SECRET: "x", DRMQ_PORT: "tcp://a:1"}}'
+        start '{user: {uid: 1000650000, gid: 0}, env: {DRMQ_ADMIN_PASSWORD: "x", DRMQ_GUESS: "x", DRMQ_PORT: "tcp://a:1"}}'
         wait_until passes_health_check drmq
         runc exec drmq drmq-send t hello
         run -6 drmq-recv -b 127.0.0.1 t -e
-        [ "$(grep -o 'Unknown variable [A-Z_]*' "$work/drmq.log" | cut -d ' ' -f 3 | sort | xargs)" = 'DRMQ_ADMIN_PASSWORD DRMQ_SECRET' ]
+        [ "$(grep -o 'Unknown variable [A-Z_]*' "$work/drmq.log" | cut -d ' ' -f 3 | sort | xargs)" = 'DRMQ_ADMIN_PASSWORD DRMQ_GUESS' ]
         stop_container drmq
 }
 
@@ -88,9 +88,11 @@ exits_with() { [ "$(<"$work/drmq/status")" -eq "$1" ]; }
         stop_container drmq
 }
 
-@test "a worker is healthy, and a gateway is healthy only while it has a node" {
-        jq -n '{env: {DRMQ_BROKERS: "drmq:7000"}, args: ["drmq-gateway", "--listen=0.0.0.0:8181"], mounts: []}' |
-                start_container app
+@test "a worker is healthy, and an HTTPS gateway is healthy only while it has a node" {
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=app -keyout - -out - | install -o 10001 -m 600 /dev/stdin "$BATS_TEST_TMPDIR/pem"
+        jq -n --arg pem "$BATS_TEST_TMPDIR/pem" '{env: {DRMQ_BROKERS: "drmq:7000"},
+                args: ["drmq-gateway", "--listen=192.0.2.11:8443", "--https-cert=/etc/hostname"],
+                mounts: [{destination: "/etc/hostname", source: $pem, options: ["bind", "ro"]}]}' | start_container app
         run -1 passes_health_check app
         start '{env: {DRMQ_AUTH_ANONYMOUS: "admin", DRMQ_NODE_LISTEN: "0.0.0.0:7000"}}'
         for name in drmq app; do wait_until passes_health_check "$name"; done

@@ -40,6 +40,7 @@
 /* The URL of a node's gateway spreads as the address of a listener without a port. No configured name has a slash. */
 #define LISTENER_GATEWAY "/gateway"
 
+struct io_stream;
 struct problem_list;
 
 /* The contents of the files that a new node needs. The receiver frees them. */

@@ -61,8 +61,10 @@ is_closed() { ! curl -s -o /dev/null "$1"; }
         prints_nothing ls -A tmp
 }
 
-@test "--data-dir keeps the messages, and the death of one program ends the others" {
-        start_dev --data-dir data
+@test "--apply creates topics, --data-dir keeps the messages, and the death of one program ends the others" {
+        printf '[topic orders]\npartitions = 3\n' >topics.conf
+        start_dev --data-dir data --apply topics.conf
+        drmqctl topics list | grep -P '^orders\t3\t'
         drmq-send t kept
         kill -KILL "$(pgrep -P "$dev" -x drmqd)"
         ends_with 1
@@ -84,5 +86,9 @@ is_closed() { ! curl -s -o /dev/null "$1"; }
                 says "${option%%=*}"
                 prints ''
         done
+        echo '[no such]' >bad.conf
+        run_timeout drmqctl dev --port 0 --http-port 0 --apply bad.conf
+        expect 2
+        prints ''
         prints_nothing ls -A tmp
 }

@@ -63,7 +63,7 @@ budget_is() { [ "$(drmqctl config show | awk -v key="$1" '$1 == key { print $2 }
 
 @test "the gateway's default budget follows the memory limit" {
         limited 256M drmq-gateway -b unix:absent --listen 127.0.0.1:0
-        curl -sSf --noproxy '*' "$(sed -n 's/.*Listening on //p' log)metrics?scope=gateway" | grep "limit_bytes $((64 << 20))$"
+        grep 'max-memory defaults to 64M' log
 }
 
 @test "a node that cannot create its Unix socket warns, and does not recommend the socket" {
@@ -87,5 +87,5 @@ budget_is() { [ "$(drmqctl config show | awk -v key="$1" '$1 == key { print $2 }
         says 'DRMQ_ADMIN_PASSWORD, which is ignored; did you mean DRMQ_AUTH_ADMIN_PASSWORD_FILE'
         says 'did you mean DRMQ_NODE_LISTEN'
         # shellcheck disable=SC2154 # bats sets it
-        [[ ${#stderr_lines[@]} == 2 && $stderr != *hunter2* ]]
+        [[ $(grep -c Unknown <<<"$stderr") == 2 && $stderr != *hunter2* ]]
 }

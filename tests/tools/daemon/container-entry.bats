@@ -8,6 +8,10 @@ load ../../lib/drmq
 deploy=$BATS_TEST_DIRNAME/../../../deploy
 entry=$deploy/container/drmq-container
 
+setup() {
+        export XDG_RUNTIME_DIR=$BATS_TEST_TMPDIR DRMQ_APPLY_DIR=$BATS_TEST_TMPDIR/apply
+}
+
 teardown() {
         [ -z "${waiting:-}" ] || kill "$waiting"
         [ ! -e "$(drmqd_dir)/pid" ] || stop_drmqd
@@ -62,6 +66,29 @@ END
         port=$(sed -n 's/.*Listening on 127.0.0.1:\([0-9]*\).*/\1/p' "$BATS_TEST_TMPDIR/log")
         wait_until "$entry" alive "$port"
         run -1 "$entry" ready "$port"
+}
+
+@test "files that cannot be applied yet leave the node serving and the container unhealthy" {
+        cd "$BATS_TEST_TMPDIR"
+        node=(drmqd --config /dev/null --data-dir data --port 0 --listen "unix:$PWD/socket" --set auth.anonymous=none)
+        mkdir apply
+        printf '[topic orders]\nreplicas = many\n' >apply/a.conf
+        DRMQ_GUESS=x run_timeout "$entry" "${node[@]}"
+        expect 78
+        says 'a.conf:2'
+        says 'Unknown variable DRMQ_GUESS,'
+
+        printf '[topic orders]\nreplicas = 3\n' >apply/a.conf
+        unshare -rm "$entry" "${node[@]}" 2>log </dev/null 3>&- &
+        waiting=$!
+        health() { nsenter --preserve-credentials -U -m -t "$waiting" "$entry" health; }
+        patience=60 wait_until grep -q 'will try again.*replicas' log
+        run -1 health
+        [[ $output == *'is not applied yet'* ]]
+
+        printf '[topic orders]\nreplicas = 1\n' >apply/a.conf
+        patience=60 wait_until health
+        drmqctl -b unix:socket topics list | grep ^orders
 }
 
 @test "make-secrets.sh writes different secrets into a private directory, and keeps them" {
