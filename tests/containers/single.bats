@@ -15,7 +15,7 @@ setup_file() {
         nft -f - <<'END'
 table ip publish {
         chain out { type nat hook output priority -100
-                ip daddr 127.0.0.1 dnat to 192.0.2.10 : tcp dport map { 9092 : 9092, 32768 : 9092, 8080 : 8080 }; }
+                ip daddr 127.0.0.1 meta l4proto tcp dnat to 192.0.2.10 : tcp dport map { 9092 : 9092, 32768 : 9092, 8080 : 8080 }; }
         chain post { type nat hook postrouting priority 100; ip saddr 127.0.0.1 ip daddr 192.0.2.10 masquerade; }
         chain direct { type filter hook output priority 0; ip daddr 192.0.2.10 ct status & dnat == 0 drop; }
 }
@@ -41,7 +41,7 @@ start() { # [JQ-OBJECT]
 }
 
 in_app() { timeout 60 ip netns exec app "$@"; }
-exits_with() { [ "$(<"$work/drmq/status")" -eq "$1" ]; }
+exits_with() { grep -qsx "$1" "$work/drmq/status"; }
 
 @test "the image has OCI labels, with the version of its programs" {
         jq -e --arg version "$(drmqd --version)" '.Labels | .["org.opencontainers.image.licenses"] == "Apache-2.0" and

@@ -82,7 +82,7 @@ END
         unshare -rm "$entry" "${node[@]}" 2>log </dev/null 3>&- &
         waiting=$!
         health() { nsenter --preserve-credentials -U -m -t "$waiting" "$entry" health; }
-        patience=60 wait_until grep -q 'will try again.*replicas' log
+        patience=60 wait_until grep -q 'will try again.*fewer than 3 nodes' log
         run -1 health
         [[ $output == *'is not applied yet'* ]]
 
