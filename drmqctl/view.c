@@ -37,7 +37,7 @@ int view_show(const struct view *v, const struct output *o) {
         return 0;
 }
 
-static bool ask(const char *format, va_list ap) {
+static _printf_(1, 0) bool ask(const char *format, va_list ap) {
         char *line = NULL;
         size_t n = 0;
         bool yes;
