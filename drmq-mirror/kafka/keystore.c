@@ -13,6 +13,7 @@
 #include "base/alloc.h"
 #include "base/file-stamp.h"
 #include "base/fs.h"
+#include "io/portable.h"
 
 #define STORE_BYTES_MAX ((size_t) 16 << 20)
 #define DASHES "-----"
@@ -42,7 +43,9 @@ static const char *read_pkcs12(struct store *s, BIO *bio, const char *password) 
                 return "it is neither a PEM nor a PKCS12 file";
         is_read = PKCS12_parse(p12, password, &s->key, &own, &s->certificates);
         /* Older Java versions encrypt certificates with RC2. */
-        if (!is_read && OSSL_PROVIDER_try_load(NULL, "legacy", /* retain_fallbacks= */ 1))
+        if (!is_read && OSSL_PROVIDER_try_load(NULL,
+                                               portable_paths()->legacy_provider ?: "legacy",
+                                               /* retain_fallbacks= */ 1))
                 is_read = PKCS12_parse(p12, password, &s->key, &own, &s->certificates);
         PKCS12_free(p12);
         if (!is_read)

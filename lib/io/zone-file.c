@@ -8,11 +8,12 @@
 #include "base/alloc.h"
 #include "base/fs.h"
 #include "base/zone.h"
+#include "io/portable.h"
 
 static const char *zone_directory(void) {
         const char *dir = secure_getenv("TZDIR");
 
-        return dir && dir[0] ? dir : "/usr/share/zoneinfo";
+        return dir && dir[0] ? dir : portable_paths()->zone_directory ?: "/usr/share/zoneinfo";
 }
 
 void zone_file_respell(char *name) {

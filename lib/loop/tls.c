@@ -11,6 +11,7 @@
 #include "base/alloc.h"
 #include "base/file-stamp.h"
 #include "base/time.h"
+#include "io/portable.h"
 
 #define REFRESH_USEC USEC_PER_SEC
 #define CHAIN_BYTES_MAX (32L << 10)
@@ -166,13 +167,22 @@ static bool add_anchors(SSL_CTX *ctx, const char *pem) {
         return has_any;
 }
 
+static bool trust_system(SSL_CTX *ctx) {
+        const char *file = portable_paths()->ca_file;
+
+        /* As with OpenSSL's own default, a file that cannot be loaded adds no trust. */
+        if (file && SSL_CTX_load_verify_file(ctx, file) != 1)
+                ERR_clear_error();
+        return SSL_CTX_set_default_verify_paths(ctx) == 1;
+}
+
 static int use_trust(SSL_CTX *ctx, const struct tls_config *config, char *text) {
         int mode = SSL_VERIFY_PEER;
 
         if (!config->ca_file && config->role != TLS_CLIENT)
                 return 0;
         if (config->ca_text ? !add_anchors(ctx, config->ca_text)
-                            : !config->ca_file && SSL_CTX_set_default_verify_paths(ctx) != 1)
+                            : !config->ca_file && !trust_system(ctx))
                 return setup_failed(text);
         if (config->ca_file && SSL_CTX_load_verify_file(ctx, config->ca_file) != 1)
                 return load_failed(

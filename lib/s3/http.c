@@ -13,6 +13,7 @@
 #include "base/alloc.h"
 #include "base/text/base64.h"
 #include "base/text/format.h"
+#include "io/portable.h"
 #include "s3/backend.h"
 
 #define IDLE_CONNECTIONS_MAX (IO_UPLOAD_THREADS + IO_DOWNLOAD_THREADS)
@@ -321,6 +322,8 @@ static bool set_request(struct transfer *t) {
 }
 
 static bool set_transport(struct transfer *t, const struct s3_http *h) {
+        const char *ca_file = h->ca_file ?: portable_paths()->ca_file;
+
 #if LIBCURL_VERSION_NUM >= 0x075700
         /* Without this, an abandoned request waits for the name server. */
         (void) SET(QUICK_EXIT, 1L);
@@ -331,7 +334,7 @@ static bool set_transport(struct transfer *t, const struct s3_http *h) {
                SET(SSLVERSION, (long) CURL_SSLVERSION_TLSv1_2) &&
                SET(USERAGENT, "drmq/" DRMQ_VERSION) && SET(BUFFERSIZE, BUFFER_BYTES) &&
                SET(UPLOAD_BUFFERSIZE, BUFFER_BYTES) &&
-               (!h->ca_file || (SET(CAINFO, h->ca_file) && SET(CAPATH, NULL)));
+               (!ca_file || (SET(CAINFO, ca_file) && SET(CAPATH, NULL)));
 }
 
 static int transfer_failed(struct transfer *t, CURLcode code) {
