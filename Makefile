@@ -182,7 +182,8 @@ help:
 	@echo '                          DRMQ_INSTALL=make tests the current build instead of the packages'
 	@echo 'make check-containers     the image under runc, the compose file and the Kubernetes manifests; needs root and'
 	@echo '                          micromamba; DRMQ_PREBUILT=1 puts the current build into the image'
-	@echo 'make check-package        lintian, make uninstall, and builds from the tarball and from a git clone'
+	@echo 'make check-package        lintian, make uninstall, the portable archive, and builds from the tarball and from a git clone'
+	@echo 'make check-ports          make run on Debian 13, clang with -Werror, and arm64 under QEMU; needs root'
 	@echo 'make check-optimized      the packages with their profile-guided daemon, which CI does not build'
 	@echo 'make check-long           the crash tests, the simulator, the sanitizers and the fuzzers at full volume'
 	@echo 'make check-threads        the I/O threads under ThreadSanitizer; check-threads-library: libdrmq in several threads'
@@ -199,6 +200,8 @@ help:
 	@echo '                          ROWS= and BENCH_FLAGS= are described in tests/bench/README.md'
 	@echo 'make deb                  install missing build tools, then build the Debian packages in build/deb'
 	@echo 'make dist                 the source tarball, build/drmq-$(VERSION).tar.gz'
+	@echo 'make portable             archives, wheels and an npm package that need no compiler, to build/portable; ARCHS=$(ARCHS)'
+	@echo 'make release-files        all files of a release and their checksums, to build/release-files'
 	@echo 'make install              DESTDIR= PREFIX=$(PREFIX); PGO=yes optimizes the daemon with a profile'
 	@echo 'make uninstall            remove the installed files (same variables); data and configuration stay'
 	@echo 'V=1 shows commands; DEVELOPER=1 adds -Werror; SANITIZE=address,undefined and COVERAGE=1 build below build/'
@@ -208,13 +211,14 @@ clean:
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
 installing_goals := check check-mirror check-gateway check-kafka check-sqs check-clients check-matrix check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-cold check-storage check-cluster check-security check-upgrade check-systemd check-containers check-long check-threads check-valgrind coverage fuzz lint soak soak-real soaker
-ifneq ($(filter-out clean help format clients dashboard dashboard-files build/web/% run stop deb dist uninstall check-package check-optimized install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
+ifneq ($(filter-out clean help format clients dashboard dashboard-files build/web/% run stop deb dist uninstall check-package check-optimized check-ports check-ports-% portable portable-% release-files install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
 
 $(B)/packages.mk: Makefile tests/lib/deps.sh
 	@mkdir -p $(@D)
-	$(quiet)tests/lib/deps.sh $(if $(filter $(installing_goals),$(MAKECMDGOALS)),,--only-check) build
+	$(quiet)PKG_CONFIG='$(PKG_CONFIG)' tests/lib/deps.sh $(if $(filter $(installing_goals),$(MAKECMDGOALS)),,--only-check) build
+	$(quiet)$(PKG_CONFIG) --print-errors --exists $(LIBRARIES) $(foreach t,$(tools),$(LIBRARIES_$(t)))
 	$(quiet){ echo "PKG_CFLAGS := $$($(PKG_CONFIG) --cflags $(LIBRARIES))" && \
 	  echo "PKG_LIBS := $$($(PKG_CONFIG) --libs $(LIBRARIES))" && \
 	  echo "PKG_LIBS_drmq-gateway := $$($(PKG_CONFIG) --libs $(LIBRARIES_drmq-gateway)) -lwslay" && \

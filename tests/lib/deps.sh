@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# deps.sh [--only-check] SET... — installs the Debian packages of the sets that are missing; says nothing where all are there.
+# deps.sh [--only-check|--list] SET... — installs the Debian packages of the sets that are missing, and is silent if none is.
+# If it cannot install them, it names them and fails. --list only prints the packages of the sets.
 #   build   what compiles the tree        check   what `make check` runs        more   fuzzing, lint, valgrind, crash tests
 #   systemd   what `make check-systemd` needs in addition to check
 #   deb     tools for `make deb`        package   what `make check-package` needs in addition to check and deb
@@ -10,6 +11,7 @@
 #   java   what fetches and runs Apache Kafka   bullmq   the peer of `make bench-jobs`
 #   sqs   what installs the clients that `make check-sqs` runs        clients   what builds and tests clients/
 #   containers   what `make check-containers` needs in addition to check        ci   what only .ci/run needs
+#   portable   what packs the portable archives        cross   what builds them for the other processor, and runs them
 set -euo pipefail
 
 build=(gcc libc6-dev make pkg-config libsystemd-dev libprotobuf-c-dev protobuf-c-compiler libzstd-dev liblz4-dev libsnappy-dev
@@ -36,12 +38,25 @@ more=(git clang libclang-rt-dev clang-format clang-tidy shellcheck flake8 mandoc
         nftables python3 user-mode-linux btrfs-progs kmod qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
 containers=(buildah docker-compose mmdebstrap runc umoci)
 systemd=(systemd-container dbus libnss-systemd sudo nginx-light libnginx-mod-stream python3-boto3)
+portable=(binutils patchelf python3 tzdata "${dashboard[@]}")
+cross=(mmdebstrap qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
+[ "$(uname -m)" != aarch64 ] || cross=(mmdebstrap qemu-user gcc-x86-64-linux-gnu libc6-dev-amd64-cross)
+
+# What the build needs of each package: a program, a header or a pkg-config module. It may come from anywhere, so these decide
+# on every system. For the packages that are not listed here, dpkg decides.
+declare -A programs=([gcc]=${CC:-cc} [make]=make [pkg-config]=${PKG_CONFIG:-pkg-config} [protobuf-c-compiler]=protoc-gen-c)
+declare -A headers=([libc6-dev]=stdio.h [libsnappy-dev]=snappy-c.h [libwslay-dev]=wslay/wslay.h)
+declare -A modules=([libsystemd-dev]=libsystemd [libprotobuf-c-dev]=libprotobuf-c [libzstd-dev]=libzstd [liblz4-dev]=liblz4
+        [zlib1g-dev]=zlib [libjansson-dev]=jansson [libssl-dev]=libssl [libedit-dev]=libedit [libmicrohttpd-dev]=libmicrohttpd
+        [libgnutls28-dev]=gnutls [libcurl4-openssl-dev]=libcurl [libexpat1-dev]=expat [libjose-dev]=jose)
 
 only_check=
+only_list=
 packages=()
 for arg in "$@"; do
         case $arg in
         --only-check) only_check=1 ;;
+        --list) only_list=1 ;;
         build) packages+=("${build[@]}") ;;
         check) packages+=("${check[@]}") ;;
         dashboard) packages+=("${dashboard[@]}") ;;
@@ -56,39 +71,61 @@ for arg in "$@"; do
         package) packages+=("${package[@]}") ;;
         more) packages+=("${more[@]}") ;;
         systemd) packages+=("${systemd[@]}") ;;
+        portable) packages+=("${portable[@]}") ;;
+        cross) packages+=("${cross[@]}") ;;
         ci) packages+=(ccache) ;;
         containers) packages+=("${containers[@]}") ;;
         *)
-                echo "usage: deps.sh [--only-check] build|check|dashboard|browser|deb|package|more|kafka|sqs|clients|bullmq|java|interop|systemd|containers|ci..." >&2
+                echo "usage: deps.sh [--only-check|--list] build|check|dashboard|browser|deb|package|more|kafka|sqs|clients|bullmq|java|interop|systemd|containers|portable|cross|ci..." >&2
                 exit 2
                 ;;
         esac
 done
 
-# Elsewhere than on Debian the packages have other names: the compiler says what is missing.
-if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
+if [ -n "$only_list" ]; then
+        printf '%s\n' "${packages[@]}"
         exit 0
 fi
 
-installed=$(dpkg-query -W -f '${db:Status-Status} ${Package}\n' "${packages[@]}" 2>/dev/null | sed -n 's/^installed //p' || true)
-missing=()
-for name in "${packages[@]}"; do
-        [[ " ${installed//$'\n'/ } " == *" $name "* ]] || missing+=("$name")
-done
+has_apt() {
+        command -v dpkg-query >/dev/null && command -v apt-get >/dev/null
+}
+
+# Sets $missing to the packages that are missing, and $lacking to their names on any system.
+# shellcheck disable=SC2086 # CC, PKG_CONFIG and the flags may have several words
+find_missing() {
+        local installed name what
+
+        installed=$(dpkg-query -W -f '${db:Status-Status} ${Package}\n' "${packages[@]}" 2>/dev/null | sed -n 's/^installed //p' || true)
+        missing=() lacking=()
+        for name in "${packages[@]}"; do
+                if what=${programs[$name]-} && [ -n "$what" ]; then
+                        command -v "${what%% *}"
+                elif what=${headers[$name]-} && [ -n "$what" ]; then
+                        ${programs[gcc]} ${CPPFLAGS-} ${CFLAGS-} -E -include "$what" -x c /dev/null
+                elif what=${modules[$name]-} && [ -n "$what" ]; then
+                        ${programs[pkg-config]} --exists "$what"
+                else
+                        ! has_apt || [[ " ${installed//$'\n'/ } " == *" $name "* ]]
+                fi >/dev/null 2>&1 || missing+=("$name") lacking+=("${what:-$name}")
+        done
+}
+
+fail() { # ADVICE
+        printf 'These programs or development libraries are missing: %s\n%s\n' "${lacking[*]}" "$1" >&2
+        exit 1
+}
+
+find_missing
 [ ${#missing[@]} -gt 0 ] || exit 0
+has_apt || fail "Install them with this system's package manager, and run make again. Debian calls them: ${missing[*]}"
 
 install=(apt-get install -y --no-install-recommends "${missing[@]}")
-if [ -n "$only_check" ]; then
-        echo "Packages are missing. Install them with: sudo ${install[*]}" >&2
-        exit 1
-fi
+[ -z "$only_check" ] || fail "Install them with: sudo ${install[*]}"
 
 as_root=()
 if [ "$(id -u)" -ne 0 ]; then
-        if ! command -v sudo >/dev/null; then
-                echo "Packages are missing and there is no sudo. As root: ${install[*]}" >&2
-                exit 1
-        fi
+        command -v sudo >/dev/null || fail "There is no sudo. As root, run: ${install[*]}"
         as_root=(sudo)
 fi
 
@@ -100,5 +137,7 @@ trap 'rm -f "$log"' EXIT
                 "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive "${install[@]}" -o DPkg::Lock::Timeout=600
 } >"$log" 2>&1 </dev/null || {
         cat "$log" >&2
-        exit 1
+        fail "They could not be installed. As root, run: ${install[*]}"
 }
+find_missing
+[ ${#missing[@]} -eq 0 ] || fail 'Their Debian packages are installed. Check CC, CFLAGS, PKG_CONFIG and PKG_CONFIG_LIBDIR.'
