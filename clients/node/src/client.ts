@@ -11,6 +11,8 @@ export const SOCKETS_MAX = 128;
 const LOOPBACK = /^https?:\/\/(127\.[\d.]+|localhost|\[::1\])([:/]|$)/;
 /** The gateways that drmq/testing is running for this process. */
 export const testUrls = new Set<string | undefined>();
+/** After drmq/testing has emptied a running node, queues must create their topics again. */
+export const testServer = { emptied: 0 };
 
 export interface QueueOptions {
   /** One gateway, or a list of them. The default is DRMQ_URL, or else http://127.0.0.1:8080. */
@@ -142,7 +144,7 @@ export class Client {
   /** Creates a missing topic so that it deletes finished jobs. A send would create one that keeps them. */
   #create(topic: string): Promise<void> {
     const { created } = this.connection;
-    const path = topicPath(topic);
+    const [path, key] = [topicPath(topic), `${testServer.emptied} ${topic}`];
     const create = async () => {
       const status = await this.request({ method: "GET", path }).then(() => 200, (error: GatewayError) => ignoring(403, 404)(error) ?? error.status);
       if (status === 200) return;
@@ -155,11 +157,11 @@ export class Client {
         throw new GatewayError(`Queue ${topic} does not exist, and this user may not create it. Run: ${fix}`, 403, error.problem);
       });
     };
-    const done = created.get(topic) ?? create().catch((error: unknown) => {
-      created.delete(topic);
+    const done = created.get(key) ?? create().catch((error: unknown) => {
+      created.delete(key);
       throw error;
     });
-    created.set(topic, done);
+    created.set(key, done);
     return done;
   }
 }

@@ -1,15 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-// A real, temporary node with a gateway, for tests. drmqd and drmq-gateway must be on the PATH.
+// A real, temporary node with a gateway, for tests. The programs come from the package drmq-server, or else from the PATH.
+// If DRMQ_TEST_SERVER has the URL of a running node, that node is emptied and used instead.
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { createRequire } from "node:module";
+import type { Server } from "node:net";
 import { tmpdir } from "node:os";
-import { basename, join } from "node:path";
+import { basename, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { testUrls } from "./client.js";
 import { DrmqError } from "./errors.js";
 import { Gateway } from "./gateway.js";
 import { Queue } from "./queue.js";
+import { empty, takeTurn } from "./test-server.js";
 
 const START_MS = 30_000;
 const VARIABLES = ["DRMQ_TEST_URL", "DRMQ_URL", "DRMQ_BROKERS", "DRMQ_TOKEN", "DRMQ_TOKEN_FILE", "DRMQ_USER", "DRMQ_PASSWORD_FILE"];
@@ -25,13 +29,29 @@ function redirect(): void {
   for (const name of VARIABLES) if (Reflect.deleteProperty(process.env, name) && values[name] !== undefined) process.env[name] = values[name];
 }
 
+/** Looks for drmq-server from the working directory and from the main script. */
+function locate(program: string): string {
+  for (const from of ["package.json", ...process.argv.slice(1, 2)]) {
+    try {
+      return createRequire(resolve(from)).resolve(`drmq-server/bin/${program}`);
+    } catch {
+      continue;
+    }
+  }
+  return program;
+}
+
 class TemporaryNode {
+  readonly #server = process.env.DRMQ_TEST_SERVER;
+  #turn?: Server;
   readonly #directory = mkdtempSync(join(tmpdir(), "drmq-"));
   readonly #children = new Set<ChildProcess>();
   /** The node's address, for the tools. */
-  readonly brokers = `unix:${this.#directory}/socket`;
+  readonly brokers = this.#server
+    ? process.env.DRMQ_TEST_BROKERS || `${/\/\/(\[.*\]|[^:/]*)/.exec(this.#server)?.[1]}:9092`
+    : `unix:${this.#directory}/socket`;
   /** The gateway's address. */
-  url = "http://127.0.0.1:0";
+  url = this.#server || "http://127.0.0.1:0";
 
   constructor(private readonly options: string[]) {
     process.on("exit", this.#remove);
@@ -43,6 +63,7 @@ class TemporaryNode {
 
   /** Simulates a crash of the node and the gateway. */
   async kill(): Promise<void> {
+    if (this.#server) throw new DrmqError("A test cannot kill DRMQ_TEST_SERVER");
     for (const child of this.#children) {
       child.ref();
       child.kill("SIGKILL");
@@ -52,6 +73,11 @@ class TemporaryNode {
 
   /** Starts them again after `kill`, with the same data and addresses. */
   async start(): Promise<void> {
+    if (this.#server) {
+      if (this.options.length > 0) throw new DrmqError("A test cannot pass options to DRMQ_TEST_SERVER");
+      this.#turn = await takeTurn();
+      return empty(this.url);
+    }
     const address = await this.#spawn("drmqd", [
       "--config=/dev/null", `--node=${basename(this.#directory)}`, `--data-dir=${this.#directory}/data`,
       "--port=0", `--listen=${this.brokers}`, "--set=log.segment_size=1M", ...this.options,
@@ -62,12 +88,13 @@ class TemporaryNode {
 
   /** Stops them, and deletes the data. */
   async close(): Promise<void> {
-    await this.kill();
+    if (!this.#server) await this.kill();
     this.#remove();
   }
 
   readonly #remove = (): void => {
     process.off("exit", this.#remove);
+    this.#turn?.close();
     if (open.delete(this)) redirect();
     for (const child of this.#children) child.kill("SIGKILL");
     rmSync(this.#directory, { recursive: true, force: true, maxRetries: 3 });
@@ -76,10 +103,10 @@ class TemporaryNode {
   async #spawn(program: string, args: string[]): Promise<string> {
     const log = join(this.#directory, `${program}.log`);
     const output = openSync(log, "w");
-    const child = spawn(program, args, { stdio: ["ignore", output, output], env: { PATH: process.env.PATH, XDG_RUNTIME_DIR: this.#directory } });
+    const child = spawn(locate(program), args, { stdio: ["ignore", output, output], env: { PATH: process.env.PATH, XDG_RUNTIME_DIR: this.#directory } });
     closeSync(output);
     await once(child, "spawn").catch((cause: unknown) => {
-      throw new DrmqError(`Cannot run ${program}. Install DRMQ, or add its build/bin to the PATH`, { cause });
+      throw new DrmqError(`Cannot run ${program}. Install drmq-server, add DRMQ to the PATH, or set DRMQ_TEST_SERVER`, { cause });
     });
     this.#children.add(child);
     child.on("exit", () => this.#children.delete(child)).unref();

@@ -1,15 +1,23 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A real, temporary node with a gateway, for tests. drmqd and drmq-gateway must be on the PATH."""
+"""A real, temporary node with a gateway, for tests.
 
+The programs come from the package drmq-server, or else from the PATH.
+If DRMQ_TEST_SERVER has the URL of a running node, that node is emptied and used instead.
+"""
+
+import importlib.util
 import os
 import re
 import shutil
+import socket
 import subprocess
 import tempfile
 import time
 import weakref
 from pathlib import Path
+from urllib.parse import urlsplit
 
+from . import _test_server
 from ._errors import Error
 from ._gateway import Gateway
 from ._queue import Queue
@@ -29,17 +37,31 @@ def _remove(processes: list["subprocess.Popen[bytes]"], directory: Path, owner: 
         shutil.rmtree(directory)
 
 
+def _locate(program: str) -> str:
+    package = importlib.util.find_spec("drmq_server")
+    if package and package.origin:
+        return str(Path(package.origin).parent / "bin" / program)
+    if path := shutil.which(program):
+        return path
+    raise Error(f"{program} is not on the PATH. Install drmq-server, add DRMQ to the PATH, or set DRMQ_TEST_SERVER")
+
+
 class TemporaryNode:
     """`url` is the gateway's address, and `brokers` the node's, for the tools. `options` are passed to drmqd."""
 
     def __init__(self, *options: str) -> None:
         self._options = options
+        self._server = os.environ.get("DRMQ_TEST_SERVER")
+        self._turn: socket.socket | None = None
         self._directory = Path(tempfile.mkdtemp(prefix="drmq-"))
         self._processes: list[subprocess.Popen[bytes]] = []
         self._finalizer = weakref.finalize(self, _remove, self._processes, self._directory, os.getpid())
         self.brokers = f"unix:{self._directory}/socket"
-        self.url = "http://127.0.0.1:0"
+        self.url = self._server or "http://127.0.0.1:0"
         try:
+            if self._server:
+                host = re.sub(r":\d+$", "", urlsplit(self.url).netloc)
+                self.brokers = os.environ.get("DRMQ_TEST_BROKERS") or f"{host}:9092"
             self.start()
         except BaseException:
             self.close()
@@ -52,10 +74,18 @@ class TemporaryNode:
 
     def kill(self) -> None:
         """Simulates a crash of the node and the gateway."""
+        if self._server:
+            raise Error("A test cannot kill DRMQ_TEST_SERVER")
         _kill(self._processes)
 
     def start(self) -> None:
         """Starts them again after `kill`, with the same data and addresses."""
+        if self._server:
+            if self._options:
+                raise Error("A test cannot pass options to DRMQ_TEST_SERVER")
+            self._turn = _test_server.take_turn()
+            _test_server.empty(self.url)
+            return
         address = self._spawn(
             "drmqd", "--config=/dev/null", f"--node={self._directory.name}", f"--data-dir={self._directory}/data",
             "--port=0", f"--listen={self.brokers}", "--set=log.segment_size=1M", *self._options,
@@ -65,6 +95,8 @@ class TemporaryNode:
 
     def close(self) -> None:
         """Stops them, and deletes the data."""
+        if self._turn:
+            self._turn.close()
         self._finalizer()
 
     def __enter__(self) -> "TemporaryNode":
@@ -74,9 +106,7 @@ class TemporaryNode:
         self.close()
 
     def _spawn(self, program: str, *arguments: str) -> str:
-        path, log = shutil.which(program), self._directory / f"{program}.log"
-        if not path:
-            raise Error(f"{program} is not on the PATH. Install DRMQ, or add its build/bin to the PATH")
+        path, log = _locate(program), self._directory / f"{program}.log"
         environment = {"XDG_RUNTIME_DIR": str(self._directory)}
         with log.open("w") as output:
             process = subprocess.Popen([path, *arguments], stdout=output, stderr=output, env=environment)
