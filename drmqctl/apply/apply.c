@@ -234,7 +234,7 @@ const struct verb apply_verbs[] = {
           "FILE...",
           "make the cluster match files, or a directory of them",
           apply,
-          .example = "apply --dry-run cluster.conf",
+          .example = "apply --dry-run .",
           .details =
                   "drmq-apply(5) describes the files. With --dry-run, the exit status is 8 if the cluster differs.",
           .options = apply_options },

@@ -230,7 +230,7 @@ int plan_read_cluster(struct plan *p) {
                         -EPERM,
                         "Users, ACLs and --prune need an administrator, which %s is not. Nothing was changed",
                         p->caller);
-        r = (p->is_admin ? read_users(p) : 0) ?: read_topics(p) ?: read_groups(p);
+        r = (p->is_admin ? read_users(p) : 0) ?: read_groups(p) ?: read_topics(p);
         if (r >= 0 && (needs_all || p->wanted->has_kind[KIND_SCHEDULE]))
                 r = drmq_schedules_list(c, /* name= */ NULL, &schedules, &n);
         if (r < 0)

@@ -28,7 +28,7 @@ struct parser {
         struct option_spec spec;
 };
 
-#define reject(p, ...) options_error(&(p)->options, __VA_ARGS__)
+#define reject(p, ...) ((void) options_error(&(p)->options, __VA_ARGS__), -EINVAL)
 
 static bool is_at_end(struct parser *p) {
         p->rest += strspn(p->rest, BLANKS);

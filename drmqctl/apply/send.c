@@ -21,15 +21,17 @@ int client_for_password(drmq_client *c, const struct item *password, drmq_client
 
 /* A caller who changes its own password continues with the new one. */
 static int send_password(const struct plan *p, const struct item *i) {
-        _cleanup_(drmq_client_freep) drmq_client *next = NULL, *old = NULL;
+        _cleanup_(drmq_client_freep) drmq_client *next = NULL;
         int r = drmq_user_set_password(p->view->client, i->name, i->data);
 
         if (r < 0 || !streq(i->name, p->caller))
                 return r;
         r = client_for_password(p->view->client, i, &next);
         if (r >= 0) {
-                old = p->view->client;
-                p->view->client = TAKE_PTR(next);
+                drmq_client *old = p->view->client;
+
+                p->view->client = next;
+                next = old;
         }
         return r;
 }

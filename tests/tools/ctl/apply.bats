@@ -62,6 +62,14 @@ changes() { [ "$(sed 's/\t-//g; s/\t/ /g' <<<"$output" | paste -sd'|')" = "$1" ]
         [ "$(drmqctl export | xargs)" = '[user app] [user root] role = admin [topic orders] partitions = 3 [topic state] partitions = 1' ]
 }
 
+@test "the example of the man page works" {
+        echo secret >shop
+        sed -n '/^\.Bd/,/^\.Ed/{/^\./d; s#/run/secrets/##; p}' "$BATS_TEST_DIRNAME/../../../man/drmq-apply.5" >a.conf
+        drmqctl apply a.conf
+        drmqctl schedules run nightly
+        [ "$(all_of orders -f '%v %h')" = '{"task": "report"} source=cron,drmq-schedule=nightly' ]
+}
+
 @test "other spellings mean the same" {
         apply 0 '[topic t]|retention = 1d|[user u]|produce = 1M|allow = all topic t|[acl User:u]|deny = alter-configs topic t'
         printf '%s\r\n' $'\xef\xbb\xbf[ Topic "t" ] ; note' ' Retention="24h" # note' 'RACK_AWARE = no' '[user u]' 'produce = 1024K/s' \
@@ -121,7 +129,8 @@ END
         apply 1 '[topic new]|[topic wide]|replicas = 3'
         says 'a.conf:3: The cluster has fewer than 3 nodes'
         apply 2 'partitions = 1|[topic a]|x = 1'
-        [ "${#stderr_lines[@]}" -eq 2 ]
+        says 'a.conf:1: Expected a section first'
+        says 'a.conf:3: Unknown key'
         [ "$(drmqctl export)" = "$before" ]
 }
 
