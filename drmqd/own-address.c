@@ -65,8 +65,9 @@ const char *own_address_for(struct own_address *o, struct io_stream *client) {
 
         if (!o->is_wildcard)
                 return NULL;
-        if (client)
-                stream_local_address(client, local);
+        if (!client)
+                return o->loopback;
+        stream_local_address(client, local);
         port = strrchr(local, ':');
         if (!port)
                 return o->loopback;
