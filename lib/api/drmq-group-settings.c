@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "api/api.h"
+#include "api/groups/configured.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "proto/drmq.pb-c.h"
@@ -73,15 +74,13 @@ static int await_shards(drmq_client *c, const char *group) {
         }
 }
 
-_public_ int drmq_group_alter(drmq_client *c,
-                              const char *group,
-                              enum drmq_group_source by,
-                              const struct drmq_group_setting *settings,
-                              size_t n) {
+int client_store_group(drmq_client *c,
+                       const char *group,
+                       enum drmq_group_source by,
+                       const struct drmq_group_setting *settings,
+                       size_t n) {
         Drmq__Proto__GroupAlterRequest m = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
         Drmq__Proto__GroupStoredSetting rows[DRMQ_GROUP_KEYS], *pointers[DRMQ_GROUP_KEYS];
-        char name[TOPIC_NAME_MAX + 1] = "", why[CALL_TEXT_MAX];
-        int r;
 
         assert_return(c && group && settings, -EINVAL);
         assert_return(by == DRMQ_GROUP_BY_ADMIN || by == DRMQ_GROUP_BY_WORKER, -EINVAL);
@@ -99,7 +98,17 @@ _public_ int drmq_group_alter(drmq_client *c,
         m.n_setting = n;
         m.is_worker = by == DRMQ_GROUP_BY_WORKER;
         m.call = client_new_call(c);
-        r = ask(c, ROSTER_SHARD_METADATA, &m, NULL);
+        return ask(c, ROSTER_SHARD_METADATA, &m, NULL);
+}
+
+_public_ int drmq_group_alter(drmq_client *c,
+                              const char *group,
+                              enum drmq_group_source by,
+                              const struct drmq_group_setting *settings,
+                              size_t n) {
+        char name[TOPIC_NAME_MAX + 1] = "", why[CALL_TEXT_MAX];
+        int r = client_store_group(c, group, by, settings, n);
+
         if (r < 0)
                 return r;
 
@@ -121,6 +130,37 @@ drmq_group_settings(drmq_client *c, const char *group, struct drmq_group_setting
 
         m.group = (char *) group;
         return ask(c, ROSTER_ANY, &m, &(struct reading){ ret, n });
+}
+
+struct listing {
+        void (*on_group)(const char *name, void *userdata);
+        void *userdata;
+};
+
+static int on_names(int r, const ProtobufCMessage *answer, void *userdata) {
+        const Drmq__Proto__GroupAlterResponse *m = (const void *) answer;
+        const struct listing *l = userdata;
+
+        for (size_t i = 0; r >= 0 && i < m->n_config; i++)
+                l->on_group(m->config[i]->key, l->userdata);
+        return r;
+}
+
+int client_configured_groups(drmq_client *c,
+                             void (*on_group)(const char *name, void *userdata),
+                             void *userdata) {
+        const Drmq__Proto__GroupAlterRequest m = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
+        const int r = client_call(c,
+                                  FRAME_GROUP_ALTER,
+                                  &m,
+                                  &drmq__proto__group_alter_response__descriptor,
+                                  on_names,
+                                  &(struct listing){ on_group, userdata });
+
+        if (r >= 0 || c->error_code != DRMQ_ERROR_INVALID_NAME)
+                return r;
+        client_say(c, "the node is too old to list the settings of groups; upgrade it");
+        return -EOPNOTSUPP;
 }
 
 static int on_why(int r, const ProtobufCMessage *answer, void *userdata) {

@@ -41,6 +41,7 @@
 /* The URL of a node's gateway spreads as the address of a listener without a port. No configured name has a slash. */
 #define LISTENER_GATEWAY "/gateway"
 
+struct io_stream;
 struct problem_list;
 struct issuer_fetch;
 struct token_check;
@@ -168,6 +169,7 @@ struct broker_config {
         const void *secret; /* that the nodes of a cluster share; NULL: none */
         size_t secret_bytes;
         bool must_have_secret; /* it can be reached from outside: without one no node gets in */
+        bool lacks_unix_socket;
         bool verifies_nodes;   /* by certificate, so no link may be unencrypted */
         bool verifies_clients; /* tls.require_client_certificate */
         bool requires_tls;     /* tls.required */
@@ -236,6 +238,8 @@ struct broker_events {
         /* These two block, and run in a job: see conn/issuer.h. They may be NULL if there is no issuer. */
         int (*fetch_issuer)(struct issuer_fetch *f);
         int (*verify_token)(struct token_check *t);
+        /* Returns what replaces a wildcard in @advertise for this client, or else NULL. @client may be NULL, and so may this. */
+        const char *(*own_address)(void *userdata, struct io_stream *client);
         /* Returns an array by enum backup_task. May be NULL. */
         const struct backup_status *(*read_backups)(void *userdata);
         /* Returns NULL, or why the step has failed. May be NULL. */
