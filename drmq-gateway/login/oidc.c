@@ -44,14 +44,14 @@ static char *encode(const char *format, const char *const *values) {
         _cleanup_(byte_writer_done) struct byte_writer w;
 
         byte_writer_init(&w, FORM_BYTES_MAX);
-        for (const char *p; (p = strstr(format, "%s")); format = p + 2) {
+        for (const char *p; *values && (p = strstr(format, "%s")); format = p + 2) {
                 byte_writer_bytes(&w, format, (size_t) (p - format));
                 put_encoded(&w, *values++);
         }
         byte_writer_bytes(&w, format, strlen(format) + 1);
         return byte_writer_result(&w) < 0 ? NULL : mem_strdup((const char *) w.data);
 }
-#define ENCODE(format, ...) encode(format, (const char *const[]){ __VA_ARGS__ })
+#define ENCODE(format, ...) encode(format, (const char *const[]){ __VA_ARGS__, NULL })
 
 static const char *text_of(const json_t *object, const char *name) {
         return json_string_value(json_object_get(object, name)) ?: "";
@@ -305,7 +305,7 @@ static int change_session(struct http_request *q) {
         if (http_json(q, "code code_verifier redirect_uri nonce") < 0)
                 return -EINVAL;
         for (size_t i = 0; i < ELEMENTSOF(fields); i++)
-                if (!text_of(q->json, fields[i])[0])
+                if (json_string_length(json_object_get(q->json, fields[i])) == 0)
                         return http_fail(q,
                                          400,
                                          "The field \"%s\" must be a string that is not empty.",
