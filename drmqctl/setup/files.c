@@ -178,23 +178,35 @@ static int prepare_directory(const struct machine *m, const struct machine_keys 
         return r < 0 ? log_error_errno(r, "Cannot prepare %s: %m", m->files) : 0;
 }
 
+/* The files of an unfinished rotation move with their key, because the node looks for them next to it. */
 static int move_key(const struct machine *m, const char *name) {
+        static const char *const suffixes[] = { "", INCOMING_SUFFIX, OUTGOING_SUFFIX };
         const char *path = machine_file(m, name), *target = setup_text("live/%s", name), *text;
         const char *temporary = setup_text("%s.link", path);
         struct stat st;
-        int r;
+        int r = 0;
 
         if (lstat(path, &st) < 0 || !S_ISREG(st.st_mode))
                 return 0;
-        if (setup_read(path, false, &text) < 0)
-                return -EIO;
+        for (size_t i = 0; r >= 0 && i < ELEMENTSOF(suffixes); i++) {
+                const char *from = setup_text("%s%s", path, suffixes[i]);
+
+                if (i > 0 && access(from, F_OK) < 0)
+                        continue;
+                if (setup_read(from, false, &text) < 0)
+                        return -EIO;
+                r = replace_file(machine_file(m, setup_text("%s%s", target, suffixes[i])),
+                                 text,
+                                 i == 0 && streq(name, "ca.pem") ? 0644 : 0600,
+                                 m->owner);
+        }
         (void) unlink(temporary);
-        r = replace_file(
-                machine_file(m, target), text, streq(name, "ca.pem") ? 0644 : 0600, m->owner);
         if (r >= 0)
                 r = symlink(target, temporary) < 0 || rename(temporary, path) < 0
                             ? -errno
                             : fs_sync_dir(m->files);
+        for (size_t i = 1; r >= 0 && i < ELEMENTSOF(suffixes); i++)
+                (void) unlink(setup_text("%s%s", path, suffixes[i]));
         return r < 0 ? log_error_errno(r, "Cannot move %s to live/: %m", path) : 0;
 }
 

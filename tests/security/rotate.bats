@@ -91,6 +91,7 @@ post_numbers() {
         links=$(cat ./*/drmqd.log | grep -c 'encrypted link')
 
         rotate 1 all
+        rotate 2 --prepare # in the middle of the rotation
         for n in 1 2 3; do
                 scrape $n old/ca.pem old/metrics-token
                 scrape $n $keys/ca.pem $keys/metrics-token

@@ -41,7 +41,7 @@ reset_machine() {
         systemctl -q stop 'drmqd@*'
         systemctl reset-failed
         systemctl daemon-reload
-        find /etc/drmq -type f ! -path "$package_defaults" -delete
+        find /etc/drmq ! -type d ! -path "$package_defaults" -delete
         rm -rf /var/lib/drmq/* /var/lib/drmq-{backups,status} /var/lib/{,private/}drmq-worker
         journalctl --sync
         journalctl -q --rotate --vacuum-size=1
