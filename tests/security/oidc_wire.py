@@ -234,6 +234,13 @@ def lost_group() -> None:
     connection.present(sign(groups=["readers2"]), is_renewal=True)
     connection.input.read()  # times out unless the node closes the connection
 
+    assert os.system("drmqctl acl add 'Group:*' allow read --topic idle") == 0
+    connection = Native()
+    connection.log_in(sign(groups=["choir"]))
+    connection.present(sign(groups=[]), is_renewal=True)
+    connection.input.read()
+    assert os.system("drmqctl acl remove 'Group:*' allow read --topic idle") == 0
+
 
 def librdkafka(token: str) -> None:
     from confluent_kafka import KafkaError, Producer

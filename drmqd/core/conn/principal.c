@@ -80,10 +80,14 @@ static bool names_other_group(const struct conn *c,
                               enum acl_permission permission,
                               const char *groups,
                               const char *others) {
-        char principal[ACL_TEXT_MAX + 1];
+        char principal[ACL_TEXT_MAX + 1] = ACL_GROUP_PREFIX "*";
         const struct acl_entry filter = { .principal = principal, .permission = permission };
         size_t n_steps = 0;
 
+        /* Group:* names everyone who has a group. */
+        if (groups[0] && !others[0] &&
+            acls_next(&auth_state(c->broker)->acls, &filter, /* previous= */ NULL, &n_steps))
+                return true;
         for (size_t n; groups[0]; groups += n + 1) {
                 n = strcspn(groups, "\n");
                 (void) snprintf(
