@@ -14,6 +14,7 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/prompt.h"
+#include "state/cluster/access.h"
 #include "drmqctl/access/acls.h"
 #include "drmqctl/suspended.h"
 #include "drmqctl/view.h"
@@ -86,7 +87,7 @@ static void password_done(struct password *p) {
 static int get_new_password(const char *user, struct password *p) {
         int r;
 
-        if (arg_no_password)
+        if (arg_no_password || (user_is_outside(user) && !arg_password_file))
                 return 0;
         if (arg_password_file) {
                 r = password_read(streq(arg_password_file, "-") ? "/dev/stdin" : arg_password_file,
@@ -167,6 +168,10 @@ static int users_remove(char **args, size_t n_args, void *userdata) {
                         return r;
         }
         r = drmq_user_remove(v->client, args[0]);
+        if (r >= 0 && user_is_outside(args[0]))
+                log_warning(
+                        "%s can still log in through the identity provider, with the rights of its groups. To prevent that, disable the account there",
+                        args[0]);
         if (r >= 0)
                 warn_of_suspended_schedules(v->client, /* owner= */ NULL);
         return r < 0 ? connect_error(v->client, r, "Cannot remove the user") : EXIT_DONE;

@@ -13,6 +13,7 @@
 #include "drmqctl/topics/topic-settings.h"
 #include "io/zone-file.h"
 #include "state/cluster/access.h"
+#include "state/cluster/acl-words.h"
 
 #define reject(p, item, format, ...)                                                               \
         ((p)->error = log_error_errno(                                                             \
@@ -174,7 +175,8 @@ static void check_schedule(struct plan *p, const struct item *x) {
                 reject(p, v[KEY_TOPIC], "There would be no topic %s. Add [topic %s]", topic, topic);
         if (v[KEY_PARTITION] && v[KEY_PARTITION]->number >= MAX(n_partitions, UINT64_C(1)))
                 reject(p, v[KEY_PARTITION], "Topic %s would have no such partition", topic);
-        if (v[KEY_OWNER] && p->is_admin && !outcome(p, KIND_USER, v[KEY_OWNER]->data, KEY_SECTION))
+        if (v[KEY_OWNER] && p->is_admin && !user_is_outside(v[KEY_OWNER]->data) &&
+            !outcome(p, KIND_USER, v[KEY_OWNER]->data, KEY_SECTION))
                 reject(p, v[KEY_OWNER], "There would be no user %s", v[KEY_OWNER]->text);
         if (v[KEY_ZONE] && zone_is_unknown(v[KEY_ZONE]->data))
                 reject(p, v[KEY_ZONE], "The time zone %s is not known", v[KEY_ZONE]->text);
@@ -198,7 +200,7 @@ static const char *find_acl_mistake(const struct drmq_acl *a) {
             (strncmp(a->principal, ACL_USER_PREFIX, n) != 0 ||
              streq(a->principal + n, "anonymous")))
                 return "This ACL would match nobody. Write User:NAME or User:ANONYMOUS";
-        return NULL;
+        return acl_principal_is_misspelled(a->principal) ? ACL_MISSPELLED : NULL;
 }
 
 static void check_change(struct plan *p, const struct change *c) {
@@ -207,6 +209,8 @@ static void check_change(struct plan *p, const struct change *c) {
 
         if (i->key == KEY_PARTITIONS && c->present && i->number < c->present->number)
                 reject(p, i, "The topic has %s partitions, and cannot shrink", c->present->text);
+        if (i->key == KEY_PASSWORD && user_is_outside(i->name))
+                reject(p, i, "A user of the identity provider cannot have a password");
         if (i->kind == KIND_ACL && c->wanted && find_acl_mistake(&i->acl))
                 reject(p, i, "%s", find_acl_mistake(&i->acl));
         /* The nodes may be about to join, so this is no error of the file. */

@@ -128,6 +128,30 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
         drmqctl schedules remove tick
 }
 
+@test "the commands and files that manage access know outside users and groups" {
+        cd "$BATS_TEST_TMPDIR"
+        token=$(provider_sign '{"sub": "idp|erin", "groups": ["day shift"]}')
+        run -6 as "$token" drmq-send orders x
+        [[ $output == *"drmqctl acl add"* || $output == *"drmqctl acl list"* ]]
+        printf '%s\n' '[acl User:oidc:idp|erin]' 'allow = write topic orders' '[acl "Group:day shift"]' 'allow = read topic orders' \
+                '[schedule hers]' 'topic = orders' 'every = 1d' 'owner = oidc:idp|erin' >erin.conf
+        drmqctl apply erin.conf
+        drmqctl schedules list --json | jq -en 'input | .owner == "oidc:idp|erin"'
+        drmqctl acl list 'oidc:idp|erin' | grep orders
+        drmqctl export >all.conf
+        prints_nothing drmqctl apply all.conf --dry-run
+        drmqctl schedules remove hers
+
+        drmqctl users add 'oidc:idp|erin' --admin </dev/null
+        start_gateway
+        for principal in oidc:bob group:dev Group: uid:7; do
+                http POST /acls/add -H "Authorization: Bearer $token" --json '{"principal":"'$principal'","host":"*","resource":"topic",
+                        "name":"orders","pattern_type":"literal","operation":"all","permission":"deny"}'
+                problem 400 'would match nobody'
+        done
+        drmqctl users remove 'oidc:idp|erin' 2>&1 | grep 'can still log in'
+}
+
 @test "a new key works at once, and a withdrawn one stops working" {
         is_rejected() { ! as "$old" drmqctl whoami; }
 

@@ -60,6 +60,9 @@ enum drmq_error acl_validate_change(const struct state *s,
                 if (!*ret_text && adds && e.permission == ACL_DENY && !acl_host_is_valid(e.host))
                         *ret_text =
                                 "The host of a deny must be an IP address, a CIDR block or *, or it would stop nobody";
+                if (!*ret_text && adds && e.permission == ACL_DENY &&
+                    acl_principal_is_misspelled(e.principal))
+                        *ret_text = ACL_MISSPELLED;
                 if (*ret_text)
                         return DRMQ_ERROR_INVALID_ARGUMENT;
                 exists = acls_find(&s->access.acls, &e);

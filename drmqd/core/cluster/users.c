@@ -587,7 +587,9 @@ void handle_access_list(struct request *r) {
                 response.acl = (void *) acls.pointers;
                 response.n_acl = acls.n;
         }
-        if (q->user[0] && !access_find_user(state, q->user)) {
+        /* ACLs can name an outside user who has no record. */
+        if (q->user[0] && !access_find_user(state, q->user) &&
+            !(q->list == DRMQ__PROTO__ACCESS_LIST__ACCESS_RULES && user_is_outside(q->user))) {
                 request_fail(r, DRMQ_ERROR_UNKNOWN_USER, "There is no user %.128s", q->user);
                 return;
         }

@@ -123,9 +123,10 @@ static void report_denial(const struct check *k, const char *operation, char *te
                 (void) snprintf(
                         text,
                         PERMIT_TEXT_MAX,
-                        "User %s may not %s. An administrator grants rights with drmqctl acl allow",
+                        "User %s may not %s. An administrator grants rights with drmqctl acl %s",
                         p->name,
-                        what);
+                        what,
+                        k->grants.user ? "allow" : "add");
         else
                 (void) snprintf(text, PERMIT_TEXT_MAX, "User %s may not %s", p->name, what);
 }

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "state/cluster/acl-words.h"
 
+#include <strings.h>
+
+#include "state/cluster/access.h"
 #include "state/cluster/acls.h"
 
 const char *const acl_resource_words[] = {
@@ -39,4 +42,12 @@ uint8_t acl_word_number(const char *const *words, const char *text) {
                                 return (uint8_t) (i + ACL_FIRST_WORD);
                 }
         return 0;
+}
+
+bool acl_principal_is_misspelled(const char *principal) {
+        const size_t n = strlen(ACL_GROUP_PREFIX);
+
+        if (strncasecmp(principal, ACL_GROUP_PREFIX, n) == 0)
+                return strncmp(principal, ACL_GROUP_PREFIX, n) != 0 || !principal[n];
+        return user_is_outside(principal) || strncmp(principal, "uid:", strlen("uid:")) == 0;
 }

@@ -10,3 +10,9 @@ extern const char *const acl_resource_words[],
 
 /* Also accepts Kafka's spellings, AlterConfigs and ALTER_CONFIGS. Returns 0 for an unknown word. */
 uint8_t acl_word_number(const char *const *words, const char *text);
+
+/* Whether a principal lacks "User:" before an outside user or a uid, or has "Group:" in another case or without a name.
+ * Such an ACL matches nobody, although a list shows it like one that works. */
+bool acl_principal_is_misspelled(const char *principal);
+#define ACL_MISSPELLED                                                                             \
+        "This ACL would match nobody. Write User:oidc:NAME, User:uid:NUMBER or Group:NAME"

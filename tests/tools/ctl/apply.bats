@@ -110,6 +110,9 @@ cleanup = acked|local-retention = 1h~1: .* needs cleanup = delete
 [acl User:bob]|deny = read topic a/b~3: No topic can have this name
 [acl User:anonymous]|deny = read topic a~3: This ACL would match nobody
 [acl user:bob]|deny = read topic a~3: This ACL would match nobody
+[acl oidc:bob]|deny = read topic a~3: This ACL would match nobody. Write User:oidc:NAME
+[acl group:dev]|deny = read topic a~3: This ACL would match nobody
+[user oidc:bob]|password-file = /proc/version~3: A user of the identity provider cannot have a password
 [acl User:bob]|deny = read topic a*b~3: In an ACL, \* can only end a name
 [acl User:bob]|deny = read topic a host example.org~3: The host must be
 [schedule s]|topic = new~2: A schedule needs a topic, and either
@@ -125,7 +128,7 @@ cleanup = compact|[schedule s]|topic = new|every = 1h~3: The schedule needs a ke
 [schedule s]|value = "a~3: The closing quote is missing
 [schedule s]|header = a: b~3: Expected header = NAME=VALUE
 END
-        [ "$n" -eq 38 ]
+        [ "$n" -eq 41 ]
         apply 1 '[topic new]|[topic wide]|replicas = 3'
         says 'a.conf:3: The cluster has fewer than 3 nodes'
         apply 2 'partitions = 1|[topic a]|x = 1'
