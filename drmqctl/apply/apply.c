@@ -198,6 +198,7 @@ static int apply(char **args, size_t n_args, void *userdata) {
 static int export(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         _cleanup_(plan_done) struct plan p = { .view = userdata };
         const char *text;
+        size_t n_foreign = 0;
         int r;
 
         if (p.view->form != OUTPUT_AUTO) {
@@ -215,6 +216,11 @@ static int export(_unused_ char **args, _unused_ size_t n_args, void *userdata) 
         r = fd_write_full(STDOUT_FILENO, text, strlen(text));
         if (r < 0)
                 return log_error_errno(r, "Cannot write to stdout: %m");
+        ITEMS_FOREACH(i, &p.present)
+                n_foreign += i->is_foreign && i->kind == KIND_TOPIC;
+        if (n_foreign > 0)
+                log_info("The export omits %zu SQS queue(s) or mirror(s), which cannot be declared",
+                         n_foreign);
         if (!p.is_admin)
                 log_error(
                         "%s is not an administrator, so the export lacks users, ACLs, replica counts and whatever it may not read",

@@ -14,6 +14,10 @@
 #define REPLICAS_PARTITIONS_MAX 50000u
 
 #define SECTION(p, k, n) items_add(&(p)->present, NULL, (struct item){ .kind = (k), .name = (n) })
+#define FOREIGN_SECTION(p, k, n, foreign)                                                          \
+        items_add(&(p)->present,                                                                   \
+                  NULL,                                                                            \
+                  (struct item){ .kind = (k), .name = (n), .is_foreign = (foreign) })
 #define ADD(p, section, k, ...)                                                                    \
         items_add(&(p)->present, (section), (struct item){ .key = (k), __VA_ARGS__ })
 
@@ -100,8 +104,20 @@ static int read_replicas(struct plan *p, const char **names, const uint64_t *sha
                 for (size_t i = 0; views[k].is_on_demand && i < n; i++)
                         if (shards[i] == views[k].shard && !is_internal(KIND_TOPIC, names[i]))
                                 items_find(&p->present, KIND_TOPIC, names[i], KEY_REPLICAS)
-                                        ->is_implied = false;
+                                        ->is_implied = SECTION(p, KIND_TOPIC, names[i])->is_foreign;
         return r == -EOPNOTSUPP && p->wanted ? 0 : r;
+}
+
+/* Until it is promoted, a mirror gets its settings and schedules from its source. */
+static int read_mirrors(struct plan *p) {
+        const struct drmq_mirror *mirrors;
+        size_t n = 0;
+        const int r = drmq_mirrors_list(p->view->client, &mirrors, &n);
+
+        for (size_t i = 0; i < n; i++)
+                if (!streq(mirrors[i].state, "promoted"))
+                        FOREIGN_SECTION(p, KIND_TOPIC, mirrors[i].topic, true)->is_mirror = true;
+        return r == -EOPNOTSUPP ? 0 : MIN(r, 0);
 }
 
 static int read_topics(struct plan *p) {
@@ -112,7 +128,11 @@ static int read_topics(struct plan *p) {
         uint64_t *shards = items_keep(&p->present, new (uint64_t, n + 1));
 
         for (size_t i = 0; i < n; i++)
-                names[i] = SECTION(p, KIND_TOPIC, topics[i].topic->name)->name;
+                names[i] = FOREIGN_SECTION(p,
+                                           KIND_TOPIC,
+                                           topics[i].topic->name,
+                                           queue_state_of(topics[i].text) == QUEUE_CREATED)
+                                   ->name;
         for (size_t i = 0; i < n; i++) {
                 struct item *topic = SECTION(p, KIND_TOPIC, names[i]);
                 const bool is_own = !items_find(
@@ -126,8 +146,8 @@ static int read_topics(struct plan *p) {
                            .is_implied = !is_own);
                 for (unsigned k = 0; k < TOPIC_SETTINGS; k++)
                         add_number(p, topic, KEY_TOPIC_SETTING + k, topics[i].settings[k]);
-                topic->is_implied = !is_own && bytes_are_zero(topics[i].settings,
-                                                              TOPIC_SETTINGS * sizeof(uint64_t));
+                topic->is_implied |= !is_own && bytes_are_zero(topics[i].settings,
+                                                               TOPIC_SETTINGS * sizeof(uint64_t));
         }
         for (size_t i = 0, first = 0; r >= 0 && i < n; i++) {
                 n_partitions += items_number(&p->present, KIND_TOPIC, names[i], KEY_PARTITIONS);
@@ -173,7 +193,11 @@ static int read_groups(struct plan *p) {
 static void add_schedule(struct plan *p, const struct drmq_schedule_info *info) {
         const struct drmq_schedule *s = &info->schedule;
         const struct item *owner = items_find(&p->present, KIND_USER, info->owner, KEY_SECTION);
-        struct item *x = SECTION(p, KIND_SCHEDULE, s->name);
+        const struct item *topic = items_find(&p->present, KIND_TOPIC, s->topic, KEY_SECTION);
+        const bool is_listed =
+                p->wanted && items_find(p->wanted, KIND_SCHEDULE, s->name, KEY_SECTION);
+        struct item *x =
+                FOREIGN_SECTION(p, KIND_SCHEDULE, s->name, topic && topic->is_mirror && !is_listed);
 
         (void) ADD(p, x, KEY_TOPIC, .data = s->topic);
         (void) ADD(p,
@@ -230,7 +254,7 @@ int plan_read_cluster(struct plan *p) {
                         -EPERM,
                         "Users, ACLs and --prune need an administrator, which %s is not. Nothing was changed",
                         p->caller);
-        r = (p->is_admin ? read_users(p) : 0) ?: read_groups(p) ?: read_topics(p);
+        r = (p->is_admin ? read_users(p) : 0) ?: (p->is_admin && needs_all ? read_mirrors(p) : 0) ?: read_groups(p) ?: read_topics(p);
         if (r >= 0 && (needs_all || p->wanted->has_kind[KIND_SCHEDULE]))
                 r = drmq_schedules_list(c, /* name= */ NULL, &schedules, &n);
         if (r < 0)

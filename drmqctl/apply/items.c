@@ -185,6 +185,7 @@ struct item *items_add(struct items *s, const struct item *section, struct item 
         struct map_node *existing;
 
         i->kind = section ? section->kind : i->kind;
+        i->is_implied |= i->is_foreign || (section && section->is_foreign);
         i->name = section ? section->name : items_printf(s, "%s", i->name);
         for (size_t k = 0; k < ELEMENTSOF(strings); k++)
                 *strings[k] = *strings[k] ? items_printf(s, "%s", *strings[k]) : NULL;

@@ -62,6 +62,8 @@ struct item {
         const char *text;    /* I1 */
         const char *where;   /* FILE:LINE, if it is from a file */
         bool is_implied;     /* it is a default, which is neither exported nor pruned */
+        bool is_foreign; /* SQS or a mirror manages this section, so all its items are implied */
+        bool is_mirror;
 };
 
 struct items {

@@ -174,7 +174,8 @@ static void check_schedule(struct plan *p, const struct item *x) {
                 reject(p, v[KEY_TOPIC], "There would be no topic %s. Add [topic %s]", topic, topic);
         if (v[KEY_PARTITION] && v[KEY_PARTITION]->number >= MAX(n_partitions, UINT64_C(1)))
                 reject(p, v[KEY_PARTITION], "Topic %s would have no such partition", topic);
-        if (v[KEY_OWNER] && p->is_admin && !outcome(p, KIND_USER, v[KEY_OWNER]->data, KEY_SECTION))
+        if (v[KEY_OWNER] && p->is_admin && !user_is_outside(v[KEY_OWNER]->data) &&
+            !outcome(p, KIND_USER, v[KEY_OWNER]->data, KEY_SECTION))
                 reject(p, v[KEY_OWNER], "There would be no user %s", v[KEY_OWNER]->text);
         if (v[KEY_ZONE] && zone_is_unknown(v[KEY_ZONE]->data))
                 reject(p, v[KEY_ZONE], "The time zone %s is not known", v[KEY_ZONE]->text);
@@ -188,16 +189,14 @@ static void check_schedule(struct plan *p, const struct item *x) {
 
 /* Returns why an ACL that the node would accept cannot work, or NULL. */
 static const char *find_acl_mistake(const struct drmq_acl *a) {
-        const size_t n = strlen(ACL_USER_PREFIX);
-
         if (!acl_host_is_valid(a->host))
                 return "The host must be an IP address, a CIDR block or *";
         if (streq(a->resource, "topic") && !access_pattern_is_valid(RESOURCE_TOPIC, a->name))
                 return "No topic can have this name";
-        if (strncasecmp(a->principal, ACL_USER_PREFIX, n) == 0 &&
-            (strncmp(a->principal, ACL_USER_PREFIX, n) != 0 ||
-             streq(a->principal + n, "anonymous")))
-                return "This ACL would match nobody. Write User:NAME or User:ANONYMOUS";
+        if ((strncmp(a->principal, ACL_USER_PREFIX, strlen(ACL_USER_PREFIX)) != 0 &&
+             strncmp(a->principal, ACL_GROUP_PREFIX, strlen(ACL_GROUP_PREFIX)) != 0) ||
+            !strchr(a->principal, ':')[1] || streq(a->principal, ACL_USER_PREFIX "anonymous"))
+                return "This ACL would match nobody. Write User:NAME, User:oidc:NAME, User:ANONYMOUS or Group:NAME";
         return NULL;
 }
 
@@ -209,6 +208,8 @@ static void check_change(struct plan *p, const struct change *c) {
                 reject(p, i, "The topic has %s partitions, and cannot shrink", c->present->text);
         if (i->kind == KIND_ACL && c->wanted && find_acl_mistake(&i->acl))
                 reject(p, i, "%s", find_acl_mistake(&i->acl));
+        if (i->key == KEY_PASSWORD && user_is_outside(i->name))
+                reject(p, i, "A user of the identity provider cannot have a password");
         /* The nodes may be about to join, so this is no error of the file. */
         if (i->key == KEY_REPLICAS && i->number > 1 && p->error == 0 &&
             drmq_nodes(p->view->client, &cluster) >= 0 && i->number > cluster->n_nodes)

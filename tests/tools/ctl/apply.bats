@@ -14,7 +14,10 @@ setup() {
         export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/d$BATS_TEST_NUMBER/socket
         TCP=$(cat "$BATS_FILE_TMPDIR/d$BATS_TEST_NUMBER/address")
 }
-teardown() { stop_drmqd "d$BATS_TEST_NUMBER"; }
+teardown() {
+        stop_drmqd "d$BATS_TEST_NUMBER"
+        [ -z "${from:-}" ] || stop_drmqd source
+}
 
 # apply STATUS TEXT [OPTION]...: in the text, | ends a line.
 apply() {
@@ -110,6 +113,9 @@ cleanup = acked|local-retention = 1h~1: .* needs cleanup = delete
 [acl User:bob]|deny = read topic a/b~3: No topic can have this name
 [acl User:anonymous]|deny = read topic a~3: This ACL would match nobody
 [acl user:bob]|deny = read topic a~3: This ACL would match nobody
+[acl group:staff]|deny = read topic a~3: This ACL would match nobody
+[acl oidc:bob]|deny = read topic a~3: This ACL would match nobody
+[user oidc:bob]|password-file = a.conf~3: A user of the identity provider cannot have a password
 [acl User:bob]|deny = read topic a*b~3: In an ACL, \* can only end a name
 [acl User:bob]|deny = read topic a host example.org~3: The host must be
 [schedule s]|topic = new~2: A schedule needs a topic, and either
@@ -125,7 +131,7 @@ cleanup = compact|[schedule s]|topic = new|every = 1h~3: The schedule needs a ke
 [schedule s]|value = "a~3: The closing quote is missing
 [schedule s]|header = a: b~3: Expected header = NAME=VALUE
 END
-        [ "$n" -eq 38 ]
+        [ "$n" -eq 41 ]
         apply 1 '[topic new]|[topic wide]|replicas = 3'
         says 'a.conf:3: The cluster has fewer than 3 nodes'
         apply 2 'partitions = 1|[topic a]|x = 1'
@@ -186,6 +192,31 @@ END
         # These only look like dead-letter topics.
         drmqctl topics create dlq.mine dlq.mine.v1 --partitions 2
         [ "$(drmqctl export | grep -A1 mine | grep -c 'partitions = 2')" -eq 2 ]
+}
+
+@test "--prune keeps a mirror and its schedules until it is promoted" {
+        start_drmqd_as source --set log.sync=never
+        from=$(cat "$BATS_FILE_TMPDIR/source/address")
+        drmqctl -b "$from" apply - <<<$'[topic m]\nretention = 1d\n[schedule s]\ntopic = m\nevery = 1d'
+        timeout 60 drmq-mirror --from "$from" --topics m -e
+        drmqctl schedules list s
+        apply 0 '[topic t]' --prune --yes
+        changes 'add topic t'
+        [ "$(drmqctl export 2>/dev/null | xargs)" = '[topic t] partitions = 1' ]
+        timeout 60 drmq-mirror --from "$from" --topics m --promote
+        apply 8 '[topic t]' --prune --dry-run
+        changes 'remove schedule s|remove topic m deletes the topic and its messages'
+}
+
+@test "users and groups of an identity provider can be declared and exported" {
+        # No token is verified here, so the provider need not work.
+        drmqctl config set oidc.audience drmq
+        drmqctl config set oidc.issuer "http://$TCP"
+        apply 0 '[topic t]|[user "oidc:a#b"]|allow = read topic t|[acl "Group:/night shift"]|deny = read topic t'
+        apply 0 '[acl User:oidc:eve]|allow = write topic t|[schedule s]|topic = t|every = 1d|owner = oidc:eve'
+        drmqctl schedules list s --json | jq -e '.owner == "oidc:eve"'
+        drmqctl export >all.conf
+        prints_nothing drmqctl apply --prune all.conf
 }
 
 @test "a directory is read as a whole, and an empty one prunes nothing" {
