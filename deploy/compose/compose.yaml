@@ -7,7 +7,8 @@
 #     docker compose build && docker compose up -d
 
 x-drmq: &drmq
-  image: drmq:0.6.0
+  # Without .env, Compose would name the project after the directory, and start the nodes with other, empty volumes.
+  image: ${DRMQ_IMAGE:?copy deploy/compose/.env too, because it names the project and its volumes}
   pull_policy: never
   restart: unless-stopped
   read_only: true

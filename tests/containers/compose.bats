@@ -45,6 +45,14 @@ teardown_file() { runtime_teardown; }
         [ "$(jq -r .name "$work/compose.json")" = drmq ]
 }
 
+@test "without .env, Compose fails instead of using other volumes" {
+        cp "$work/deploy/compose/compose.yaml" "$BATS_TEST_TMPDIR"
+        for compose in /usr/bin/docker-compose "$tools/docker-compose"; do
+                run -1 "$compose" -f "$BATS_TEST_TMPDIR/compose.yaml" config
+                [[ $output == *'copy deploy/compose/.env too'* ]]
+        done
+}
+
 @test "a node is unhealthy alone, and three nodes form a healthy cluster without root" {
         start_service drmq1
         wait_until runc exec drmq1 drmq-container alive
