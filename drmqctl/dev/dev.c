@@ -155,6 +155,17 @@ static int start(struct child *c) {
         return r;
 }
 
+static int apply(const char *address) {
+        const char *argv[8] = { "drmqctl", "-b", address, "apply" };
+        size_t n = 4;
+
+        if (arg_yes)
+                argv[n++] = "--yes";
+        argv[n++] = "--";
+        argv[n] = arg_apply;
+        return sibling_run(argv, environ);
+}
+
 static int serve(const char *temporary) {
         struct child *node = children + NODE, *gateway = children + GATEWAY;
         _cleanup_(mem_freep) char *data = mem_asprintf("%s/data", temporary);
@@ -175,14 +186,7 @@ static int serve(const char *temporary) {
                 ?: add_option(gateway, "-b", node->address)
                 ?: start(node);
         if (r >= 0 && arg_apply)
-                r = sibling_run((const char *[]){ "drmqctl",
-                                                  "-b",
-                                                  has_local ? local : node->address,
-                                                  "apply",
-                                                  "--",
-                                                  arg_apply,
-                                                  NULL },
-                                environ);
+                r = apply(has_local ? local : node->address);
         r = r ?: start(gateway);
         if (r != 0)
                 return r;
@@ -248,6 +252,7 @@ static const struct verb_option dev_options[] = {
         { "advertise", "ADDRESS", "the HOST:PORT that Kafka clients are given", .parse = pass_on },
         { "allow-host", "NAME", "accept HTTP requests for this host name", .parse = pass_on, .key = 'h' },
         { "apply", "FILE", "apply this file or directory at the start", .text = &arg_apply },
+        { "yes", NULL, "let --apply make changes that delete messages", .flag = &arg_yes },
         { "set", "KEY=VALUE", "set a key of drmq.conf(5)", .parse = pass_on, .key = 's' },
         {},
 };

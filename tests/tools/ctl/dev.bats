@@ -71,12 +71,30 @@ is_closed() { ! curl -s -o /dev/null "$1"; }
         grep 'drmqd was killed by signal 9' log
         is_closed "$url"
 
-        start_dev --data-dir data
+        echo 'retention = 1d' >>topics.conf
+        run_timeout drmqctl dev --port 0 --http-port 0 --data-dir data --apply topics.conf </dev/null
+        expect 2
+        says 'needs --yes'
+        start_dev --data-dir data --apply topics.conf --yes
+        drmqctl export | grep -x 'retention = 1d'
         [ "$(drmq-recv t -e)" = kept ]
         kill -KILL "$dev"
         ends_with 137
         wait_until is_closed "$url"
         wait_until is_closed "$DRMQ_BROKERS"
+}
+
+@test "apply --prune keeps an SQS queue with its attributes, and export omits it" {
+        start_dev
+        sqs CreateQueue '{"QueueName":"q","Attributes":{"MessageRetentionPeriod":"600","VisibilityTimeout":"7"}}'
+        drmq-send q kept
+        drmq-send plain hello
+        run_timeout drmqctl export
+        says 'omits 1 SQS queue'
+        prints $'[topic plain]\npartitions = 1'
+        prints_nothing drmqctl apply --prune --yes - <<<'[topic plain]'
+        prints_nothing drmqctl apply --prune --yes - <<<$'[topic plain]\n[topic q]'
+        [ "$(drmq-recv q -e)" = kept ]
 }
 
 @test "wrong options are reported, and no address is printed" {
