@@ -79,7 +79,7 @@ TEST(an_excerpt_has_the_records_of_the_original) {
                 _cleanup_(excerpt_source_freep) struct excerpt_source *source = NULL;
                 const size_t n = round < 4 ? 1 : random_between(&random, 1, 500);
                 struct batch_view v;
-                _cleanup_(slice_done) struct slice s =
+                _unused_ _cleanup_(slice_done) struct slice s =
                         make_batch(&random, n, value_max[round % 4], CODEC_NONE, &v);
 
                 ASSERT_OK(excerpt_source_new(&v, &source));

@@ -156,7 +156,7 @@ static struct broker_reply *fetch(uint64_t offset, bool with_envelopes, struct b
 
 static void expect_batch(uint64_t offset, int64_t base, int64_t end, int32_t n_records) {
         struct batch_view v;
-        _cleanup_(broker_reply_freep) struct broker_reply *r =
+        _unused_ _cleanup_(broker_reply_freep) struct broker_reply *r =
                 fetch(offset, /* with_envelopes= */ false, &v);
 
         ASSERT_EQ(v.base_offset, base);

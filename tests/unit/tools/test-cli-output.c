@@ -55,8 +55,7 @@ TEST(rows_in_three_forms) {
         ASSERT_STREQ(text,
                      "NAME         SIZE      TOOK  WELL  WHEN\n"
                      "a            1.5K    1.23ms  yes   2025-11-20T10:00:00.000Z\n"
-                     "longer name    0B  1min 30s  no    -\n" +
-                             0);
+                     "longer name    0B  1min 30s  no    -\n");
 }
 
 TEST(plain_columns_have_tabs_and_raw_numbers) {
