@@ -258,8 +258,8 @@ static void run_contract(const struct implementation *i,
 /* ---- Time and chance ---- */
 
 CONTRACT(clocks_go_on) {
-        usec_t before = io_now(w->io);
         int64_t wall_before_ms = io_wall_ms(w->io);
+        usec_t before = io_now(w->io);
 
         WAIT_FOR(io_now(w->io) > before + 2 * USEC_PER_MSEC);
         ASSERT_GT(io_wall_ms(w->io), wall_before_ms);
