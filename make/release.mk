@@ -39,7 +39,7 @@ build/cross/%/sysroot/complete: tests/lib/deps.sh packaging/sysroot.sh | portabl
 	$(call say,UNPACK)packaging/sysroot.sh $* $(@D)
 cross_make = PKG_CONFIG_SYSROOT_DIR='$(sysroot)' PKG_CONFIG_PATH= \
   PKG_CONFIG_LIBDIR='$(sysroot)/usr/lib/$(triplet_$(1))/pkgconfig:$(sysroot)/usr/share/pkgconfig' \
-  $(MAKE) --no-print-directory $(all_cores) B=build/cross/$(1) CC='$(triplet_$(1))-gcc --sysroot=$(sysroot)'
+  $(MAKE) --no-print-directory -s $(all_cores) B=build/cross/$(1) CC='$(triplet_$(1))-gcc --sysroot=$(sysroot)'
 all_cores = $(if $(filter -j%,$(MAKEFLAGS)),,-j$$(nproc))
 
 .PHONY: portable portable-common portable-$(native_arch) release-files check-ports
@@ -51,7 +51,7 @@ portable-common:
 	$(quiet)$(MAKE) --no-print-directory -s DASHBOARD=debian dashboard-files $(B)/man/drmq-protocol.7
 
 portable-$(native_arch): portable-common
-	$(quiet)$(MAKE) --no-print-directory $(all_cores) $(installed_tools)
+	$(quiet)$(MAKE) --no-print-directory -s $(all_cores) $(installed_tools)
 	$(quiet)packaging/archive.sh $(VERSION) build/portable $(native_arch) / $(B) $(installed_tools)
 
 portable-%: portable-common build/cross/%/sysroot/complete
