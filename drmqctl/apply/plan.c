@@ -13,7 +13,6 @@
 #include "drmqctl/topics/topic-settings.h"
 #include "io/zone-file.h"
 #include "state/cluster/access.h"
-#include "state/cluster/acl-words.h"
 
 #define reject(p, item, format, ...)                                                               \
         ((p)->error = log_error_errno(                                                             \
@@ -190,17 +189,15 @@ static void check_schedule(struct plan *p, const struct item *x) {
 
 /* Returns why an ACL that the node would accept cannot work, or NULL. */
 static const char *find_acl_mistake(const struct drmq_acl *a) {
-        const size_t n = strlen(ACL_USER_PREFIX);
-
         if (!acl_host_is_valid(a->host))
                 return "The host must be an IP address, a CIDR block or *";
         if (streq(a->resource, "topic") && !access_pattern_is_valid(RESOURCE_TOPIC, a->name))
                 return "No topic can have this name";
-        if (strncasecmp(a->principal, ACL_USER_PREFIX, n) == 0 &&
-            (strncmp(a->principal, ACL_USER_PREFIX, n) != 0 ||
-             streq(a->principal + n, "anonymous")))
-                return "This ACL would match nobody. Write User:NAME or User:ANONYMOUS";
-        return acl_principal_is_misspelled(a->principal) ? ACL_MISSPELLED : NULL;
+        if ((strncmp(a->principal, ACL_USER_PREFIX, strlen(ACL_USER_PREFIX)) != 0 &&
+             strncmp(a->principal, ACL_GROUP_PREFIX, strlen(ACL_GROUP_PREFIX)) != 0) ||
+            !strchr(a->principal, ':')[1] || streq(a->principal, ACL_USER_PREFIX "anonymous"))
+                return "This ACL would match nobody. Write User:NAME, User:oidc:NAME, User:ANONYMOUS or Group:NAME";
+        return NULL;
 }
 
 static void check_change(struct plan *p, const struct change *c) {
@@ -209,10 +206,10 @@ static void check_change(struct plan *p, const struct change *c) {
 
         if (i->key == KEY_PARTITIONS && c->present && i->number < c->present->number)
                 reject(p, i, "The topic has %s partitions, and cannot shrink", c->present->text);
-        if (i->key == KEY_PASSWORD && user_is_outside(i->name))
-                reject(p, i, "A user of the identity provider cannot have a password");
         if (i->kind == KIND_ACL && c->wanted && find_acl_mistake(&i->acl))
                 reject(p, i, "%s", find_acl_mistake(&i->acl));
+        if (i->key == KEY_PASSWORD && user_is_outside(i->name))
+                reject(p, i, "A user of the identity provider cannot have a password");
         /* The nodes may be about to join, so this is no error of the file. */
         if (i->key == KEY_REPLICAS && i->number > 1 && p->error == 0 &&
             drmq_nodes(p->view->client, &cluster) >= 0 && i->number > cluster->n_nodes)
