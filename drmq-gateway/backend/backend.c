@@ -7,6 +7,7 @@
 
 #include "api/denial.h"
 #include "auth/gateway-hints.h"
+#include "auth/oidc.h"
 #include "base/alloc.h"
 #include "base/fs.h"
 #include "base/logging.h"
@@ -43,6 +44,8 @@ struct backends {
         const char *brokers; /* for new clients */
         struct discovery *discovery;
         struct pool *pool, *logins, *provider;
+        struct pool
+                *outside_logins; /* they can wait for the identity provider, unlike local ones */
         struct pool *probes; /* for /health and /metrics, which must not queue behind other work */
         struct list list;    /* also the backends that are in use but no longer cached */
         struct map cached;
@@ -304,6 +307,7 @@ static void on_brokers(const char *brokers, void *userdata) {
         (void) pool_set_brokers(all->pool, brokers);
         (void) pool_set_brokers(all->probes, brokers);
         (void) pool_set_brokers(all->logins, brokers);
+        (void) pool_set_brokers(all->outside_logins, brokers);
         (void) pool_set_brokers(all->provider, brokers);
         LIST_FOREACH(&all->list, b, struct backend, link)
                 backend_uncache(b);
@@ -324,6 +328,8 @@ int backends_new(struct gateway *g, struct backends **ret) {
                 r = pool_new(g->event, all->brokers, PROBE_THREADS, &all->probes);
         if (r >= 0)
                 r = pool_new(g->event, all->brokers, LOGIN_THREADS, &all->logins);
+        if (r >= 0)
+                r = pool_new(g->event, all->brokers, LOGIN_THREADS, &all->outside_logins);
         if (r >= 0)
                 r = pool_new(g->event, all->brokers, PROVIDER_THREADS, &all->provider);
         if (r >= 0)
@@ -347,6 +353,7 @@ struct backends *backends_free(struct backends *all) {
 
         all->gateway->is_stopping = true;
         pool_free(TAKE_PTR(all->logins));
+        pool_free(TAKE_PTR(all->outside_logins));
         pool_free(TAKE_PTR(all->provider));
         pool_free(TAKE_PTR(all->pool));
         pool_free(TAKE_PTR(all->probes));
@@ -501,7 +508,12 @@ int backend_submit(struct backend *b, struct job *j) {
 }
 
 int backend_submit_login(struct backend *b, struct job *j) {
-        j->credential = &b->credential;
-        return pool_submit(
-                b->all->logins, j, MIN(b->all->gateway->config.timeout_usec, LOGIN_USEC));
+        const struct credential *c = &b->credential;
+        const bool is_outside =
+                c->kind == CREDENTIAL_TOKEN && oidc_is_token(c->secret, strlen(c->secret));
+
+        j->credential = c;
+        return pool_submit(is_outside ? b->all->outside_logins : b->all->logins,
+                           j,
+                           MIN(b->all->gateway->config.timeout_usec, LOGIN_USEC));
 }

@@ -169,11 +169,25 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
 @test "a provider that hangs is a problem, and blocks neither cached keys nor local logins" {
         token=$(provider_token alice)
         add_user local
+        for i in {1..8}; do strangers+=("$(provider_sign '{"sub": "stranger-'"$i"'"}')x"); done
+        start_gateway
         drmqctl config set oidc.refresh_interval 3s
         kill -STOP "$(<"$(provider_dir)/pid")"
         patience=40 wait_until has_problem 'cached keys'
         as "$token" drmqctl whoami
         DRMQ_USER=local DRMQ_PASSWORD_FILE=$(password_file local) drmqctl -b "$KAFKA" whoami
+
+        # At the gateway, a local login overtakes tokens that wait for a key.
+        for stranger in "${strangers[@]}"; do
+                curl -s --noproxy '*' -m 30 --oauth2-bearer "$stranger" "$url/session" >>"$BATS_TEST_TMPDIR/waiting" 3>&- &
+                pids+=($!)
+        done
+        are_waiting() { [ "$(drmqctl connections --json | jq -s 'flatten | map(select(.client == "drmq-gateway" and .user == "anonymous")) | length')" -ge 4 ]; }
+        wait_until are_waiting
+        http GET /session -u 'local:the secret of local'
+        replies 200
+        [ ! -s "$BATS_TEST_TMPDIR/waiting" ]
+        wait "${pids[@]}"
         grep 'Cannot fetch the keys of the identity provider: .*No progress' "$LOG"
         kill -CONT "$(<"$(provider_dir)/pid")"
         patience=40 wait_until drmqctl status
