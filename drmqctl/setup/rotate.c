@@ -36,6 +36,7 @@ struct run {
         const char *name;       /* of the kind */
         struct member *members; /* the local node is first */
         size_t n;
+        bool has_finished; /* the rotation of an earlier kind */
 };
 
 static int list_members(struct run *x) {
@@ -224,7 +225,13 @@ static int check_started(const struct run *x) {
                         x->name,
                         is_started ? "Repeat the command on the machine where the rotation began"
                                    : "Start a new rotation, which gives all nodes the same one");
-        if (!is_started)
+        /* The kinds start and finish in the same order, so this is how an interrupted start looks. */
+        if (!is_started && x->has_finished)
+                log_warning(
+                        "This command has not replaced the key (%s), because no rotation of it is in progress. To start one, run: drmqctl cluster rotate %s",
+                        x->name,
+                        x->name);
+        else if (!is_started)
                 log_info("No rotation (%s) is in progress on the nodes that have responded",
                          x->name);
         return is_started;
@@ -244,6 +251,7 @@ static int finish(struct run *x) {
         if (r < 0)
                 return r;
 
+        x->has_finished = true;
         for (const struct member *m = x->members; m < x->members + x->n; m++)
                 if (m->has_failed)
                         log_warning(

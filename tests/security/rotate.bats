@@ -149,7 +149,8 @@ post_numbers() {
         wait_until is_up 1 3
         fails 'Node 1 has an unfinished rotation' rotate 3 secret
         fails 'where the rotation began' rotate 3 secret --finish
-        wait_until rotate 1 secret --finish
+        wait_until eval 'rotate 1 all --finish 2>warnings'
+        grep 'has not replaced the key (ca)' warnings
         all_agree 3
 
         crash 3
