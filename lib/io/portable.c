@@ -30,28 +30,29 @@ static const char *find_ca_file(void) {
 
 /* The layout is that of packaging/archive.sh. */
 static void find_paths(void) {
-        static char provider[PATH_MAX + 32], zones[PATH_MAX + 32];
+        static char provider_path[PATH_MAX + 32], zones_path[PATH_MAX + 32];
         char self[PATH_MAX];
         const char *top;
 
         if (!realpath("/proc/self/exe", self))
                 return;
         top = dirname(dirname(self));
-        (void) snprintf(provider, sizeof(provider), "%s/lib/drmq-portable/legacy.so", top);
-        (void) snprintf(zones, sizeof(zones), "%s/share/drmq/zoneinfo", top);
-        if (access(provider, F_OK) < 0)
+        (void) snprintf(
+                provider_path, sizeof(provider_path), "%s/lib/drmq-portable/legacy.so", top);
+        (void) snprintf(zones_path, sizeof(zones_path), "%s/share/drmq/zoneinfo", top);
+        if (access(provider_path, F_OK) < 0)
                 return;
 
-        paths.legacy_provider = provider;
+        paths.legacy_provider = provider_path;
         paths.ca_file = find_ca_file();
         /* The system's zones come first, because they get updates. */
         if (access("/usr/share/zoneinfo/Europe", F_OK) < 0)
-                paths.zone_directory = zones;
+                paths.zone_directory = zones_path;
 }
 
 const struct portable_paths *portable_paths(void) {
-        static pthread_once_t once = PTHREAD_ONCE_INIT;
+        static pthread_once_t paths_once = PTHREAD_ONCE_INIT;
 
-        pthread_once(&once, find_paths);
+        pthread_once(&paths_once, find_paths);
         return &paths;
 }

@@ -737,8 +737,9 @@ TEST(no_memory_for_a_value_leaves_the_old_one) {
         config_init(&c);
         for (size_t i = 0; i < config_n_keys; i++) {
                 const struct config_key *k = config_keys + i;
-                const char *first = k->type == CONFIG_PEERS ? "2:a:1"
-                                    : k->type == CONFIG_URL ? "file:///a"
+                const char *first = k->type == CONFIG_PEERS    ? "2:a:1"
+                                    : k->type == CONFIG_URL    ? "file:///a"
+                                    : k->type == CONFIG_ISSUER ? "https://a"
                                     : k->type == CONFIG_ADDRESS || k->type == CONFIG_ASKED ||
                                                     k->type == CONFIG_ADDRESSES
                                             ? "a:1"
@@ -869,10 +870,13 @@ TEST(the_sample_shows_each_key_with_its_default) {
                                         config_keys[i].name);
                 ASSERT_STREQ(section, expected);
                 mem_free(expected);
+                const bool has_text_default = config_keys[i].type == CONFIG_TEXT &&
+                                              !streq(config_keys[i].default_text, "none");
                 expected = mem_asprintf("#%s=%s",
                                         short_name,
                                         config_keys[i].type >= CONFIG_FILENAME &&
-                                                        config_keys[i].type <= CONFIG_ASKED
+                                                        config_keys[i].type <= CONFIG_ASKED &&
+                                                        !has_text_default
                                                 ? ""
                                                 : config_keys[i].default_text);
                 ASSERT_STREQ(line, expected);
