@@ -35,7 +35,7 @@ $(F)/fuzz-credential: $(F)/obj/drmq-gateway/backend/credential.o
 $(F)/fuzz-cursor: $(F)/obj/drmq-gateway/api/cursor.o
 $(F)/fuzz-lease-token: $(F)/obj/drmq-gateway/api/lease-token.o $(F)/obj/drmq-gateway/steps/format.o
 $(F)/fuzz-signature: $(F)/obj/drmq-gateway/backend/signature.o
-$(F)/fuzz-oidc: $(F)/obj/drmqd/oidc-token.o
+$(F)/fuzz-oidc: $(F)/obj/drmqd/oidc/token.o
 $(F)/fuzz-oidc: private libs += $(PKG_LIBS_drmqd)
 $(F)/fuzz-sqs-query: $(F)/obj/drmq-gateway/sqs/query.o $(F)/obj/drmq-gateway/sqs/request.o
 $(F)/fuzz-sqs-attributes: $(F)/obj/drmq-gateway/sqs/attributes.o $(F)/obj/drmq-gateway/sqs/request.o

@@ -9,7 +9,7 @@ $(B)/bin/drmq-sim: $(P)/obj/tests/sim/main.o $(planted_lib)
 	@mkdir -p $(@D)
 	$(call say,LINK)$(link)
 
-$(P)/bin/drmqd: $(patsubst %.c,$(P)/obj/%.o,$(sort $(wildcard drmqd/*.c))) $(planted_lib)
+$(P)/bin/drmqd: $(patsubst %.c,$(P)/obj/%.o,$(filter-out drmqd/core/%,$(call c_files,drmqd))) $(planted_lib)
 	@mkdir -p $(@D)
 	$(call say,LINK)$(link)
 
@@ -33,7 +33,7 @@ $(B)/tests/fuzz/replay-cursor: $(B)/obj/drmq-gateway/api/cursor.o
 $(B)/tests/unit/tools/test-lease-token $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/api/lease-token.o
 $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/steps/format.o
 $(B)/tests/fuzz/replay-signature: $(B)/obj/drmq-gateway/backend/signature.o
-$(B)/tests/fuzz/replay-oidc: $(B)/obj/drmqd/oidc-token.o
+$(B)/tests/fuzz/replay-oidc: $(B)/obj/drmqd/oidc/token.o
 $(B)/tests/fuzz/replay-oidc: private libs += $(PKG_LIBS_drmqd)
 $(B)/tests/fuzz/replay-sqs-query: $(B)/obj/drmq-gateway/sqs/query.o $(B)/obj/drmq-gateway/sqs/request.o
 $(B)/tests/fuzz/replay-sqs-attributes: $(B)/obj/drmq-gateway/sqs/attributes.o $(B)/obj/drmq-gateway/sqs/request.o

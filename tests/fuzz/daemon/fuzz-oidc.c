@@ -6,7 +6,7 @@
 #include <jose/b64.h>
 
 #include "base/alloc.h"
-#include "drmqd/oidc-token.h"
+#include "drmqd/oidc/token.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 

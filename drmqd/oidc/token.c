@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/oidc-token.h"
+#include "drmqd/oidc/token.h"
 
 #include <jose/jose.h>
 #include <stdarg.h>

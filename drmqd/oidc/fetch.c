@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/oidc-fetch.h"
+#include "drmqd/oidc/fetch.h"
 
 #include <jansson.h>
 #include <stdarg.h>
