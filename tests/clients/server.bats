@@ -8,7 +8,8 @@ load clients
 setup_file() {
         install_python "$built"/drmq-*.whl
         install_node
-        start_drmqd && start_gateway
+        start_drmqd
+        start_gateway
         export DRMQ_TEST_SERVER=$url
         cd "$app"
 

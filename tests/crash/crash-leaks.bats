@@ -16,7 +16,11 @@ teardown() {
 }
 
 @test "valgrind finds no leak, no open descriptor and no error in a daemon" {
-        valgrind --error-exitcode=99 --leak-check=full --show-leak-kinds=all --track-fds=yes --log-file="$dir/valgrind" \
+        # libjose makes OpenSSL read its configuration, and OpenSSL never frees the lock that it creates for that.
+        printf '%s\n' '{' openssl Memcheck:Leak 'match-leak-kinds: reachable' ... fun:CRYPTO_THREAD_lock_new ... \
+                fun:CONF_modules_load '}' >"$dir/suppressions"
+        valgrind --error-exitcode=99 --leak-check=full --show-leak-kinds=all --errors-for-leak-kinds=all \
+                --suppressions="$dir/suppressions" --track-fds=yes --log-file="$dir/valgrind" \
                 "$daemon" --data-dir "$data" --node "crash-$$" --listen "$broker" 2>>"$dir/daemon.log" 3>&- &
         daemon_pid=$!
         daemon_wait
@@ -39,7 +43,7 @@ teardown() {
         wait "$daemon_pid"
         cat "$dir/valgrind"
         grep -q 'ERROR SUMMARY: 0 errors' "$dir/valgrind"
-        grep -q 'All heap blocks were freed' "$dir/valgrind"
+        grep -qE 'All heap blocks were freed|still reachable: 0 bytes' "$dir/valgrind"
         # Each descriptor that is open at the end came from whoever started it.
         [ "$(grep -c '== Open ' "$dir/valgrind")" -eq "$(grep -c '<inherited from parent>' "$dir/valgrind")" ]
 

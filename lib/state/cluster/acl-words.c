@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "state/cluster/acl-words.h"
 
-#include <strings.h>
 
 #include "state/cluster/access.h"
 #include "state/cluster/acls.h"
@@ -46,8 +45,12 @@ uint8_t acl_word_number(const char *const *words, const char *text) {
 
 bool acl_principal_is_misspelled(const char *principal) {
         const size_t n = strlen(ACL_GROUP_PREFIX);
+        size_t i = 0;
 
-        if (strncasecmp(principal, ACL_GROUP_PREFIX, n) == 0)
+        /* strncasecmp() depends on the locale, which replicated state must not. */
+        while (i < n && (principal[i] | 0x20) == (ACL_GROUP_PREFIX[i] | 0x20))
+                i++;
+        if (i == n)
                 return strncmp(principal, ACL_GROUP_PREFIX, n) != 0 || !principal[n];
         return user_is_outside(principal) || strncmp(principal, "uid:", strlen("uid:")) == 0;
 }

@@ -91,7 +91,8 @@ END
         drmqctl -b unix:socket topics list | grep ^orders
 
         # A change that can delete messages waits for the command that the log names.
-        kill "$waiting" && wait "$waiting"
+        kill "$waiting"
+        wait "$waiting"
         echo 'retention = 1d' >>apply/a.conf
         unshare -rm "$entry" "${node[@]}" 2>log </dev/null 3>&- &
         waiting=$!
