@@ -188,7 +188,7 @@ int login_start(struct credentials *c,
         if (!l->is_from_file && secret_has_expired(l))
                 return give_up(text,
                                -EACCES,
-                               "Login failed: the token has expired, and has not been replaced");
+                               "Login failed: the token has expired and was not replaced");
         r = send_first_step(l,
                             l->is_ticket      ? c->ticket_password
                             : l->is_from_file ? current

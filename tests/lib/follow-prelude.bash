@@ -26,7 +26,8 @@ make() {
         if [ "$*" = check ] || { [ "$*" = deb ] && [ -z "$REAL_PACKAGES" ]; }; then
                 command make -n "$@" >/dev/null
         else
-                command make "$@"
+                # The system's libraries are not below $DESTDIR, and such a path in the flags would defeat ccache.
+                env -u PKG_CONFIG_SYSROOT_DIR make "$@"
         fi
 }
 

@@ -19,7 +19,7 @@ setup() {
 @test "without dpkg, make names the missing libraries, and finds them once they are installed" {
         mv modules/{jansson,libedit}.pc .
         run -2 "${elsewhere[@]}" run
-        [[ ${lines[0]} == *'are missing: jansson libedit' ]]
+        [[ ${lines[0]} == *'are missing: jansson libedit'* ]] # jose needs jansson too
         [ "${#lines[@]}" -eq 3 ]
         run -2 "${elsewhere[@]}" "$PWD/build/flags"
         [[ $output == *'are missing: jansson libedit'* ]]
