@@ -164,8 +164,8 @@ is_cleaned_up() { prints_nothing all_of "$topic"; }
 @test "a standby has the results, and the same group decides there" {
         drmq-send "$topic" job later
         receive
+        work_as another true -n 2 # first, because the topic removes a job that all its groups have finished
         finish copied 600000
-        work_as another true -n 2
         start_drmqd_as standby
         standby=unix:$(drmqd_dir standby)/socket
         timeout 60 drmq-mirror --from "drmq://$DRMQ_BROKERS" -b "$standby" --topics "$topic" --groups '*' -e
