@@ -117,7 +117,9 @@ verb_options() {
         keeps options drmq-bench
         keeps fields drmq-bench send bench -n 100
         keeps fields drmq-bench recv bench -n 100
-        old drmq-bench queue work -n 100 --json | jq -e '.messages == 100'
+        use_node new
+        old drmq-bench send work -n 100
+        [ "$(old drmq-bench queue work -n 100 --json | jq .messages)" = 100 ]
 }
 
 @test "the released gateway sends, leases and acknowledges through the current daemon" {
