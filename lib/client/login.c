@@ -186,9 +186,8 @@ int login_start(struct credentials *c,
         l->is_from_file =
                 c->path && c->read_secret(c->path, current) >= 0 && !streq(current, c->secret);
         if (!l->is_from_file && secret_has_expired(l))
-                return give_up(text,
-                               -EACCES,
-                               "Login failed: the token has expired and was not replaced");
+                return give_up(
+                        text, -EACCES, "Login failed: the token has expired and was not replaced");
         r = send_first_step(l,
                             l->is_ticket      ? c->ticket_password
                             : l->is_from_file ? current

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "state/cluster/acl-words.h"
 
-
 #include "state/cluster/access.h"
 #include "state/cluster/acls.h"
 
