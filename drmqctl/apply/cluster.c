@@ -164,7 +164,7 @@ static void on_group(const char *name, void *userdata) {
         SECTION((struct plan *) userdata, KIND_GROUP, name)->is_implied = true;
 }
 
-/* What workers and Kafka clients have set is not the files' concern. */
+/* The files do not manage settings that workers and Kafka clients have made. */
 static int read_groups(struct plan *p) {
         struct drmq_group_setting s[DRMQ_GROUP_KEYS];
         int r = !p->wanted || p->prunes ? client_configured_groups(p->view->client, on_group, p)

@@ -3,7 +3,7 @@
 
 #include <stdbool.h>
 
-/* What the nodes last told any client of a gateway. See LoginResponse and Error in drmq.proto. */
+/* The latest hints from the nodes to any client of a gateway. See LoginResponse and Error in drmq.proto. */
 struct gateway_hints {
         _Atomic bool are_known, has_host_denies, is_crowded;
         _Atomic bool needs_login; /* the last denial of an anonymous client */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* What clients and nodes know about the tokens of an OpenID Connect provider. Only drmqd verifies them. */
+/* Definitions for the tokens of an OpenID Connect provider. Only drmqd verifies them. */
 
 #include "base/macro.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* What the broker exchanges with broker_events.fetch_issuer and .verify_token. See conn/issuer.h. */
+/* The arguments of broker_events.fetch_issuer and .verify_token. See conn/issuer.h. */
 
 #include "auth/oidc.h"
 #include "drmqd/core/node/config.h"

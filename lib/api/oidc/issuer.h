@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* What the gateway needs to know about the cluster's identity provider. libdrmq does not export it. */
+/* Describes the cluster's identity provider to the gateway. libdrmq does not export this. */
 
 #include "auth/oidc.h"
 #include "base/time.h"

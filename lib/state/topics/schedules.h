@@ -111,7 +111,7 @@ const struct schedule *schedule_find_id(const struct state *s, uint64_t id);
 const struct schedule_status *schedule_status_find(const struct state *s, uint64_t id);
 /* Whether a schedule with a message of this size fits, in place of @old unless that is NULL. */
 bool schedules_have_room(const struct state *s, const struct schedule *old, size_t message_bytes);
-/* What counts against SCHEDULES_BYTES_MAX: the message and the owner's groups. */
+/* The bytes that count against SCHEDULES_BYTES_MAX: the message and the owner's groups. */
 size_t schedule_bytes(const struct schedule *x);
 
 /* Each writes an ADMIN_SCHEDULE operation. If it takes effect, the state remembers a nonzero @call. */
