@@ -92,13 +92,18 @@ static int carry_out_intent(struct overlay *o, struct overlay_shard *s) {
         return r == -ENOMEM ? r : 0;
 }
 
-static int cut_incomplete_write(struct overlay *o, struct overlay_shard *s) {
+/* Sets @ret_last_index to where the log seems to end, also if it is damaged. */
+static int
+cut_incomplete_write(struct overlay *o, struct overlay_shard *s, uint64_t *ret_last_index) {
         _cleanup_(mem_freep) char *dir = datadir_path_of_shard(o->dir, s->number);
         struct recovered *found = NULL;
         int r;
 
         draft_begin(o->draft);
         r = dir ? recovery_run(o->io, dir, s->number, /* tracer= */ NULL, &found) : -ENOMEM;
+        *ret_last_index = r >= 0 ? found->last_index : 0;
+        if (r >= 0 && found->report.n_damaged_regions == 0 && !found->report.tail_is_damaged)
+                s->end_index = found->last_index;
         if (r >= 0 && found->report.cut_index > 0) {
                 const struct segment *newest = found->segments[found->n_segments - 1];
 
@@ -112,6 +117,23 @@ static int cut_incomplete_write(struct overlay *o, struct overlay_shard *s) {
         draft_end(o->draft, /* keep= */ s->cut_path);
         s->is_recovered = r != -ENOMEM;
         return s->is_recovered ? 0 : r;
+}
+
+/* A write that a running node completes during recovery looks like damage. As with the journal, damage
+ * counts only if two attempts in a row find the same. */
+static int recover_shard(struct overlay *o, struct overlay_shard *s) {
+        uint64_t previous = UINT64_MAX;
+
+        s->end_index = UINT64_MAX;
+        for (unsigned i = 0; i < READ_ATTEMPTS; i++) {
+                uint64_t seen;
+                const int r = cut_incomplete_write(o, s, &seen);
+
+                if (r < 0 || s->end_index != UINT64_MAX || s->cut_path || seen == previous)
+                        return r;
+                previous = seen;
+        }
+        return 0;
 }
 
 int overlay_new(struct io *io, const char *dir, struct overlay **ret) {
@@ -167,7 +189,7 @@ int overlay_recover_shard(struct io *io, uint64_t number, const struct overlay_s
                         continue;
                 if (ret)
                         *ret = s;
-                return (s->is_recovered ? 0 : cut_incomplete_write(o, s)) ?: 1;
+                return (s->is_recovered ? 0 : recover_shard(o, s)) ?: 1;
         }
         return 0;
 }

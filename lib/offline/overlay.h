@@ -18,6 +18,9 @@ struct overlay_shard {
         uint64_t cut_pos;
         uint64_t cut_index; /* these two are as in struct recovery_report */
         uint64_t lost_index;
+        /* The last entry that was completely written, or UINT64_MAX if recovery found damage. Only a
+         * running node can have written anything after it. */
+        uint64_t end_index;
 };
 
 /* Replays the commit journal, and completes interrupted truncations and installations. Sets @ret to NULL

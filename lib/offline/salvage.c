@@ -64,6 +64,7 @@ struct course {
         uint64_t number;
         struct walk *walk;
         uint64_t next_index;
+        uint64_t end_index;           /* a running node may still be writing later entries (I2) */
         uint64_t copied_index;        /* the last entry whose batches have been copied */
         struct state *start;          /* of the newest checkpoint: says what was to go */
         const struct state *messages; /* at the end of the log; NULL: not known yet */
@@ -100,12 +101,17 @@ static int course_look_at_start(struct course *c) {
 
 /* @from_newest: from the newest checkpoint on, not from the first file. Return: as above. */
 static int course_begin(struct course *c, struct salvage *s, uint64_t number, bool from_newest) {
+        const struct overlay_shard *recovered;
         int r;
 
         *c = (struct course){ .salvage = s, .number = number };
         c->dir = datadir_path_of_shard(s->from, number);
         if (!c->dir)
                 return -ENOMEM;
+        r = overlay_recover_shard(s->io, number, &recovered);
+        if (r < 0)
+                return r;
+        c->end_index = r > 0 ? recovered->end_index : UINT64_MAX;
 
         /* What has gone by the time that files are listed, a checkpoint said before. */
         if (from_newest) {
@@ -127,6 +133,13 @@ static int course_begin(struct course *c, struct salvage *s, uint64_t number, bo
                         c->next_index = MIN(c->next_index, walk_first_index(c->walk));
         }
         return 0;
+}
+
+/* Like walk_next(), but ends at c->end_index. */
+static int course_next(struct course *c, struct entry *ret) {
+        const int r = c->next_index > c->end_index ? 0 : walk_next(c->walk, ret);
+
+        return r > 0 ? ret->index <= c->end_index : r;
 }
 
 /* @index is the next that is there. */
@@ -208,6 +221,9 @@ static int course_end(struct course *c, uint64_t last) {
         uint64_t n_bytes;
         int r;
 
+        if (c->next_index > c->end_index)
+                return 0;
+        last = MIN(last, c->end_index);
         if (last >= c->next_index) {
                 r = course_has_next(c);
                 return r == 0 ? course_go_to(c, last + 1) : MIN(r, 0);
@@ -310,7 +326,7 @@ load_state(struct salvage *s, uint64_t number, const struct state *topics, struc
                 r = add_stored_partitions(&c, topics, state);
         if (r < 0)
                 return r;
-        while ((r = walk_next(c.walk, &e)) > 0) {
+        while ((r = course_next(&c, &e)) > 0) {
                 if (e.index <= state->index)
                         continue;
                 r = number == 0 ? course_go_to(&c, e.index) : 0;
@@ -1279,8 +1295,10 @@ static int copy_messages(struct course *c, struct writer_log *l) {
         struct entry e;
         int r;
 
+        /* A running node may have written a later checkpoint. */
+        c->end_index = MAX(c->end_index, c->messages->index);
         r = salvage_store(c, l);
-        while (r >= 0 && (r = walk_next(c->walk, &e)) > 0) {
+        while (r >= 0 && (r = course_next(c, &e)) > 0) {
                 /* A running daemon may have moved the missing entries to the store (I2). */
                 r = e.index > c->next_index ? salvage_store(c, l) : 0;
                 if (r < 0 || e.index <= c->copied_index)

@@ -16,6 +16,13 @@ setup() {
         cd "$BATS_TEST_TMPDIR" || return
 }
 
+teardown() {
+        [ -n "${load-}" ] || return 0
+        kill "$load" || true
+        load=
+        stop_drmqd busy
+}
+
 # What --dir has of a topic is what was sent: a commit is named at the latest 10 ms after the last write.
 dir_has() { # N
         [ "$(drmq-recv --dir "$DATA" "$topic" -e | wc -l)" -eq "$1" ]
@@ -552,21 +559,19 @@ serve() {
 
 @test "beside a daemon that writes and drops files, verify and salvage find nothing wrong" {
         small=(--set log.segment_size=1M --set log.checkpoint_size=1M --set log.max_bytes=4M)
-        start_drmqd_as busy "${small[@]}"
+        ASAN_OPTIONS=${ASAN_OPTIONS:-}:verify_asan_link_order=0 LD_PRELOAD=$(preload slow-write) start_drmqd_as busy "${small[@]}"
         dir=$(drmqd_dir busy)
-        seq 1000000000 2>/dev/null | drmq-send -b "unix:$dir/socket" numbers --rate 300000 2>/dev/null 3>&- &
+        seq 1000000000 2>/dev/null 3>&- | drmq-send -b "unix:$dir/socket" numbers --rate 300000 2>/dev/null 3>&- &
         load=$!
         wait_until eval "[ ! -e '$dir/data/shard-1/00000000000000000001.log' ]"
-        for round in {1..10}; do
+        for round in {1..20}; do
                 run_timeout drmqctl log verify "$dir/data"
                 expect 0
                 run_timeout drmqctl log salvage "$dir/data" --to "rescued-$round"
                 expect 0
         done
-        kill $load
-        wait $load || true
-        stop_drmqd busy
-        run_timeout drmqctl log verify rescued-10
+        teardown
+        run_timeout drmqctl log verify rescued-20
         expect 0
 }
 
