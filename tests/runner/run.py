@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import supervise
-from verdict import Verdict, evaluate
+from verdict import Verdict, evaluate, has_ended_with_failure
 
 COLUMNS = ("test", "wall_seconds", "cpu_seconds", "passed", "skipped", "failed", "repeated", "failures")
 Row = dict[str, str]
@@ -49,14 +49,25 @@ class Attempt:
         directory.chmod(0o711)
         self.files[2].chmod(0o622)
         self.environment = INHERITED | test.settings | {"DRMQ_CRASH_LOG": str(self.files[2])}
+        self.limit = float(self.environment.get("DRMQ_FILE_TIMEOUT", 900))
+        self.is_stopped = False
         self.pid = supervise.start([str(Path(__file__).with_name("start.sh")), test.path], self.environment, directory,
-                                   float(self.environment.get("DRMQ_FILE_TIMEOUT", 900)))
+                                   self.limit)
+
+    def stop_if_lingering(self) -> None:
+        """A failed case does not stop its background processes, and bats would wait for them until the time limit."""
+        stdout = self.files[0]
+        if self.is_stopped or time.time() - stdout.stat().st_mtime < self.limit / 30:
+            return
+        if has_ended_with_failure(stdout.read_text(errors="replace")):
+            self.is_stopped = True
+            os.kill(self.pid, signal.SIGTERM)
 
     def finish(self, status: int, cpu: float) -> tuple[Verdict, Row]:
         wall = time.monotonic() - self.started
         stdout, stderr, crashes = (file.read_text(errors="replace") for file in self.files)
         self.temporary.cleanup()
-        verdict = evaluate(self.test.path, status, stdout, stderr, crashes, self.environment)
+        verdict = evaluate(self.test.path, 1 if self.is_stopped else status, stdout, stderr, crashes, self.environment)
         print(f"{'FAIL' if verdict.failures else 'ok  '} {self.test.name} ({wall:.1f} s, CPU {cpu:.1f} s)")
         for line in stdout.splitlines() + stderr.splitlines():
             if not line.startswith(("ok ", "1..")):
@@ -114,6 +125,8 @@ def run(tests: list[Test], jobs: int, extra_jobs: int, results: Path) -> list[tu
             attempt = Attempt(waiting.pop(0))
             running[attempt.pid] = attempt
             continue
+        for attempt in running.values():
+            attempt.stop_if_lingering()
         pid, status, usage = os.wait4(-1, os.WNOHANG)
         if pid in running:
             attempt = running.pop(pid)

@@ -50,9 +50,16 @@ flaky() {
 }
 
 @test "a file that hangs fails at its time limit, and is not repeated" {
-        flaky a.bats 'trap "" TERM; tail -f /dev/null'
+        mock a.bats 'echo 1..2; echo not ok 1; trap "" TERM; tail -f /dev/null'
         run -1 "$runner" --repeat DRMQ_FILE_TIMEOUT=1 a.bats
         [[ $output == *'Still running: '*'FAILED: a.bats: '*'exceeded its time limit'* ]]
+        [[ $output != *Repeating* ]]
+}
+
+@test "a file that lingers after a failed last case is stopped before its time limit, and may be repeated" {
+        flaky a.bats 'tail -f /dev/null'
+        run -0 "$runner" --repeat DRMQ_FILE_TIMEOUT=60 a.bats
+        [[ $output == *'Still running: tail'*'Repeated after a failure: a.bats: race'$'\n'* ]]
 }
 
 @test "no daemon outlives its test, even if the runner is interrupted" {

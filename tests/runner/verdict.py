@@ -22,6 +22,12 @@ class Verdict:
     may_repeat: bool = False
 
 
+def has_ended_with_failure(stdout: str) -> bool:
+    """Returns True if every planned case has been reported, and one of them failed."""
+    cases = re.findall(r"^(not )?ok\b", stdout, re.M)
+    return any(cases) and re.findall(r"^1\.\.(\d+)", stdout, re.M) == [str(len(cases))]
+
+
 def evaluate(test: str, status: int, stdout: str, stderr: str, crashes: str, environment: dict[str, str]) -> Verdict:
     verdict = Verdict()
     fatal = sorted(set(crashes.splitlines()))
