@@ -952,6 +952,26 @@ static int verify_index(struct shard_verify *s) {
         return 0;
 }
 
+/* A full disk can interrupt the zeroing of the open segment within a sector, which does no harm. */
+static int verify_partial_sector(struct shard_verify *s, bool is_newest) {
+        const size_t n = (size_t) (s->size % LOG_SECTOR_BYTES);
+
+        if (n == 0)
+                return 0;
+        if (is_newest && !s->segment->is_closed && s->size > SEGMENT_HEADER_BYTES) {
+                const uint8_t *p;
+                const int r = view(s, s->size - n, n, &p);
+
+                if (r < 0 ? r != -EIO : bytes_are_zero(p, n))
+                        return MIN(r, 0);
+        }
+        tell_file(s->v,
+                  s->segment->path,
+                  s->size,
+                  "the file size is not a multiple of the sector size");
+        return 0;
+}
+
 /* Return: 0; -ENOENT it has gone since it was listed; errors as view(). */
 static int verify_segment(struct shard_verify *s, uint64_t first_index, bool is_newest) {
         int r;
@@ -996,11 +1016,8 @@ static int verify_segment(struct shard_verify *s, uint64_t first_index, bool is_
                 tell_file(s->v, s->segment->path, s->size, "the file is too short");
         else
                 r = walk(s, is_newest);
-        if (r >= 0 && s->size % LOG_SECTOR_BYTES != 0)
-                tell_file(s->v,
-                          s->segment->path,
-                          s->size,
-                          "the file size is not a multiple of the sector size");
+        if (r >= 0)
+                r = verify_partial_sector(s, is_newest);
         if (r >= 0 && s->segment->is_closed && !is_newest)
                 r = verify_index(s);
 

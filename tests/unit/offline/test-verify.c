@@ -521,6 +521,27 @@ TEST(an_interrupted_write_is_a_note_and_other_bytes_are_damage) {
         sim_disk_free(disk);
 }
 
+TEST(the_open_segment_may_end_in_part_of_a_sector_of_zeroes) {
+        struct sample_node n;
+        struct sim_disk *disk = disk_of_sample(&n);
+        struct sample_findings found;
+        struct io_file *file;
+        uint64_t size;
+
+        ASSERT_OK(io_open(
+                sim_disk_io(disk), SAMPLE_SHARD "/00000000000000000009.log", IO_OPEN_WRITE, &file));
+        ASSERT_OK(io_file_size(file, &size));
+        for (uint8_t byte = 0; byte <= 1; byte++) {
+                ASSERT_OK(io_pwrite(file, &byte, 1, size + 99));
+                ASSERT_OK(sample_verify(sim_disk_io(disk), SAMPLE_NODE, &found));
+                ASSERT_EQ(found.n_damaged, (unsigned) byte);
+        }
+
+        io_file_unref(file);
+        sample_node_done(&n);
+        sim_disk_free(disk);
+}
+
 TEST(want_of_memory_is_told) {
         struct sample_node n;
         struct sim_disk *disk = disk_of_sample(&n);
