@@ -43,13 +43,13 @@ for folder in $(section folders | tr '|' ' '); do
         done
         defined=$(nm --defined-only --extern-only --format=posix "${mine[@]}" | awk 'NF > 1 { print $1 }' | sort -u)
 
-        for object in "${objects[@]}"; do
-                used=$(nm -u --format=posix "$object" | awk '{ print $1 }')
-                {
-                        grep -xE "$forbidden" <<<"$used" || true
-                        grep -vxFf <(echo "$defined") <<<"$used" | grep -vxE "$allowed|" || true
-                } | sed "s|^|${object#"$build"/obj/} uses |"
-        done | rule "$folder reaches the world only through struct io"
+        # Each line is "OBJECT uses SYMBOL".
+        used=$(nm -u --print-file-name --format=posix "${objects[@]}" | sed -E "s|^$build/obj/||; s|: (\S+).*| uses \1|")
+        {
+                grep -E " uses ($forbidden)$" <<<"$used" || true
+                awk 'NR == FNR { defined[$1]; next } NF && !($NF in defined)' <(echo "$defined") - <<<"$used" |
+                        grep -vE " uses ($allowed)$" || true
+        } | rule "$folder reaches the world only through struct io"
 done
 
 finish
