@@ -55,7 +55,7 @@ as_of() {
         local written
 
         written=$(find "$1" -type f -printf '%Ts\n' | sort -n | tail -n 1)
-        EARLIER_SECONDS=$((EPOCHSECONDS - written - 2)) LD_PRELOAD=$(preload earlier-clock) \
+        EARLIER_SECONDS=$((EPOCHSECONDS - written - 2)) LD_PRELOAD=$(cd "$BATS_TEST_TMPDIR" && preload earlier-clock) \
                 ASAN_OPTIONS=${ASAN_OPTIONS:-}:verify_asan_link_order=0 "${@:2}"
 }
 
