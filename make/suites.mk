@@ -22,12 +22,15 @@ parallel_goals := $(addprefix parallel-,all tests unit-programs)
 $(parallel_goals): parallel-%:
 	$(quiet)$(if $(filter -j%,$(MAKEFLAGS)),:,$(MAKE) --no-print-directory -j$$(nproc) $* DASHBOARD=no </dev/null)
 
-# These programs sweep through faults or seeds, and take the longest. SWEEPS=no leaves them out of check-unit.
+# These programs sweep through faults or seeds, and take the longest.
 sweeps := %/replay-index $(addprefix %/test-,accept-loss balancer birth broker-group broker-limits broker-retention \
   broker-snapshot client-roster client-sharer cluster-space commit-journal distance fd-cache group group-model install \
   node-removal raft-random rot sectors shard-group shard-install shard-log shard-replicas ship tokens truncate verify weak-cluster)
-unit_programs := $(if $(filter no,$(SWEEPS)),,$(filter $(sweeps),$(unit_tests) $(replays))) \
-  $(filter-out $(sweeps),$(unit_tests) $(replays))
+unit_programs := $(filter $(sweeps),$(unit_tests) $(replays)) $(filter-out $(sweeps),$(unit_tests) $(replays))
+# UNITS=quick leaves out the sweeps, and the folders whose tests run whole nodes or logs.
+ifeq ($(UNITS),quick)
+unit_programs := $(filter-out $(sweeps) $(foreach f,api broker client cluster log shard,$(B)/tests/unit/$(f)/%),$(unit_programs))
+endif
 
 # The longest suites start first, so that no core is idle at the end. More jobs fill the time in which they wait.
 check: TEST_JOBS = $(shell echo $$(($$(nproc) + 1)))
@@ -94,8 +97,9 @@ check-matrix: deps-kafka product
 kafka-jars: deps-kafka
 	@tests/lib/deps.sh java
 	@tests/lib/fetch-jars.sh tests/reference/kafka.pom.xml build/kafka
+reference_suites := tests/reference/differential.py $(sort $(wildcard tests/reference/*.bats))
 check-reference: kafka-jars product
-	$(call run_tests,tests/reference/differential.py $(sort $(wildcard tests/reference/*.bats)))
+	$(call run_tests,$(reference_suites))
 
 .PHONY: check-interop lint-interop
 lint-interop: kafka-jars
@@ -105,7 +109,7 @@ check-interop: TEST_JOBS = 1
 check-interop: lint-interop dashboard-checkers product
 	@tests/lib/deps.sh interop
 	@tests/interop/install.sh
-	$(call run_tests,$(sort $(wildcard tests/interop/*.bats)))
+	$(call run_tests,$(reference_suites) $(sort $(wildcard tests/interop/*.bats)))
 
 .PHONY: check-storage
 check-storage: deps-more all
