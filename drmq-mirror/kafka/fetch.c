@@ -8,6 +8,7 @@
  *
  * Before Kafka 2.8, there are no ids, and before 2.7 no reports of divergence. A partition can be replaced or truncated
  * only with an error, a new leader or a pause in the fetches, so the messages that follow one are marked as doubtful.
+ * So is a batch that overlaps the previous one, which reveals a replacement during a pause too short to notice.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -151,6 +152,12 @@ static void take_error(struct kafka_partition *p, enum kafka_error error) {
         client_locate(p->leader->source);
 }
 
+/* Whether the previous fetch ended in what is now the middle of a batch. */
+static bool overlaps(const struct kafka_partition *p, const struct source_fetch *f) {
+        return f->n_batches > 0 && f->from == p->epoch_offset &&
+               f->batches[0].view.base_offset < f->from;
+}
+
 static void take_partition(struct kafka_partition *p, struct wire_partition *w) {
         struct source_partition *s = &p->partition;
         struct source_fetch f = { .from = p->sent_offset };
@@ -181,7 +188,7 @@ static void take_partition(struct kafka_partition *p, struct wire_partition *w) 
         epoch = records_select(w, &p->leader->source->batches, &f);
         p->leader->must_pause |= f.error != 0;
         if (f.next > f.from) {
-                f.is_doubtful = p->was_interrupted &&
+                f.is_doubtful = (p->was_interrupted || overlaps(p, &f)) &&
                                 (!s->topic->id[0] || p->leader->lanes[LANE_FETCH].older != 0);
                 p->was_interrupted = false;
                 p->epoch = epoch;
@@ -228,11 +235,24 @@ static void interrupt_all(struct kafka_broker *b) {
                 p->was_interrupted = true;
 }
 
-/* The limit follows the previous interval, so that a slow link still makes progress. */
+static bool has_records(const struct wire_topic *w) {
+        for (size_t i = 0; i < w->n_partitions; i++)
+                if (w->partitions[i].records.n > 0 && w->partitions[i].records.slices->size > 0)
+                        return true;
+        return false;
+}
+
+/* For a response with messages, the limit follows the previous interval, so that a slow link still makes
+ * progress. */
 static void detect_pause(struct kafka_broker *b) {
         const usec_t now = now_monotonic_usec(), interval = now - (b->fetched_usec ?: now);
+        const struct wire_message *m = b->lanes[LANE_FETCH].response;
+        usec_t expected = SOURCE_WAIT_MS * USEC_PER_MSEC;
 
-        if (interval > USEC_PER_SEC / 2 + 2 * b->interval_usec)
+        for (size_t i = 0; i < m->n_topics; i++)
+                if (has_records(m->topics + i))
+                        expected = MAX(expected, 2 * b->interval_usec);
+        if (interval > expected + USEC_PER_SEC / 2)
                 interrupt_all(b);
         b->fetched_usec = now;
         b->interval_usec = interval;
@@ -261,11 +281,8 @@ static bool verify_ids(struct kafka_broker *b) {
 
         for (const struct wire_topic *w = m->topics; request.topics && w < m->topics + m->n_topics;
              w++)
-                for (size_t i = 0; i < w->n_partitions; i++)
-                        if (w->partitions[i].records.n > 0) {
-                                request.topics[request.n_topics++] = *w;
-                                break;
-                        }
+                if (has_records(w))
+                        request.topics[request.n_topics++] = *w;
         if (request.topics && request.n_topics == 0)
                 return false;
         connection_call(

@@ -82,6 +82,11 @@ has_id() { drmqctl mirrors list --json | jq -es "any(.topic == \"$1\" and .sourc
         for topic in orders recreated; do eventually is_equal "$topic"; done
         eventually has_offsets billing
 
+        # An earlier pause must not hide the next one.
+        kill -STOP "${programs[mirror]}"
+        sleep 3
+        kill -CONT "${programs[mirror]}"
+        sleep 0.1
         kill -STOP "${programs[mirror]}"
         admin delete recreated
         eventually admin create recreated 1
