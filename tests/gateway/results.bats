@@ -112,6 +112,13 @@ is_cleaned_up() { prints_nothing all_of "$topic"; }
 @test "another group neither replaces a result nor ends a job" {
         drmq-send "$topic" --keep-result 1h finished acked rejected
         receive
+        # The topic removes a job that all its groups have finished, so the second group must exist by then.
+        (
+                queue=/consumer-groups/another/topics/$topic
+                receive
+                http POST "$queue/release" -d "{\"lease\":$lease}"
+                replies 200
+        )
         finish real 600000
         work_as another 'echo forged' -n 1
         result_is 0 real
