@@ -4,6 +4,10 @@ import assert from "node:assert/strict";
 import { background, button, eventually, fitsPhone, region, scenario, shell, shows } from "./browser.js";
 
 await shell("seq 1000 | drmq-send early");
+// Live samples replace the history's step of ten seconds in which the page is opened.
+const step = () => Math.ceil(Date.now() / 10_000);
+const sent = step();
+await eventually(() => assert.notEqual(step(), sent));
 
 await scenario("", async (page) => {
   const health = region(page, "Health");
