@@ -84,9 +84,10 @@ has_id() { drmqctl mirrors list --json | jq -es "any(.topic == \"$1\" and .sourc
 
         # An earlier pause must not hide the next one.
         kill -STOP "${programs[mirror]}"
-        sleep 3
+        resume=$((SECONDS + 4))
+        wait_until eval '((SECONDS >= resume))'
         kill -CONT "${programs[mirror]}"
-        sleep 0.1
+        pause
         kill -STOP "${programs[mirror]}"
         admin delete recreated
         eventually admin create recreated 1
