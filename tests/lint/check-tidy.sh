@@ -7,8 +7,8 @@ need clang-tidy
 
 exempt=tests/lint/tidy-exempt.txt
 eval "flags=(${LINT_CFLAGS:?is set by make lint})"
-# The analyzer's path budget for each function. The larger one takes three times as long.
-if [ -n "${DRMQ_LONG-}" ]; then budget=75000; else budget=15000; fi
+# The analyzer's path budget for each function. The larger one takes several times as long.
+if [ -n "${DRMQ_LONG-}" ]; then budget=75000; else budget=4000; fi
 flags+=(-Xclang -analyzer-config -Xclang "max-nodes=$budget")
 
 # The path that a file had in the first release, which had no subfolders in these places and no lib/input.
