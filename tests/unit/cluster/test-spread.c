@@ -130,7 +130,7 @@ static uint64_t unevenness(const struct sample *x, bool of_leaders) {
         for (size_t i = 0; i < x->in.n_nodes; i++) {
                 const uint64_t n = of[i] * x->in.n_nodes;
 
-                worst = MAX(worst, (n > sum ? n - sum : sum - n) * 100 / sum);
+                worst = MAX(worst, (n > sum ? n - sum : sum - n) * 100 / (sum ?: 1));
         }
         return worst;
 }
