@@ -166,12 +166,12 @@ is_sent() { call app GET "/topics/orders-2/batches/$1" && [ "$(jq -r .state "$re
 
 @test "every route, for anonymous, a wrong password, no permission and permission" {
         local method path without with data batch n=0 failed=0
-        for n in {0..9}; do add_user "guess$n"; done # each may fail five times in a row
 
         while read -r method path without with data; do
                 path=${path/'{topic}'/orders-2} path=${path/'{group}'/g1} path=${path/'{consumer_group}'/g2}
                 path=${path/'{partition}'/0} path=${path/'{offset}'/0} path=${path/'{schedule}'/s1} n=$((n + 1))
                 path=${path/'{user}'/app}
+                [ $((n % 5)) != 1 ] || add_user "guess$((n / 5))" # a user may fail five times in a row
                 [[ $path != *'{batch}'* ]] || { wait_until is_sent "$batch" && path=${path/'{batch}'/$batch}; }
                 [[ $path != */jobs ]] || path+='?state=ready'
                 [[ $path != */find ]] || path+='?job=0:1'
@@ -184,7 +184,7 @@ is_sent() { call app GET "/topics/orders-2/batches/$1" && [ "$(jq -r .state "$re
                         try && replies "$with" && try -u app:wrong && replies "$with"
                 else
                         try && is_rejected 401 'User anonymous may not .*HTTP Basic' &&
-                                try -u "guess$((n % 10)):wrong" && is_rejected 401 'wrong user name or password' &&
+                                try -u "guess$(((n - 1) / 5)):wrong" && is_rejected 401 'wrong user name or password' &&
                                 try -u 'nobody:the secret of nobody' &&
                                 if [ "$without" = 403 ]; then
                                         is_rejected 403 'User nobody may not .*(orders-2|g1|g2|partition|users|user .*app|connections|t1|cold storage)'
