@@ -50,7 +50,8 @@ static int end_replay(struct segments *s) {
         return r;
 }
 
-/* The files of shard 0 come first, so it is known whether the cluster has cold data. */
+/* The files of shard 0 come first, so it is known whether the cluster has cold data, and whether its feature level
+ * allows operations that this version does not know. */
 static int begin_replay(struct segments *s, uint64_t shard) {
         const struct state *metadata;
         int r;
@@ -59,7 +60,7 @@ static int begin_replay(struct segments *s, uint64_t shard) {
                 return 0;
         r = end_replay(s);
         metadata = metadata_finish(s->metadata);
-        if (!metadata || metadata->cold.is_used)
+        if (!metadata || metadata->cold.is_used || state_is_newer(metadata))
                 s->data_shard = shard;
         return r;
 }

@@ -100,6 +100,19 @@ check_all() { # KIND...
         rejects drmq-snapshot restore archive --data-dir restored
 }
 
+@test "a backup of a later feature level is rejected only if it has an unknown operation" {
+        cp -a "$(drmqd_dir)/data" data
+        make_newer level data
+        cp -a data copy # a backup closes the last segment
+        drmq-snapshot create --dir copy --to known
+        drmq-snapshot verify known
+
+        kind=group-operation
+        make_newer "$kind" data
+        rejects drmq-snapshot create --dir data --to unknown
+        rejects drmq-snapshot verify unknown
+}
+
 @test "the scrubber reports a newer file, and leaves it alone" {
         dir=$(drmqd_dir scrubbed)
         mkdir "$dir"
