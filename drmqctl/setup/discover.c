@@ -13,9 +13,8 @@
 #include "base/alloc.h"
 #include "base/fs.h"
 #include "base/logging.h"
+#include "drmqctl/setup/lookup.h"
 #include "drmqctl/setup/setup.h"
-
-static const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
 
 #define ATTEMPT_USEC (5 * USEC_PER_SEC)
 
@@ -46,7 +45,7 @@ static int connect_to(const struct address *node, usec_t deadline_usec) {
         struct addrinfo *all;
         int fd = -EBADF, r;
 
-        r = getaddrinfo(node->host, setup_text("%u", node->port), &hints, &all);
+        r = lookup_host(node->host, setup_text("%u", node->port), 0, deadline_usec, &all);
         if (r != 0)
                 return log_error_errno(
                         -ENOTCONN, "Cannot resolve %s: %s", node->host, gai_strerror(r));

@@ -11,6 +11,7 @@
 #include "base/alloc.h"
 #include "base/fs.h"
 #include "base/logging.h"
+#include "drmqctl/setup/lookup.h"
 #include "drmqctl/setup/machine.h"
 
 #define HOST_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-:"
@@ -157,7 +158,7 @@ int machine_choose_listeners(struct machine *m) {
         if (streq(m->listen, "::") && is_dual_stack() == 0)
                 m->also_listen = "0.0.0.0";
 
-        r = getaddrinfo(host, NULL, &hints, &all);
+        r = lookup_host(host, NULL, 0, usec_add(now_monotonic_usec(), m->timeout_usec), &all);
         if (r != 0)
                 return m->is_dry_run
                                ? 0

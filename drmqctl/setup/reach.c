@@ -12,23 +12,19 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "cli/connect.h"
+#include "drmqctl/setup/lookup.h"
 #include "drmqctl/setup/setup.h"
 
 #define ASKED_MAX 8u
 
 /* Returns the name of @ip if it resolves back to it, or else NULL. */
-static const char *reverse_name(const char *ip) {
-        const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
+static const char *reverse_name(const char *ip, usec_t deadline_usec) {
         char name[NI_MAXHOST], back[NI_MAXHOST];
         const char *result = NULL;
         struct addrinfo *all;
-        int r;
 
-        if (getaddrinfo(ip, NULL, &hints, &all) != 0)
-                return NULL;
-        r = getnameinfo(all->ai_addr, all->ai_addrlen, name, sizeof(name), NULL, 0, NI_NAMEREQD);
-        freeaddrinfo(all);
-        if (r != 0 || getaddrinfo(name, NULL, &hints, &all) != 0)
+        if (lookup_name(ip, deadline_usec, name) != 0 ||
+            lookup_host(name, NULL, 0, deadline_usec, &all) != 0)
                 return NULL;
         for (const struct addrinfo *a = all; a && !result; a = a->ai_next)
                 if (getnameinfo(a->ai_addr,
@@ -45,12 +41,11 @@ static const char *reverse_name(const char *ip) {
 }
 
 /* As "hostname --fqdn". Returns NULL if the name does not resolve. */
-static const char *qualified_name(const char *host) {
-        const struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_CANONNAME };
+static const char *qualified_name(const char *host, usec_t deadline_usec) {
         struct addrinfo *all;
         const char *result;
 
-        if (getaddrinfo(host, NULL, &hints, &all) != 0)
+        if (lookup_host(host, NULL, AI_CANONNAME, deadline_usec, &all) != 0)
                 return NULL;
         result = setup_text("%s", all->ai_canonname ?: host);
         freeaddrinfo(all);
@@ -66,9 +61,10 @@ int setup_choose_name(struct machine *m,
         char own[HOST_NAME_MAX + 1] = "";
         const bool is_named =
                 !streq(setup_default_listen(ip), ip) && gethostname(own, sizeof(own) - 1) >= 0;
-        const char *const names[] = { reverse_name(ip),
-                                      is_named ? qualified_name(own) : NULL,
-                                      own };
+        const usec_t deadline_usec = usec_add(now_monotonic_usec(), m->timeout_usec);
+        /* This one comes first, because /etc/hosts usually answers it at once. */
+        const char *qualified = is_named ? qualified_name(own, deadline_usec) : NULL;
+        const char *const names[] = { reverse_name(ip, deadline_usec), qualified, own };
         const char *chosen = NULL;
         int r = 0;
 
