@@ -52,6 +52,7 @@ struct tiering_notes {
         bool is_flushing;
         enum chore flushed; /* the chore that the flush waits for */
         uint64_t flush_index;
+        usec_t flush_begin_usec;
         usec_t flush_usec; /* when the last flush failed, and why; 0: it did not */
         char flush_text[TIERING_ERROR_MAX];
 

@@ -16,6 +16,8 @@
 #define BACKOFF_DOUBLINGS_MAX 5u
 /* The failure of a flush is reported for so long even if a retry succeeds, so that its caller sees it. */
 #define FLUSH_FAILURE_TICKS 5u
+/* A flush waits for so long until the shard has dropped the partitions of a deleted topic. */
+#define FLUSH_DROP_TICKS 30u
 /* Looking for work visits every partition, so a shard waits one more tick for each so many. */
 #define PARTITIONS_PER_TICK 10000u
 /* Staging has a thread of its own, so that it holds up neither the log nor the cleaners. */
@@ -298,7 +300,19 @@ void tiering_flushed(struct tiering *t, enum chore chore) {
                 t->notes.is_flushing = false;
 }
 
-/* The enforcer copies the settings from shard 0, and a flush must not overtake it. */
+/* A topic is deleted in shard 0 first, and its partitions are dropped afterwards. */
+static bool has_deleted_partition(const struct tiering *t, const struct state *metadata) {
+        MAP_FOREACH(&t->shard->state->partitions, n) {
+                const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+
+                if ((partition_is_tiered(p) || p->cold.n_extents > 0) &&
+                    p->id < metadata->next_partition_id && !state_topic_partition(metadata, p->id))
+                        return true;
+        }
+        return false;
+}
+
+/* A flush must overtake neither the enforcer, which copies the settings from shard 0, nor a topic's deletion. */
 static void await_settings(struct tiering *t, int r) {
         const struct state *metadata = broker_metadata_state(t->broker);
 
@@ -315,8 +329,13 @@ static void await_settings(struct tiering *t, int r) {
                         return;
                 }
         }
-        tiering_flushed(t, CHORE_SETTINGS);
-        tiering_end(t, 0);
+        if (!has_deleted_partition(t, metadata)) {
+                tiering_flushed(t, CHORE_SETTINGS);
+                tiering_end(t, 0);
+        } else if (tiering_has_waited(t, t->notes.flush_begin_usec, FLUSH_DROP_TICKS))
+                tiering_fail(t, "the partitions of a deleted topic have not been dropped yet");
+        else
+                tiering_pause(t, tiering_config(t).tick_usec / 10, await_settings);
 }
 
 static void on_barrier(struct shard_read *read, int error) {
@@ -345,6 +364,7 @@ static void begin_flush(struct tiering *t) {
         t->notes.is_flushing = true;
         t->notes.flushed = CHORE_SETTINGS;
         t->notes.flush_index = t->shard->state->index;
+        t->notes.flush_begin_usec = tiering_now(t);
         t->notes.survey_id = t->notes.flush_usec = 0;
         memset(t->notes.failures, 0, sizeof(t->notes.failures));
         MAP_FOREACH(&t->shard->state->cold.objects, n)

@@ -10,6 +10,7 @@
 #include "drmqd/core/cold/sample.h"
 #include "drmqd/core/cold/tiering.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/service.h"
 #include "log/store/cold-marker.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
@@ -378,6 +379,28 @@ TEST(a_purge_and_a_deletion_erase_objects_without_grace) {
         ASSERT_FALSE(bucket_has(&n, 'D'));
         ASSERT_FALSE(status_of(&n).is_erasing);
         assert_evicted(&n, id, 10);
+        end(&n);
+}
+
+TEST(a_flush_does_not_overtake_the_deletion_of_a_topic) {
+        struct node n;
+
+        begin(&n);
+        produce(&n, tiered(&n, "deleted", 1, HOUR_MS), 'D', 40);
+        flush(&n);
+
+        /* The shard is still dropping the partitions of an earlier topic. */
+        shard_of(&n)->is_dropping = true;
+        ASSERT_EQ(broker_client_delete(&n.c, "deleted"), DRMQ_ERROR_NONE);
+        ASSERT_NOT_NULL(strstr(try_flush(&n).error, "deleted topic"));
+
+        tiering_flush(shard_of(&n)->tiering);
+        run(&n, 1);
+        ASSERT_TRUE(status_of(&n).is_flushing);
+        shard_of(&n)->is_dropping = false;
+        ASSERT_OK(topics_reconcile(n.f.broker));
+        flush(&n);
+        ASSERT_FALSE(bucket_has(&n, 'D'));
         end(&n);
 }
 
