@@ -35,7 +35,8 @@ teardown() {
 }
 
 is_only_cold() { ! on_disk "$1-0" "$cluster"/*/data && bucket_has_text "$1-0"; }
-has_objects() { [ "$(bucket_objects | wc -l)" -gt "$1" ]; }
+# Orphans may be deleted meanwhile, so the number of objects need not grow.
+has_new_object() { bucket_objects | grep -vxFf "$1" >/dev/null; }
 is_erased() { flush && ! bucket_has_text "$1"; }
 health_says() { curl -s --noproxy '*' "http://$(cluster_address "$1")/health" | grep -q "$2"; }
 metric() { drmqctl metrics -b "$(cluster_address "$1")" | awk -v name="$2" '$1 == name { print $2 }'; }
@@ -74,10 +75,10 @@ metric() { drmqctl metrics -b "$(cluster_address "$1")" | awk -v name="$2" '$1 =
 }
 
 @test "an outage during uploads loses nothing, and status, health and flush report it" {
-        n=$(bucket_objects | wc -l)
+        bucket_objects >before
         send_lines "$topic" 1 50000
         drmqctl cold flush >/dev/null
-        wait_until has_objects "$n"
+        wait_until has_new_object before
         bucket_down
 
         send_lines "$topic" 50001 50100
@@ -124,11 +125,11 @@ metric() { drmqctl metrics -b "$(cluster_address "$1")" | awk -v name="$2" '$1 =
 }
 
 @test "a new leader continues the uploads, and sweeps the orphans of the old one" {
-        n=$(bucket_objects | wc -l)
+        bucket_objects >before
         send_lines "$topic" 1 30000
         leader=$(cluster_leader 1)
         drmqctl cold flush >/dev/null
-        wait_until has_objects "$n"
+        wait_until has_new_object before
         cluster_kill "$leader"
         echo 'an orphan' >orphan
         bucket_put "$(bucket_objects | head -n 1 | sed 's/[0-9a-f]\{8\}\.pack$/00000000.pack/')" orphan
