@@ -16,7 +16,7 @@
 #define BACKOFF_DOUBLINGS_MAX 5u
 /* The failure of a flush is reported for so long even if a retry succeeds, so that its caller sees it. */
 #define FLUSH_FAILURE_TICKS 5u
-/* A flush waits for so long until the shard has dropped the partitions of a deleted topic. */
+/* The longest time that a flush waits for the partitions of a deleted topic to be dropped. */
 #define FLUSH_DROP_TICKS 30u
 /* Looking for work visits every partition, so a shard waits one more tick for each so many. */
 #define PARTITIONS_PER_TICK 10000u
