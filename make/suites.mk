@@ -165,6 +165,7 @@ release: deps-more
 	$(quiet)for r in $(RELEASES); do tests/upgrade/build-release.sh $$r build/release/$$r || exit; done
 # SUITE@COMMIT runs a suite against one release: `make check-upgrade TESTS=tests/upgrade/data.bats@14f2cf83`.
 # without_COMMIT lists the suites for features that a release lacks, or for changes that it already has.
+without_a4424656 := setup split
 without_c129406b := setup split
 without_d81e1626 := level-10
 without_f55be4d1 := level-9 job-libraries setup $(without_d81e1626)

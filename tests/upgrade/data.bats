@@ -106,7 +106,7 @@ teardown() {
         opens_with_current
 }
 
-# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b
+# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656
 @test "the release's offline tools reject transactions instead of showing aborted messages" {
         for state in killed stopped; do
                 mkdir $state

@@ -33,7 +33,7 @@ node_tests_pass() {
         python_tests_pass -k 'not test_the_log_says_when_the_breaker_pauses_a_queue'
 }
 
-# bats test_tags=not:c129406b
+# bats test_tags=not:c129406b,not:a4424656
 @test "the current Python library works with the released gateway, and loses no job that needs a newer one" {
         install_python "$built"/drmq-*.whl
         cat >test_old.py <<'END'
@@ -89,7 +89,7 @@ END
         node_tests_pass
 }
 
-# bats test_tags=not:c129406b
+# bats test_tags=not:c129406b,not:a4424656
 @test "the current Node library works with the released gateway, and loses no job that needs a newer one" {
         install_node
         cat >old.mjs <<'END'

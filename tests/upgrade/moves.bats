@@ -14,7 +14,7 @@ teardown() { released_teardown; }
 }
 
 # Later clients connect to the new leader, and need no relay.
-# bats test_tags=not:c129406b
+# bats test_tags=not:c129406b,not:a4424656
 @test "a released worker keeps its job when the node that relays it stops" {
         drmqctl topics create jobs --partitions 2
         drmq-send jobs --partition 0 long

@@ -136,7 +136,7 @@ has_everything() { # NODE
         old drmq-recv numbers -e --dir "$(cluster_data "$1")" 2>/dev/null | cmp -s - <(seq 300000)
 }
 
-# bats test_tags=not:c129406b
+# bats test_tags=not:c129406b,not:a4424656
 @test "the released programs reject a commit journal of a newer format" {
         local fixtures=(journal-stamps)
 
