@@ -25,6 +25,8 @@
 #define REQUESTS_PER_SEC_DEFAULT 70u
 #define REQUESTS_PER_SEC_MAX 10000u
 #define JOBS_MAX 64u
+/* From this number of runs on, --every-check is implied, unless an option has changed the runs. */
+#define RUNS_MANY 30u
 /* Of the searches in histories, that may be given up. */
 #define GIVEN_UP_PERMILLE_MAX 10u
 
@@ -42,6 +44,7 @@ static const char *arg_disks;
 static bool arg_quiet;
 static bool arg_counts;
 static bool arg_every_kind;
+static bool arg_every_check;
 static bool arg_twice;
 static unsigned arg_nodes; /* 0: by the seed */
 static unsigned arg_requests_per_sec = REQUESTS_PER_SEC_DEFAULT;
@@ -60,8 +63,10 @@ static int help(void) {
                "     --requests-per-second N  clients ask for no more than that, together (70)\n"
                "     --cold                   add a bucket that fails, and tier the topics\n"
                "     --moves                  split shards in every run\n"
-               "     --counts                 print how often what went wrong\n"
+               "     --counts                 print the numbers of faults and of checks\n"
                "     --every-kind             fail where something never went wrong, or too little\n"
+               "     --every-check            fail if a checker has checked almost nothing\n"
+               "                              (the default from 30 unmodified runs on)\n"
                "     --twice                  run each seed twice: it must do the same\n"
                "     --jobs N                 so many runs at a time, each in a process (1)\n"
                "     --trace                  print what happens\n"
@@ -124,6 +129,7 @@ static void parse_arguments(int argc, char *argv[]) {
                 MOVES,
                 COUNTS,
                 EVERY_KIND,
+                EVERY_CHECK,
                 TWICE,
                 JOBS,
                 TRACE,
@@ -147,6 +153,7 @@ static void parse_arguments(int argc, char *argv[]) {
                 { "moves", no_argument, NULL, MOVES },
                 { "counts", no_argument, NULL, COUNTS },
                 { "every-kind", no_argument, NULL, EVERY_KIND },
+                { "every-check", no_argument, NULL, EVERY_CHECK },
                 { "twice", no_argument, NULL, TWICE },
                 { "jobs", required_argument, NULL, JOBS },
                 { "trace", no_argument, NULL, TRACE },
@@ -207,6 +214,9 @@ static void parse_arguments(int argc, char *argv[]) {
                         break;
                 case EVERY_KIND:
                         arg_every_kind = true;
+                        break;
+                case EVERY_CHECK:
+                        arg_every_check = true;
                         break;
                 case TWICE:
                         arg_twice = true;
@@ -311,6 +321,7 @@ struct sums {
         uint64_t n_acts[_SIM_ACT_MAX];
         uint64_t n_counts[_SIM_COUNT_MAX];
         uint64_t n_changes[_SIM_CHANGE_MAX];
+        struct sim_tally tallies[SIM_CHECKERS_MAX];
         uint64_t n_searches, n_given_up;
         unsigned faulty_percent_min; /* of a run's time under load */
 };
@@ -337,6 +348,10 @@ static void add(struct sums *s, const struct sim_run_result *r) {
                 s->n_counts[i] += r->n_counts[i];
         for (unsigned i = 0; i < _SIM_CHANGE_MAX; i++)
                 s->n_changes[i] += r->n_changes[i];
+        for (size_t i = 0; sim_checker_at(i); i++) {
+                s->tallies[i].n_checked += r->verdict.tallies[i].n_checked;
+                s->tallies[i].n_skipped += r->verdict.tallies[i].n_skipped;
+        }
 }
 
 /* The @i-th of all that is counted. Return: NULL past the last. */
@@ -392,6 +407,40 @@ static void print_sums(const struct sums *s) {
                s->n_searches);
         for (unsigned i = 0; (name = kind(s, i, &n)); i++)
                 printf("%10" PRIu64 " %s\n", n, name);
+        for (size_t i = 0; sim_checker_at(i); i++)
+                printf("%10" PRIu64 " checked and %" PRIu64 " skipped by %s\n",
+                       s->tallies[i].n_checked,
+                       s->tallies[i].n_skipped,
+                       sim_checker_at(i)->name);
+}
+
+static bool needs_every_check(const struct sums *s) {
+        return arg_every_check || (s->n_runs >= RUNS_MANY && !arg_plant && arg_nodes == 0 &&
+                                   arg_fault_usec >= default_fault_usec() &&
+                                   arg_requests_per_sec >= REQUESTS_PER_SEC_DEFAULT);
+}
+
+/* Returns false if a checker that these runs must keep busy has checked almost nothing. */
+static bool has_every_check(const struct sums *s) {
+        const struct sim_checker *c;
+        bool has_all = true;
+
+        for (size_t i = 0; (c = sim_checker_at(i)); i++) {
+                if (!sim_focus_find(c->focus))
+                        printf("FAILED: checker %s has the unknown focus %s\n", c->name, c->focus);
+                else if ((arg_focus ? streq(c->focus, arg_focus->name) : c->is_ordinary) &&
+                         sim_tally_is_idle(s->tallies + i, s->n_runs))
+                        printf("FAILED: checker %s has checked almost nothing: %" PRIu64
+                               " cases in %" PRIu64 " runs, and %" PRIu64 " skipped\n",
+                               c->name,
+                               s->tallies[i].n_checked,
+                               s->n_runs,
+                               s->tallies[i].n_skipped);
+                else
+                        continue;
+                has_all = false;
+        }
+        return has_all;
 }
 
 /* Return: whether everything happened once at least, and each run was a whole one. */
@@ -561,6 +610,7 @@ int main(int argc, char *argv[]) {
                              .simulated_usec_min = USEC_INFINITY,
                              .faulty_percent_min = 100 };
         usec_t begin = now_monotonic_usec();
+        bool is_thorough;
 
         parse_arguments(argc, argv);
         /* What one run gave back the next one takes, and no page of it comes anew from the kernel. */
@@ -583,7 +633,8 @@ int main(int argc, char *argv[]) {
                        sums.n_gone);
         if (arg_counts)
                 print_sums(&sums);
-        if (arg_every_kind && !has_every_kind(&sums))
+        is_thorough = !arg_every_kind || has_every_kind(&sums);
+        if (needs_every_check(&sums) && !has_every_check(&sums))
                 return EXIT_FAILURE;
-        return EXIT_SUCCESS;
+        return is_thorough ? EXIT_SUCCESS : EXIT_FAILURE;
 }

@@ -1396,6 +1396,7 @@ void sim_run(const struct sim_run_options *o, struct sim_run_result *ret) {
         for (unsigned i = 0; i < _SIM_COUNT_MAX; i++)
                 ret->n_counts[i] = trace.counts[i];
 
+        sim_checked(&ret->verdict, "leak");
         if (mem_bytes() != bytes_before)
                 sim_violation(&ret->verdict,
                               "leak",
