@@ -542,19 +542,25 @@ int state_apply_pending_position(struct state *s, const uint8_t *operations, siz
 }
 
 /* The body of an entry, or the value of a batch of outcomes. */
-static int apply_operations(struct state *s, enum entry_kind kind, const uint8_t *body, size_t n) {
+static int apply_operations(struct state *s, const struct entry *e, const uint8_t *body, size_t n) {
+        const enum entry_kind kind = e->kind == ENTRY_ADMIN ? ENTRY_ADMIN : ENTRY_GROUP;
         struct byte_reader b;
         int r = 0;
 
         byte_reader_init(&b, body, n);
-        while (r >= 0 && byte_reader_left(&b) > 0)
+        while (r >= 0 && byte_reader_left(&b) > 0) {
                 r = operation_replay(s, kind, &b);
+#ifdef DRMQ_PLANTED_BUGS
+                if (r >= 0 && state_observer && state_observer->on_operation)
+                        state_observer->on_operation(state_observer, s, e);
+#endif
+        }
         return r;
 }
 
 /* What has become of messages, logged with what it led to. Where that is damaged, and nobody else has it,
  * they come again. */
-static int apply_outcomes(struct state *s, const struct batch_view *v) {
+static int apply_outcomes(struct state *s, const struct entry *e, const struct batch_view *v) {
         struct batch_iterator it;
         struct record record;
         int r;
@@ -571,7 +577,7 @@ static int apply_outcomes(struct state *s, const struct batch_view *v) {
                 return -EBADMSG;
         }
 
-        r = apply_operations(s, ENTRY_GROUP, record.value, record.value_size);
+        r = apply_operations(s, e, record.value, record.value_size);
         batch_iterator_done(&it);
         return r;
 }
@@ -631,7 +637,7 @@ static int apply_slice(struct state *s, const struct entry *e, const struct entr
                 return r;
 
         if (slice->partition_id == PARTITION_OUTCOMES)
-                return apply_outcomes(s, &v);
+                return apply_outcomes(s, e, &v);
         if (transactions_on_batch(s, partition, &v) < 0)
                 return -ENOMEM;
         if (batch_is_control(&v))
@@ -759,7 +765,7 @@ int state_apply(struct state *s, const struct entry *e) {
                 break;
         case ENTRY_ADMIN:
         case ENTRY_GROUP:
-                r = apply_operations(s, e->kind, e->body, e->body_bytes);
+                r = apply_operations(s, e, e->body, e->body_bytes);
                 break;
         case ENTRY_MEMBERSHIP:
                 r = membership_set(s, e->index, e->body, e->body_bytes);

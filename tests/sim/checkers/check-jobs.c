@@ -29,6 +29,9 @@
                       (c)->index,                                                                  \
                       ##__VA_ARGS__)
 
+#define checked(c, checker) sim_checked((c)->all->verdict, checker)
+#define skipped(c, checker) sim_skipped((c)->all->verdict, checker)
+
 const char *const sim_job_groups[SIM_JOB_GROUPS] = { "send", "bill" };
 
 struct job {
@@ -42,7 +45,7 @@ struct job {
 /* A job in one group, since its last reset. */
 struct progress {
         uint32_t delivery; /* of its lease; 0: it has none */
-        bool is_new;       /* the current entry assigned that lease */
+        bool is_new;       /* the last operation, or the end of the entry, assigned that lease */
         bool is_received;  /* under that lease */
         bool is_done, may_be_acked, has_letter;
 };
@@ -65,7 +68,9 @@ struct sim_jobs {
         struct state_observer observer;
         struct sim_clients *all;
         uint64_t partition_id;
-        uint64_t index; /* of the last entry that was inspected */
+        uint64_t index;              /* of the last entry that was inspected */
+        const struct state *applier; /* the state that is in the middle of that entry; or NULL */
+        uint64_t first_new;          /* the first offset that the entry has appended */
         int64_t clock_ms;
         struct sim_job_progress progress;
         struct job jobs[OFFSETS_MAX];
@@ -133,9 +138,11 @@ static void add_job(struct sim_jobs *c,
                 violation(c, "priority", owner, offset, "it has lost level %u", job->level);
 
         if (owner != EVERY_GROUP) {
+                checked(c, "retried");
                 if (c->groups[owner].n_retries_left[job->id]-- == 0)
                         violation(c, "retried", owner, offset, "more retries than dead letters");
         } else if (job->id > 0) {
+                checked(c, "id");
                 if (c->stored_ms[job->id] > 0 &&
                     e->append_time_ms - c->stored_ms[job->id] < KEY_AGE_MS_MAX)
                         violation(c, "id", owner, offset, "id %u is stored again", job->id);
@@ -159,6 +166,7 @@ add_letter(struct sim_jobs *c, unsigned group, uint64_t partition_id, const stru
         header_text(why, record, DEAD_HEADER_WHY);
         header_text(reason, record, DEAD_HEADER_REASON);
         sim_job_reason(expected, offset, (uint32_t) header_number(record, DEAD_HEADER_DELIVERIES));
+        checked(c, "reason");
         /* The leader gives the reason if a lease expires or a worker is gone. */
         if (!streq(reason, expected) &&
             (!reason[0] || streq(why, "rejected") || strncmp(reason, "attempt ", 8) == 0))
@@ -205,7 +213,7 @@ static void add_slice(struct sim_jobs *c, const struct entry *e, const struct en
 
 /* ---- Leases ---- */
 
-/* One group after an entry. */
+/* One group after an operation or an entry. */
 struct view {
         struct sim_jobs *c;
         unsigned number;
@@ -275,30 +283,62 @@ static bool is_eligible(const struct view *v, uint64_t offset) {
                 count_ahead(v, offset, /* is_certain= */ false) < per_key);
 }
 
-/* A receive leases in the middle of its entry, so later operations may have changed what it could choose from. */
-static bool has_seen_this_state(const struct view *v, uint64_t offset) {
-        return group_lease(v->g, offset)->until_ms == 0 || v->g->groups->n_results == 1;
+static void check_key(const struct view *v, uint64_t offset) {
+        const uint32_t per_key = group_rules_of(v->g)->per_key;
+        const uint8_t key = v->c->jobs[offset].key;
+
+        if (per_key == 0 || !key)
+                return;
+        checked(v->c, "per-key");
+        if (count_ahead(v, offset, /* is_certain= */ true) >= per_key)
+                violation(v->c, "per-key", v->number, offset, "key %c has no place for it", key);
 }
 
-static void check_lease(const struct view *v, uint64_t offset) {
-        const uint32_t per_key = group_rules_of(v->g)->per_key;
+/* A lease counts as a case only if a job of another level was waiting. */
+static void check_priority(const struct view *v, uint64_t offset) {
         struct sim_jobs *c = v->c;
-        const struct job *job = c->jobs + offset;
+        const unsigned level = c->jobs[offset].level;
+        bool has_choice = false;
+
+        for (uint64_t at = v->g->first_offset; at < c->progress.next_offset; at++) {
+                has_choice |= c->jobs[at].level != level && is_queued(v, at);
+                if (c->jobs[at].level > level && is_eligible(v, at))
+                        violation(c, "priority", v->number, offset, "it overtakes %" PRIu64, at);
+        }
+        if (has_choice)
+                checked(c, "priority");
+}
+
+static void check_lease(const struct view *v, uint64_t offset, uint64_t n_leased) {
+        const uint32_t concurrency = group_rules_of(v->g)->concurrency;
+        struct sim_jobs *c = v->c;
 
         if (v->m->is_cancelled[offset])
                 violation(c, "cancelled", v->number, offset, "it is leased");
-        if (v->m->rate > 0 && (v->m->credit -= TOKEN) < 0)
-                violation(c, "rate", v->number, offset, "more than %" PRIu32 "/s", v->m->rate);
+        if (v->m->rate > 0) {
+                checked(c, "rate");
+                if ((v->m->credit -= TOKEN) < 0)
+                        violation(c,
+                                  "rate",
+                                  v->number,
+                                  offset,
+                                  "more than %" PRIu32 "/s",
+                                  v->m->rate);
+        }
+        if (concurrency > 0) {
+                checked(c, "concurrency");
+                if (n_leased > concurrency)
+                        violation(c,
+                                  "concurrency",
+                                  v->number,
+                                  offset,
+                                  "%" PRIu64 " leases",
+                                  n_leased);
+        }
         if (is_foreign(c, v->number, offset))
                 return; /* the leader skips it instead of sending it */
-        if (!has_seen_this_state(v, offset))
-                return;
-
-        if (per_key > 0 && job->key && count_ahead(v, offset, /* is_certain= */ true) >= per_key)
-                violation(c, "per-key", v->number, offset, "key %c has no place for it", job->key);
-        for (uint64_t at = v->g->first_offset; at < c->progress.next_offset; at++)
-                if (c->jobs[at].level > job->level && is_eligible(v, at))
-                        violation(c, "priority", v->number, offset, "it overtakes %" PRIu64, at);
+        check_key(v, offset);
+        check_priority(v, offset);
 }
 
 static void add_credit(struct group_model *m, int64_t credit) {
@@ -319,25 +359,28 @@ static void follow_job(const struct view *v, uint64_t offset) {
                 /* A lease that was not sent returns its token. A new leader may find it expired or not due. */
                 if (p->delivery > 0 &&
                     (!p->is_received || job->may_expire || job->not_before_ms > 0))
-                        v->m->credit += TOKEN; /* the entry may have spent one first */
+                        add_credit(v->m, TOKEN);
                 p->delivery = delivery;
                 p->is_received = false;
         }
-        if (p->is_done && !p->may_be_acked && !p->has_letter && !job->may_be_cancelled &&
-            !job->may_expire && !is_foreign(v->c, v->number, offset) && !has_moved(v, offset) &&
-            offset >= v->c->progress.first_offset)
+        if (!p->is_done)
+                return;
+        if (!p->may_be_acked && !p->has_letter && (job->may_be_cancelled || job->may_expire)) {
+                skipped(v->c, "dropped");
+                return;
+        }
+        checked(v->c, "dropped");
+        if (!p->may_be_acked && !p->has_letter && !is_foreign(v->c, v->number, offset) &&
+            !has_moved(v, offset) && offset >= v->c->progress.first_offset)
                 violation(v->c, "dropped", v->number, offset, "it is finished without a cause");
 }
 
 static void follow_group(const struct view *v) {
-        const uint32_t concurrency = group_rules_of(v->g)->concurrency;
         uint64_t *first = v->c->progress.unfinished + v->number;
         const uint64_t end = v->c->progress.next_offset;
         uint64_t n_leased = 0;
 
         if (v->g->n_resets != v->m->n_resets) {
-                /* The entry may also have settled leases before the reset. */
-                add_credit(v->m, INT32_MAX);
                 v->m->n_resets = v->g->n_resets;
                 *first = v->g->first_offset;
                 memset(v->m->jobs, 0, sizeof(v->m->jobs));
@@ -349,15 +392,9 @@ static void follow_group(const struct view *v) {
         }
         *first = v->g->first_offset;
 
-        for (uint64_t at = *first; at < end; at++) {
-                if (!v->m->jobs[at].is_new)
-                        continue;
-                check_lease(v, at);
-                if (concurrency > 0 && n_leased > concurrency && has_seen_this_state(v, at))
-                        violation(
-                                v->c, "concurrency", v->number, at, "%" PRIu64 " leases", n_leased);
-        }
-        add_credit(v->m, 0);
+        for (uint64_t at = *first; at < end; at++)
+                if (v->m->jobs[at].is_new)
+                        check_lease(v, at, n_leased);
 }
 
 /* ---- Reports ---- */
@@ -424,6 +461,7 @@ static void check_states(const struct view *v, const struct state *s) {
         for (uint64_t at = g->first_offset; at < g->partition->next_offset;)
                 for (const char *why = job_why(g, at, s->time_ms, &last); at <= last; at++) {
                         n_explained[state_named(why)]++;
+                        checked(v->c, "state");
                         if (!is_plausible(v, at, why))
                                 violation(v->c, "state", v->number, at, "it cannot be %s", why);
                 }
@@ -470,34 +508,60 @@ static void check_identities(const struct view *v, uint64_t first_new) {
         }
 }
 
-static void on_applied(struct state_observer *o, struct state *s, const struct entry *e) {
-        struct sim_jobs *c = CONTAINER_OF(o, struct sim_jobs, observer);
-        const struct partition *p = state_partition(s, c->partition_id);
-        const uint64_t first_new = c->progress.next_offset;
-        int64_t passed_ms;
+static struct view view_of(struct sim_jobs *c, struct state *s, unsigned group) {
+        return (struct view){ c,
+                              group,
+                              c->groups + group,
+                              groups_find(&s->groups, c->partition_id, sim_job_groups[group]) };
+}
 
-        if (!p || e->index <= c->index)
-                return;
-        passed_ms = MAX(timer_clock_ms(s) - c->clock_ms, INT64_C(0));
+static void begin_entry(struct sim_jobs *c, const struct state *s, const struct entry *e) {
         c->index = e->index;
-        c->clock_ms = timer_clock_ms(s);
-        c->progress.first_offset = p->first_offset;
-        c->progress.next_offset = p->next_offset;
+        c->applier = s;
+        c->first_new = c->progress.next_offset;
         for (unsigned i = 0; e->kind == ENTRY_PRODUCE && i < e->n_slices; i++)
                 if (e->slices[i].partition_id != PARTITION_OUTCOMES)
                         add_slice(c, e, e->slices + i);
+}
+
+/* No operation both assigns leases and ends them, so each new lease is seen in the state that it was chosen from. */
+static void on_operation(struct state_observer *o, struct state *s, const struct entry *e) {
+        struct sim_jobs *c = CONTAINER_OF(o, struct sim_jobs, observer);
+        const struct partition *p = state_partition(s, c->partition_id);
+        int64_t passed_ms;
+
+        if (p && e->index > c->index)
+                begin_entry(c, s, e);
+        if (!p || s != c->applier || e->index != c->index)
+                return;
+        passed_ms = MAX(timer_clock_ms(s) - c->clock_ms, INT64_C(0));
+        c->clock_ms = timer_clock_ms(s);
+        c->progress.first_offset = p->first_offset;
+        c->progress.next_offset = p->next_offset;
 
         for (unsigned i = 0; i < SIM_JOB_GROUPS; i++) {
-                const struct view v = {
-                        c, i, c->groups + i, groups_find(&s->groups, p->id, sim_job_groups[i])
-                };
+                const struct view v = view_of(c, s, i);
 
                 add_credit(v.m, passed_ms * v.m->rate);
+                if (v.g)
+                        follow_group(&v);
+        }
+}
+
+static void on_applied(struct state_observer *o, struct state *s, const struct entry *e) {
+        struct sim_jobs *c = CONTAINER_OF(o, struct sim_jobs, observer);
+
+        on_operation(o, s, e);
+        if (s != c->applier || e->index != c->index)
+                return;
+        c->applier = NULL;
+        for (unsigned i = 0; i < SIM_JOB_GROUPS; i++) {
+                const struct view v = view_of(c, s, i);
+
                 if (!v.g)
                         continue;
-                follow_group(&v);
                 check_states(&v, s);
-                check_identities(&v, first_new);
+                check_identities(&v, c->first_new);
         }
 }
 
@@ -524,6 +588,8 @@ void sim_jobs_on_received(struct sim_jobs *c,
         sim_jobs_on_stored(c, job_of(record).id, offset);
         if (is_foreign(c, group, offset))
                 violation(c, "retried", group, offset, "it received another group's dead letter");
+        if (c->jobs[offset].not_before_ms > 0 && !m->may_be_early[offset])
+                checked(c, "premature");
         if (c->jobs[offset].not_before_ms > c->all->latest_append_ms + 1 &&
             !m->may_be_early[offset])
                 violation(c, "premature", group, offset, "it is not due");
@@ -546,6 +612,7 @@ void sim_jobs_on_running(struct sim_jobs *c, unsigned group, uint64_t offset) {
 
 void sim_jobs_on_cancelled(struct sim_jobs *c, unsigned group, uint64_t offset, bool is_in_time) {
         c->groups[group].is_cancelled[offset] = true;
+        checked(c, "cancelled");
         if (is_in_time && c->groups[group].jobs[offset].delivery > 0)
                 violation(c, "cancelled", group, offset, "it is still running");
 }
@@ -578,6 +645,7 @@ sim_jobs_new(struct sim_clients *all, uint64_t partition_id, const uint32_t rate
         struct sim_jobs *c = must(calloc(1, sizeof(*c)));
 
         c->observer.on_applied = on_applied;
+        c->observer.on_operation = on_operation;
         c->all = all;
         c->partition_id = partition_id;
         for (unsigned i = 0; i < SIM_JOB_GROUPS; i++)

@@ -2,8 +2,8 @@
 #pragma once
 
 /*
- * The checkers of a job queue with one partition (dispatcher.h). They inspect the state after the first
- * application of each entry, and compare it with what the clients have sent and received:
+ * The checkers of a job queue with one partition (dispatcher.h). They inspect the state after each operation
+ * and at the end of an entry, when it is first applied, and compare it with what the clients have sent and received:
  *
  *     priority     nothing is leased while a higher level is eligible, and a job keeps its level
  *     per-key      no key exceeds its limit or leaves its order

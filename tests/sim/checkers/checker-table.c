@@ -8,6 +8,18 @@
 #include "tests/sim/checkers/check.h"
 
 static const struct sim_checker checkers[] = {
+        /* check-jobs.h */
+        { "priority", "job-restarts", false },
+        { "per-key", "job-restarts", false },
+        { "state", "job-restarts", false },
+        { "rate", "job-restarts", false },
+        { "concurrency", "job-restarts", false },
+        { "cancelled", "job-restarts", false },
+        { "id", "job-restarts", false },
+        { "retried", "job-restarts", false },
+        { "reason", "job-restarts", false },
+        { "premature", "job-restarts", false },
+        { "dropped", "job-restarts", false },
         /* run.c */
         { "leak", "crashes", true },
 };
