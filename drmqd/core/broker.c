@@ -28,6 +28,7 @@
 #include "drmqd/core/conn/issuer.h"
 #include "drmqd/core/cluster/mesh.h"
 #include "drmqd/core/conn/trial.h"
+#include "drmqd/core/front/dispatch.h"
 #include "drmqd/core/front/http-conn.h"
 #include "drmqd/core/front/native.h"
 #include "drmqd/core/front/relay.h"
@@ -907,6 +908,7 @@ static const struct broker_hooks hooks = {
         .make_topic = topics_make_internal,
         .request_label = request_type_label,
         .drain_shard = share_drain,
+        .serve = request_serve_local,
 };
 
 static const struct conn_events conn_events = {

@@ -4,39 +4,30 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/backup/backup.h"
+#include "drmqd/core/conn/node-call.h"
 
 #define RELAYS_MAX 8u
-#define CALL_USEC (30 * USEC_PER_SEC)
 
 struct relay {
-        struct peer_call call;
+        struct node_call call;
         struct request *request;
-        uint64_t node_id;
-        const ProtobufCMessageDescriptor *response;
 };
 
-static void on_done(struct peer_call *call, int error, const struct frame *f) {
+static void on_done(struct node_call *call, struct node_response *response) {
         _cleanup_(mem_freep) struct relay *x = CONTAINER_OF(call, struct relay, call);
-        _cleanup_(message_freep) void *message = NULL;
-        const Drmq__Proto__Error *e;
+        const Drmq__Proto__Error *e = response->details;
 
         x->request->broker->snapshots->n_relays--;
-        if (error >= 0)
-                error = message_unpack(f->type == FRAME_ERROR
-                                               ? &drmq__proto__error_response__descriptor
-                                               : x->response,
-                                       f->header,
-                                       &message);
-        if (error >= 0 && f->type != FRAME_ERROR) {
-                request_answer(x->request, message, NULL, 0, &f->body, f->body.size > 0);
-                return;
-        }
-        e = error < 0 ? NULL : ((const Drmq__Proto__ErrorResponse *) message)->error;
-        request_fail(x->request,
-                     !e || e->retriable || e->code >= _DRMQ_ERROR_MAX ? DRMQ_ERROR_BUSY : e->code,
-                     "Node %" PRIu64 ", which holds a part of the backup: %s",
-                     x->node_id,
-                     e ? e->text : "It cannot be reached");
+        if (response->error == DRMQ_ERROR_NONE)
+                request_answer(
+                        x->request, response->message, NULL, 0, response->body, response->n_body);
+        else
+                request_fail(x->request,
+                             !e || e->retriable || response->needs_other_node ? DRMQ_ERROR_BUSY
+                                                                              : response->error,
+                             "Node %" PRIu64 ", which holds a part of the backup: %s",
+                             call->node_id,
+                             e ? e->text : "It cannot be reached");
 }
 
 bool backup_relay(struct request *r,
@@ -45,7 +36,6 @@ bool backup_relay(struct request *r,
                   const ProtobufCMessageDescriptor *response) {
         struct broker *b = r->broker;
         struct relay *x;
-        int k;
 
         if (node_id == 0 || node_id == b->shard_config.node_id || !r->conn)
                 return false;
@@ -58,11 +48,15 @@ bool backup_relay(struct request *r,
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return true;
         }
-        *x = (struct relay){ { .on_done = on_done }, r, node_id, response };
+        *x = (struct relay){ { .on_done = on_done }, r };
         b->snapshots->n_relays++;
-        k = b->peers ? peers_call(b->peers, node_id, &x->call, r->type, message, NULL, 0, CALL_USEC)
-                     : -ENOTCONN;
-        if (k < 0)
-                on_done(&x->call, k, NULL);
+        node_call_start(b,
+                        &x->call,
+                        &(struct node_request){
+                                .node_id = node_id,
+                                .type = r->type,
+                                .message = message,
+                                .response = response,
+                        });
         return true;
 }

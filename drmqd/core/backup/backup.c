@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 
@@ -22,9 +23,8 @@ enum phase { PAUSING, TAKING, TAKING_LAST, FINISHING };
 struct backup_node {
         struct backup *backup;
         uint64_t node_id;
-        struct peer_call call;
-        struct request *local; /* while this node's own step is pending */
-        bool is_pending, has_responded, is_ending, is_leader, has_part;
+        struct node_call call;
+        bool has_responded, is_ending, is_leader, has_part;
 };
 
 struct backup_shard {
@@ -140,65 +140,30 @@ static void note_error(struct backup_node *m, const Drmq__Proto__Error *e) {
              e ? e->text : "It cannot be reached");
 }
 
-/* @message is NULL if no response has come. */
-static void on_response(struct backup_node *m, uint16_t type, const void *message) {
+static void on_response(struct node_call *call, struct node_response *response) {
+        struct backup_node *m = CONTAINER_OF(call, struct backup_node, call);
         struct backup *x = m->backup;
 
-        m->is_pending = false;
         m->has_responded = true;
-        if (!message || type == FRAME_ERROR)
-                note_error(m,
-                           message ? ((const Drmq__Proto__ErrorResponse *) message)->error : NULL);
+        if (response->error != DRMQ_ERROR_NONE)
+                note_error(m, response->details);
         else if (x->phase == PAUSING)
-                note_report(m, message);
+                note_report(m, response->message);
         if (!m->is_ending)
                 (void) io_timer_set(x->broker->io, &x->timer, 0);
-}
-
-static void on_peer_done(struct peer_call *call, int error, const struct frame *f) {
-        _cleanup_(message_freep) void *message = NULL;
-
-        if (error >= 0)
-                error = message_unpack(f->type == FRAME_ERROR
-                                               ? &drmq__proto__error_response__descriptor
-                                               : &drmq__proto__backup_step_response__descriptor,
-                                       f->header,
-                                       &message);
-        on_response(call->userdata, error < 0 ? FRAME_ERROR : f->type, message);
-}
-
-static int local_send(struct request *r,
-                      uint16_t type,
-                      const void *message,
-                      _unused_ const void *table,
-                      _unused_ size_t table_bytes,
-                      _unused_ const struct slice *body,
-                      _unused_ size_t n_body) {
-        on_response(r->front, type, message);
-        return 0;
-}
-
-static void local_on_free(struct request *r) {
-        ((struct backup_node *) r->front)->local = NULL;
-}
-
-/* The step continues, but its response is ignored. */
-static void abandon(struct backup_node *m) {
-        peers_call_cancel(&m->call);
-        if (m->local) {
-                m->local->is_local = false;
-                m->local->on_free = NULL;
-        }
-        m->local = NULL;
-        m->is_pending = false;
 }
 
 static void ask(struct backup_node *m, Drmq__Proto__BackupStep step) {
         Drmq__Proto__BackupStepRequest q = DRMQ__PROTO__BACKUP_STEP_REQUEST__INIT;
         const struct backup *x = m->backup;
-        struct broker *b = x->broker;
+        const struct node_request request = {
+                .node_id = m->node_id,
+                .type = FRAME_BACKUP_STEP,
+                .message = &q,
+                .response = &drmq__proto__backup_step_response__descriptor,
+                .timeout_usec = CALL_USEC,
+        };
         uint64_t shards[DATADIR_SHARDS_MAX];
-        int r = -ENOTCONN;
 
         q.attempt = x->attempt;
         q.step = step;
@@ -208,22 +173,11 @@ static void ask(struct backup_node *m, Drmq__Proto__BackupStep step) {
                 if (x->shards[i].source == m && q.n_shard < ELEMENTSOF(shards))
                         shards[q.n_shard++] = i;
 
-        m->is_pending = true;
-        if (is_local(m))
-                r = request_new_local(b, FRAME_BACKUP_STEP, &q, local_send, &m->local);
-        else if (b->peers)
-                r = peers_call(
-                        b->peers, m->node_id, &m->call, FRAME_BACKUP_STEP, &q, NULL, 0, CALL_USEC);
-        if (r < 0 && step != BACKUP_STEP(CANCEL))
-                on_response(m, FRAME_ERROR, NULL);
-        else if (m->local) {
-                m->local->front = m;
-                m->local->on_free = local_on_free;
-                handle_backup_step(m->local);
-        }
-        if (step ==
-            BACKUP_STEP(CANCEL)) /* if it does not arrive, the pause lapses and the part expires */
-                abandon(m);
+        /* If CANCEL does not arrive, the pause lapses and the part expires. */
+        if (step == BACKUP_STEP(CANCEL))
+                node_notify(x->broker, &request);
+        else
+                node_call_start(x->broker, &m->call, &request);
 }
 
 #define BACKUP_FOREACH(x, m)                                                                       \
@@ -237,7 +191,7 @@ static void backup_end(struct backup *x) {
         char name[SNAPSHOT_NAME_MAX];
 
         BACKUP_FOREACH(x, m) {
-                abandon(m);
+                node_call_cancel(&m->call);
                 if (x->error != DRMQ_ERROR_NONE)
                         ask(m, BACKUP_STEP(CANCEL));
                 else if (m->has_part)
@@ -279,7 +233,7 @@ static bool is_paused(struct backup *x, usec_t age_usec) {
         if (is_late && x->error == DRMQ_ERROR_NONE)
                 time_out(x, "Completing the decided transactions");
         BACKUP_FOREACH(x, m)
-                if (m->is_ending && !m->is_pending)
+                if (m->is_ending && !node_call_is_pending(&m->call))
                         ask(m, BACKUP_STEP(PAUSE));
         return false;
 }
@@ -297,7 +251,7 @@ static void assign_parts(struct backup *x) {
                         s->source = NULL;
         }
         BACKUP_FOREACH(x, m) {
-                abandon(m);
+                node_call_cancel(&m->call);
                 m->is_ending = false;
         }
 }
@@ -318,7 +272,7 @@ static void enter(struct backup *x, enum phase phase) {
 
 static bool is_waiting(struct backup *x) {
         BACKUP_FOREACH(x, m)
-                if (m->is_pending)
+                if (node_call_is_pending(&m->call))
                         return true;
         return false;
 }
@@ -391,7 +345,7 @@ static int backup_begin(struct request *r, const struct cluster *c) {
                 x->n_members++;
                 *m = (struct backup_node){ .backup = x,
                                            .node_id = n->id,
-                                           .call = { .on_done = on_peer_done, .userdata = m } };
+                                           .call = { .on_done = on_response } };
                 ask(m, BACKUP_STEP(PAUSE));
         }
         return 0;

@@ -144,19 +144,9 @@ int request_new(
         return 0;
 }
 
-int request_new_local(struct broker *b,
-                      uint16_t type,
-                      const void *message,
-                      request_send_t send,
-                      struct request **ret) {
-        _cleanup_(byte_writer_done) struct byte_writer w = { .limit = FRAME_HEADER_BYTES_MAX };
-        _cleanup_(buf_unrefp) struct buf *header = NULL;
-        struct request *r;
+int request_new_local(struct broker *b, uint16_t type, request_send_t send, struct request **ret) {
+        struct request *r = new0(struct request, 1);
 
-        if (message_pack(message, &w) < 0)
-                return -ENOMEM;
-        header = buf_new(w.size);
-        r = header ? new0(struct request, 1) : NULL;
         if (!r)
                 return -ENOMEM;
 
@@ -166,8 +156,6 @@ int request_new_local(struct broker *b,
         r->is_local = true;
         r->begun_usec = io_now(b->io);
         r->budget = &b->small_requests;
-        if (w.size > 0)
-                r->frame.header = slice_of(header, memcpy(header->data, w.data, w.size), w.size);
         *ret = r;
         return 0;
 }

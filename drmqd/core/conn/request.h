@@ -115,12 +115,8 @@ int request_new(
 /* Creates a request that a protocol issues itself on behalf of a client. The caller fills in the
  * frame and calls request_recharge(). Return: 0; -ENOMEM. */
 int request_new_internal(struct conn *c, uint16_t type, request_send_t send, struct request **ret);
-/* Creates a request of the node to itself, with @message as its argument. Return: 0; -ENOMEM. */
-int request_new_local(struct broker *b,
-                      uint16_t type,
-                      const void *message,
-                      request_send_t send,
-                      struct request **ret);
+/* Creates a request of the node to itself, for node-call.c. Return: 0; -ENOMEM. */
+int request_new_local(struct broker *b, uint16_t type, request_send_t send, struct request **ret);
 /* Whether anybody still waits for the response. */
 static inline bool request_is_wanted(const struct request *r) {
         return r->conn || r->peer || r->is_local;

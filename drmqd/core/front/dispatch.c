@@ -107,3 +107,9 @@ void request_dispatch(struct request *r) {
         else
                 conn_dispatch(r);
 }
+
+void request_serve_local(struct request *r) {
+        const struct request_type *t = request_type_find(r->type);
+
+        (t->peer ?: t->client)(r);
+}

@@ -34,6 +34,7 @@ enum broker_stage {
 
 struct broker;
 struct recovered;
+struct request;
 struct scrubber;
 
 /* Operations that lower folders need from higher ones. broker.c fills in the table, and callers
@@ -55,6 +56,14 @@ struct broker_hooks {
                           uint64_t charged_user_id);
         const char *(*request_label)(uint16_t type);
         bool (*drain_shard)(struct broker *b, struct shard *s, usec_t deadline_usec);
+        void (*serve)(struct request *r);
+};
+
+/* The node to try first for a shard's leader. See conn/node-call.h. */
+struct leader_hint {
+        uint64_t shard, node_id;
+        uint64_t term; /* in which it leads; 0: it is a guess */
+        bool has_failed;
 };
 
 struct broker {
@@ -191,6 +200,7 @@ struct broker {
         bool was_below_reserve;              /* what they were told last of our disk, … */
         size_t n_damaged_told;               /* … and how many replicas here were damaged then */
         bool has_peers; /* they were named, so it takes connections before it serves */
+        struct leader_hint leader_hints[256]; /* by shard number, modulo their count */
         struct balancer *balancer;
         struct splitter *splitter;
         struct map guests;   /* front/relay-guest.c */

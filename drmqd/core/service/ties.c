@@ -2,44 +2,23 @@
 #include "drmqd/core/service/ties.h"
 
 #include "drmqd/core/cluster/cluster.h"
-#include "drmqd/core/conn/request.h"
+#include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/node/route.h"
 #include "state/groups/dead-letter.h"
 #include "state/groups/queues.h"
 
 #define REPORT_INTERVAL_USEC (20 * USEC_PER_MSEC)
 
-static int ignore_response(_unused_ struct request *r,
-                           _unused_ uint16_t type,
-                           _unused_ const void *message,
-                           _unused_ const void *table,
-                           _unused_ size_t table_bytes,
-                           _unused_ const struct slice *body,
-                           _unused_ size_t n_body) {
-        return 0;
-}
-
-static void ignore_done(_unused_ struct peer_call *c,
-                        _unused_ int error,
-                        _unused_ const struct frame *answer) {}
-
 static void report(struct broker *b, uint64_t ids[static 2]) {
         Drmq__Proto__SplitRequest q = DRMQ__PROTO__SPLIT_REQUEST__INIT;
-        struct peer_call call = { .on_done = ignore_done };
-        const char *address;
-        const uint64_t leader = broker_leader(b, SHARD_METADATA, &address);
-        struct request *r;
 
         q.ties = true;
         q.partition_id = ids;
         q.n_partition_id = 2;
         b->tie_usec = usec_add(io_now(b->io), REPORT_INTERVAL_USEC);
-        if (leader == b->shard_config.node_id) {
-                if (request_new_local(b, FRAME_SPLIT, &q, ignore_response, &r) >= 0)
-                        handle_split(r);
-        } else if (peers_call(b->peers, leader, &call, FRAME_SPLIT, &q, NULL, 0, USEC_PER_MINUTE) >=
-                   0)
-                peers_call_cancel(&call);
+        node_notify(b,
+                    &(struct node_request){
+                            .shard = SHARD_METADATA, .type = FRAME_SPLIT, .message = &q });
 }
 
 /* Dead letters that are sent back stay with their source anyway. */

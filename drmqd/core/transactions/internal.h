@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
+#include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/transactions/transactions.h"
 
@@ -39,9 +40,7 @@ struct transaction_call {
         struct list link;
         struct io_timer timer;
         usec_t deadline_usec;
-        struct peer_call peer;
-        struct request *request; /* while it is pending on this node */
-        uint64_t leader_hint;
+        struct node_call attempt;
         unsigned n_attempts;
         bool is_pending, is_done;
 };

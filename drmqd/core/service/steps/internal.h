@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
+#include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/jobs/steps.h"
@@ -86,8 +87,7 @@ struct step_call {
 
         uint64_t shard;
         usec_t begun_usec;
-        struct peer_call peer;
-        struct request *request;
+        struct node_call call;
 
         /* The response. */
         enum drmq_error error;
@@ -109,10 +109,6 @@ struct step_runner {
         usec_t timer_usec, survey_usec, review_usec, warned_usec;
         uint64_t surveyed_index, reviewed_index;
         bool awaits_expiry; /* a tally may end without a new entry */
-        struct {
-                uint64_t shard, node_id;
-                unsigned n_tries;
-        } hints[64]; /* for the leaders of shards that are not on this node */
 };
 
 /* ---- runner.c ---- */

@@ -11,25 +11,17 @@
 #include "drmqd/core/conn/quota.h"
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/service/jobs/results.h"
-#include "drmqd/core/service/produce-step.h"
-#include "drmqd/core/service/service.h"
 #include "drmqd/core/service/steps/internal.h"
 #include "proto/id-list.h"
 
 #define BATCH_BYTES ((size_t) 256 << 10)
-/* A link ends if a request times out on it. */
-#define PEER_TIMEOUT_USEC (30 * USEC_PER_SEC)
 /* While a shard has left a call unanswered for this long, further ones fail at once. */
 #define SILENT_USEC (2 * USEC_PER_SEC)
 
 /* ---- Calls ---- */
 
 void step_call_free(struct step_call *c) {
-        peers_call_cancel(&c->peer);
-        if (c->request) {
-                c->request->front = NULL;
-                c->request->is_local = false;
-        }
+        node_call_cancel(&c->call);
         list_remove(&c->link);
         c->run->n_pending--;
         c->run->runner->n_calls--;
@@ -47,130 +39,41 @@ static void on_answer(struct step_call *c, enum drmq_error error, const char *te
         run_wake(c->run);
 }
 
-/* An error without a message means that the leader was not reached. */
-static void on_response(struct step_call *c, uint16_t type, const void *message) {
-        struct step_runner *y = c->run->runner;
-        const Drmq__Proto__ProduceOnceResponse *m = message;
-        const Drmq__Proto__Error *e;
+static void on_response(struct node_call *call, struct node_response *response) {
+        struct step_call *c = CONTAINER_OF(call, struct step_call, call);
+        const Drmq__Proto__ProduceOnceResponse *m = response->message;
 
-        if (type == FRAME_RESULT_GET)
-                c->state = ((const Drmq__Proto__ResultGetResponse *) message)->state;
-        else if (type == FRAME_STEP_FORWARD) {
+        if (response->error != DRMQ_ERROR_NONE) {
+                on_answer(c,
+                          response->needs_other_node ? DRMQ_ERROR_NOT_LEADER : response->error,
+                          response->text);
+                return;
+        }
+        if (call->response == &drmq__proto__result_get_response__descriptor)
+                c->state = ((const Drmq__Proto__ResultGetResponse *) response->message)->state;
+        else if (m) {
                 c->is_duplicate = m->is_duplicate;
                 c->fingerprint = m->fingerprint;
                 c->has_offset = m->n_offset > 0;
                 c->offset = c->has_offset ? m->offset[0] : 0;
-        } else if (type != FRAME_TOPIC_CREATE) {
-                e = type == FRAME_ERROR && message
-                            ? ((const Drmq__Proto__ErrorResponse *) message)->error
-                            : NULL;
-                if (!e || e->code == DRMQ_ERROR_NOT_LEADER || e->code == DRMQ_ERROR_STOPPING ||
-                    e->code == DRMQ_ERROR_NO_QUORUM) {
-                        y->hints[c->shard % ELEMENTSOF(y->hints)].node_id =
-                                e ? e->leader_node_id : 0;
-                        y->hints[c->shard % ELEMENTSOF(y->hints)].n_tries++;
-                }
-                on_answer(c,
-                          e && e->code > 0 && e->code < _DRMQ_ERROR_MAX ? e->code
-                                                                        : DRMQ_ERROR_NOT_LEADER,
-                          e ? e->text : "the leader of its shard cannot be reached");
-                return;
         }
+        if (response->table.size > 0)
+                byte_writer_bytes(&c->table, response->table.data, response->table.size);
+        for (size_t i = 0; i < response->n_body; i++)
+                byte_writer_bytes(&c->body, response->body[i].data, response->body[i].size);
         on_answer(c,
                   c->table.failed || c->body.failed ? DRMQ_ERROR_NO_MEMORY : DRMQ_ERROR_NONE,
                   NULL);
 }
 
-static int local_send(struct request *r,
-                      uint16_t type,
-                      const void *message,
-                      const void *table,
-                      size_t table_bytes,
-                      const struct slice *body,
-                      size_t n_body) {
-        struct step_call *c = r->front;
-
-        if (!c)
-                return 0;
-        if (table_bytes > 0)
-                byte_writer_bytes(&c->table, table, table_bytes);
-        for (size_t i = 0; i < n_body; i++)
-                byte_writer_bytes(&c->body, body[i].data, body[i].size);
-        c->request = NULL;
-        r->front = NULL;
-        on_response(c, type, message);
-        return 0;
-}
-
-static void local_on_free(struct request *r) {
-        (void) local_send(r, FRAME_ERROR, NULL, NULL, 0, NULL, 0);
-}
-
-static void peer_on_done(struct peer_call *p, int error, const struct frame *f) {
-        _cleanup_(message_freep) void *message = NULL;
-        struct step_call *c = p->userdata;
-
-        if (error >= 0)
-                error = message_unpack(f->type == FRAME_STEP_FORWARD
-                                               ? &drmq__proto__produce_once_response__descriptor
-                                       : f->type == FRAME_TOPIC_CREATE
-                                               ? &drmq__proto__topic_create_response__descriptor
-                                       : f->type == FRAME_RESULT_GET
-                                               ? &drmq__proto__result_get_response__descriptor
-                                               : &drmq__proto__error_response__descriptor,
-                                       f->header,
-                                       &message);
-        if (error >= 0 && f->table.size > 0)
-                byte_writer_bytes(&c->table, f->table.data, f->table.size);
-        if (error >= 0 && f->body.size > 0)
-                byte_writer_bytes(&c->body, f->body.data, f->body.size);
-        on_response(c, error < 0 ? FRAME_ERROR : f->type, error < 0 ? NULL : message);
-}
-
-/* Returns 0 if no node is worth asking now. */
-static uint64_t choose_node(struct step_runner *y, uint64_t shard) {
-        const struct cluster_shard *placed =
-                cluster_shard(&broker_metadata_state(y->broker)->cluster, shard);
-        __typeof__(y->hints[0]) *hint = y->hints + shard % ELEMENTSOF(y->hints);
-        const char *address;
-
+static bool is_silent(struct step_runner *y, uint64_t shard) {
         LIST_FOREACH(&y->calls, c, struct step_call, link) {
                 if (usec_sub(io_now(y->broker->io), c->begun_usec) < SILENT_USEC)
                         break;
                 if (c->shard == shard)
-                        return 0;
+                        return true;
         }
-        if (broker_find_shard(y->broker, shard) && broker_leader(y->broker, shard, &address) != 0)
-                return broker_leader(y->broker, shard, &address);
-        if (hint->shard == shard && hint->node_id != 0)
-                return hint->node_id;
-        hint->shard = shard;
-        hint->node_id = 0;
-        return placed && placed->n_nodes > 0 ? placed->nodes[hint->n_tries % placed->n_nodes] : 0;
-}
-
-static int call_locally(struct step_call *c,
-                        uint16_t type,
-                        const void *message,
-                        const struct byte_writer *table) {
-        _cleanup_(buf_unrefp) struct buf *b = buf_new(table->size);
-        struct request *r;
-
-        if (!b || request_new_local(c->run->runner->broker, type, message, local_send, &r) < 0)
-                return -ENOMEM;
-        if (table->size > 0)
-                r->frame.table =
-                        slice_of(b, memcpy(b->data, table->data, table->size), table->size);
-        r->front = c;
-        r->on_free = local_on_free;
-        c->request = r;
-        if (type == FRAME_RESULT_GET)
-                handle_result_get(r);
-        else if (type == FRAME_TOPIC_CREATE)
-                handle_topic_create(r);
-        else
-                handle_step_forward(r);
-        return 0;
+        return false;
 }
 
 /* Starts a copy of @like. */
@@ -182,8 +85,17 @@ static void call(const struct step_call *like,
         struct step_call *c = table->failed ? NULL : mem_dup(like, sizeof(*like));
         struct step_runner *y = like->run->runner;
         struct broker *b = y->broker;
-        uint64_t node_id;
-        int r = -ENOTCONN;
+        const struct node_request q = {
+                .shard = shard,
+                .type = type,
+                .message = message,
+                .table = table->data,
+                .table_bytes = table->size,
+                .response =
+                        type == FRAME_STEP_FORWARD ? &drmq__proto__produce_once_response__descriptor
+                        : type == FRAME_RESULT_GET ? &drmq__proto__result_get_response__descriptor
+                                                   : NULL,
+        };
 
         if (!c) {
                 run_fail(like->run, TROUBLE_PASSING, "the leader is out of memory");
@@ -191,24 +103,14 @@ static void call(const struct step_call *like,
         }
         c->shard = shard;
         c->begun_usec = io_now(b->io);
-        c->peer = (struct peer_call){ .on_done = peer_on_done, .userdata = c };
-        node_id = choose_node(y, c->shard);
+        c->call.on_done = on_response;
         list_append(&y->calls, &c->link);
         y->n_calls++;
         c->run->n_pending++;
-        if (node_id == b->shard_config.node_id)
-                r = call_locally(c, type, message, table);
-        else if (node_id != 0)
-                r = peers_call(b->peers,
-                               node_id,
-                               &c->peer,
-                               type,
-                               message,
-                               table->data,
-                               table->size,
-                               PEER_TIMEOUT_USEC);
-        if (r < 0)
-                on_response(c, FRAME_ERROR, NULL);
+        if (is_silent(y, shard))
+                on_answer(c, DRMQ_ERROR_NOT_LEADER, "The leader of the shard does not respond");
+        else
+                node_call_start(b, &c->call, &q);
 }
 
 void step_call_end(struct step_call *c) {
