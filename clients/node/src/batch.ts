@@ -5,7 +5,7 @@ import { type Client, type NewMessage, REQUEST_BYTES, topicPath } from "./client
 import { DrmqError, GatewayError } from "./errors.js";
 import type { Call } from "./gateway.js";
 import { type ResultReply, type WaitOptions, awaitEnd, cancelJobs } from "./results.js";
-import { decodeResult, decodeText, encode, takeBatch } from "./values.js";
+import { decodeResult, decodeText, encode, takeBatch, unstored } from "./values.js";
 
 export const SUMMARY_HEADER = "drmq-batch-summary";
 // How long a cancellation waits for the jobs of a new batch to be sent.
@@ -31,7 +31,7 @@ export interface SentBatch<Result> {
   status(): Promise<BatchSummary>;
   /** Waits until all jobs have ended, whether or not they have succeeded. */
   wait(options?: WaitOptions): Promise<BatchSummary>;
-  /** The outcome of each job, in the order of sending. A job that has not ended yet has the error "pending". */
+  /** The outcome of each job, in the order of sending. A job that has not ended yet has the error "pending". One whose result could not be stored has the reason. */
   results(): AsyncGenerator<BatchResult<Result>>;
   /** Cancels the unfinished jobs, which then count as failed. Returns their number. */
   cancel(): Promise<number>;
@@ -75,8 +75,11 @@ export function sentBatch<Result>(client: Client, topic: string, id: string, dec
     wait: (options = {}) => awaitEnd(client, `Batch ${id} of queue ${topic}`, path, options),
     async *results() {
       for await (const page of pages())
-        for (const { job, state, value, error = state } of page)
-          yield state === "done" ? { job, ok: true, value: decode(decodeResult(value)) as Result } : { job, ok: false, error: decodeText(error) };
+        for (const { job, state, value, error = state } of page) {
+          const json = state === "done" ? decodeResult(value) : undefined;
+          const problem = state === "done" ? unstored(json) : decodeText(error);
+          yield problem === undefined ? { job, ok: true, value: decode(json) as Result } : { job, ok: false, error: problem };
+        }
     },
     async cancel() {
       for (const deadline = performance.now() + SENDING_MS; (await status()).state === "sending"; await sleep(100))

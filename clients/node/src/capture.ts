@@ -70,7 +70,8 @@ class Capture {
   #request({ method, path, body }: Call): object {
     const [, name = "", route] = /\/topics\/([^/?]+)\/?([^?]*)/.exec(path) ?? [];
     const [topic, first, request] = [decodeURIComponent(name), this.jobs.length, JSON.parse(body ?? "null")];
-    if (route === "produce") this.#record("send", topic, request);
+    const until = path.includes("dedup_until=finished") && { dedup_until: "finished" };
+    if (route === "produce") this.#record("send", topic, request.map((message: Message) => ({ ...message, ...until })));
     else if (route === "batches/parts") return { part: this.#parts.push(request.jobs) - 1 };
     else if (route === "batches") this.#recordBatch({ ...request, topic });
     else if (method === "PUT") this.#record("schedule", topic, [{ ...request, name: decodeURIComponent(path.replace(/.*\//, "")) }]);

@@ -11,6 +11,7 @@ import { SERVICE, type Service, findApp, runningJobs } from "./app.js";
 import { killFamily } from "./family.js";
 import { type Message, RELEASE, RunningJob } from "./job.js";
 import { type ChildOptions, type Order, type Report, clock, readLines } from "./pipe.js";
+import { STOP_SIGNALS, onSignalToAll, watchPrograms } from "./programs.js";
 import { flushSpans } from "./trace.js";
 import { AHEAD_MS } from "./worker.js";
 
@@ -90,7 +91,8 @@ async function load(): Promise<Service> {
 async function main(): Promise<void> {
   new Thread(WATCH_PARENT, { eval: true, workerData: Number(parent), execArgv: [], env: {} }).unref();
   // systemd signals every process of a unit, but only the parent decides when jobs stop.
-  process.on("SIGTERM", () => {}).on("SIGINT", () => {}).on("SIGHUP", () => {});
+  for (const signal of STOP_SIGNALS) process.on(signal, onSignalToAll);
+  watchPrograms();
   // If the reader of the output has gone, every job that prints would end the process.
   for (const stream of [process.stdout, process.stderr]) stream.on("error", () => {});
   process.on("uncaughtExceptionMonitor", (error) => {

@@ -7,7 +7,7 @@ import { GatewayError, ignoring } from "./errors.js";
 import { type Address, type Call, Gateway } from "./gateway.js";
 import type { RunningJob } from "./job.js";
 import { type Headers, traceHeaders } from "./trace.js";
-import { type Duration, GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, encode, epochMs, isDate, milliseconds, rejectOptions, takeBatch } from "./values.js";
+import { type Duration, GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, asText, encode, epochMs, isDate, milliseconds, rejectOptions, takeBatch } from "./values.js";
 
 export const REQUEST_BYTES = 1 << 20;
 export const SOCKETS_MAX = 128;
@@ -60,7 +60,7 @@ export interface NewJob<Data> extends SendOptions {
   data: Data;
 }
 
-export interface ScheduleOptions extends Pick<SendOptions, "key" | "priority"> {
+export interface ScheduleOptions extends Pick<SendOptions, "key" | "priority" | "keepResult" | "headers"> {
   cron?: string;
   zone?: string;
   every?: Duration;
@@ -131,7 +131,7 @@ export class Client {
     const deliver_at_ms = startAt === undefined ? undefined : epochMs("startAt", startAt);
     const expiry = expires === undefined ? {} : isDate(expires) ? { expires_at_ms: epochMs("expires", expires) } : { ttl_ms: milliseconds("expires", expires, 1) };
     if ((expiry.expires_at_ms ?? Infinity) <= (deliver_at_ms ?? 0)) throw new RangeError("expires must be later than startAt");
-    return { value: encode(data), dedup_id: id, key, priority, delay_ms, deliver_at_ms, ...expiry, headers: Object.keys(headers).length > 0 ? headers : undefined };
+    return { value: encode(data), dedup_id: asText(id), key: asText(key), priority, delay_ms, deliver_at_ms, ...expiry, headers: Object.keys(headers).length > 0 ? headers : undefined };
   }
 
   async send(topic: string, jobs: readonly NewJob<unknown>[]): Promise<{ id: string; duplicate: boolean }[]> {

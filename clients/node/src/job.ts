@@ -4,10 +4,11 @@ import { inspect, types } from "node:util";
 import type { Client, SendOptions } from "./client.js";
 import type { Class } from "./codec.js";
 import { DrmqError, PermanentFailure, Retry } from "./errors.js";
+import { isFromStop } from "./programs.js";
 import type { Queue } from "./queue.js";
 import { describe } from "./reason.js";
 import type { Headers } from "./trace.js";
-import { DELAY_MS_MAX, type Duration, KEEP_HEADER, KEEP_MS_MAX, encode, milliseconds } from "./values.js";
+import { BATCH_HEADER, DELAY_MS_MAX, type Duration, KEEP_HEADER, KEEP_MS_MAX, UNSTORED, encode, milliseconds } from "./values.js";
 
 export const RESULT_BYTES_MAX = 200_000;
 const PROGRESS_BYTES_MAX = 1024;
@@ -70,7 +71,7 @@ export interface Message {
 /** The strings are JSON. Jobs with the same route and fields share a request. */
 export type Outcome = {
   route: "ack" | "nack" | "release"; fields?: string; result?: string; followUps?: string; log?: string; isDeclined?: boolean;
-  /** A failure that a signal to all of the worker's processes may have caused. */
+  /** A stop signal has reached the job's programs or its process. */
   isExcusable?: boolean;
 };
 export const RELEASE: Outcome = { route: "release" };
@@ -115,7 +116,7 @@ export function failure(policy: Policy, message: Message, text: string, error?: 
   const isPlain = !types.isNativeError(error) || text === error.message;
   const reason = Buffer.from((isPlain ? text : describe(error, 1020)).replaceAll("\0", " ")).toString("utf8", 0, 1020);
   const next = reject ? ", and is a dead letter" : delay_ms === undefined ? "" : `, and is due again in ${delay_ms / 1000} s`;
-  const isExcusable = error !== undefined && !(error instanceof Retry || error instanceof PermanentFailure);
+  const isExcusable = error !== undefined && !(error instanceof Retry || error instanceof PermanentFailure) && isFromStop(error);
   return { route: "nack", fields: `,${encode({ reason, reject, delay_ms }).slice(1, -1)}`, log: `failed in attempt ${attempt}${next}: ${text}`, isExcusable };
 }
 
@@ -221,14 +222,19 @@ export class RunningJob implements Job<unknown> {
   #keep(returned: unknown, convert: (value: unknown) => unknown): string | undefined {
     const keep = KEEP_HEADER in this.message.headers ? this.headers[KEEP_HEADER] : "";
     if (!/^[1-9]\d{0,18}$/.test(keep)) return undefined;
-    let value;
+    let value, problem;
     try {
       value = encode(convert(returned));
+      const size = Buffer.byteLength(value);
+      if (size > RESULT_BYTES_MAX) problem = `The result has ${size} bytes, and the limit is ${RESULT_BYTES_MAX}`;
     } catch (error) {
-      throw new PermanentFailure(`The result is not JSON: ${error}`);
+      problem = `The result is not JSON: ${error}`;
     }
-    const size = Buffer.byteLength(value);
-    if (size > RESULT_BYTES_MAX) throw new PermanentFailure(`The result has ${size} bytes, and the limit is ${RESULT_BYTES_MAX}`);
+    if (problem) {
+      // A batch stores a result for each job. The field "keep" says that the sender has also asked for it.
+      if (!(BATCH_HEADER in this.headers) || Object(this.data).keep === true) throw new PermanentFailure(problem);
+      value = encode({ $type: UNSTORED, value: problem.slice(0, 1000) });
+    }
     return encode({ value, keep_ms: Math.min(Number(keep), KEEP_MS_MAX) });
   }
 }

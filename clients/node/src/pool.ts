@@ -13,6 +13,7 @@ import { hasPrograms, killFamily } from "./family.js";
 import { backoff } from "./gateway.js";
 import { type Policy, RELEASE, failure } from "./job.js";
 import { type ChildOptions, type Manifest, type Order, type Report, clock, readLines } from "./pipe.js";
+import { isStop } from "./programs.js";
 import { AHEAD_MS, type HeldJob, type Runner, type Worker } from "./worker.js";
 
 // A child must not start a job later than this after it was sent. The parent can therefore take jobs back from behind
@@ -291,6 +292,7 @@ export class Pool implements Runner {
   #bury(child: Child, status: string): void {
     const { reason, ticket } = child.end ?? { reason: status, ticket: null };
     const text = `Process ${child.process.pid} ${reason}`;
+    const { exitCode, signalCode } = child.process;
     const again: HeldJob[] = [];
     this.#load?.reject(new DrmqError(`Cannot load ${this.options.file}. ${text}`));
     // If the event loop was running, no other job kept this one from stopping.
@@ -298,7 +300,7 @@ export class Pool implements Runner {
     for (const [own, job] of child.running) {
       const isGuilty = isCauseKnown ? own === ticket : child.running.size === 1 && ((ticket ?? own) === own || job.excuses >= EXCUSES_MAX);
       if (this.#isInterrupted || job.isCancelled) this.worker?.finish(job, RELEASE);
-      else if (isGuilty) this.worker?.finish(job, { ...failure(this.#policy(job), job.message, text), isExcusable: !job.stop });
+      else if (isGuilty) this.worker?.finish(job, { ...failure(this.#policy(job), job.message, text), isExcusable: !job.stop && isStop(exitCode, signalCode) });
       else again.push(Object.assign(job, { isIsolated: !isCauseKnown || job.excuses > 0, excuses: job.excuses + 1 }));
     }
     const isExpected = this.#load || this.#isInterrupted || this.#closer.signal.aborted || child.hasLeftovers || (child.isRetiring && child.process.exitCode === 0);

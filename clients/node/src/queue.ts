@@ -40,7 +40,7 @@ export class Queue<Data = unknown, Result = unknown> {
   }
 
   /** Returns the job with this `SentJob.id`, or with the id that it is sent with. It makes no request. */
-  job(id: string): SentJob<Result> {
+  job(id: string | number): SentJob<Result> {
     return sentJob(this.#client, this.name, jobName(id));
   }
 

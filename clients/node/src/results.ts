@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, SOCKETS_MAX, topicPath } from "./client.js";
 import { DrmqError, GatewayError, JobExpired, JobFailed, JobNotFound, NoResult, ResultTimeout, isRetriable } from "./errors.js";
 import { type Call, POLL_MS, RESPONSE_MS, backoff } from "./gateway.js";
-import { type Bytes, type Duration, decodeResult, decodeText, encode, milliseconds, rejectOptions } from "./values.js";
+import { type Bytes, type Duration, asText, decodeResult, decodeText, encode, milliseconds, rejectOptions, unstored } from "./values.js";
 
 // Further callers poll without waiting, so that connections stay free.
 const LONG_POLLS_MAX = SOCKETS_MAX / 2;
@@ -100,7 +100,7 @@ export async function awaitEnd<T extends { state: string }>(client: Client, name
   }
 }
 
-const isPosition = (id: string) => /^\d+:\d+$/.test(id);
+export const isPosition = (id: string) => /^\d+:\d+$/.test(id);
 
 export function checkId(kind: string, id: string): string {
   if (!isPosition(id)) throw new RangeError(`"${id}" is not the id of a sent ${kind}, which is PARTITION:OFFSET`);
@@ -108,8 +108,9 @@ export function checkId(kind: string, id: string): string {
 }
 
 /** Returns the `SentJob.id` for a position or an id. */
-export function jobName(id: string, prefix = ""): string {
-  if (typeof id !== "string" || !id) throw new RangeError("The id of a job must be a string that is not empty");
+export function jobName(given: string | number, prefix = ""): string {
+  const id = typeof given === "object" ? undefined : asText(given);
+  if (!id) throw new RangeError("The id of a job must be a number, or a string that is not empty");
   return isPosition(id) || id.startsWith("id:") ? id : `id:${prefix}${id}`;
 }
 
@@ -177,7 +178,11 @@ export function sentJob<Result>(client: Client, topic: string, id: string, dupli
     async result(options = {}) {
       const findPath = (request: Requester) => locateOwn(request).then(path, unlessInOutbox);
       const { state, status, value, error = "", exit_status } = await awaitEnd<ResultReply>(client, name, findPath, options);
-      if (state === "done") return decode(decodeResult(value)) as Result;
+      if (state === "done") {
+        const json = decodeResult(value);
+        if (unstored(json)) throw new NoResult(`${name} has succeeded, but has no result: ${unstored(json)}`);
+        return decode(json) as Result;
+      }
       if (state === "dead") throw new JobFailed(`${name} failed${exit_status ? ` with exit status ${exit_status}` : ""}: ${decodeText(error)}`);
       throw new (status === "expired" ? JobExpired : NoResult)(`${name} has no result: ${decodeText(error)}`);
     },

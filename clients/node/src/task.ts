@@ -6,9 +6,9 @@ import { type Client, type NewJob, type NewMessage, type ScheduleOptions, type S
 import type { Codec } from "./codec.js";
 import type { RunningJob } from "./job.js";
 import { type Connection, type OutboxPool, hasRow, insertRows } from "./outbox.js";
-import { type SentJob, checkId, jobName, otherTask, sentJob } from "./results.js";
+import { type SentJob, checkId, isPosition, jobName, otherTask, sentJob } from "./results.js";
 import { type Headers, traceHeaders, traced } from "./trace.js";
-import { type Duration, KEEP_MS_MAX, encode, milliseconds, rejectOptions } from "./values.js";
+import { type Duration, KEEP_MS_MAX, asText, encode, milliseconds, rejectOptions } from "./values.js";
 
 const BATCH_KEEP_MS = 7 * 86_400_000;
 const NO_CONNECTION = "Chains, batches and schedules take no connection. Send a task that starts them";
@@ -94,7 +94,8 @@ export class Task<Args extends unknown[], Result> {
   /** Sends a job for each item, either all of them or none. `options({ id })` makes it safe to send the batch twice. */
   async batch(items: Iterable<Item<Args>>, options: BatchOptions = {}): Promise<SentBatch<Result>> {
     const { client } = this.#owner;
-    const headers = { "Idempotency-Key": this.#id ?? randomUUID() };
+    const id = this.#id ?? randomUUID();
+    const headers = { "Idempotency-Key": /[^\t -~\x80-\xff]/.test(id) ? encodeURIComponent(id) : id };
     const { batch } = await traced(this.name, this.queue, undefined, async () => {
       const body = await prepareBatch(client, this.queue, this.#items(items), this.#batch(options));
       return postBatch<{ batch: string }>(client, { path: `${client.queuePath(this.queue)}/batches`, body, headers });
@@ -112,8 +113,9 @@ export class Task<Args extends unknown[], Result> {
   }
 
   /** Returns the job with this `SentJob.id`, or with the id that it is sent with. It makes no request. */
-  job(id: string): SentJob<Result> {
-    return sentJob(this.#owner.client, this.queue, jobName(id, this.#prefix), false, this.#decode, this.name);
+  job(id: string | number): SentJob<Result> {
+    const name = jobName(id, this.#prefix);
+    return sentJob(this.#owner.client, this.queue, name, false, this.#decode, isPosition(name) ? undefined : this.name);
   }
 
   /** Returns the batch with this id, for example `summary.batch` in a callback. */
@@ -124,8 +126,10 @@ export class Task<Args extends unknown[], Result> {
   /** Adds a recurring job, or changes the one of that name. The same definition changes nothing. */
   async schedule(name: string, options: ScheduleOptions, ...args: Args): Promise<void> {
     if (this.#options.connection !== undefined) throw new TypeError(NO_CONNECTION);
-    const { key, priority, expires } = this.#options as ScheduleOptions;
-    await this.#owner.client.schedule(this.queue, name, this.#data(args), { key, priority, expires, ...options });
+    const { key, priority, expires, keepResult, headers, ...others } = this.#options as ScheduleOptions;
+    const ignored = Object.entries(others).flatMap(([option, value]) => (value ? [option] : []));
+    if (ignored.length > 0) process.emitWarning(`Schedule ${name} ignores these options of task ${this.name}: ${ignored.join(", ")}`);
+    await this.#owner.client.schedule(this.queue, name, this.#data(args), { key, priority, expires, keepResult, headers, ...options });
   }
 
   unschedule(name: string): Promise<void> {
@@ -139,7 +143,7 @@ export class Task<Args extends unknown[], Result> {
   }
 
   get #id(): string | undefined {
-    const { id } = this.#options;
+    const id = asText(this.#options.id);
     return this.#prefix && id ? this.#prefix + id : id;
   }
 
@@ -164,7 +168,11 @@ export class Task<Args extends unknown[], Result> {
   #items(items: Iterable<unknown>): NewMessage[] {
     if (typeof items === "string" || !items?.[Symbol.iterator]) throw new TypeError("The items must be an array or another iterable");
     const trace = traceHeaders();
-    return Array.from(items, (item) => this.#owner.client.message({ ...this.#job([item]), id: undefined, keepResult: undefined }, trace));
+    return Array.from(items, (item) => {
+      const job = this.#job([item]);
+      const data = { ...(job.data as object), keep: job.keepResult === undefined ? undefined : true }; // see RunningJob.#keep
+      return this.#owner.client.message({ ...job, data, id: undefined, keepResult: undefined }, trace);
+    });
   }
 
   #batch({ then, onFailure, keep, ...unknown }: BatchOptions): object {
@@ -172,6 +180,9 @@ export class Task<Args extends unknown[], Result> {
     const callback = (task?: Callback) => {
       if (task === undefined) return undefined;
       if (!(task instanceof Task)) throw new TypeError("The callback of a batch must be a task");
+      if (task.#id !== undefined) throw new TypeError("A callback cannot have an id. Give it to the batch");
+      if (task.#owner.client.connection.address.url !== this.#owner.client.connection.address.url)
+        process.emitWarning(`The callback ${task.name} ignores the url of its App, and stays in the cluster of its batch`);
       return { ...task.#owner.client.message(task.#job([])), topic: task.queue };
     };
     const own = Math.max(BATCH_KEEP_MS, milliseconds("keepResult", this.#options.keepResult ?? 0, 0, KEEP_MS_MAX));

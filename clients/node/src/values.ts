@@ -6,6 +6,9 @@ export type Duration = number | string;
 export type Bytes = string | { base64: string };
 
 const UNIT_MS = new Map(Object.entries({ ms: 1, s: 1000, m: 60_000, min: 60_000, h: 3_600_000, d: 86_400_000 }));
+export const BATCH_HEADER = "drmq-batch";
+/** The $type that takes the place of a result. Its value is the reason. */
+export const UNSTORED = "drmq.unstored";
 export const GROUP_HEADER = "drmq-result-group";
 export const KEEP_HEADER = "drmq-keep-result-ms";
 export const KEEP_MS_MAX = 30 * 86_400_000;
@@ -36,6 +39,18 @@ export function encode(value: unknown): string {
   const text: string | undefined = JSON.stringify(value ?? null);
   if (text === undefined) throw new TypeError(`A ${typeof value} cannot be written as JSON`);
   return text;
+}
+
+/** Returns an id or a key as the gateway stores it. */
+export function asText(value: unknown): string | undefined {
+  if (value === undefined || value === null) return undefined;
+  return typeof value === "string" || typeof value === "bigint" ? String(value) : encode(value);
+}
+
+/** Returns the reason if a job has succeeded, but its result could not be stored. */
+export function unstored(json: unknown): string | undefined {
+  const { $type, value } = Object(json);
+  return $type === UNSTORED ? String(value) : undefined;
 }
 
 /** A command can print anything, so a result that is not JSON stays a string or a Buffer. */

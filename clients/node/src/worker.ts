@@ -11,6 +11,7 @@ import { type Address, backoff } from "./gateway.js";
 import { type Message, type Outcome, type Policy, RELEASE, RESULT_BYTES_MAX, failure } from "./job.js";
 import { keeperInThread } from "./lease-thread.js";
 import { type Keeper, type KeeperEvent, LEASES_MAX, LeaseKeeper, type Received } from "./leases.js";
+import { watchPrograms } from "./programs.js";
 import { type Duration, milliseconds, rejectOptions, takeBatch, printable } from "./values.js";
 
 export const LEASE_RANGE = [1000, 12 * 3_600_000] as const;
@@ -22,8 +23,8 @@ const WAITING_MS = 1000;
 const REQUESTS_MAX = 8;
 const SWEEP_MS = 100;
 const SLOW_MS = 300_000;
-// A signal to all processes of a service can reach a job's programs first, so a failure waits for the worker's own
-// signal. To keep frequent failures fast, the next wait begins only after a pause.
+// A signal to all processes of a service can reach a job's programs first, so such a failure waits for the worker's
+// own signal. To keep frequent failures fast, the next wait begins only after a pause.
 const SIGNAL_MS = 500;
 const SIGNAL_PAUSE_MS = 5000;
 // A suspect waits no longer for the running jobs, which might be waiting for its result.
@@ -33,6 +34,9 @@ const PARKED_MS = 60_000;
 const ALONE_JOBS = 16;
 // A job that arrives from a dead worker in a later attempt always runs alone.
 const SPARE_ATTEMPTS = 3;
+
+/** The workers that a signal has stopped, and whose jobs still run. No other worker starts meanwhile. */
+const draining = new Set<Worker>();
 
 /** `taskAttempts` is the fewest attempts that any task of the queue has. A plain queue lacks it. */
 export type Source = { name: string; path: string; attempts?: number; taskAttempts?: number };
@@ -153,7 +157,8 @@ export class Worker {
 
   async run(): Promise<void> {
     const { signal } = this.options;
-    if (signal?.aborted) return;
+    if (signal ? signal.aborted : draining.size > 0) return;
+    if (!signal) watchPrograms();
     if (signal) signal.addEventListener("abort", this.#stop);
     else process.on("SIGTERM", this.#onSignal).on("SIGINT", this.#onSignal);
     const keeper = (this.#keeper = await this.#startKeeper());
@@ -165,6 +170,7 @@ export class Worker {
     await reporter;
     clearInterval(timer);
     keeper.close();
+    draining.delete(this);
     if (this.#error) throw this.#error;
   }
 
@@ -242,6 +248,7 @@ export class Worker {
 
   readonly #onSignal = (): void => {
     this.isSignalled = true;
+    draining.add(this);
     this.#stop();
   };
 
@@ -310,7 +317,7 @@ export class Worker {
   #conclude(job: HeldJob, outcome: Outcome): void {
     if (job.isCancelled && outcome.route === "nack") return this.#settle(job, RELEASE);
     if (!outcome.isExcusable || this.isSignalled === undefined) return this.#settle(job, outcome);
-    if (this.isSignalled) return this.#settle(job, { ...RELEASE, log: "has failed, but keeps its attempt, because the worker was told to stop" });
+    if (this.isSignalled) return this.#settle(job, { ...RELEASE, log: "has failed, but keeps its attempt, because a signal has stopped its programs" });
     const now = performance.now();
     if (now > this.#doubtEnd + SIGNAL_PAUSE_MS) this.#doubtEnd = now + SIGNAL_MS;
     if (now < this.#doubtEnd) this.#doubtful.push([job, outcome]);

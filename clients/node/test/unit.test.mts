@@ -2,9 +2,9 @@
 // Unit tests with a capture, expiry, and the text of stored errors.
 import assert from "node:assert/strict";
 import { it } from "node:test";
-import { App, type BatchSummary, JobExpired, Queue, currentJob } from "drmq";
+import { App, type BatchSummary, JobExpired, NoResult, Queue, currentJob } from "drmq";
 import { startCapture } from "drmq/testing";
-import { keep, range, wait } from "./support.mjs";
+import { keep, range, until, wait } from "./support.mjs";
 
 const app = new App();
 const noon = new Date("2100-01-01T12:00Z");
@@ -73,4 +73,33 @@ it("a stored error has its causes and the application's frames", async (t) => {
   assert.match(await errorOf(20), RegExp(`^TypeError: no payment\n${frame}\nCaused by: Error: begin ü+ ... ü+ end\n.*Including: 'text'$`, "s"));
   const fromPython = { task: model.name, args: [{ $type: "drmq.model", name: "Order", value: { count: 2 } }] };
   assert.equal(await (await new Queue("broken").send(fromPython, keep)).result(wait), 2);
+});
+
+it("an id can be a number, and a position names the job of any task", async (t) => {
+  const [own, stop] = [new App({ idsPerTask: true }), new AbortController()];
+  const same = own.task("same", { ...keep, queue: "numbers" }, (n: number) => n);
+  const chain = own.task("chain", { queue: "numbers" }, () => same.options({ id: 5 as never }).chain(5));
+  const done = own.work({ signal: stop.signal });
+  t.after(() => (stop.abort(), done));
+  for (const id of [0, 77]) {
+    const sent = await same.options({ id: id as never }).send(id);
+    assert.deepEqual([await same.job(id).result(wait), await chain.job(sent.id).result(wait)], [id, id]);
+  }
+  await chain.send();
+  await until(() => same.job(5).info().catch(() => false));
+  const batch = () => same.options({ id: "заказ" }).batch([1]);
+  assert.equal((await batch()).id, (await batch()).id);
+});
+
+it("a result that cannot be stored fails only a job that asks for it", async (t) => {
+  const [own, stop] = [new App(), new AbortController()];
+  const task = own.task("task", { queue: "unstored" }, (n: number) => [new Map(), "x".repeat(300_000), 2][n]);
+  const done = own.work({ signal: stop.signal, log: () => {} });
+  t.after(() => (stop.abort(), done));
+  await assert.rejects((await task.send(0)).result(wait), NoResult);
+  const [batch, outcomes] = [await task.batch(range(3)), [] as unknown[]];
+  assert.equal((await batch.wait(wait)).state, "succeeded");
+  for await (const result of batch.results()) outcomes.push(result.ok ? result.value : await task.job(result.job).result(wait).catch(String));
+  assert.match(outcomes.join("\n"), /^NoResult: .* has succeeded, .* not JSON.*\nNoResult: .* the limit is 200000\n2$/);
+  assert.equal((await (await task.options(keep).batch(range(3))).wait(wait)).failed, 2);
 });

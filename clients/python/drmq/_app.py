@@ -21,18 +21,19 @@ from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, cast
 from . import _batch, _orm, _outbox, _trace
 from ._batch import SUMMARY_HEADER, Batch
 from ._codec import Codec
-from ._errors import GatewayError, JobNotFound, NoResult, PermanentFailure, ResultTimeout
+from ._errors import GatewayError, JobNotFound, NoResult, PermanentFailure, ResultTimeout, Retry
 from ._forwarder import Forwarder
 from ._job import Backoff, Job, Policy, Process, UnknownTask, current, current_job
 from ._leases import Source
 from ._log import log
 from ._models import InvalidValue, Parameters, Typed
 from ._queue import Capturing, JobInfo, JobStatus, NewJob, Queue, SentJob, is_position, message_of
-from ._values import KEEP_MS_MAX, Duration, encode, milliseconds
+from ._values import KEEP_MS_MAX, Duration, Id, as_text, encode, milliseconds
 from ._worker import Worker
 
 # The 34 delays between these attempts add up to 24 hours.
 ATTEMPTS, BACKOFF, TIMEOUT = 35, ("2s", "1h"), "30min"
+SCHEDULE_OPTIONS = {"key", "priority", "expires", "keep_result", "headers"}
 OUTBOX_POLL_SECONDS = 0.05
 IN_OUTBOX = "It is still in the outbox, or its transaction has not committed"
 
@@ -151,7 +152,7 @@ class Task(Generic[P, R]):
         return cast(R, self.function(*args, *self._bound[0], **kwargs, **self._bound[1]))
 
     def options(
-        self, *, id: str | None = None, key: str | None = None, delay: Duration | None = None,
+        self, *, id: Id | None = None, key: str | None = None, delay: Duration | None = None,
         priority: int | None = None, keep_result: Duration | None = None, headers: Mapping[str, str] | None = None,
         until_finished: bool | None = None, start_at: datetime | None = None,
         expires: Duration | datetime | None = None, connection: object = None,
@@ -161,7 +162,7 @@ class Task(Generic[P, R]):
         With a `connection` of psycopg or Django, the job is a row of the outbox in that connection's transaction.
         """
         given = dict(
-            id=id and self._own_id(id), key=key, delay=delay, priority=priority, keep_result=keep_result,
+            id=self._own_id(id), key=key, delay=delay, priority=priority, keep_result=keep_result,
             headers=headers, until_finished=until_finished, start_at=start_at, expires=expires, connection=connection,
         )
         task = copy.copy(self)
@@ -190,12 +191,12 @@ class Task(Generic[P, R]):
 
     def batch(
         self: Callable[[T], object], items: Iterable[T], *, then: Callback[R] | None = None,
-        on_failure: Callback[R] | None = None, id: str | None = None,
+        on_failure: Callback[R] | None = None, id: Id | None = None,
     ) -> Batch[R]:
         """Sends one job for each item, all or none. When all have ended, one of the two tasks runs once."""
         task = cast(Task[..., R], self)
         queue = task.app.queue(task.queue)
-        summary = _batch.start(queue, task._upload(items, then, on_failure, {}), id and task._own_id(id))
+        summary = _batch.start(queue, task._upload(items, then, on_failure, {}), task._own_id(id))
         return Batch(queue, summary, task._result.unpack)
 
     def chain_batch(
@@ -204,6 +205,7 @@ class Task(Generic[P, R]):
     ) -> None:
         """In a handler: starts a batch atomically with the acknowledgement of the current job, or not at all."""
         task, parent = cast(Task[..., R], self), current_job()
+        task.app.queue(task.queue)._check_follows(parent._url_of and parent._url_of(parent.queue))
         fields = {"topic": task.queue, "group": task.app.queue(task.queue).group}
         parent._add_follow_up("batches", task._upload(items, then, on_failure, fields))
 
@@ -212,15 +214,17 @@ class Task(Generic[P, R]):
     ) -> "Task[[Batch[T]], R]":
         """Returns a callback for a batch, which gets these arguments after the batch."""
         task = copy.copy(cast(Task[..., R], self))
+        if task._bound[0] or task._bound[1].keys() - kwargs.keys():
+            log.warning("bind() ignores the arguments that were bound to task %s before", task.name)
         task._bound = args, kwargs
         return task
 
-    def job(self, id: str) -> SentTask[R]:
+    def job(self, id: Id) -> SentTask[R]:
         """Returns the job with this `SentTask.id`, or with the id that it is sent with. It makes no request."""
         job = self.app.queue(self.queue).job(id)
         if job.id != id:
             job = job.queue.job(f"id:{self._own_id(id)}")
-        return SentTask(job.queue, job.id, False, self._result, self.name)
+        return SentTask(job.queue, job.id, False, self._result, None if is_position(job.id) else self.name)
 
     def schedule(
         self, name: str, *args: Any, cron: str | None = None, zone: str | None = None, every: Duration | None = None,
@@ -228,14 +232,16 @@ class Task(Generic[P, R]):
     ) -> None:
         """Runs the task regularly; see `Queue.schedule`."""
         self._reject_connection()
-        key, priority = self._options.get("key"), self._options["priority"]
-        self.app.queue(self.queue).schedule(
-            name, self._data(args, {}), cron=cron, zone=zone, every=every, key=key, priority=priority,
-            expires=self._options.get("expires") if expires is None else expires,
-        )
+        given: dict[str, Any] = self._options if expires is None else self._options | {"expires": expires}
+        if ignored := [option for option, value in given.items() if value and option not in SCHEDULE_OPTIONS]:
+            log.warning("Schedule %s ignores these options of task %s: %s", name, self.name, ", ".join(ignored))
+        options = {option: given[option] for option in SCHEDULE_OPTIONS & given.keys()}
+        self.app.queue(self.queue).schedule(name, self._data(args, {}), cron=cron, zone=zone, every=every, **options)
 
-    def _own_id(self, id: str) -> str:
-        return f"{self.name}:{id}" if self.app._ids_per_task else id
+    def _own_id(self, id: Id | None) -> str | None:
+        if id is None:
+            return None
+        return f"{self.name}:{id}" if self.app._ids_per_task and id != "" else as_text(id)
 
     def _data(self, args: Sequence[Any], kwargs: dict[str, Any], before: Sequence[None] = ()) -> dict[str, Any]:
         args, kwargs = [*args, *self._bound[0]], kwargs | self._bound[1]
@@ -286,7 +292,7 @@ class Task(Generic[P, R]):
         task._options = {name: value for name, value in self._options.items() if name != "connection"}
         options = task._send_options()
         ids, statements = _outbox.prepare(queue, self.name, [NewJob(data, **options) for data in jobs], id)
-        sent = replace(self.job("0:0"), _was_in_outbox=not Capturing.gateway)
+        sent = replace(self.job("0:0"), _task=self.name, _was_in_outbox=not Capturing.gateway)
         if "id" in options:
             has_row = functools.partial(_outbox.has_row, self.app._outbox, ids[0])
             return [replace(sent, id=f"id:{options['id']}", _has_row=has_row)], statements
@@ -326,12 +332,16 @@ class Task(Generic[P, R]):
         with _trace.sending(self.name, self.queue) as trace:
             for role, task in (("then", then), ("on_failure", on_failure)):
                 if isinstance(task, Task):
+                    if "id" in task._options:
+                        raise ValueError(f"The callback {role} cannot have an id. Give it to the batch")
+                    task.app.queue(task.queue)._check_follows(self.app._url_of(self.queue))
                     callback = NewJob(task._data((), {}, [None]), **task._send_options())
                     group = task.app.queue(task.queue)._result_group
                     fields[role] = message_of(callback, False, group, trace) | {"topic": task.queue}
                 elif task is not None:
                     raise TypeError(f"{role} must be a task, not {task!r}")
-            messages = (encode(message_of(NewJob(data, **options), trace=trace)) for data in self._each(items))
+            mark = {} if keep is None else {"keep": True}  # see Job._keep
+            messages = (encode(message_of(NewJob(data | mark, **options), trace=trace)) for data in self._each(items))
             return _batch.upload(self.app.queue(self.queue), messages, fields)
 
 
@@ -356,12 +366,13 @@ class App:
 
     With `ids_per_task`, each id is stored as TASK:ID, so that different tasks can use the same one.
     `outbox` is the connection string of a PostgreSQL database whose table drmq_outbox the workers forward.
+    With `convert_dicts=False`, a value that was sent as a dict stays one, even if it is annotated as a model.
     """
 
     def __init__(
         self, *, url: str | Sequence[str] | None = None, token: str | None = None, group: str | None = None,
         timeout: Duration = 30, ca: str | None = None, token_file: str | os.PathLike[str] | None = None,
-        ids_per_task: bool = False, outbox: str | None = None,
+        ids_per_task: bool = False, outbox: str | None = None, convert_dicts: bool | None = None,
     ) -> None:
         self._outbox = None if outbox is None else _outbox.connector(outbox)
         self._ids_per_task = ids_per_task
@@ -370,7 +381,7 @@ class App:
             url=url, token=token, token_file=token_file, group=group, timeout=timeout, ca=ca
         )
         self._queues: dict[str, Queue] = {}
-        self._codec = Codec()
+        self._codec = Codec(convert_dicts)
         self._policy = Policy.parse(ATTEMPTS, BACKOFF, TIMEOUT, None)  # for a job whose task is unknown
         self._before_job: list[Callable[[Job], object]] = []
         self._after_job: list[Callable[[Job, BaseException | None], object]] = [lambda *_: _orm.close_old()]
@@ -464,22 +475,40 @@ class App:
             raise UnknownTask(f"This worker has no task {name!r}")
         return self.tasks[name]
 
+    def _url_of(self, queue: str) -> str:
+        return self.queue(queue)._gateway.url
+
+    def _prepare(self, name: str, job: Job) -> Task[..., Any]:
+        """A hook may load the task. If it fails for an unknown task, a newer worker may still run the job."""
+        try:
+            for before in self._before_job:
+                before(job)
+        except (PermanentFailure, Retry):
+            raise
+        except Exception as error:
+            try:
+                self._find(name)
+            except UnknownTask as unknown:
+                raise UnknownTask(f"{unknown}, and a before_job hook failed: {error!r}") from error
+            raise
+        return self._find(name)
+
     def _run(self, job: Job) -> None:
-        job._policy = self._policy
+        job._policy, job._url_of = self._policy, self._url_of
         data = job._begin().data
         name = data.get("task") if isinstance(data, dict) else None
         if not isinstance(name, str) or not isinstance(data.get("args", []), list):
             raise PermanentFailure('The job is not a task, which looks like {"task": NAME, "args": [...]}')
-        task = self._find(name)
         with job._span(name):
-            error = None
+            task, error = None, None
             try:
                 _orm.close_broken()
-                for before in self._before_job:
-                    before(job)
+                task = self._prepare(name, job)
                 job._keep(self._call(task, job), task._result.pack)
             except BaseException as raised:
                 error = raised
+                if task:
+                    task._parameters.explain(error)
                 raise
             finally:
                 for after in self._after_job:

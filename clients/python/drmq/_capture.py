@@ -95,7 +95,8 @@ class Capture:
         queue, _slash, route = path.partition("/topics/")[2].partition("?")[0].partition("/")
         queue, first, request = unquote(queue), len(self.jobs), json.loads(body or "null")
         if (method, route) == ("POST", "produce"):
-            self.record("send", queue, request)
+            until = {"dedup_until": "finished"} if "dedup_until=finished" in path else {}
+            self.record("send", queue, (message | until for message in request))
             return {"results": [{"partition": 0, "offset": offset} for offset in range(first, len(self.jobs))]}
         if (method, route) == ("POST", "batches/parts"):
             self._parts.append(request["jobs"])
@@ -125,10 +126,10 @@ class Capture:
             return task._result.unpack(json.loads(json.loads(job._result)["value"])) if job._result else result
 
         async def finish_async(awaitable: Any) -> object:
-            with running(job):
+            with running(task, job):
                 return finish(await awaitable)
 
-        with running(job):
+        with running(task, job):
             result = task.function(*batch, *values, **named)
             return finish_async(result) if inspect.isawaitable(result) else finish(result)
 
@@ -142,9 +143,12 @@ class CapturingJob(Job):
 
 
 @contextlib.contextmanager
-def running(job: Job) -> Iterator[None]:
+def running(task: Task[..., Any], job: Job) -> Iterator[None]:
     token = current.set(job)
     try:
         yield
+    except Exception as error:
+        task._parameters.explain(error)
+        raise
     finally:
         current.reset(token)

@@ -11,7 +11,6 @@ import asyncio
 import contextlib
 import ctypes
 import faulthandler
-import functools
 import importlib
 import logging
 import mmap
@@ -32,10 +31,10 @@ from ._family import kill_family
 from ._job import ACK, CHECK_SECONDS, Job, Outcome, Process, current
 from ._keeper import BEAT, LOST, RUNNING, STOP, Board, now_ms
 from ._log import log
+from ._signals import STOP_SIGNALS, Programs, handle
 from ._worker import exit_if_forked
 
 LOG_FORMAT = "%(asctime)s %(levelname)s drmq-tasks[%(process)d]: %(message)s"
-STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 PR_SET_PDEATHSIG = 1
 
 
@@ -73,25 +72,14 @@ class ChildJob(Job):
 def detach(parent: Parent) -> None:
     """Leaves stopping to the parent. Processes that a handler starts get the usual signal handlers back."""
 
-    def after_fork() -> None:
-        parent.connection.close()
-        for number, handler in usual.items():
-            if signal.getsignal(number) is ignore:
-                signal.signal(number, handler)
-        unblock()
-
     def on_orphaned(*_: object) -> None:
         """The keeper kills this process, but finds its descendants only while it lives. It may have died too."""
         time.sleep(1)
         kill_family(parent.pid)
 
-    def ignore(*_: object) -> None:
-        pass
-
-    usual = {number: signal.signal(number, ignore) for number in STOP_SIGNALS}
-    block = functools.partial(signal.pthread_sigmask, signal.SIG_BLOCK, STOP_SIGNALS)
-    unblock = functools.partial(signal.pthread_sigmask, signal.SIG_UNBLOCK, STOP_SIGNALS)
-    os.register_at_fork(before=block, after_in_parent=unblock, after_in_child=after_fork)
+    for number in STOP_SIGNALS:
+        handle(number, Programs.on_signal)
+    os.register_at_fork(after_in_child=parent.connection.close)
     faulthandler.enable()
     faulthandler.register(signal.SIGQUIT)  # the parent sends it to log where a job hangs
     if sys.platform == "linux":
@@ -193,6 +181,7 @@ def run_concurrently(app: App, parent: Parent, concurrency: int, max_memory: int
     async def beat() -> None:
         while reader.is_alive():
             parent.slots[0][BEAT] = now_ms()
+            Programs.sample()
             await asyncio.sleep(CHECK_SECONDS)
 
     Process.loop = loop = asyncio.new_event_loop()

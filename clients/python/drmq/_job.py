@@ -18,7 +18,8 @@ from . import _trace
 from ._errors import Error, PermanentFailure, Retry
 from ._log import log
 from ._reason import describe, headline
-from ._values import DELAY_MS_MAX, KEEP_HEADER, KEEP_MS_MAX, Duration, encode, milliseconds
+from ._signals import is_from_stop
+from ._values import BATCH_HEADER, DELAY_MS_MAX, KEEP_HEADER, KEEP_MS_MAX, UNSTORED, Duration, encode, milliseconds
 
 if TYPE_CHECKING:
     from ._queue import Queue
@@ -82,14 +83,14 @@ class Outcome(NamedTuple):
     has_follow_ups: bool = False
     is_single: bool = False  # after a rejected request, to find the job that caused it
     is_declined: bool = False  # a nack that uses no attempt
-    is_excusable: bool = False  # a failure that a signal to all of the worker's processes may have caused
+    is_excusable: bool = False  # a stop signal has reached the job's programs or its process
 
 
 ACK, RELEASE = Outcome("ack"), Outcome("release")
 GROUP_POLICY = Policy()
 
 
-class UnknownTask(Error):
+class UnknownTask(Error, LookupError):
     """This worker cannot run the job, but a newer one may."""
 
 
@@ -109,6 +110,7 @@ class Job:
     _is_excused = _is_isolated = False  # it ran in a shared process that ended; it must not share the next one
     _stop_time = math.inf  # when it was asked to stop
     _extended_until: Callable[[], float] = float
+    _url_of: Callable[[str], str] | None = None  # returns the gateway of its queue
 
     def __init__(self, queue: str, message: dict[str, Any], serial: int = 0) -> None:
         self.queue = queue
@@ -175,11 +177,15 @@ class Job:
         if not keep or not re.fullmatch("[1-9][0-9]{0,18}", keep):
             return
         try:
-            text = encode(pack(value))
-        except Exception as error:  # the handler has finished, so it must not run again
-            raise PermanentFailure(f"The result is not JSON: {error}") from None
-        if (size := len(text.encode())) > RESULT_BYTES_MAX:
-            raise PermanentFailure(f"The result has {size} bytes, and the limit is {RESULT_BYTES_MAX}")
+            size = len((text := encode(pack(value))).encode())
+            problem = size > RESULT_BYTES_MAX and f"The result has {size} bytes, and the limit is {RESULT_BYTES_MAX}"
+        except Exception as error:
+            problem = f"The result is not JSON: {error}"
+        if problem:
+            # A batch stores a result for each job. The field "keep" says that the sender has also asked for it.
+            if BATCH_HEADER not in self.headers or (isinstance(self.data, dict) and self.data.get("keep") is True):
+                raise PermanentFailure(problem)  # the handler has finished, so it must not run again
+            text = encode({"$type": UNSTORED, "value": problem[:REASON_BYTES_MAX]})
         self._result = encode({"value": text, "keep_ms": min(int(keep), KEEP_MS_MAX)})
 
     async def _await(self, value: Awaitable[object]) -> object:
@@ -205,7 +211,8 @@ class Job:
             return RELEASE  # the broker ends a cancelled job when it is returned
         if error is None:
             return self._success()
-        return self._failure(error)._replace(is_excusable=not isinstance(error, Retry | PermanentFailure | UnknownTask))
+        is_deliberate = isinstance(error, Retry | PermanentFailure | UnknownTask)
+        return self._failure(error)._replace(is_excusable=not is_deliberate and is_from_stop(error))
 
     def _success(self) -> Outcome:
         if self._chained:

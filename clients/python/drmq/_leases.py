@@ -15,7 +15,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterator
-from typing import NamedTuple
+from typing import ClassVar, NamedTuple
 from urllib.parse import quote
 
 from ._errors import GatewayError
@@ -23,6 +23,7 @@ from ._gateway import POLL_SECONDS, RESPONSE_SECONDS, Gateway, backoff
 from ._job import RELEASE, Job, Outcome, Policy
 from ._keeper import EXTENDED_UNTIL, HEARTBEAT, LEASES_MAX, Board, Keeper, now_ms, tick_seconds
 from ._log import log
+from ._signals import handle
 from ._values import Duration, encode, milliseconds
 
 REPORT_SIZE_MAX = 400_000  # characters of results and follow-ups in a request for several jobs
@@ -38,8 +39,8 @@ SPARE_ATTEMPTS = 3  # a job that arrives from a dead worker in a later attempt a
 SLOW_SECONDS = 300.0  # a job that runs for this long is logged
 PROGRESS_SECONDS = 0.5
 EXTEND_SECONDS = 2.0  # the longest time between two extensions, whose responses report cancelled jobs
-# A signal to all processes of a service can reach a job's programs first, so a failure waits for the worker's own
-# signal. To keep frequent failures fast, the next wait begins only after a pause.
+# A signal to all processes of a service can reach a job's programs first, so such a failure waits for the worker's
+# own signal. To keep frequent failures fast, the next wait begins only after a pause.
 SIGNAL_SECONDS, SIGNAL_PAUSE_SECONDS = 0.5, 5.0
 LAST_REPORT_SECONDS = 3.0  # after the limit for stopping, if the gateway is away
 
@@ -51,6 +52,21 @@ class Source(NamedTuple):
     group: str
     attempts: dict[str, int | None]
     task_attempts: int | None = None  # the fewest that any of their tasks has; None: the jobs are not tasks
+
+
+class Workers:
+    """Those of this process. Only the one in the main thread can handle signals, and it does so for all."""
+
+    running: ClassVar[set["LeaseHolder"]] = set()
+    has_signals = is_signalled = False
+
+    @classmethod
+    def forget(cls) -> None:
+        cls.running, cls.has_signals, cls.is_signalled = set(), False, False
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=Workers.forget)
 
 
 class LeaseHolder:
@@ -79,7 +95,7 @@ class LeaseHolder:
         self._requested = self._report_failures = 0  # the first counts the jobs that further receives have asked for
         self._give_up = 0.0
         self._sends_progress = True
-        self._has_signals = self._is_signalled = False
+        self._is_signalled = False
         self._doubtful: list[tuple[Job, Outcome]] = []  # failures that wait for a signal until _doubt_end
         self._doubt_end = -math.inf
         self._error: BaseException | None = None
@@ -112,23 +128,43 @@ class LeaseHolder:
 
     @contextlib.contextmanager
     def _signals(self, second: Callable[..., None] | None = None, *others: signal.Signals) -> Iterator[None]:
+        """In the main thread, a signal stops all workers of the process, and the block ends when they have ended."""
+
         def restore(replacement: Callable[..., None] | None = None) -> None:
             for number, handler in previous.items():
                 signal.signal(number, replacement or handler or signal.SIG_DFL)
 
         def on_signal(*_: object) -> None:
-            self._is_signalled = True
+            Workers.is_signalled = True
             restore(second)
-            self._spawn(self.stop)  # this thread may be inside the lock
+            for worker in {self, *Workers.running.copy()}:
+                worker._is_signalled = True
+                worker._spawn(worker.stop)  # this thread may be inside the lock
 
-        self._has_signals = is_main = threading.current_thread() is threading.main_thread()
-        previous = {number: signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT, *others) if is_main}
+        if threading.current_thread() is not threading.main_thread():
+            yield
+            return
+        previous = {number: signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT, *others)}
+        Workers.has_signals = True
         for number in previous:
-            signal.signal(number, on_signal)
+            handle(number, on_signal)
         try:
             yield
+            while Workers.is_signalled and Workers.running:
+                time.sleep(0.01)
         finally:
             restore()
+            Workers.has_signals = Workers.is_signalled = False
+
+    @contextlib.contextmanager
+    def _registered(self) -> Iterator[None]:
+        Workers.running.add(self)
+        try:
+            if Workers.is_signalled:
+                self.stop()
+            yield
+        finally:
+            Workers.running.discard(self)
 
     def _fail(self, error: BaseException) -> None:
         if not self._error:
@@ -378,10 +414,10 @@ class LeaseHolder:
         if outcome.route == "nack" and job._is_cancelled:
             outcome = RELEASE
         elif outcome.is_excusable and self._is_signalled:
-            log.warning("Job %s keeps its attempt and will run again, because the worker was told to stop", job)
+            log.warning("Job %s keeps its attempt and will run again, because a signal has stopped its programs", job)
             outcome = RELEASE
         elif outcome.is_excusable:
-            if (now := time.monotonic()) > self._doubt_end + SIGNAL_PAUSE_SECONDS and self._has_signals:
+            if (now := time.monotonic()) > self._doubt_end + SIGNAL_PAUSE_SECONDS and Workers.has_signals:
                 self._doubt_end = now + SIGNAL_SECONDS
             if now < self._doubt_end:
                 self._doubtful.append((job, outcome))

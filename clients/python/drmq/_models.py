@@ -2,7 +2,8 @@
 """Dataclasses and Pydantic models in arguments and results. Only annotations decide which classes are constructed.
 
 A model is sent as {"$type": "drmq.model", "name": CLASS, "value": FIELDS}, so that an older worker fails instead of
-passing a dict to the task. The name only selects among the members of a union. Plain FIELDS are accepted too.
+passing a dict to the task. The name only selects among the members of a union. Plain FIELDS are converted too,
+unless the App has convert_dicts=False.
 """
 
 import contextlib
@@ -10,6 +11,7 @@ import dataclasses
 import enum
 import inspect
 import json
+import re
 import sys
 import typing
 from collections import abc
@@ -22,12 +24,15 @@ from uuid import UUID
 
 from ._batch import Batch
 from ._codec import MODEL, TAG, Codec, parse_datetime
+from ._log import log
 
 FIELDS = "__dataclass_fields__"
+RESULT = "the result"
 UNIONS = (typing.Union, UnionType)
 COLLECTIONS = (list, tuple, set, frozenset, abc.Sequence, abc.Iterable, abc.Collection)
 MAPPINGS = (dict, abc.Mapping, abc.MutableMapping)
 FROM_TEXT: dict[type, Any] = {datetime: parse_datetime, date: date.fromisoformat, UUID: UUID, Decimal: Decimal}
+KEEP_DICTS = "To keep values as they were sent, use App(convert_dicts=False)"
 
 
 class InvalidValue(TypeError):
@@ -62,6 +67,12 @@ def fits(value: object, cls: Any) -> bool:
     return type(value) is cls or cls in UNIONS or (cls in COLLECTIONS + MAPPINGS and isinstance(value, cls))
 
 
+def has_tagged_model(value: object) -> bool:
+    if isinstance(value, dict):
+        return value.get(TAG) == MODEL or any(map(has_tagged_model, value.values()))
+    return isinstance(value, list) and any(map(has_tagged_model, value))
+
+
 def item_hints(cls: Any, args: tuple[Any, ...], count: int, path: str) -> list[Any]:
     if cls is not tuple or not args or args[-1] is ...:
         return [args[0] if args else Any] * count
@@ -84,20 +95,39 @@ def blaming(path: str) -> Iterator[None]:
 class Typed:
     """The codec for one parameter or result. Without a model in the annotation, it neither converts nor validates."""
 
-    def __init__(self, codec: Codec, hint: Any = Any, name: str = "the result") -> None:
+    def __init__(self, codec: Codec, hint: Any = Any, name: str = RESULT) -> None:
         self.codec, self.hint, self._name = codec, hint, name
         self.is_plain = not self._has_model(hint, ())
         self._fields_of: dict[type, dict[str, Any]] = {}
+        self.converted: set[str] = set()  # the names of the classes that it has made from plain dicts
 
     def pack(self, value: object) -> object:
         if self.is_plain:
             return self.codec.pack(value)
+        if self.codec.convert_dicts is False:
+            with contextlib.suppress(TypeError):  # it has a model
+                return self.codec.pack(value)
         packed = self._pack(value, self.hint, self._name)
+        if self.codec.convert_dicts is False and not has_tagged_model(packed) and packed != []:
+            return self.codec.pack(value)  # this fails, because the value would arrive as something else
         self.unpack(packed)  # the sender learns of what the receiver would reject
         return packed
 
     def unpack(self, value: Any) -> Any:
-        return self.codec.unpack(value) if self.is_plain else self._unpack(value, self.hint, self._name)
+        if self.is_plain or (self.codec.convert_dicts is False and not has_tagged_model(value)):
+            return self.codec.unpack(value)
+        try:
+            return self._unpack(value, self.hint, self._name)
+        except InvalidValue as error:
+            if not has_tagged_model(value):
+                error.args = (f"{error}. {KEEP_DICTS}",)
+            raise
+
+    def _note_conversion(self, name: str) -> None:
+        """The error that a converted result causes is raised in the caller's code, where `explain` cannot see it."""
+        if name not in self.converted and self._name == RESULT and self.codec.convert_dicts is None:
+            log.warning("A result is converted from a dict to %s. %s; True hides this warning", name, KEEP_DICTS)
+        self.converted |= {name}
 
     def _is_model(self, cls: Any) -> bool:
         is_model = isinstance(cls, type) and (dataclasses.is_dataclass(cls) or is_pydantic(cls))
@@ -161,7 +191,10 @@ class Typed:
         if cls in UNIONS:
             return self._unpack_union(value, args, path)
         if self._is_model(cls) and tag in (None, MODEL):
-            return self._build(cls, value.get("value") if tag else value, path)
+            model = self._build(cls, value.get("value") if tag else value, path)
+            if not tag:
+                self._note_conversion(cls.__name__)
+            return model
         if cls in COLLECTIONS and isinstance(value, list):
             hints = item_hints(cls, args, len(value), path)
             items = [self._unpack(item, hints[i], f"{path}[{i}]") for i, item in enumerate(value)]
@@ -235,8 +268,15 @@ class Parameters:
         if self._by_position and get_origin(first := self._by_position[0].hint) is Batch:
             self.batch = Typed(codec, get_args(first)[0])
         self.result = Typed(codec, resolve(signature.return_annotation, names))
-        every = [*self._by_name.values(), self._other_args, self._other_kwargs]
-        self._is_plain = all(typed.is_plain for typed in every)
+        self._arguments = [*self._by_name.values(), self._other_args, self._other_kwargs]
+        self._is_plain = all(typed.is_plain for typed in self._arguments)
+
+    def explain(self, error: BaseException) -> None:
+        """Extends the error of a handler that seems to have expected the dict that was sent."""
+        if type(error) in (TypeError, AttributeError) and KEEP_DICTS not in str(error):
+            converted = {name for typed in (*self._arguments, self.batch) for name in tuple(typed.converted)}
+            if names := converted & set(re.findall(r"\w+", str(error))):
+                error.args = (f"{error}. A dict was converted to {min(names)}, as annotated. {KEEP_DICTS}",)
 
     def pack(self, args: Sequence[Any], kwargs: dict[str, Any], first: int) -> tuple[Any, Any]:
         if self._is_plain:

@@ -25,7 +25,19 @@ from ._gateway import POLL_SECONDS, Gateway
 from ._job import Backoff, Job, Policy
 from ._leases import Source
 from ._log import log
-from ._values import GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, Duration, decode_result, decode_text, encode, milliseconds
+from ._values import (
+    GROUP_HEADER,
+    KEEP_HEADER,
+    KEEP_MS_MAX,
+    UNSTORED,
+    Duration,
+    Id,
+    as_text,
+    decode_result,
+    decode_text,
+    encode,
+    milliseconds,
+)
 from ._worker import Handler, Worker
 
 BATCH_JOBS = 1000
@@ -39,7 +51,7 @@ class NewJob:
 
     data: Any
     _: KW_ONLY
-    id: str | None = None
+    id: Id | None = None
     until_finished: bool = False
     key: str | None = None
     delay: Duration | None = None
@@ -57,9 +69,9 @@ def message_of(
     if job.until_finished and (job.id is None or not needs_id):
         raise ValueError("until_finished needs an id, and cannot be used in chains and batches")
     if needs_id or job.id is not None:  # the brokers keep ids with this prefix apart, so that they evict no others
-        message["dedup_id"] = f"drmq-auto-{uuid.uuid4().hex}" if job.id is None else job.id
+        message["dedup_id"] = f"drmq-auto-{uuid.uuid4().hex}" if job.id is None else as_text(job.id)
     if job.key is not None:
-        message["key"] = job.key
+        message["key"] = as_text(job.key)
     if job.priority:
         message["priority"] = job.priority
     if job.delay and (delay_ms := milliseconds("delay", job.delay)):
@@ -108,7 +120,10 @@ def deadline_of(timeout: Duration | None) -> float:
 def value_of(reply: dict[str, Any], name: str) -> Any:
     """Returns the result of a job that has ended, or raises its error."""
     if reply["state"] == "done":
-        return decode_result(reply["value"])
+        value = decode_result(reply["value"])
+        if isinstance(value, dict) and value.get("$type") == UNSTORED:
+            raise NoResult(f"{name} has succeeded, but has no result: {value.get('value')}")
+        return value
     if reply["state"] == "dead":
         status = f" with exit status {reply['exit_status']}" if "exit_status" in reply else ""
         raise JobFailed(f"{name} failed{status}: {decode_text(reply['error'])}")
@@ -280,7 +295,7 @@ class Queue:
         # The fixture redirects every queue, except those that its test makes for a server on this machine.
         test = os.environ.get(TEST_URL)
         self._exempt_in = test if test and self._own_gateway.is_local() and not is_importing() else None
-        self._is_exempt = self._has_tasks = False
+        self._is_exempt = self._has_tasks = self._has_warned = False
         self._path = f"/topics/{quote(name, safe='')}"
         self._seconds = milliseconds("timeout", timeout) / 1000
         self._created_on: Gateway | None = None
@@ -298,7 +313,7 @@ class Queue:
         return fixture_gateway(test, os.environ.get("DRMQ_BROKERS"))
 
     def send(
-        self, data: Any, *, id: str | None = None, key: str | None = None, delay: Duration | None = None,
+        self, data: Any, *, id: Id | None = None, key: str | None = None, delay: Duration | None = None,
         priority: int = 0, keep_result: Duration | None = None, headers: Mapping[str, str] | None = None,
         until_finished: bool = False, start_at: datetime | None = None, expires: Duration | datetime | None = None,
     ) -> SentJob:
@@ -341,25 +356,34 @@ class Queue:
         return sent
 
     def _chain(self, parent: Job, name: str, data: Any, options: Mapping[str, Any]) -> None:
+        self._check_follows(parent._url_of and parent._url_of(parent.queue))
         with _trace.sending(name, self.name) as trace:
             message = message_of(NewJob(data, **options), False, self._result_group, trace)
             parent._add_follow_up("jobs", encode(message | {"topic": self.name}))
 
-    def job(self, id: str) -> SentJob:
+    def _check_follows(self, url: str | None) -> None:
+        """Chained jobs and callbacks are sent by the cluster of the job or the batch that they follow."""
+        if url and url != self._gateway.url and not self._has_warned:
+            self._has_warned = True
+            log.warning("Chained jobs and callbacks ignore the url of queue %s, and stay in their cluster", self.name)
+
+    def job(self, id: Id) -> SentJob:
         """Returns the job with this `SentJob.id`, or with the id that it is sent with. It makes no request."""
-        if not id:
+        if id is None or not (id := as_text(id)):
             raise ValueError("The id of a job cannot be empty")
         return SentJob(self, id if is_position(id) or id.startswith("id:") else f"id:{id}")
 
     def schedule(
         self, name: str, data: Any = None, *, cron: str | None = None, zone: str | None = None,
         every: Duration | None = None, key: str | None = None, priority: int = 0, expires: Duration | None = None,
+        keep_result: Duration | None = None, headers: Mapping[str, str] | None = None,
     ) -> None:
         """Adds a recurring job, or changes this queue's of that name. The same definition changes nothing."""
         if isinstance(expires, datetime):
             raise TypeError("In a schedule, expires must be a duration, which counts from each occurrence")
         times = {"cron": cron, "zone": zone, "every": None if every is None else f"{milliseconds('every', every)}ms"}
-        body = message_of(NewJob(data, key=key, priority=priority, expires=expires))
+        job = NewJob(data, key=key, priority=priority, expires=expires, keep_result=keep_result, headers=headers)
+        body = message_of(job, False, self._result_group)
         body |= {name: value for name, value in times.items() if value is not None}
         self._create()
         self._request("PUT", f"/schedules/{quote(name, safe='')}", encode(body | {"topic": self.name}))

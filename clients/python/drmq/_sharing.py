@@ -174,7 +174,7 @@ class SharingSupervisor(Supervisor):
                 elif job in shared.overdue and (shared.was_responsive or started == [job]):
                     self._finish(shared, job, self._timed_out(job))
                 elif started == [job] and not shared.is_killed:
-                    self._finish(shared, job, job._outcome(WorkerDied(f"The job's process {how}")))
+                    self._finish(shared, job, job._outcome(WorkerDied(how, shared.child)))
                 else:
                     shared.remove(job)
                     self._put_back(job, how if job in started else None, shared.was_responsive)

@@ -37,6 +37,10 @@ GRACE_SECONDS = 5.0  # for a job that is asked to stop
 class WorkerDied(Error):
     """The process that ran a job has ended."""
 
+    def __init__(self, how: str, child: "Child") -> None:
+        super().__init__(f"The job's process {how}")
+        self.returncode = child.process.returncode  # for is_from_stop
+
 
 class Child:
     """A new interpreter rather than a fork, so that it shares no connections, locks or threads with another process."""
@@ -288,7 +292,7 @@ class Supervisor(LeaseHolder):
             elif time.monotonic() > self._stop_deadline:
                 outcome = self._interrupt(job)
             else:
-                outcome = self._timed_out(job) if is_killed else job._outcome(WorkerDied(f"The job's process {how}"))
+                outcome = self._timed_out(job) if is_killed else job._outcome(WorkerDied(how, child))
         elif how and not self._stopping.is_set():
             log.warning("A process %s between two jobs, and is replaced", how)
         with self._lock:

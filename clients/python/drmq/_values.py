@@ -7,8 +7,12 @@ import math
 import re
 from datetime import datetime, timedelta
 from typing import Any
+from uuid import UUID
 
 Duration = float | str | timedelta
+Id = str | int | UUID
+BATCH_HEADER = "drmq-batch"
+UNSTORED = "drmq.unstored"  # the $type that takes the place of a result; its value is the reason
 GROUP_HEADER = "drmq-result-group"
 KEEP_HEADER = "drmq-keep-result-ms"
 UNIT_MS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
@@ -22,6 +26,11 @@ def encode(value: object) -> str:
     """Returns JSON. Lone surrogates are escaped, because UTF-8 cannot hold them."""
     text = _encode(value)
     return text if text.isascii() else text.encode(errors="backslashreplace").decode()
+
+
+def as_text(value: object) -> str:
+    """Returns an id or a key as the gateway stores it."""
+    return value if isinstance(value, str) else str(value) if isinstance(value, UUID) else encode(value)
 
 
 def milliseconds(name: str, value: Duration, low: int = 0, high: int = 2**53) -> int:

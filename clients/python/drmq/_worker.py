@@ -86,7 +86,8 @@ class Worker(LeaseHolder):
             self._free_slots = self._board.slots.copy()
             for _ in range(0 if self._is_async else self._concurrency):
                 self._spawn(self._run_jobs)
-            self._hold_leases(self._policy.timeout_ms / 1000 if self._policy.timeout_ms else STALL_SECONDS)
+            with self._registered():
+                self._hold_leases(self._policy.timeout_ms / 1000 if self._policy.timeout_ms else STALL_SECONDS)
             os.close(self._board.fd)
         except BaseException as error:
             self._fail(error)
@@ -103,10 +104,14 @@ class Worker(LeaseHolder):
             self._running += 1
             self._slots[job] = slot = self._free_slots.pop()
             slot[RUNNING], job._policy, job._since = job._serial, self._policy, math.inf
+            job._url_of = self._url_of
             if self._loop and self._is_async:
                 self._loop.call_soon_threadsafe(self._start_task, job)
             else:
                 self._started.put(job)
+
+    def _url_of(self, queue: str) -> str:
+        return self._source.gateway.url
 
     def _watch(self, now: float) -> None:
         for job in list(self._slots):

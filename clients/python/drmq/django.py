@@ -32,7 +32,7 @@ db, transaction, timezone, caching, loading, conf, checks = (
 Status = base.TaskResultStatus
 BaseTaskBackend: Any = backends.BaseTaskBackend
 
-APP_OPTIONS = {"url", "token", "token_file", "ca", "group"}
+APP_OPTIONS = {"url", "token", "token_file", "ca", "group", "convert_dicts"}
 OPTIONS = APP_OPTIONS | {"attempts", "backoff", "delays", "timeout", "keep_result", "database"}
 OPTIONS |= {"outbox", "send_timeout"}
 ID_HEADER, ENQUEUED_HEADER = "django-task-id", "django-enqueued-at"
@@ -250,6 +250,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
     def get_result(self, result_id: str) -> Any:
         if self._keep is None:
             raise NotImplementedError("The option keep_result is None, so results are not stored")
+        result_id = str(result_id)
         if result := self._in_outbox(result_id):  # a row is deleted only after its job is stored
             return result
         queue, position, path, info = self._locate(result_id)

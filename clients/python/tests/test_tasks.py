@@ -372,3 +372,83 @@ def test_a_wait_for_a_result_has_its_own_timeout() -> None:
         for id in "0:0", "invoice-4711":
             with pytest.raises(drmq.GatewayError):
                 task.job(id).result(0.1)
+
+
+def test_before_job_can_load_an_unknown_task(app: drmq.App) -> None:
+    app.task(name="known")(lambda: None)
+    errors = []
+    app.after_job(lambda job, error: errors.append(error))
+
+    @app.before_job
+    def load(job: drmq.Job) -> None:
+        app.task(name=job.data["task"])({"lazy": lambda: 1}[job.data["task"]])
+
+    newer, lazy = (drmq.Queue("tasks").send({"task": name}, keep_result="1h") for name in ("newer", "lazy"))
+    with app.worker():
+        assert lazy.result(WAIT) == 1
+        until(lambda: "has no task 'newer', and a before_job hook failed" in (newer.status().error or ""))
+    assert newer.status().attempt == 1 and isinstance(errors[0], LookupError)
+
+
+def is_known(job: drmq.SentJob) -> bool:
+    try:
+        return bool(job.info())
+    except drmq.JobNotFound:
+        return False
+
+
+@pytest.mark.parametrize("ids_per_task", [False, True])
+def test_an_id_can_be_a_number_or_a_uuid(drmq_node: TemporaryNode, ids_per_task: bool) -> None:
+    app = drmq.App(ids_per_task=ids_per_task)
+    echo = app.task(name="echo", keep_result="1h")(lambda value: value)
+    chain = app.task(name="chain", keep_result="1h")(lambda: echo.options(id=5).chain(5))
+    with app.worker():
+        for id in 0, 77, uuid4():
+            sent = echo.options(id=id).send(id)
+            assert echo.job(id).result(WAIT) == echo.job(str(id)).result(WAIT) == id
+            assert echo.options(id=str(id)).send(1).duplicate and chain.job(sent.id).result(WAIT) == id
+            assert echo.batch([1], id=id).id == echo.batch([1], id=str(id)).id
+            assert drmq.Queue("plain").send(1, id=id).id == drmq.Queue("plain").job(id).info().job
+        chain.send().result(WAIT)
+        until(lambda: is_known(echo.job(5)))
+
+
+def test_a_result_that_cannot_be_stored_fails_only_a_job_that_asks_for_it(app: drmq.App) -> None:
+    task = app.task(name="task")(lambda n: [object(), "x" * 300_000, 2][n])
+    with app.worker():
+        alone, batch = task.send(0), task.batch(range(3)).wait(WAIT)
+        with pytest.raises(drmq.NoResult):
+            alone.result(WAIT)
+        assert (batch.state, [type(x) for x in batch.outcomes()]) == ("succeeded", [drmq.NoResult] * 2 + [int])
+        with pytest.raises(drmq.NoResult, match="has succeeded, but has no result: The result is not JSON"):
+            list(batch.results())
+        assert task.options(keep_result="1h").batch(range(3)).wait(WAIT).failed == 2
+
+
+@dataclass
+class Order:
+    id: int
+
+
+def test_dicts_stay_dicts_if_the_app_says_so(drmq_node: TemporaryNode, caplog: pytest.LogCaptureFixture) -> None:
+    def old(order: Order) -> Order:
+        return vars(Order(**order))  # type: ignore[arg-type, return-value]
+
+    def new(order: Order) -> Order:
+        return Order(order.id)
+
+    fields: Any = {"id": 1}
+    option = r"App\(convert_dicts=False\)"
+    app = drmq.App(convert_dicts=False)
+    tasks = [app.task(keep_result="1h")(function) for function in (old, new)]
+    with app.worker():
+        assert [tasks[0].send(fields).result(WAIT), tasks[1].send(Order(1)).result(WAIT)] == [fields, Order(1)]
+    assert "convert_dicts" not in caplog.text
+
+    app = drmq.App()
+    task = app.task(attempts=1)(old)
+    with app.worker(), pytest.raises(drmq.JobFailed, match=f"must be a mapping.*{option}"):
+        task.send(fields).result(WAIT)
+    with pytest.raises(TypeError, match=f"has no field.*{option}"):
+        task.send(fields | {"more": 2})
+    assert task.job("0:0").result(WAIT) == Order(1) and "A result is converted from a dict to Order" in caplog.text

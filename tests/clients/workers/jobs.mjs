@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { writeFileSync } from "node:fs";
+import { appendFileSync, existsSync, writeFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import { App, Queue, currentJob } from "drmq";
 
 export const app = new App();
@@ -18,6 +19,17 @@ const handlers = {
   polite: (job) => run(job, job.signal).finally(() => job.signal.aborted && writeFileSync("noticed", "")),
   blocking: (job) => assert.equal(spawnSync(...command(job)).status, 0),
   printing: () => new Promise((done) => process.stdout.write("x".repeat(100_000), () => setImmediate(done))),
+  // Has no program.
+  async failing() {
+    appendFileSync("pids", `${process.pid}\n`);
+    while (!existsSync("go")) await sleep(50);
+    throw new Error("its own error");
+  },
+  async forking() {
+    const child = spawn(process.execPath, ["-e", "setTimeout(() => {}, 300_000)"]);
+    child.kill();
+    assert.equal((await once(child, "exit"))[1], "SIGTERM");
+  },
 };
 
 for (const [name, handler] of Object.entries(handlers)) {
@@ -25,5 +37,5 @@ for (const [name, handler] of Object.entries(handlers)) {
   app.task(`limited-${name}`, { queue, timeout: "2s", ...limits }, () => handler(currentJob()));
 }
 
-if (process.argv[1].endsWith("jobs.mjs"))
-  await new Queue(queue).work((job) => handlers[job.data.task.replace("limited-", "")](job), { lease, timeout, stopTimeout, ...limits });
+const work = (name) => name && new Queue(name).work((job) => handlers[job.data.task.replace("limited-", "")](job), { lease, timeout, stopTimeout, ...limits });
+if (process.argv[1].endsWith("jobs.mjs")) await Promise.all([queue, process.env.SECOND].map(work));

@@ -1,8 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """Handlers that run the shell script in a job's header, as in jobs.mjs. As a program, it is a plain worker."""
 import asyncio
+import multiprocessing
 import os
+import signal
 import subprocess
+import threading
+import time
 
 import drmq
 
@@ -39,11 +43,33 @@ def printing():
     print("x" * 100_000, flush=True)
 
 
-for function in stubborn, polite, blocking, printing:
+def failing():
+    """Has no program."""
+    with open("pids", "a") as file:
+        print(os.getpid(), file=file)
+    while not os.path.exists("go"):
+        time.sleep(0.05)
+    raise ValueError("its own error")
+
+
+def forking():
+    (child := multiprocessing.get_context("fork").Process(target=time.sleep, args=[300])).start()
+    child.terminate()
+    child.join()
+    assert child.exitcode == -signal.SIGTERM
+
+
+def work(name):
+    drmq.Queue(name).work(
+        lambda job: app.tasks[job.data["task"]](), lease=os.environ["LEASE"], timeout=os.environ.get("LIMIT"),
+        stop_timeout=os.environ["STOP"], **limits)
+
+
+for function in stubborn, polite, blocking, printing, failing, forking:
     app.task(name=function.__name__, queue=queue, **limits)(function)
     app.task(name=f"limited-{function.__name__}", queue=queue, timeout="2s", **limits)(function)
 
 if __name__ == "__main__":
-    drmq.Queue(queue).work(
-        lambda job: app.tasks[job.data["task"]](), lease=os.environ["LEASE"], timeout=os.environ.get("LIMIT"),
-        stop_timeout=os.environ["STOP"], **limits)
+    if "SECOND" in os.environ:
+        threading.Thread(target=work, args=[os.environ["SECOND"]], daemon=True).start()
+    work(queue)

@@ -169,6 +169,46 @@ def test_sigterm_to_all_processes_costs_no_attempt(w, is_worker_last):
     assert keeps_its_attempt(job)
 
 
+@case(LIBRARIES)
+@pytest.mark.parametrize("task, is_to_all", [(None, False), ("failing", False), ("failing", True)])
+def test_a_handlers_own_error_during_a_stop_uses_its_attempt(w, task, is_to_all):
+    job = w.run(f"{WAIT}; exit 1", 1, task)
+    kill([w.process.pid, *descendants(w.process.pid) * is_to_all], signal.SIGTERM)
+    Path("go").touch()
+    assert w.status() == 0
+    with pytest.raises(drmq.JobFailed):
+        job.result(60)
+
+
+@case(TASKS)
+def test_a_program_that_handles_sigterm_to_all_processes_costs_no_attempt(w):
+    job = w.run(f"trap 'exit 255' TERM; {WAIT}")
+    kill([w.process.pid, *descendants(w.process.pid)], signal.SIGTERM)
+    assert w.status() == 0 and keeps_its_attempt(job)
+
+
+@case(LIBRARIES)
+def test_a_handler_can_terminate_its_child(w):
+    job = w.send("", "forking")
+    w.start()
+    job.result(60)
+    w.still_works()
+
+
+@case(["python_plain", "node_plain"])
+def test_a_signal_stops_every_queue_of_the_process(w):
+    second = Worker(w.name, w.node)
+    running, waiting = second.send(WAIT.replace("-e go", "-e go2")), second.send("true")
+    first = w.run(WAIT, 2, SECOND=second.queue.name)
+    w.process.terminate()
+    let_time_pass(1, "the worker would have handled the signal")
+    Path("go").touch()
+    first.result(60)
+    Path("go2").touch()
+    running.result(60)
+    assert w.status() == 0 and keeps_its_attempt(waiting)
+
+
 @case(ALL)
 def test_the_stop_timeout_costs_no_attempt(w):
     job = w.run(FAMILY, 3, STOP="100ms")

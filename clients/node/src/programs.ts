@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+// A service manager or a terminal can send a stop signal to all processes at once. A job that fails because it lost a
+// program in this way keeps its attempt. Any other failure during a stop is the handler's own.
+import type { ChildProcess } from "node:child_process";
+import { channel } from "node:diagnostics_channel";
+
+export const STOP_SIGNALS = ["SIGTERM", "SIGINT", "SIGHUP"];
+// A shell reports these for the signals.
+const STOP_STATUSES = [143, 130, 129];
+// For a handler to fail after its program has ended.
+const BLAME_MS = 5000;
+
+const spawned = channel("child_process");
+let isWatching = false;
+let signals = 0;
+let stoppedAt = -Infinity;
+
+export const isStop = (status: unknown, signal: unknown) => STOP_SIGNALS.includes(signal as string) || STOP_STATUSES.includes(status as number);
+
+export function watchPrograms(): void {
+  if (isWatching) return;
+  isWatching = true;
+  spawned.subscribe((message) => {
+    const [program, before] = [(message as { process: ChildProcess }).process, signals];
+    program.once("exit", (status, signal) => {
+      if (signals > before || (!program.killed && isStop(status, signal))) stoppedAt = performance.now();
+    });
+  });
+}
+
+/** A child of drmq-tasks-node gets a stop signal only if its programs get it too. They may end with any status. */
+export function onSignalToAll(): void {
+  signals++;
+}
+
+/** Whether the error seems to come from a program that a stop signal has ended. Those of execSync() have its status. */
+export function isFromStop(error: unknown): boolean {
+  for (let depth = 0; error && depth < 10; depth++) {
+    const { status, signal, killed, code, cause } = Object(error);
+    if (isStop(status, signal) && !killed && code !== "ETIMEDOUT") return true;
+    error = cause;
+  }
+  return performance.now() < stoppedAt + BLAME_MS;
+}
