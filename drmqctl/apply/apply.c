@@ -124,7 +124,7 @@ static int run_round(struct view *v,
 
         if (r >= 0 && (r = plan_make(&p)) == -EINVAL)
                 r = EXIT_USAGE;
-        if (r == 0 && p.n_changes > 0)
+        if (r == 0 && p.n_changes > 0 && !(arg_dry_run && plan_is_all_denied(&p)))
                 r = plan_try(&p, conflicts, &is_stale);
         if (r != 0)
                 return r;

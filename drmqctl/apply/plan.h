@@ -46,6 +46,8 @@ bool is_internal(enum kind kind, const char *name);
 int plan_read_cluster(struct plan *p);
 /* Finds the changes. Returns -EINVAL if the files ask for something that is not possible. */
 int plan_make(struct plan *p);
+/* Whether the cluster denies every change, as it does for a caller that may only read. If so, it logs a warning. */
+bool plan_is_all_denied(struct plan *p);
 /* Has the cluster validate the changes. @conflicts lasts from one plan to the next, and @ret_is_stale says that
  * another plan is needed. Return: 0; an exit status or a negative errno. */
 int plan_try(struct plan *p, struct items *conflicts, bool *ret_is_stale);

@@ -30,6 +30,26 @@ static bool locks_out(const struct plan *p, const struct item *i) {
         return true;
 }
 
+bool plan_is_all_denied(struct plan *p) {
+        drmq_client *c = p->view->client;
+        int r = client_trial_begin(c);
+        bool is_denied = exit_code_of(r) == EXIT_NOT_PERMITTED;
+
+        if (r >= 0) {
+                is_denied = p->is_trial = true;
+                for (size_t k = 0, n; is_denied && k < p->n_changes; k += n)
+                        is_denied = exit_code_of(plan_send(p, p->changes + k, &n)) ==
+                                    EXIT_NOT_PERMITTED;
+                p->is_trial = false;
+                (void) client_trial_end(c);
+        }
+        if (is_denied)
+                log_warning(
+                        "Could not try the changes, because %s may make none of them. The cluster may reject some that are listed",
+                        p->caller);
+        return is_denied;
+}
+
 int plan_try(struct plan *p, struct items *conflicts, bool *ret_is_stale) {
         const bool is_first = conflicts->map.n_nodes == 0;
         drmq_client *c = p->view->client;

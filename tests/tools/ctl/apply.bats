@@ -143,6 +143,25 @@ END
         [ "$(drmqctl export)" = "$before" ]
 }
 
+@test "a dry run by a caller that may only read lists the drift, and says that it has not tried it" {
+        add_user reader
+        add_user watcher --monitor
+        apply 0 '[topic old]|[user reader]|allow = read topic *|allow = read group *'
+        drmqctl config set auth.anonymous none
+        (umask 077 && drmqctl tokens create reader >token)
+        printf '[topic old]\nretention = 1d\n[topic new]\n[group g]\ntries = 2\n' >drift.conf
+        wanted=$(drmqctl apply --dry-run drift.conf || [ $? = 8 ])
+        for caller in 'as reader' 'as watcher' "env DRMQ_BROKERS=$TCP DRMQ_TOKEN_FILE=token"; do
+                # shellcheck disable=SC2086
+                run --separate-stderr $caller drmqctl apply --dry-run drift.conf
+                expect 8
+                [ "$output" = "$wanted" ]
+                says 'Could not try the changes'
+        done
+        denied reader 'may not' drmqctl apply drift.conf
+        echo '[topic old]' | as reader drmqctl apply --dry-run -
+}
+
 # Each row has a user, an exit status, a file and its error. The line before it would be a valid change.
 @test "the dry run and the real run agree, and a rejected file changes nothing" {
         add_user team
