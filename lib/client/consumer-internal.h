@@ -214,10 +214,13 @@ struct consumer {
         bool is_commit_told;          /* by consumer_take(), where it fails */
         int commit_error;             /* to be told */
         char commit_text[CALL_TEXT_MAX];
-        size_t n_errors;  /* sources that have one to tell */
-        size_t n_failed;  /* subscriptions whose failure is to be told by consumer_take() */
-        bool is_end_told; /* the last take had nothing but the end to say */
-        int last_error;   /* told; told again where nothing is left to be read */
+        struct call renewal;
+        struct io_timer renew_timer;
+        uint64_t renewed_shard; /* the last one of this round */
+        size_t n_errors;        /* sources that have one to tell */
+        size_t n_failed;        /* subscriptions whose failure is to be told by consumer_take() */
+        bool is_end_told;       /* the last take had nothing but the end to say */
+        int last_error;         /* told; told again where nothing is left to be read */
         char text[CALL_TEXT_MAX];
 };
 
@@ -312,3 +315,8 @@ void consumer_drop_commit(struct consumer *k);
 /* Positions have moved: an automatic commit is due some time. */
 void consumer_plan_commit(struct consumer *k);
 void consumer_forget_commit_of(struct source *s);
+
+/* consumer-renew.c: keeps the committed offsets from expiring. */
+
+void consumer_renew_start(struct consumer *k);
+void consumer_renew_stop(struct consumer *k);

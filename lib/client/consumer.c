@@ -123,6 +123,7 @@ int consumer_new(struct roster *c, const struct consumer_config *config, struct 
         list_init(&k->fetches);
         k->delay_timer = (struct io_timer){ .on_timer = on_delay, .userdata = k };
         consumer_init_commit(k);
+        consumer_renew_start(k);
         k->watch = (struct roster_watch){ .on_event = on_consumer_event, .userdata = k };
         roster_watch_add(c, &k->watch);
 
@@ -134,6 +135,7 @@ struct consumer *consumer_free(struct consumer *k) {
         if (!k)
                 return NULL;
 
+        consumer_renew_stop(k);
         call_done(&k->commit);
         consumer_drop_commit(k);
         io_timer_cancel(k->io, &k->commit_timer);

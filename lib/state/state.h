@@ -193,6 +193,7 @@ struct position {
         bool is_mirrored;     /* a mirror has set it, and no client since */
         int64_t committed_ms; /* by a client; not stored, so it may be 0 */
         int64_t used_ms;      /* state/groups/last-use.h */
+        int64_t read_ms;      /* the leader's: when a standalone consumer last asked for it */
 };
 
 struct state {

@@ -26,9 +26,11 @@ bool group_walk(const struct state *s,
         for (struct map_node *n = state_position_from(s, cursor->id, cursor->name); n;
              n = map_next(n)) {
                 const struct position *p = CONTAINER_OF(n, struct position, by_key);
-                const struct group_item item = {
-                        p->group, p->partition_id, p->used_ms, .offset = p->offset
-                };
+                const struct group_item item = { p->group,
+                                                 p->partition_id,
+                                                 p->used_ms,
+                                                 .offset = p->offset,
+                                                 .read_ms = p->read_ms };
 
                 if (*budget <= 0) {
                         cursor->id = p->partition_id;

@@ -16,6 +16,7 @@ struct group_item {
         int64_t used_ms;     /* for last_use_ms() */
         struct group *group; /* NULL for a committed offset */
         uint64_t offset;     /* the committed one */
+        int64_t read_ms;     /* of struct position */
 };
 
 /* The next item. All zero is the start. */

@@ -78,7 +78,8 @@ static bool is_kept(const struct broker *b, const struct shard *s, const struct 
 bool group_item_is_idle(const struct broker *b,
                         const struct shard *s,
                         const struct group_item *item) {
-        return last_use_ms(s->state, item->used_ms) <= cutoff_ms(b, s, idle_after_ms(b)) &&
+        return last_use_ms(s->state, MAX(item->used_ms, item->read_ms)) <=
+                       cutoff_ms(b, s, idle_after_ms(b)) &&
                !is_kept(b, s, item);
 }
 
@@ -163,7 +164,8 @@ static unsigned visit(const struct group_item *item, void *userdata) {
 
         if (used_ms > shard_now_ms(s) - (int64_t) (x->interval_usec / USEC_PER_MSEC))
                 return 1;
-        if (is_kept(x->broker, s, item) || has_had_members(x, item->name, used_ms))
+        if (item->read_ms > used_ms || is_kept(x->broker, s, item) ||
+            has_had_members(x, item->name, used_ms))
                 write_use(x, USE_RENEW, item);
         else if (may_expire(x, used_ms)) {
                 write_use(x, USE_EXPIRE, item);

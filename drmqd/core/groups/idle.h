@@ -8,7 +8,8 @@
  * that have reached groups.expire_after.
  *
  *  I1  A group is never idle while it has members, or while deleting it could lose a job: see is_kept(). Members
- *      that came and went between two sweeps count as a use (sightings.h).
+ *      that came and went between two sweeps count as a use (sightings.h), and so does a standalone consumer's request
+ *      for its offset, which it repeats while it runs.
  *  I2  A leader deletes nothing in its first sweep, nor in the first after its clock has jumped. Consumers therefore have
  *      time to return after an outage or a restore.
  */

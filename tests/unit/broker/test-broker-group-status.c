@@ -585,6 +585,37 @@ TEST(a_consumer_that_runs_briefly_keeps_its_offset_on_a_quiet_partition) {
         done(&f, &c);
 }
 
+TEST(a_standalone_consumer_keeps_its_offset_by_asking_for_it) {
+        Drmq__Proto__PositionFetchRequest q = DRMQ__PROTO__POSITION_FETCH_REQUEST__INIT;
+        struct broker_fixture f;
+        struct broker_client c;
+        uint64_t id;
+
+        begin(&f, &c, 4);
+        f.broker->group_expiry_usec = 80 * USEC_PER_SEC;
+        id = broker_client_topic(&c, "t", 1);
+        (void) broker_client_produce(&c, id, 1, 10);
+        commit_many(&c, "reader", id, 1);
+        commit_many(&c, "abandoned", id, 1);
+        q.group = (char *) "reader";
+        q.partition_id = &id;
+        q.n_partition_id = 1;
+        for (unsigned i = 0; i < 6; i++) {
+                broker_fixture_run(&f, 33 * USEC_PER_SEC);
+                broker_reply_free(broker_client_wait(
+                        &c, broker_client_send(&c, FRAME_POSITION_FETCH, &q, NULL, 0, NULL, 0)));
+                ASSERT_TRUE(exists(&f, "reader", id));
+        }
+        ASSERT_FALSE(exists(&f, "abandoned", id));
+
+        for (unsigned i = 0; i < 4; i++) {
+                broker_fixture_run(&f, 33 * USEC_PER_SEC);
+                commit_many(&c, "other", id, 1);
+        }
+        ASSERT_FALSE(exists(&f, "reader", id));
+        done(&f, &c);
+}
+
 TEST(who_does_not_lead_says_so) {
         Drmq__Proto__GroupsRequest q = DRMQ__PROTO__GROUPS_REQUEST__INIT;
         struct broker_fixture f;

@@ -416,6 +416,13 @@ void handle_position_commit(struct request *r) {
         }
 }
 
+/* Only standalone consumers ask in this way, so the offset is in use (groups/idle.h). It must exist. */
+static void note_read(struct shard *s, uint64_t partition_id, const char *group) {
+        struct map_node *n = state_position_from(s->state, partition_id, group);
+
+        CONTAINER_OF(n, struct position, by_key)->read_ms = shard_now_ms(s);
+}
+
 void handle_position_fetch(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__PositionFetchRequest *q = NULL;
         _cleanup_(mem_freep) Drmq__Proto__Position *positions = NULL;
@@ -466,7 +473,7 @@ void handle_position_fetch(struct request *r) {
                    (char *) drmq_error_text(DRMQ_ERROR_NOT_LEADER));
         for (size_t i = 0; i < q->n_partition_id; i++) {
                 enum drmq_error error;
-                struct shard *s;
+                struct shard *s = NULL;
 
                 drmq__proto__position__init(positions + i);
                 positions[i].partition_id = q->partition_id[i];
@@ -478,7 +485,9 @@ void handle_position_fetch(struct request *r) {
                         positions[i].error = error == DRMQ_ERROR_NOT_LEADER ? &elsewhere : &unknown;
                         metrics_count_error(&r->broker->metrics, error);
                 }
-                if (!positions[i].is_set)
+                if (positions[i].is_set)
+                        note_read(s, q->partition_id[i], q->group);
+                else
                         starts_note_lookup(r->broker, q->partition_id[i], q->group);
                 pointers[i] = positions + i;
         }
