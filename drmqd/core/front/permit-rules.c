@@ -431,6 +431,17 @@ void check_group_change(struct check *k, const void *message) {
 void check_group_alter(struct check *k, const void *message) {
         const Drmq__Proto__GroupAlterRequest *q = message;
 
+        for (size_t i = 0; i < q->n_paused_topic; i++)
+                need_group(k, RIGHT_MANAGE, q->group, q->paused_topic[i]);
+        for (size_t i = 0; i < q->n_running_topic; i++)
+                need_group(k, RIGHT_MANAGE, q->group, q->running_topic[i]);
+        for (size_t i = 0; i < q->n_left_topic; i++)
+                need_group(k, RIGHT_DELETE, q->group, q->left_topic[i]);
+        if (q->is_whole_group || q->n_paused_topic + q->n_running_topic > 0)
+                need(k, RIGHT_MANAGE, RESOURCE_GROUP, q->group);
+        else if (q->n_left_topic > 0)
+                need(k, RIGHT_DELETE, RESOURCE_GROUP, q->group);
+
         if (q->queue[0] && q->n_setting == 0)
                 need(k, RIGHT_MANAGE, RESOURCE_TOPIC, q->queue);
         else if (q->group[0] || q->n_setting > 0) /* the handler filters the list of groups */

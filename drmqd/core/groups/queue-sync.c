@@ -2,6 +2,7 @@
 #include "drmqd/core/groups/queue-sync.h"
 
 #include "drmqd/core/groups/coordinator.h"
+#include "drmqd/core/groups/pauses.h"
 #include "drmqd/core/node/route.h"
 
 /* A round ends after this many topics. Another follows. */
@@ -39,6 +40,7 @@ static bool log_partition(struct broker *b, struct shard *s, const struct topic_
         if (g && queue_rules_equal(&g->queue, &rules))
                 return false;
         queue_write_rules(coordinator_write(s->coordinator), tp->id, &rules);
+        (void) pauses_log(b, s, QUEUE_GROUP, &tp->id, 1);
         return true;
 }
 

@@ -7,6 +7,7 @@
 #include "base/alloc.h"
 #include "base/messages.h"
 #include "drmqd/core/groups/coordinator.h"
+#include "drmqd/core/groups/pauses.h"
 #include "drmqd/core/groups/queue-sync.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -28,7 +29,7 @@
 /* A change of any of these starts a round. */
 struct inputs {
         uint64_t term, n_pool_changes;
-        uint64_t n_config_changes, n_cluster_changes, next_partition_id, n_topics;
+        uint64_t n_config_changes, n_cluster_changes, next_partition_id, n_topics, feature_level;
 };
 
 struct settings_sync {
@@ -250,17 +251,22 @@ struct report {
         size_t n_requests;
 };
 
+static size_t report_size(const struct report *x) {
+        return x->request.n_add_topic + x->request.n_remove_topic + pauses_n_changes(&x->request);
+}
+
 static void report_flush(struct report *x) {
         Drmq__Proto__GroupAlterRequest *q = &x->request;
         struct broker *b = x->sync->broker;
         const struct shard *s = broker_metadata(b);
 
-        if (q->n_add_topic + q->n_remove_topic == 0)
+        if (report_size(x) == 0)
                 return;
-        if (shard_is_writable(s) && x->operations.size < REPORT_BYTES_MAX)
+        if (shard_is_writable(s) && x->operations.size < REPORT_BYTES_MAX) {
                 settings_write_topics(&x->operations, q);
-        else if (s->raft && raft_leader(s->raft) != 0 && !shard_is_leader(s) &&
-                 x->n_requests < REPORT_CALLS_MAX)
+                (void) pauses_write(&x->operations, s->state, q);
+        } else if (s->raft && raft_leader(s->raft) != 0 && !shard_is_leader(s) &&
+                   x->n_requests < REPORT_CALLS_MAX)
                 (void) peers_call(b->peers,
                                   raft_leader(s->raft),
                                   x->sync->calls + x->n_requests,
@@ -271,14 +277,33 @@ static void report_flush(struct report *x) {
                                   CALL_USEC);
         x->n_requests++;
         q->n_add_topic = q->n_remove_topic = 0;
+        q->n_paused_topic = q->n_running_topic = q->n_left_topic = 0;
+}
+
+/* Makes room in the request for one more topic of the group. */
+static void report_prepare(struct report *x, char *group) {
+        if (report_size(x) == SETTINGS_TOPICS_MAX || !streq(x->request.group, group))
+                report_flush(x);
+        x->request.group = group;
+}
+
+static void note_pause(void *userdata, char *group, uint64_t id, enum pause_news news) {
+        struct report *x = userdata;
+        Drmq__Proto__GroupAlterRequest *q = &x->request;
+
+        report_prepare(x, group);
+        if (news == NEWS_LEFT)
+                q->left_topic[q->n_left_topic++] = id;
+        else if (news == NEWS_RUNNING)
+                q->running_topic[q->n_running_topic++] = id;
+        else if (broker_metadata_state(x->sync->broker)->group_configs.n_nodes < GROUP_CONFIGS_MAX)
+                q->paused_topic[q->n_paused_topic++] = id;
 }
 
 static void note_topic(struct report *x, char *group, uint64_t id, bool is_read) {
         Drmq__Proto__GroupAlterRequest *q = &x->request;
 
-        if (q->n_add_topic + q->n_remove_topic == SETTINGS_TOPICS_MAX || !streq(q->group, group))
-                report_flush(x);
-        q->group = group;
+        report_prepare(x, group);
         if (is_read)
                 q->add_topic[q->n_add_topic++] = id;
         else
@@ -342,13 +367,19 @@ void settings_write_topics(struct byte_writer *w, const Drmq__Proto__GroupAlterR
 static bool report_topics(struct settings_sync *y) {
         struct report x = { .sync = y, .request = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT };
         uint64_t added[SETTINGS_TOPICS_MAX], removed[SETTINGS_TOPICS_MAX];
+        uint64_t paused[SETTINGS_TOPICS_MAX], running[SETTINGS_TOPICS_MAX],
+                left[SETTINGS_TOPICS_MAX];
 
         for (size_t i = 0; i < REPORT_CALLS_MAX; i++)
                 if (y->is_proposing || peer_call_is_pending(y->calls + i))
                         return true;
         x.request.add_topic = added;
         x.request.remove_topic = removed;
+        x.request.paused_topic = paused;
+        x.request.running_topic = running;
+        x.request.left_topic = left;
         find_topic_changes(y, &x);
+        pauses_compare(y->broker, y->shard, note_pause, &x);
         report_flush(&x);
         if (x.operations.size > 0)
                 propose_topics(y, &x.operations);
@@ -412,7 +443,8 @@ void settings_sync_settle(struct settings_sync *y) {
                 return;
         metadata = broker_metadata_state(y->broker);
         if (!metadata->policies.has_queues && !group_configs_are_used(metadata) &&
-            !group_limits_are_used(y->shard->state))
+            !group_limits_are_used(y->shard->state) &&
+            !y->shard->state->groups.pools.has_had_pauses)
                 return;
         now = (struct inputs){
                 .term = y->shard->led_term,
@@ -421,6 +453,7 @@ void settings_sync_settle(struct settings_sync *y) {
                 .n_cluster_changes = metadata->cluster.n_changes,
                 .next_partition_id = metadata->next_partition_id,
                 .n_topics = metadata->topics.n_nodes,
+                .feature_level = metadata->cluster.feature_level,
         };
         if (memcmp(&now, &y->seen, sizeof(now)) != 0 && start_round_at(y, y->round_usec))
                 y->seen = now;

@@ -8,6 +8,7 @@
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/dead-letter.h"
+#include "drmqd/core/groups/pauses.h"
 #include "drmqd/core/groups/slots.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -72,7 +73,7 @@ struct receive {
         struct queue *queue;
         uint64_t access_version; /* with which it was permitted */
         uint64_t n_claimed, n_changes;
-        size_t n_joins; /* before its operation */
+        size_t n_joins; /* and their pauses, before its operation */
         size_t poll_bytes;
         bool is_due, awaits_keys, has_waited, is_superseded;
 };
@@ -349,6 +350,7 @@ static uint64_t receive_propose(struct receive *v, uint64_t n_jobs, bool joins) 
                                          .name = q->name,
                                          .settings.tries = q->settings ? q->settings->tries : 0,
                                  });
+        v->n_joins += pauses_log(u->all->broker, u->all->shard, q->group, u->key.ids, v->n_joins);
         group_write_receive(coordinator_write(c),
                             &(struct group_receive){ .group = q->group,
                                                      .name = q->name,

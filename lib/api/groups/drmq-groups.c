@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "api/api.h"
+#include "api/groups/pause-marks.h"
 #include "api/pipes.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
@@ -1066,14 +1067,20 @@ single_gather(drmq_client *c, const char *group, const char *topic, struct drmq_
 }
 
 _public_ int drmq_group_pause(drmq_client *c, const char *group, const char *topic, bool on) {
+        const Drmq__Proto__GroupChange change = on ? DRMQ__PROTO__GROUP_CHANGE__GROUP_PAUSE
+                                                   : DRMQ__PROTO__GROUP_CHANGE__GROUP_RESUME;
         _cleanup_(mem_freep) struct drmq_group_info *alone = NULL;
+        _cleanup_(places_done) struct places places = {};
         struct drmq_group_info *infos;
-        size_t n;
+        size_t n, n_left = 0;
         int r, k;
 
         assert_return(c, -EINVAL);
         assert_return(group, -EINVAL);
 
+        r = places_gather(c, &places);
+        if (r < 0)
+                return r;
         r = groups_gather(c, group, topic, /* with_members= */ false, &infos, &n);
         if (r == -ENOENT) {
                 k = single_gather(c, group, topic, &alone);
@@ -1091,13 +1098,27 @@ _public_ int drmq_group_pause(drmq_client *c, const char *group, const char *top
                 /* This lookup restores the error message, or finds a group that has just appeared. */
                 r = groups_gather(c, group, topic, /* with_members= */ false, &infos, &n);
         }
-        if (r < 0)
+        if (r >= 0)
+                r = change_all(c, change, infos, n);
+        if (r >= 0)
+                r = pause_marks_store(c,
+                                      change,
+                                      /* is_whole_group= */ !topic,
+                                      infos,
+                                      n,
+                                      places.shards,
+                                      places.n_shards);
+        if (r <= 0)
                 return r;
-        return change_all(c,
-                          on ? DRMQ__PROTO__GROUP_CHANGE__GROUP_PAUSE
-                             : DRMQ__PROTO__GROUP_CHANGE__GROUP_RESUME,
-                          infos,
-                          n);
+
+        /* The group may have joined a partition before the marks were stored. */
+        r = groups_gather(c, group, topic, /* with_members= */ false, &infos, &n);
+        if (r < 0)
+                return r == -ENOENT ? 0 : r;
+        for (size_t i = 0; i < n; i++)
+                if (infos[i].is_paused != on)
+                        infos[n_left++] = infos[i];
+        return change_all(c, change, infos, n_left);
 }
 
 _public_ int drmq_group_delete(drmq_client *c, const char *group, const char *topic) {
@@ -1120,7 +1141,19 @@ _public_ int drmq_group_delete(drmq_client *c, const char *group, const char *to
         r = groups_gather(c, group, topic, /* with_members= */ false, &infos, &n);
         if ((r == -ENOENT || r == -EINVAL) && n_alone > 0)
                 return 0;
-        return r < 0 ? r : delete_all(c, infos, n);
+        if (r >= 0)
+                r = delete_all(c, infos, n);
+        for (size_t i = 0; r >= 0 && i < n; i++)
+                if (infos[i].is_paused)
+                        return MIN(pause_marks_store(c,
+                                                     DRMQ__PROTO__GROUP_CHANGE__GROUP_DELETE,
+                                                     /* is_whole_group= */ false,
+                                                     infos,
+                                                     n,
+                                                     /* shards= */ NULL,
+                                                     0),
+                                   0);
+        return r;
 }
 
 static int topic_is_acked(drmq_client *c, const char *topic) {

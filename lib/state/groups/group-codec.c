@@ -200,6 +200,7 @@ static int decode_group(struct state *s, struct byte_reader *b) {
         g->n_resets = (uint32_t) byte_reader_uleb(b);
         pause = byte_reader_u8(b);
         g->pause = pause;
+        group_note_pause(g);
         g->settings.lease_ms = (uint32_t) byte_reader_uleb(b);
         g->settings.tries = (uint32_t) byte_reader_uleb(b);
         g->settings.backoff_min_ms = (uint32_t) byte_reader_uleb(b);

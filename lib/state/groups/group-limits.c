@@ -344,6 +344,11 @@ void group_limits_attach(struct group *g) {
         group_count(g);
 }
 
+void group_note_pause(struct group *g) {
+        g->groups->pools.n_changes++;
+        g->groups->pools.has_had_pauses |= g->pause == GROUP_PAUSED;
+}
+
 void group_limits_detach(struct group *g) {
         g->groups->pools.n_changes++;
         map_remove(&g->groups->pools.named, &g->limits.in_named);

@@ -101,8 +101,9 @@ struct group_pools {
         struct map by_name;
         struct map named; /* all groups, by name and id */
         struct list busy;
-        int64_t due_ms;     /* when a queued group needs a tick; INT64_MAX: none does */
-        uint64_t n_changes; /* of pools, and of the set of groups; in no checkpoint */
+        int64_t due_ms;      /* when a queued group needs a tick; INT64_MAX: none does */
+        uint64_t n_changes;  /* of pools, pauses and the set of groups; in no checkpoint */
+        bool has_had_pauses; /* in no checkpoint */
 };
 
 /* Part of struct group. */
@@ -166,6 +167,8 @@ void group_pools_init(struct group_pools *ps);
 void group_pools_done(struct group_pools *ps);
 void group_limits_attach(struct group *g);
 void group_limits_detach(struct group *g);
+/* Call it after a change of g->pause, so that the leader reports that to shard 0. */
+void group_note_pause(struct group *g);
 /* Restores the settings that a join may have overwritten. */
 void group_limits_impose(struct group *g);
 /* Returns the tokens of @n leased messages that no member has seen. */

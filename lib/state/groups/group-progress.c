@@ -324,6 +324,7 @@ int group_progress_apply(struct group *g, const uint8_t *p, size_t n) {
 
         byte_reader_init(&b, p, n);
         next_offset = take_head(&b, g);
+        group_note_pause(g);
         group_limits_impose(g);
         jobs_forget(g, MARK_LATE);
         r = advance(g, MIN(next_offset, partition_stable_offset(g->partition)));

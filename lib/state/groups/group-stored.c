@@ -8,6 +8,7 @@
 #include "state/state.h"
 
 #define TOPIC_PREFIX "drmq.topic."
+#define PAUSE_PREFIX "drmq.paused."
 
 static const struct group_config *config_of(const struct map_node *n) {
         return n ? CONTAINER_OF(n, struct group_config, by_key) : NULL;
@@ -119,4 +120,53 @@ void stored_write_topic(struct byte_writer *w, const char *group, uint64_t id, b
 
         topic_key(key, id);
         group_config_write(w, group, key, is_read ? "1" : "");
+}
+
+/* ---- Pauses ---- */
+
+bool stored_pause_id(const struct group_config *c, uint64_t *ret) {
+        const size_t n = strlen(PAUSE_PREFIX);
+
+        return strncmp(c->key, PAUSE_PREFIX, n) == 0 && parse_uint64(c->key + n, ret) >= 0;
+}
+
+static void pause_key(char ret[static GROUP_CONFIG_TEXT_MAX], uint64_t id) {
+        (void) snprintf(ret, GROUP_CONFIG_TEXT_MAX, PAUSE_PREFIX "%" PRIu64, id);
+}
+
+enum pause_mark stored_pause(const struct state *s, const char *group, uint64_t id) {
+        char key[GROUP_CONFIG_TEXT_MAX];
+        const struct group_config *c;
+
+        pause_key(key, id);
+        c = config_from(s, group, key);
+        if (!c || !streq(c->key, key))
+                return MARK_NONE;
+        return streq(c->value, "1") ? MARK_PAUSED : MARK_RESUMED;
+}
+
+bool stored_is_wholly_paused(const struct state *s, const char *group) {
+        uint64_t id;
+
+        if (stored_pause(s, group, WHOLE_GROUP) != MARK_PAUSED)
+                return false;
+        for (const struct group_config *c = config_from(s, group, PAUSE_PREFIX);
+             c && streq(c->group, group) && stored_pause_id(c, &id);
+             c = config_of(map_next(&c->by_key)))
+                if (streq(c->value, "1") && state_topic_partition(s, id))
+                        return true;
+        return false;
+}
+
+void stored_write_pause(struct byte_writer *w,
+                        const char *group,
+                        uint64_t id,
+                        enum pause_mark mark) {
+        static const char *const values[] = {
+                [MARK_NONE] = "", [MARK_PAUSED] = "1", [MARK_RESUMED] = "0"
+        };
+        char key[GROUP_CONFIG_TEXT_MAX];
+
+        pause_key(key, id);
+        group_config_write(w, group, key, values[mark]);
 }

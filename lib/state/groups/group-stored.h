@@ -10,6 +10,8 @@
  *     drmq.topic.ID      the group reads the topic whose first partition has this id
  *     drmq.slots.SHARD   that shard's share of the concurrency (state/groups/group-slots.h)
  *     drmq.tokens.SHARD  its share of the rate
+ *     drmq.paused.ID     1: the group is paused on the topic whose first partition has this id; 0: it was resumed there
+ *                        during a pause of the whole group, which has the id 0 (drmqd/core/groups/pauses.h)
  *
  * The topics are listed only while the group has a rate or a concurrency, which shards divide by them.
  */
@@ -44,3 +46,22 @@ const struct group_config *stored_first_topic(const struct state *s, const char 
 const struct group_config *stored_next_topic(const struct group_config *c);
 bool stored_has_topic(const struct state *s, const char *group, uint64_t id);
 void stored_write_topic(struct byte_writer *w, const char *group, uint64_t id, bool is_read);
+
+#define FEATURE_LEVEL_PAUSE_MARKS 12u
+#define WHOLE_GROUP UINT64_C(0)
+
+enum pause_mark {
+        MARK_NONE,
+        MARK_PAUSED,
+        MARK_RESUMED,
+};
+
+/* Returns false if the config is not a mark of a pause. */
+bool stored_pause_id(const struct group_config *c, uint64_t *ret);
+enum pause_mark stored_pause(const struct state *s, const char *group, uint64_t id);
+/* Whether the group was paused as a whole, and is still paused on a topic that exists. */
+bool stored_is_wholly_paused(const struct state *s, const char *group);
+void stored_write_pause(struct byte_writer *w,
+                        const char *group,
+                        uint64_t id,
+                        enum pause_mark mark);

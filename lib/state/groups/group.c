@@ -1401,9 +1401,11 @@ int group_apply_change(struct state *s, struct operation *op) {
         switch (op->kind) {
         case GROUP_CHANGE_PAUSE:
                 g->pause = GROUP_PAUSED;
+                group_note_pause(g);
                 break;
         case GROUP_CHANGE_RESUME:
                 g->pause = GROUP_RUNS;
+                group_note_pause(g);
                 list_remove(&g->tripped);
                 g->n_recent = g->n_recent_dead = 0;
                 break;

@@ -7,6 +7,7 @@
 #include "base/text/parse.h"
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/conn/trial.h"
+#include "drmqd/core/groups/pauses.h"
 #include "drmqd/core/groups/queue-sync.h"
 #include "drmqd/core/groups/settings.h"
 #include "drmqd/core/groups/slots.h"
@@ -95,6 +96,8 @@ static void answer_settings(struct request *r, const char *group) {
         Drmq__Proto__GroupConfig configs[_GROUP_CONFIG_KEY_MAX],
                 *config_pointers[_GROUP_CONFIG_KEY_MAX];
 
+        answer.keeps_pauses = broker_metadata_state(r->broker)->cluster.feature_level >=
+                              FEATURE_LEVEL_PAUSE_MARKS;
         answer.config = config_pointers;
         for (enum group_config_key key = 0; key < _GROUP_CONFIG_KEY_MAX; key++) {
                 drmq__proto__group_config__init(configs + key);
@@ -168,7 +171,8 @@ static struct shard *lead(struct request *r, uint64_t number) {
 
 static bool changes_are_valid(struct request *r, const Drmq__Proto__GroupAlterRequest *q) {
         if (q->n_setting > DRMQ_GROUP_KEYS || q->n_slots > (r->peer ? SLOT_REQUESTS_MAX : 0) ||
-            q->n_add_topic + q->n_remove_topic > (r->peer ? SETTINGS_TOPICS_MAX : 0)) {
+            q->n_add_topic + q->n_remove_topic > (r->peer ? SETTINGS_TOPICS_MAX : 0) ||
+            pauses_n_changes(q) > GROUP_CONFIGS_MAX) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request is malformed");
                 return false;
         }
@@ -239,7 +243,7 @@ static size_t write_changes(struct byte_writer *w,
         }
         settings_write_topics(w, q);
         slots_write_requests(w, q);
-        return n_new;
+        return n_new + pauses_write(w, s, q);
 }
 
 static void on_stored(struct waiter *w, int error) {
@@ -343,7 +347,9 @@ void handle_group_alter(struct request *r) {
 
         if (!request_unpack(r, &drmq__proto__group_alter_request__descriptor, (void **) &q))
                 return;
-        is_change = q->n_setting + q->n_add_topic + q->n_remove_topic + q->n_slots > 0;
+        is_change = q->n_setting + q->n_add_topic + q->n_remove_topic + q->n_slots +
+                            pauses_n_changes(q) >
+                    0;
         if (!q->group[0] && !is_change && !q->queue[0] && q->shard == SHARD_METADATA && r->conn) {
                 if (!request_await_news(r, handle_group_alter))
                         answer_names(r);

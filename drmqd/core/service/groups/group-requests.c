@@ -11,6 +11,7 @@
 #include "base/text/parse.h"
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/dead-letter.h"
+#include "drmqd/core/groups/pauses.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/groups/group-alter.h"
@@ -611,6 +612,7 @@ void handle_group_join(struct request *r) {
         for (size_t i = 0; i < call->n; i++) /* join_sort_single() has reordered them */
                 ids[i] = q->partition[i]->partition_id;
         join_log_settings(r->broker, call->shard, q->group, ids, call->n);
+        (void) pauses_log(r->broker, call->shard, q->group, ids, call->n);
         join_note_members(TAKE_PTR(call));
 }
 

@@ -12,6 +12,7 @@
 #include "drmqd/core/conn/filter.h"
 #include "drmqd/core/groups/ages.h"
 #include "drmqd/core/groups/dead-letter.h"
+#include "drmqd/core/groups/pauses.h"
 #include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
@@ -571,6 +572,7 @@ void handle_group_change(struct request *r) {
         Drmq__Proto__GroupChangeResponse done = DRMQ__PROTO__GROUP_CHANGE_RESPONSE__INIT;
         const Drmq__Proto__GroupChangeRequest *q;
         struct coordinator *c;
+        struct shard *s;
         size_t n;
 
         if (!call) {
@@ -621,7 +623,8 @@ void handle_group_change(struct request *r) {
                 return;
 
         call->request = r;
-        c = call->shard->coordinator;
+        s = call->shard;
+        c = s->coordinator;
         n = call->n;
         coordinator_ask(c, &TAKE_PTR(call)->ask, change_on_done);
         for (size_t i = 0; i < n; i++)
@@ -630,6 +633,8 @@ void handle_group_change(struct request *r) {
                                    q->group,
                                    q->partition[i]->partition_id,
                                    q->partition[i]->offset);
+        if (q->change == DRMQ__PROTO__GROUP_CHANGE__GROUP_START)
+                (void) pauses_log(r->broker, s, q->group, ids, q->n_partition);
         if (broker_logs_call(r->broker, q->call))
                 group_write_call(coordinator_write(c), q->call);
 }
