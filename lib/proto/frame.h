@@ -159,6 +159,7 @@ enum frame_type {
         FRAME_GROUP_RECEIVE = 103,
         FRAME_RECEIVE_STOP = 104,
         FRAME_JOB_FIND = 107,
+        FRAME_JOB_IDS = 108,      /* between nodes */
         FRAME_STEP_FORWARD = 110, /* between nodes */
         FRAME_BATCH_LIST = 111,
         FRAME_TRIAL = 114,

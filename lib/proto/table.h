@@ -30,6 +30,16 @@ struct known_id {
 };
 static_assert(sizeof(struct known_id) == 24, "layout");
 
+/* In FRAME_JOB_IDS. The first three fields are a struct job_key, and the others are set in the response. */
+struct job_id_row {
+        le64_t hash;
+        le32_t more_hash, sender;
+        le64_t end_offset; /* the first offset of the unfinished job, plus 1 */
+        le32_t partition;  /* its number */
+        le32_t zero;
+};
+static_assert(sizeof(struct job_id_row) == 32, "layout");
+
 struct produce_result {
         le64_t partition_id;
         le64_t base_offset; /* of the batch's first message, where error is 0 */

@@ -242,6 +242,8 @@ static void request_free(struct request *r) {
         }
         if (r->on_free)
                 r->on_free(r);
+        if (r->id_inquiry)
+                r->id_inquiry->free(r->id_inquiry);
         mem_free(r->batch_offsets);
         mem_free(r->opened);
         byte_writer_done(&r->bad_records);

@@ -45,6 +45,11 @@ typedef int (*request_send_t)(struct request *r,
                               const struct slice *body,
                               size_t n_body);
 
+/* State of a service that lasts until its request ends, however often the request is deferred. */
+struct request_part {
+        void (*free)(struct request_part *part);
+};
+
 struct request {
         struct list link;  /* conn.requests, or link_requests(peer) */
         struct conn *conn; /* NULL: the client is gone, or it is a node that asks */
@@ -75,7 +80,8 @@ struct request {
         uint32_t *batch_offsets;
         /* Produce only: for each row, what a job found in its batch (produce-open.h). mem_free() */
         struct opened_batch *opened;
-        struct byte_writer bad_records; /* produce only: struct bad_record each */
+        struct byte_writer bad_records;  /* produce only: struct bad_record each */
+        struct request_part *id_inquiry; /* service/jobs/id-guard.h; may be NULL */
 
         /* The coordinator's permission to write in a transaction: see transactions/transactions.h. */
         struct transaction_grant {
