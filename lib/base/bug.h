@@ -70,6 +70,13 @@
         X(FREE_RETRY, "free-retry")             /* a retry takes no token of the rate */           \
         X(CANCEL_RETRIES, "cancel-retries")     /* a cancelled job is still retried */             \
         X(FORGET_IDS, "forget-ids")             /* a checkpoint leaves ids out */                  \
+        X(RECEIVE_OVERRUN,                                                                         \
+          "receive-overrun") /* a receive after another operation leases too many */               \
+        X(RECEIVE_LOWEST, "receive-lowest")     /* such a receive starts at the lowest priority */ \
+        X(SLOTS_OVERGRANT, "slots-overgrant")   /* a grant omits slots that are still leased */    \
+        X(SLOTS_REFILL, "slots-refill")         /* slots of the rate arrive full */                \
+        X(CATALOG_MISCOUNT, "catalog-miscount") /* a catalog counts as full too early */           \
+        X(BALANCE_NO_LEADERS, "balance-no-leaders") /* no single leadership is moved */            \
         X(FIRE_APART, "fire-apart")     /* an occurrence and its progress are two entries */       \
         X(DECIDE_EARLY, "decide-early") /* a commit is confirmed before its decision is logged */  \
         X(LATE_OPEN, "late-open")       /* a transaction is opened after its end */                \

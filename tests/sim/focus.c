@@ -48,6 +48,15 @@ static const struct sim_focus focuses[] = {
                 .log_max_bytes = 2U << 20U,
         },
         {
+                .name = "admin",
+                .fault_usec = 15 * USEC_PER_SEC,
+                .n_servers = 1,
+                .parts = SIM_PART_ADMIN,
+                .acts = CRASHES,
+                .pause_max_usec = 3 * USEC_PER_SEC,
+                .value_bytes_max = 100,
+        },
+        {
                 .name = "elections",
                 .fault_usec = 30 * USEC_PER_SEC,
                 .n_servers = 3,

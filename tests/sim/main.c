@@ -426,9 +426,10 @@ static bool has_every_check(const struct sums *s) {
         bool has_all = true;
 
         for (size_t i = 0; (c = sim_checker_at(i)); i++) {
-                if (!sim_focus_find(c->focus))
+                if (c->focus && !sim_focus_find(c->focus))
                         printf("FAILED: checker %s has the unknown focus %s\n", c->name, c->focus);
-                else if ((arg_focus ? streq(c->focus, arg_focus->name) : c->is_ordinary) &&
+                else if ((arg_focus ? c->focus && streq(c->focus, arg_focus->name)
+                                    : c->is_ordinary) &&
                          sim_tally_is_idle(s->tallies + i, s->n_runs))
                         printf("FAILED: checker %s has checked almost nothing: %" PRIu64
                                " cases in %" PRIu64 " runs, and %" PRIu64 " skipped\n",
@@ -508,6 +509,7 @@ static void run_seed(uint64_t seed, struct sim_run_result *ret) {
                 return;
 
         sim_run(&options, &again);
+        sim_checked(&ret->verdict, "replay");
         if (again.hash != ret->hash || again.n_lines != ret->n_lines)
                 sim_violation(&ret->verdict,
                               "replay",

@@ -19,6 +19,7 @@
 #include "tests/sim/actors/admin.h"
 #include "tests/sim/actors/archivist.h"
 #include "tests/sim/actors/auditor.h"
+#include "tests/sim/checkers/check-balance.h"
 #include "tests/sim/checkers/check-cluster.h"
 #include "tests/sim/checkers/check-moves.h"
 #include "tests/sim/checkers/check-store.h"
@@ -27,6 +28,7 @@
 #include "tests/sim/actors/keeper.h"
 #include "tests/sim/actors/kafka-group.h"
 #include "tests/sim/actors/kafka.h"
+#include "tests/sim/actors/limiter.h"
 #include "tests/sim/actors/mirrors.h"
 #include "tests/sim/actors/mover.h"
 #include "tests/sim/actors/nemesis.h"
@@ -77,6 +79,7 @@ struct run {
         struct sim_kafka_group *kafka_group;
         struct sim_transactions *transactions; /* NULL if there are none */
         struct sim_dispatcher *dispatcher;
+        struct sim_limiter *limiter;
         struct sim_archivist *archivist;
         struct sim_keyed keyed;
         struct sim_keeper *keeper;         /* NULL if there is none */
@@ -100,6 +103,7 @@ struct run {
         struct sim_server *stopping;
         usec_t least_usec, loaded_usec;
         usec_t erased_look_usec; /* purges_are_erased() looks again then */
+        usec_t balanced_usec;    /* the cluster must be balanced by then */
         usec_t clock_usec;       /* up to when latest_append_ms goes on */
         uint64_t n_requests_least;
 };
@@ -520,7 +524,7 @@ static void set_up(struct run *run, const struct sim_run_options *o) {
         };
         random_init(&run->admin.random, random_u64(&run->random));
         (void) sim_topics_new(run->verdict, &run->admin.topics);
-        if (o->seed % 3 == 0 && run->n_servers == 1)
+        if ((o->focus || o->seed % 3 == 0) && run->n_servers == 1)
                 (void) sim_snapshots_new(run->verdict, &run->admin.snapshots);
 
         run->nemesis = (struct sim_nemesis){
@@ -554,6 +558,7 @@ static void tear_down(struct run *run) {
         sim_admin_kill(&run->admin);
         sim_prober_kill(&run->prober);
         sim_dispatcher_free(run->dispatcher);
+        sim_limiter_free(run->limiter);
         sim_keyed_kill(&run->keyed);
         sim_owners_kill(&run->owners);
         sim_keeper_free(run->keeper);
@@ -701,6 +706,8 @@ static bool step(struct run *run, usec_t until) {
         sim_keyed_look(&run->keyed);
         if (run->dispatcher)
                 sim_dispatcher_look(run->dispatcher);
+        if (run->limiter)
+                sim_limiter_look(run->limiter);
         for (unsigned i = 0; i < run->n_servers; i++)
                 sim_server_settle(run->servers + i);
         if (run->has_nemesis)
@@ -713,7 +720,9 @@ static void tell_groups(const struct run *run) {
         for (unsigned i = 0; i < run->n_servers; i++) {
                 const struct broker *b = run->servers[i].broker;
 
-                for (size_t k = 0; b && (run->groups || run->dispatcher) && k < b->n_shards; k++)
+                for (size_t k = 0;
+                     b && (run->groups || run->dispatcher || run->limiter) && k < b->n_shards;
+                     k++)
                         MAP_FOREACH(&b->shards[k]->state->groups.by_name, n) {
                                 const struct group *g = CONTAINER_OF(n, struct group, by_name);
 
@@ -749,6 +758,7 @@ static bool run_until(struct run *run, bool (*is_done)(struct run *run), const c
                         if (run->check)
                                 sim_cluster_check_tell(run->check);
                         tell_groups(run);
+                        sim_checked_if(run->verdict, "live", !run->clients.may_find_damage);
                         if (!run->clients.may_find_damage)
                                 sim_violation(run->verdict,
                                               "live",
@@ -760,6 +770,7 @@ static bool run_until(struct run *run, bool (*is_done)(struct run *run), const c
                         return false;
         }
 
+        sim_checked(run->verdict, "live");
         sim_trace(run->verdict->trace, "come to this: %s", what);
         return !run->verdict->checker;
 }
@@ -806,6 +817,10 @@ static bool transactions_are_audited(struct run *run) {
 
 static bool dispatcher_is_done(struct run *run) {
         return sim_dispatcher_is_done(run->dispatcher);
+}
+
+static bool limiter_is_done(struct run *run) {
+        return sim_limiter_is_done(run->limiter);
 }
 
 static bool archivist_is_done(struct run *run) {
@@ -876,25 +891,7 @@ static const struct shard *leading_shard(const struct run *run, uint64_t number)
         return NULL;
 }
 
-static bool has_partitions(const struct state *metadata, uint64_t shard) {
-        MAP_FOREACH(&metadata->topic_partitions, n)
-                if (CONTAINER_OF(n, struct topic_partition, by_id)->shard == shard)
-                        return true;
-        return false;
-}
-
-/* The numbers of replicas are evened out only as far as bytes and load allow. They always allow the move of a
- * follower whose shard has no partitions. */
-static bool could_even_counts(const struct run *run, const struct cluster_shard *s) {
-        for (unsigned k = 1; k < s->n_nodes; k++)
-                for (unsigned i = 0; i < run->n_servers; i++)
-                        if (!cluster_shard_has(s, i + 1) &&
-                            run->servers[s->nodes[k] - 1].broker->n_shards >
-                                    run->servers[i].broker->n_shards + 1)
-                                return true;
-        return false;
-}
-
+/* The balancer must also have come to rest. If the time is nearly over, the checker reports what is uneven. */
 static bool cluster_is_balanced(struct run *run) {
         const struct shard *metadata = leading_shard(run, SHARD_METADATA);
         struct balancer_stats stats;
@@ -904,14 +901,9 @@ static bool cluster_is_balanced(struct run *run) {
         balancer_stats(run->servers[metadata->node_id - 1].broker->balancer, &stats);
         if (stats.n_planned + stats.n_running > 0)
                 return false;
-        MAP_FOREACH(&metadata->state->cluster.shards, i) {
-                const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);
-
-                if (s->number != SHARD_METADATA && !has_partitions(metadata->state, s->number) &&
-                    could_even_counts(run, s))
-                        return false;
-        }
-        return true;
+        return (sim_world_now(run->world) >= run->balanced_usec ||
+                sim_balance_judge(run->servers, run->n_servers, metadata->state, NULL)) &&
+               sim_balance_judge(run->servers, run->n_servers, metadata->state, run->verdict);
 }
 
 /* Whether every group is done with all that is there; tells the checker, if there is one. */
@@ -1224,6 +1216,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 sim_archivist_calm(run->archivist);
         if (run->dispatcher)
                 sim_dispatcher_calm(run->dispatcher);
+        if (run->limiter)
+                sim_limiter_calm(run->limiter);
         if (run->keeper)
                 sim_keeper_calm(run->keeper);
         if (run->mirrors)
@@ -1270,6 +1264,10 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         if (run->dispatcher && !run_until(run, dispatcher_is_done, "every job is finished"))
                 return;
         run->dispatcher = sim_dispatcher_free(run->dispatcher);
+        if (run->limiter &&
+            !run_until(run, limiter_is_done, "the limited group has finished its jobs"))
+                return;
+        run->limiter = sim_limiter_free(run->limiter);
         if (run->keeper &&
             !run_until(run, keeper_is_done, "topic settings have deleted all they may"))
                 return;
@@ -1330,6 +1328,7 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 return;
         if (run->archivist && !run_until(run, archivist_is_done, "the bucket holds what it should"))
                 return;
+        run->balanced_usec = sim_world_now(run->world) + LIVE_USEC - 10 * USEC_PER_SEC;
         if (run->operator.spreads && !run_until(
                     run, cluster_is_balanced, "the cluster is balanced"))
                 return;

@@ -48,13 +48,32 @@ exercised() {
         [[ $output =~ ^[0-9]+\ runs\ clean:\ [1-9][0-9]*\ messages\ acknowledged ]]
 }
 
-@test "every focus is clean without a planted bug" {
+@test "every focus is clean without a planted bug, and keeps its checkers busy" {
         local focuses focus
 
         focuses=$(drmq-sim --help | sed -n 's/.*--focus NAME.*: //p')
         [[ $focuses == *compaction* ]]
         for focus in $focuses; do
-                drmq-sim --first 1 --count "$(volume 2 30)" --focus "$focus" --quiet
+                # Two seeds may lack a rare case. The second run repeats them, so it hides no violation.
+                drmq-sim --count "$(volume 2 30)" --focus "$focus" --every-check --quiet ||
+                        drmq-sim --count 30 --focus "$focus" --every-check --quiet
+        done
+}
+
+@test "a checker that has checked almost nothing fails the runs, and is named" {
+        # A single node has no other replica to compare its log with.
+        run -1 drmq-sim --focus elections --nodes 1 --seconds-simulated 2 --count 2 --jobs 2 --every-check --quiet
+        [[ $output == *'FAILED: checker states has checked almost nothing: 0 cases in 2 runs'* ]]
+        [[ $output != *'checker applied'* ]]
+}
+
+@test "every checker that can report a violation has a row in the table" {
+        local name names
+
+        names=$(cd "$BATS_TEST_DIRNAME" && cat ./*.c ./*/*.c | tr -d ' \n' | grep -Eo '(violation|object)\([^,"]+,"[a-z-]+"' | cut -d '"' -f 2 | sort -u)
+        [[ $names == *acknowledged* ]]
+        for name in $names; do
+                grep -F "{ \"$name\"," "$BATS_TEST_DIRNAME/checkers/checker-table.c" || { echo "missing: $name"; false; }
         done
 }
 
@@ -236,6 +255,22 @@ exercised() {
 
 @test "planted: a checkpoint leaves ids out" {
         found forget-ids job-restarts id
+}
+
+@test "planted: a receive that shares its entry exceeds the concurrency" {
+        found receive-overrun job-restarts concurrency
+}
+
+@test "planted: a receive that shares its entry starts at the lowest priority" {
+        found receive-lowest job-restarts priority
+}
+
+@test "planted: the balancer leaves the leaders uneven, and reports nothing to do" {
+        found balance-no-leaders balance leaders-even
+}
+
+@test "planted: a leader reports a full catalog that is not full" {
+        found catalog-miscount cold-restarts uploaded
 }
 
 @test "planted: an occurrence and its progress are two entries" {

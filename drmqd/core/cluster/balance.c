@@ -4,6 +4,7 @@
 #include "drmqd/core/cluster/balance.h"
 
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "log/datadir.h"
 
 /* A move leaves a tenth of the disk free, but need not leave more than this. */
@@ -164,7 +165,8 @@ static bool take(struct planner *p, const struct choice *c) {
         struct balance_shard *s;
         struct tally *from, *to;
 
-        if (!c->is_found || p->n_moves == p->n_moves_max)
+        if (!c->is_found || p->n_moves == p->n_moves_max ||
+            (BUG(BALANCE_NO_LEADERS) && c->move.is_leadership))
                 return false;
 
         s = p->shards + c->move.shard;

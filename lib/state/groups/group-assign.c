@@ -337,8 +337,14 @@ int group_next_rank(struct group *g) {
 }
 
 int member_serve(struct member *m, uint64_t n_max) {
+        struct pick pick;
         int r;
 
+        if (BUG(RECEIVE_LOWEST) && m->group->groups->n_results > 0 && !m->group->keys &&
+            m->group->partition->priorities &&
+            pick_by_offset(m->group, /* pending= */ NULL, /* level= */ 0, 1, &pick) &&
+            pick.first < m->group->next_offset)
+                return member_lease(m, /* pending= */ NULL, &pick) ?: 1;
         m->window = (uint32_t) (m->n_leased + n_max);
         r = group_serve(m->group->groups, m->group, m, n_max);
         m->window = 0;

@@ -3,6 +3,7 @@
 #include "state/groups/group-limits.h"
 
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "base/text/parse.h"
 #include "state/groups/group-internal.h"
 #include "state/operation.h"
@@ -592,6 +593,8 @@ static void rate_resize(struct group_pool *p, uint32_t n, uint64_t wait_ms, int6
         }
         if (p->full_ms > time_ms)
                 wait_ms = MAX(wait_ms, (uint64_t) p->full_ms - (uint64_t) time_ms);
+        if (BUG(SLOTS_REFILL))
+                wait_ms = 0;
         if (wait_ms < group_rules_fill_ms(&p->rules))
                 p->credit += (n - x->n) * (full - wait_ms * p->rules.rate);
 }

@@ -3,6 +3,7 @@
 #include "state/groups/group-receive.h"
 
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "state/groups/fairness.h"
 #include "state/groups/group-internal.h"
 #include "state/groups/group-keys.h"
@@ -103,6 +104,8 @@ static int order_take(struct order *o, struct group *g, int rank, uint64_t n_max
         }
         m->confirms_from = (uint32_t) o->op->tries;
         n_max = MIN(n_max, group_limits_room(g, o->now_ms));
+        if (BUG(RECEIVE_OVERRUN) && g->groups->n_results > 0 && group_rules_of(g)->rate == 0)
+                n_max = MIN(n_max + 1, o->room);
         while (n_max > 0 && r > 0 && (r = group_next_rank(g)) >= rank) {
                 const uint64_t n_before = m->n_leased;
                 uint64_t n;

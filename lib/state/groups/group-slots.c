@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "base/text/parse.h"
 #include "state/groups/group-stored.h"
 #include "state/groups/timer-clock.h"
@@ -192,6 +193,8 @@ int slots_apply_request(struct state *s, struct operation *op) {
         own.is_short = op->flag & SLOTS_SHORT;
         own.n_slots =
                 (uint32_t) MAX(op->number, MIN(op->window, limit - MIN(limit, n_others))); /* I1 */
+        if (BUG(SLOTS_OVERGRANT))
+                own.n_slots = MIN(own.n_slots, (uint32_t) op->window);
         return r < 0 ? r : grant_store(s, op->group, kind, &own);
 }
 

@@ -3,6 +3,7 @@
 #include "state/topics/cold.h"
 
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "state/state.h"
 
 static int object_compare(const void *key, const struct map_node *n) {
@@ -139,6 +140,8 @@ struct cold_garbage *cold_garbage(const struct state *s, uint64_t id) {
 }
 
 uint64_t cold_catalog_size(const struct state *s) {
+        if (BUG(CATALOG_MISCOUNT))
+                return s->cold.n_extents * 50;
         return MAX(s->cold.n_extents, (uint64_t) s->cold.garbage.n_nodes);
 }
 

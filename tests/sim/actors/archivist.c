@@ -13,8 +13,13 @@
 #define OWN_TOPIC "archive"
 #define PAUSE_USEC_MAX (200 * USEC_PER_MSEC)
 #define CHECK_USEC USEC_PER_SEC
+#define FULL_CHECKS 10u
+/* After the last message, everything must be uploaded within this time. */
+#define UPLOAD_USEC (150 * USEC_PER_SEC)
 
 struct sim_archivist {
+        struct sim_server *servers;
+        unsigned n_pending, n_full; /* of the final checks */
         struct sim_clients *all;
         struct random random;
         struct sim_bucket *bucket;
@@ -226,6 +231,22 @@ void sim_archivist_calm(struct sim_archivist *a) {
         sim_bucket_set_faults(a->bucket, &(struct sim_bucket_faults){});
 }
 
+/* A run can have more partitions or bytes than its small catalog holds. That excuses no upload: if the catalog is
+ * really full, and stays so although the leader had time to merge, the limit is lifted. */
+static void lift_limit(struct sim_archivist *a) {
+        const uint64_t n_max = a->servers[0].config.tiering.catalog_max;
+
+        a->n_full = n_max > 0 && sim_cold_check_is_full(a->check, n_max) ? a->n_full + 1 : 0;
+        if (a->n_full < FULL_CHECKS)
+                return;
+        sim_trace(a->all->verdict->trace, "archivist: lifts the limit of the catalog");
+        for (struct sim_server *s = a->servers; s < a->servers + a->all->n_servers; s++) {
+                s->config.tiering.catalog_max = 0;
+                if (s->broker)
+                        s->broker->tiering.catalog_max = 0;
+        }
+}
+
 bool sim_archivist_is_done(struct sim_archivist *a) {
         const char *pending;
 
@@ -236,7 +257,10 @@ bool sim_archivist_is_done(struct sim_archivist *a) {
         while (sim_cold_check_land(a->check))
                 ;
         sim_cold_check_objects(a->check);
+        lift_limit(a);
         pending = sim_cold_check_pending(a->check);
+        if (!pending || ++a->n_pending * CHECK_USEC > UPLOAD_USEC)
+                sim_cold_check_uploads(a->check);
         sim_trace(a->all->verdict->trace, "archivist: %s", pending ?: "done");
         return !pending;
 }
@@ -270,6 +294,7 @@ sim_archivist_start(struct sim_clients *all, struct sim_server *servers, uint64_
         struct sim_request *q = &a->request;
 
         a->all = all;
+        a->servers = servers;
         random_init(&a->random, seed);
         sim_actor_start(&a->actor, all, "archivist", /* server= */ 0, on_timer, a);
         q->actor = &a->actor;

@@ -256,6 +256,10 @@ static void on_message(struct sim_reader *r, const struct consumer_message *m) {
                           m->partition,
                           offset,
                           place->next_offset);
+        sim_checked_if(r->all->verdict,
+                       "dense",
+                       offset <= place->next_offset ||
+                               !(r->all->has_retention || r->all->may_find_damage));
         if (offset > place->next_offset && r->all->has_retention)
                 sim_messages_on_passed(r->all->messages, topic, m->partition, offset);
         else if (offset != place->next_offset &&

@@ -37,7 +37,7 @@ settle(struct sim_job_worker *w, const struct sharer_run *token, enum settle_kin
         Drmq__Proto__GroupFailure report = DRMQ__PROTO__GROUP_FAILURE__INIT;
         char reason[SIM_JOB_TEXT_SIZE];
 
-        if (kind == SETTLE_ACK)
+        if (kind == SETTLE_ACK && w->check)
                 sim_jobs_on_acknowledging(w->check, w->group, token);
         if (!w->sharer) {
                 settle_held(w, token, kind);
@@ -105,13 +105,17 @@ static void hold(struct sim_job_worker *w,
                  const struct sharer_run *token,
                  const struct record *record,
                  bool awaits_start) {
+        w->held_shards[w->n_held] = w->shard;
         w->held[w->n_held++] = *token;
         sim_trace(w->all->verdict->trace,
                   "jobs: %s receives %" PRIu64 ", delivery %" PRIu32,
                   sim_job_groups[w->group],
                   token->first_offset,
                   token->delivery);
-        sim_jobs_on_received(w->check, w->group, token, record);
+        if (w->check)
+                sim_jobs_on_received(w->check, w->group, token, record);
+        else
+                sim_slots_on_received(w->slots, token);
         if (awaits_start)
                 send_report(w, token, /* is_start= */ true);
         w->last_offset = token->first_offset;
@@ -177,8 +181,10 @@ static void on_timer(_unused_ struct io_timer *t, void *userdata) {
 
         for (size_t i = w->n_held; i-- > 0;)
                 if (w->is_calm || random_chance(&w->random, 1, 3)) {
+                        w->shard = w->held_shards[i];
                         finish(w, w->held + i);
                         w->held[i] = w->held[--w->n_held];
+                        w->held_shards[i] = w->held_shards[w->n_held];
                 }
         if (w->sharer)
                 take_as_member(w);

@@ -7,12 +7,14 @@
 
 #include "client/leaser.h"
 #include "tests/sim/checkers/check-jobs.h"
+#include "tests/sim/checkers/check-slots.h"
 
 #define SIM_JOB_WORKER_HELD_MAX 16u
 
 struct sim_job_worker {
         struct sim_clients *all;
-        struct sim_jobs *check;
+        struct sim_jobs *check; /* one of these two is NULL */
+        struct sim_slots *slots;
         struct random random;
         unsigned group;
         bool is_calm; /* it acknowledges everything at once */
@@ -26,7 +28,8 @@ struct sim_job_worker {
         /* Without a sharer: */
         struct map topics;
         struct leaser *leaser;
-        uint64_t shard;
+        uint64_t shard; /* of the job at hand */
+        uint64_t held_shards[SIM_JOB_WORKER_HELD_MAX];
         struct receipts *outcomes[SIM_JOB_WORKER_HELD_MAX]; /* the last ones */
         size_t n_outcomes;
         bool wants_restart;

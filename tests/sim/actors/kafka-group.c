@@ -194,6 +194,7 @@ static void on_assigned(struct member *m, bool is_owner) {
 static void on_read(struct member *m, int64_t offset) {
         struct sim_kafka_group *g = m->group;
 
+        sim_checked(g->all->verdict, "kafka-group");
         if (offset < m->offset || offset > g->last_offset)
                 VIOLATION(g, "read %" PRId64 " after %" PRId64 " was committed", offset, m->offset);
         if (m->generation > g->read_generation) {
@@ -206,6 +207,7 @@ static void on_read(struct member *m, int64_t offset) {
 static void on_committed(struct member *m) {
         struct sim_kafka_group *g = m->group;
 
+        sim_checked(g->all->verdict, "kafka-group");
         if (m->generation < g->read_generation && m->offset > g->read_offset)
                 VIOLATION(g,
                           "generation %" PRId32 " committed after generation %" PRId32 " had begun",

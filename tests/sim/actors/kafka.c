@@ -366,6 +366,7 @@ static void on_response(struct sim_kafka *k, struct slice message) {
 
         if (k->n_responses++ < k->n_requests)
                 header.version = q->wire->max_version;
+        sim_checked(k->all->verdict, "kafka");
         if (header.version == 0 ||
             kafka_decode_response(q->wire,
                                   (struct kafka_bytes){ message.data, message.size },

@@ -120,6 +120,7 @@ static void on_gone(struct sim_keeper *k, uint64_t first, uint64_t end) {
                 else
                         is_allowed = offset < l->asked_below &&
                                      (l == k->lanes + LANE_PURGE || n->is_acked);
+                sim_checked_if(k->all->verdict, "deleted", l != k->lanes + LANE_AGE || n->tag != 0);
                 if (!is_allowed)
                         sim_violation(k->all->verdict,
                                       "deleted",
@@ -191,6 +192,8 @@ static void on_fetched(struct sim_keeper *k, const Drmq__Proto__FetchResponse *m
                 sim_on_partition_error(k->actor.roster, &k->call, p->error->code);
         if (!p || (p->error && p->error->code != DRMQ_ERROR_OFFSET_OUT_OF_RANGE))
                 return;
+        if (k->from_leader && l->first > 0)
+                sim_checked(k->all->verdict, "revived");
         if (k->from_leader && p->first_offset < l->first)
                 sim_violation(k->all->verdict,
                               "revived",

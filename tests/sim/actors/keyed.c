@@ -112,6 +112,7 @@ static void check_positions(struct sim_keyed *k, const struct sim_keyed_client *
                 once_position(c->once, i, &p.partition, &p.offset);
                 if (c->key == k->n_keys && p.partition < SIM_KEYED_PARTITIONS_MAX)
                         *first = (struct sim_keyed_position){ p.partition, k->ends[p.partition]++ };
+                sim_checked(k->all->verdict, "once");
                 if (p.partition != first->partition || p.offset != first->offset)
                         sim_violation(k->all->verdict,
                                       "once",
@@ -133,6 +134,7 @@ static void check_result(struct sim_keyed *k, const struct sim_keyed_client *c, 
                   r < 0                        ? once_error(c->once)
                   : once_is_duplicate(c->once) ? "duplicate"
                                                : "appended");
+        sim_checked_if(k->all->verdict, "once", !k->may_expire);
         if (!k->may_expire && r == (c->is_changed ? 0 : -EEXIST))
                 sim_violation(k->all->verdict,
                               "once",

@@ -183,6 +183,8 @@ static void mirror_on_response(struct call *c,
                 a->end = le64_get(results[i].end_offset);
                 if (error != DRMQ_ERROR_NOT_MIRRORING)
                         m->acked_end = MAX(m->acked_end, a->end);
+                if (error == DRMQ_ERROR_NOT_MIRRORING || a->is_late)
+                        sim_checked(m->all->verdict, "promoted");
                 if (error == DRMQ_ERROR_NOT_MIRRORING ? m->stage < FORCE : a->is_late)
                         sim_violation(m->all->verdict,
                                       "promoted",
@@ -203,6 +205,7 @@ static void mirror_on_response(struct call *c,
 static void check_record(struct sim_mirrors *m, const struct record *record) {
         const uint64_t offset = (uint64_t) record->offset;
 
+        sim_checked(m->all->verdict, "mirrored");
         if (record->value_size == 0) {
                 if (!m->has_written && (offset < m->acked_end || offset > m->expected))
                         sim_violation(m->all->verdict,
@@ -272,6 +275,7 @@ static bool on_produced(struct sim_mirrors *m, int r) {
 
         if (r >= 0 && !is_stored)
                 sim_on_partition_error(m->promoter.actor.roster, c, code);
+        sim_checked_if(m->all->verdict, "promoted", r >= 0);
         if (m->stage == INTRUDE ? is_stored : code == DRMQ_ERROR_MIRRORED)
                 sim_violation(m->all->verdict,
                               "promoted",

@@ -349,6 +349,8 @@ static void check_avoided(struct sim_nemesis *n, usec_t now) {
                 is_avoided = !shard_is_leader(b->shards[i]);
         if (is_avoided)
                 n->avoided_usec = now;
+        if (now >= n->heal_usec)
+                sim_checked(n->slow->verdict, "avoided");
         if (now >= n->heal_usec && now > n->avoided_usec + STAY_SLOW_USEC / 4)
                 sim_violation(n->slow->verdict,
                               "avoided",

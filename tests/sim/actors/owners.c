@@ -62,6 +62,8 @@ static struct sim_grant *grant_of(struct sim_owners *os, uint64_t id) {
 static void check_owner(struct sim_owner *o, uint64_t id) {
         struct sim_grant *grant = grant_of(o->owners, id);
 
+        if (holds(o, id))
+                sim_checked(o->owners->all->verdict, "owners");
         for (const struct sim_owner *other = o->owners->members;
              other < o->owners->members + SIM_OWNERS;
              other++)
@@ -165,6 +167,8 @@ static void on_offsets(
                 const uint64_t offset =
                         m->position[0]->is_set ? m->position[0]->offset : SIM_OWNERS;
 
+                if (o->watched_offset != UINT64_MAX)
+                        sim_checked(o->owners->all->verdict, "fenced");
                 if (o->watched_offset != UINT64_MAX && offset != o->watched_offset &&
                     offset != own_offset(o))
                         sim_violation(o->owners->all->verdict,
@@ -200,6 +204,8 @@ on_commit(struct call *c, int r, const char *text, const ProtobufCMessage *answe
         (void) c;
         (void) text;
         (void) answer;
+        if (o->must_fail)
+                sim_checked(o->owners->all->verdict, "fenced");
         if (r >= 0 && o->must_fail)
                 sim_violation(o->owners->all->verdict,
                               "fenced",

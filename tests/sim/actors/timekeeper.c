@@ -85,6 +85,8 @@ static void check_record(struct sim_timekeeper *k, const struct record *record) 
         }
 
         h = k->histories + i;
+        sim_checked(k->all->verdict, "repeated");
+        sim_checked(k->all->verdict, "skipped");
         for (size_t j = 0; j < h->n_fired; j++)
                 if (h->times[j] == ms)
                         sim_violation(k->all->verdict,

@@ -87,6 +87,7 @@ static void on_missing(struct sim_updater *u, uint64_t first, uint64_t end) {
         for (uint64_t offset = first; offset < MIN(end, u->end); offset++) {
                 const struct update *x = u->updates + offset;
 
+                sim_checked_if(u->all->verdict, "latest", x->tag != 0);
                 if (x->tag == 0 || u->latest[x->key] > offset)
                         continue;
                 if (x->is_tombstone)
@@ -108,6 +109,8 @@ static bool check_record(struct sim_updater *u, const struct record *record) {
         if (!x || x->tag == 0)
                 return false;
 
+        if (u->dropped_below[x->key] > 0)
+                sim_checked(u->all->verdict, "revived");
         if (record->key_size != 1 || record->key[0] != x->key ||
             !record->value != x->is_tombstone ||
             (record->value && record->value[VALUE_BYTES - 1] != x->tag))

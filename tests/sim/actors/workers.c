@@ -100,10 +100,15 @@ static uint64_t n_elections(const struct sim_worker *w) {
 
 /* It came in time, by the connection that the member has still, and to who leads still: however long the
  * broker stood still, it is read before anything ends. */
-static void check_kept(struct sim_worker *w, const struct sim_held *h) {
-        if (h->has_time && w->has_arrived && n_elections(w) == w->call_elections &&
-            w->call.session == w->call_session &&
-            session_n_connections(w->call_session) == w->call_connection)
+static void check_kept(struct sim_worker *w, const struct sim_held *h, bool is_kept) {
+        const bool is_in_time = h->has_time && w->has_arrived &&
+                                n_elections(w) == w->call_elections &&
+                                w->call.session == w->call_session &&
+                                session_n_connections(w->call_session) == w->call_connection;
+
+        if (is_in_time || !is_kept)
+                sim_checked_if(w->all->verdict, "kept", is_in_time);
+        if (is_in_time && !is_kept)
                 sim_groups_on_not_kept(w->groups, &h->delivered, w->call_usec);
 }
 
@@ -112,10 +117,9 @@ static void on_row(struct sim_worker *w, const struct sim_held *h, uint32_t code
                 sim_groups_on_ended(w->groups, &h->delivered);
         else if (code == DRMQ_ERROR_DUPLICATE)
                 sim_groups_on_done(w->groups, &h->delivered);
-        else {
+        else
                 sim_count(sim_world_trace(w->all->world), SIM_COUNT_TOO_LATE);
-                check_kept(w, h);
-        }
+        check_kept(w, h, code == DRMQ_ERROR_NONE || code == DRMQ_ERROR_DUPLICATE);
         tell_sharer(w, h, code == DRMQ_ERROR_NONE || code == DRMQ_ERROR_DUPLICATE ? 0 : -ESTALE);
 }
 

@@ -159,6 +159,8 @@ static void note_term(struct sim_cluster_check *c,
         }
         h->n_terms = MAX(h->n_terms, index + 1);
 
+        if (h->terms[index] != 0)
+                sim_checked(c->verdict, "logs");
         if (h->terms[index] != 0 && h->terms[index] != term)
                 sim_violation(c->verdict,
                               "logs",
@@ -185,6 +187,7 @@ static void check_complete(struct sim_cluster_check *c, unsigned server, const s
                 return;
 
         index--;
+        sim_checked(c->verdict, "complete");
         if (raft_last_index(s->raft) < index ||
             (raft_term_of(s->raft, index, &term) >= 0 && term != h->terms[index]))
                 sim_violation(c->verdict,
@@ -204,6 +207,7 @@ static void note_leader(struct sim_cluster_check *c, unsigned server, const stru
         struct history_shard *h = c->shards + s->number;
         const uint64_t term = raft_term(s->raft);
 
+        sim_checked(c->verdict, "leaders");
         for (size_t i = h->n_leaders; i-- > 0;)
                 if (h->leaders[i].term == term)
                         sim_violation(c->verdict,
@@ -255,14 +259,17 @@ static void note_checkpoint(struct sim_cluster_check *c, unsigned server, const 
                         s->number,
                         s->checkpoint_index);
         for (unsigned i = 0; i < ELEMENTSOF(c->servers[server].bad_checkpoints); i++)
-                if (streq(strrchr(path, '/') + 1, c->servers[server].bad_checkpoints[i]))
+                if (streq(strrchr(path, '/') + 1, c->servers[server].bad_checkpoints[i])) {
+                        sim_skipped(c->verdict, "states");
                         return;
+                }
         hash = hash_file(c->servers + server, path);
         if (hash == 0)
                 return;
 
         for (size_t i = h->n_checkpoints; i-- > 0;)
                 if (h->checkpoints[i].index == s->checkpoint_index) {
+                        sim_checked(c->verdict, "states");
                         if (h->checkpoints[i].hash != hash)
                                 sim_violation(c->verdict,
                                               "states",
@@ -349,7 +356,8 @@ static void look_at_raft(struct sim_cluster_check *c, unsigned server, const str
 
         if (seen->is_leader && raft_role(r) == RAFT_LEADER && seen->term == raft_term(r) &&
             raft_commit_index(r) > seen->commit_index &&
-            seen->latest_index == raft_membership(r)->index)
+            sim_checked_if(
+                    c->verdict, "committed", seen->latest_index == raft_membership(r)->index))
                 check_committed(c, server, s->number, r);
         seen->commit_index = raft_commit_index(r);
         seen->latest_index = raft_membership(r)->index;
@@ -386,6 +394,9 @@ static uint32_t running(const struct sim_cluster_check *c) {
 static void look_at_term(struct sim_cluster_check *c, unsigned server, const struct shard *s) {
         const struct seen *seen = &c->seen[server][s->number];
 
+        if (sim_world_now(c->servers[server].world) > c->met_usec[server] + ALONE_USEC &&
+            n_voters(s->raft) > 1)
+                sim_checked(c->verdict, "calm");
         if (seen->term > 0 && raft_term(s->raft) > seen->term && n_voters(s->raft) > 1 &&
             sim_world_now(c->servers[server].world) > c->met_usec[server] + ALONE_USEC)
                 sim_violation(c->verdict,
@@ -413,6 +424,7 @@ static void look_at_life(struct sim_cluster_check *c, unsigned server, const str
         if (is_damaged != seen->is_damaged)
                 count(c, is_damaged ? SIM_COUNT_DAMAGED_REPLICAS : SIM_COUNT_REPAIRS);
         seen->is_damaged = is_damaged;
+        sim_checked_if(c->verdict, "damage", !c->servers[server].may_find_damage);
         if (is_damaged && !c->servers[server].may_find_damage)
                 sim_violation(c->verdict,
                               "damage",
@@ -459,6 +471,7 @@ static void look_at_shard(struct sim_cluster_check *c, unsigned server, const st
         seen->term = s->raft ? raft_term(s->raft) : 0;
 
         if (s->state->index != seen->applied_index) {
+                sim_checked(c->verdict, "applied");
                 if (s->state->index < seen->applied_index)
                         sim_violation(c->verdict,
                                       "applied",
@@ -536,6 +549,7 @@ static void check_queue(struct sim_cluster_check *c,
                         const char *what,
                         uint64_t n_bytes,
                         uint64_t limit_bytes) {
+        sim_checked(c->verdict, "bounded");
         if (n_bytes > limit_bytes + limit_bytes / 8 + QUEUE_BYTES_BESIDE)
                 sim_violation(c->verdict,
                               "bounded",
@@ -652,6 +666,7 @@ void sim_cluster_check_on_acknowledged(struct sim_cluster_check *c,
                 for (size_t k = 0; k < c->shards[i].n_ends; k++)
                         if (c->shards[i].ends[k].partition_id == id)
                                 end = MAX(end, c->shards[i].ends[k].offset);
+        sim_checked_if(c->verdict, "early", id > 0);
         if (id > 0 && end <= offset)
                 sim_violation(
                         c->verdict,
@@ -850,6 +865,7 @@ static void judge_states(struct sim_cluster_check *c, uint64_t number) {
                 if (!has_first)
                         first = w;
                 else {
+                        sim_checked(c->verdict, "states");
                         if (w.size != first.size || memcmp(w.data, first.data, w.size) != 0)
                                 sim_violation(c->verdict,
                                               "states",

@@ -82,6 +82,7 @@ static void on_delete(void *userdata, const char *key) {
 
         if (name && catalog_name_parse(name, &generation))
                 c->n_late[shard] = 0;
+        sim_checked(c->verdict, "listed");
         if (is_listed(c, key))
                 sim_violation(c->verdict, "listed", "%s is deleted while it is listed", key);
 }
@@ -128,6 +129,8 @@ static void check_evicted(struct sim_cold_check *c, const struct shard *s) {
         for (size_t i = 0; i < store->n_partitions; i++) {
                 const struct store_partition *p = store->partitions + i;
 
+                if (p->evicted_offset > 0)
+                        sim_checked(c->verdict, "evicted");
                 if (p->evicted_offset > 0 && p->evicted_offset > c->evictable[p->id])
                         sim_violation(c->verdict,
                                       "evicted",
@@ -234,6 +237,7 @@ static void check_listed(struct sim_cold_check *c, const struct shard *s) {
                 char key[COLD_KEY_MAX];
                 size_t n;
 
+                sim_checked(c->verdict, "listed");
                 if (!sim_bucket_peek(c->bucket, cold_object_key(key, &o->name, s->number), &n))
                         sim_violation(c->verdict, "listed", "%s is listed, but missing", key);
         }
@@ -299,10 +303,14 @@ void sim_cold_check_objects(struct sim_cold_check *c) {
 
                 if (s) {
                         check_listed(c, s);
+                        if (s->state->cold.objects.n_nodes > 0)
+                                sim_checked(c->verdict, "archived");
                         check_state(c, "archived", shard, s->state);
-                }
+                } else if (c->applied[shard] > 0)
+                        sim_skipped(c->verdict, "archived");
                 if (all[shard].n == 0)
                         continue;
+                sim_checked(c->verdict, "restore");
                 restored = load_checkpoint(c, all[shard].newest, shard);
                 if (restored)
                         check_state(c, "restore", shard, restored);
@@ -328,8 +336,7 @@ has_purged(struct sim_cold_check *c, const struct shard *s, const struct cold_ob
         return false;
 }
 
-/* A run can have more partitions or bytes than its small catalog holds. The leader must then report that. */
-static bool reports_full_catalog(const struct sim_cold_check *c, uint64_t shard) {
+static bool reports_error(const struct sim_cold_check *c, uint64_t shard) {
         for (const struct sim_server *x = c->servers; x < c->servers + c->n_servers; x++) {
                 const struct shard *s = x->broker ? broker_find_shard(x->broker, shard) : NULL;
                 struct tiering_status status;
@@ -337,10 +344,51 @@ static bool reports_full_catalog(const struct sim_cold_check *c, uint64_t shard)
                 if (!s || !shard_is_leader(s))
                         continue;
                 tiering_status(s->tiering, &status);
-                if (status.catalog_size >= status.catalog_max && status.error[0])
+                if (status.error[0])
                         return true;
         }
         return false;
+}
+
+bool sim_cold_check_is_full(const struct sim_cold_check *c, uint64_t n_max) {
+        for (uint64_t shard = 0; shard < SHARDS_MAX; shard++) {
+                const struct shard *s = current(c, shard);
+                uint64_t n = 0;
+
+                if (!s)
+                        continue;
+                MAP_FOREACH(&s->state->cold.objects, i)
+                        n += CONTAINER_OF(i, struct cold_object, by_id)->info.n_extents;
+                if (n >= n_max && reports_error(c, shard))
+                        return true;
+        }
+        return false;
+}
+
+static bool is_uploaded(const struct partition *p) {
+        return !partition_is_tiered(p) || partition_upload_offset(p) >= partition_stable_offset(p);
+}
+
+void sim_cold_check_uploads(struct sim_cold_check *c) {
+        for (uint64_t shard = 0; shard < SHARDS_MAX; shard++) {
+                const struct shard *s = current(c, shard);
+
+                if (!s)
+                        continue;
+                MAP_FOREACH(&s->state->partitions, i) {
+                        const struct partition *p = CONTAINER_OF(i, struct partition, by_id);
+
+                        if (partition_is_tiered(p))
+                                sim_checked(c->verdict, "uploaded");
+                        if (!is_uploaded(p))
+                                sim_violation(c->verdict,
+                                              "uploaded",
+                                              "partition %" PRIu64
+                                              " stays uploaded only up to %" PRIu64,
+                                              p->id,
+                                              partition_upload_offset(p));
+                }
+        }
 }
 
 static const char *shard_pending(struct sim_cold_check *c,
@@ -362,9 +410,7 @@ static const char *shard_pending(struct sim_cold_check *c,
                 const struct partition *p = CONTAINER_OF(i, struct partition, by_id);
                 const struct partition *copy = restored ? state_partition(restored, p->id) : NULL;
 
-                if (partition_is_tiered(p) &&
-                    partition_upload_offset(p) < partition_stable_offset(p) &&
-                    !reports_full_catalog(c, s->number))
+                if (!is_uploaded(p))
                         return "messages are not uploaded";
                 if (p->cold.cold_offset > MAX(p->first_offset, copy ? copy->cold.cold_offset : 0))
                         return "no checkpoint lists the last upload";

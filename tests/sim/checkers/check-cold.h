@@ -9,8 +9,9 @@
  *     evicted    no replica drops a message before its upload is committed
  *     archived   every live message below a cold offset is intact in its object
  *     restore    the same holds for the newest checkpoint of each shard in the bucket
+ *     uploaded   in the end, every message of a tiered partition is uploaded
  *
- * In the end, the run waits until everything is uploaded, and the bucket holds no orphan and no purged message.
+ * The run also waits until the bucket holds no orphan and no purged message.
  */
 
 #include "tests/sim/world/bucket.h"
@@ -34,3 +35,7 @@ void sim_cold_check_objects(struct sim_cold_check *c);
 const char *sim_cold_check_pending(struct sim_cold_check *c);
 /* Returns the running replica of a shard that has applied the most, or NULL. */
 const struct shard *sim_cold_check_newest(const struct sim_cold_check *c, uint64_t shard);
+/* Whether the objects of a shard have @n_max extents by the checker's own count, and its leader reports an error. */
+bool sim_cold_check_is_full(const struct sim_cold_check *c, uint64_t n_max);
+/* Reports a violation if a tiered partition has messages that are not uploaded. */
+void sim_cold_check_uploads(struct sim_cold_check *c);

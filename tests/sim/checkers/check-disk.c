@@ -324,6 +324,7 @@ void sim_disk_check_after_start(struct sim_disk_check *c) {
 
                 if (i == 0 || g->path != c->groups[i - 1].path)
                         is_segment = walk_begin(&w, c->disk, g->path);
+                sim_checked(c->verdict, "durable");
                 if (!is_segment ||
                     memcmp(walk_sector(&w, g->pos), g->header, sizeof(g->header)) != 0)
                         sim_violation(c->verdict,
@@ -376,6 +377,8 @@ static void note_hardstate(struct sim_disk_check *c, const char *path, void *use
                 *h = (struct hard){ .path = must(strdup(path)) };
         }
 
+        if (h->sequence > 0)
+                sim_checked(c->verdict, "hardstate");
         if (term < h->term || sequence < h->sequence ||
             (*must_rise && h->sequence > 0 && (term == h->term || sequence == h->sequence)))
                 sim_violation(c->verdict,

@@ -150,6 +150,8 @@ void sim_groups_on_delivered(struct sim_groups *g, const struct sim_delivered *d
 
         if (d->delivery > 1)
                 sim_count(g->verdict->trace, SIM_COUNT_REDELIVERIES);
+        if (f->delivery > 0)
+                sim_checked(g->verdict, "leases");
         if (other != 0 && other != life)
                 violation(g, "leases", d, "was given to two members, one of them is", other);
         if (f->ended > 0 && d->delivery > f->ended)
@@ -175,6 +177,8 @@ void sim_groups_on_time(struct sim_groups *g,
 
         if (times.not_before_ms > 0)
                 sim_count(g->verdict->trace, SIM_COUNT_DELAYED);
+        if (times.not_before_ms > 0)
+                sim_checked(g->verdict, "due");
         if (times.not_before_ms > latest_ms)
                 violation(g,
                           "due",
@@ -197,6 +201,7 @@ void sim_groups_on_done(struct sim_groups *g, const struct sim_delivered *d) {
 void sim_groups_on_ended(struct sim_groups *g, const struct sim_delivered *d) {
         struct fate *f = fate_of(g, d);
 
+        sim_checked(g->verdict, "stale");
         if (f->delivery > d->delivery)
                 violation(g, "stale", d, "its acknowledgement counts after delivery", f->delivery);
         if (f->ended > 0)
@@ -252,6 +257,14 @@ static bool may_expire(const struct sim_groups *g, const struct sim_delivered *d
 static bool judge_one(struct sim_groups *g, const struct sim_delivered *d, const struct fate *f) {
         const unsigned n_ends = f->n_letters + f->n_outputs + (f->ended > 0);
 
+        sim_checked(g->verdict, "ends");
+        if (f->ended > 0 || f->done > 0)
+                sim_checked_if(g->verdict,
+                               "again",
+                               f->ended > 0 || (f->n_letters == 0 && !may_expire(g, d)));
+        if (f->is_sent_with)
+                sim_checked(g->verdict, "half");
+        sim_checked_if(g->verdict, "forgotten", n_ends > 0 || f->may_be_acked || !may_expire(g, d));
         if (n_ends > 1)
                 violation(g, "ends", d, "dead letters, and what it led to, and else", n_ends);
         if (f->is_sent_with && f->n_outputs == 0)

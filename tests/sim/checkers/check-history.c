@@ -690,6 +690,7 @@ unsigned sim_history_judge(const struct sim_history *h, struct sim_verdict *v) {
                 enum sim_history_result result =
                         sim_history_search(h, i, SIM_HISTORY_STEPS_MAX, text, sizeof(text));
 
+                sim_checked_if(v, "linearizable", result != SIM_HISTORY_UNKNOWN);
                 if (result == SIM_HISTORY_VIOLATED)
                         sim_violation(v, "linearizable", "%s", text);
                 n_given_up += result == SIM_HISTORY_UNKNOWN;

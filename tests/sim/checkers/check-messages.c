@@ -232,6 +232,10 @@ put(struct sim_messages *m, uint64_t number, unsigned topic, unsigned partition,
         }
 
         place = find_place(m, topic, partition, offset);
+        if (*place != NOBODY)
+                sim_checked(m->verdict, "agree");
+        if (is_placed)
+                sim_checked(m->verdict, "twice");
         if (*place != NOBODY && *place != number)
                 sim_violation(m->verdict,
                               "agree",
@@ -331,6 +335,7 @@ void sim_messages_on_read(struct sim_messages *m,
                 is_ours = memcmp(value, expected, size) == 0;
                 free(expected);
         }
+        sim_checked(m->verdict, "invented");
         if (!is_ours) {
                 sim_violation(m->verdict,
                               "invented",
@@ -384,6 +389,7 @@ void sim_messages_on_power_lost(struct sim_messages *m,
 
                         if (p->place[offset] == NOBODY)
                                 continue;
+                        sim_checked(m->verdict, "lost");
                         if (message->known_usec <= before_usec)
                                 sim_violation(m->verdict,
                                               "lost",
@@ -491,6 +497,7 @@ static void judge_partition(struct sim_messages *m, const struct partition *p) {
                 message = m->messages + p->place[offset];
                 while (i < n_last && last[i].producer != message->producer)
                         i++;
+                sim_checked(m->verdict, "order");
                 if (i == n_last) {
                         last = must(realloc(last, (n_last + 1) * sizeof(*last)));
                         last[n_last++].producer = message->producer;
@@ -514,6 +521,10 @@ void sim_messages_judge(struct sim_messages *m) {
         for (uint64_t i = 0; i < m->n; i++) {
                 const struct message *message = m->messages + i;
 
+                if (message->outcome == ACKNOWLEDGED)
+                        sim_checked_if(m->verdict,
+                                       "acknowledged",
+                                       message->is_read || !is_refused(m, message->topic));
                 if (message->outcome == ACKNOWLEDGED && !message->is_read &&
                     !is_refused(m, message->topic) && !is_gone(m, message))
                         sim_violation(m->verdict,

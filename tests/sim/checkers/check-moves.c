@@ -66,6 +66,8 @@ static void follow(struct sim_moves *c, const struct shard *s, const struct part
         struct place *at = place_of(c, p->id);
         const uint64_t term = s->raft ? raft_term(s->raft) : 0;
 
+        if (at->shard > 0 && s->number != at->shard)
+                sim_checked(c->verdict, "moved");
         if (s->number > at->shard ? p->next_offset < at->most_end
                                   : s->number < at->shard && p->next_offset > at->least_end)
                 sim_violation(c->verdict,
@@ -168,6 +170,7 @@ static void judge_node(struct sim_moves *c, const struct broker *b) {
         MAP_FOREACH(&broker_metadata_state(b)->topic_partitions, n) {
                 const struct topic_partition *p = CONTAINER_OF(n, struct topic_partition, by_id);
 
+                sim_checked(c->verdict, "placed");
                 for (size_t i = 0; i < b->n_shards; i++)
                         if (b->shards[i]->number != p->shard &&
                             state_partition(b->shards[i]->state, p->id))

@@ -95,6 +95,8 @@ void sim_positions_on_start(struct sim_positions *p,
 
         const struct position *x = find(p, group, topic, partition);
 
+        if (x->asked > 0)
+                sim_checked(p->verdict, "positions");
         if (offset < x->committed)
                 sim_violation(p->verdict,
                               "positions",

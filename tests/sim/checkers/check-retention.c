@@ -70,6 +70,8 @@ void sim_retention_on_ready(struct sim_retention *c, const struct broker *b, boo
                 const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
                 struct first *first = find(c, p->id);
 
+                if (first->offset > 0)
+                        sim_checked_if(c->verdict, "retention", !lost_end);
                 if (!lost_end && p->first_offset < first->offset)
                         sim_violation(c->verdict,
                                       "retention",
@@ -111,6 +113,9 @@ static void check_log(struct sim_retention *c, const struct shard *s) {
                         const struct partition *p =
                                 state_partition(s->state, e.slices[i].partition_id);
 
+                        if (p && p->first_offset > 0)
+                                sim_checked_if(
+                                        c->verdict, "retention", !s->state->policies.is_enabled);
                         /* Policies delete messages that are still in the log. */
                         if (p && !s->state->policies.is_enabled &&
                             e.slices[i].base_offset < p->first_offset)

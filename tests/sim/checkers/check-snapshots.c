@@ -190,6 +190,9 @@ void sim_snapshots_judge(struct sim_snapshots *c, struct sim_disk *disk, const c
                 sim_snapshot_name(name, i);
                 (void) snprintf(dir, sizeof(dir), "%s/snapshots/%s", data_dir, name);
                 is_there = io_stat(io, dir, &st) >= 0;
+                sim_checked_if(c->verdict,
+                               "snapshot",
+                               is_there || c->presence[i] == ABSENT || c->presence[i] == PRESENT);
                 if (is_there && c->presence[i] == ABSENT)
                         sim_violation(c->verdict, "snapshot", "%s was deleted, and is there", dir);
                 else if (!is_there && c->presence[i] == PRESENT)

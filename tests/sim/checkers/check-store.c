@@ -106,6 +106,8 @@ bool sim_store_judge(const struct broker *b, struct sim_verdict *verdict) {
                         const uint64_t offset =
                                 p && p->id != PARTITION_OUTCOMES ? find_missing(s, p) : UINT64_MAX;
 
+                        if (verdict && p && p->id != PARTITION_OUTCOMES)
+                                sim_checked(verdict, "store");
                         if (offset == UINT64_MAX)
                                 continue;
                         if (verdict)

@@ -120,6 +120,7 @@ static void check_id(struct sim_topics *t, struct topic *x, unsigned partition, 
 void sim_topics_on_metadata(struct sim_topics *t, unsigned topic, const uint64_t *ids, size_t n) {
         struct topic *x = find(t, topic);
 
+        sim_checked_if(t->verdict, "topics", x->state == PRESENT || x->state == ABSENT);
         if (n == 0) {
                 if (x->state == PRESENT)
                         sim_violation(

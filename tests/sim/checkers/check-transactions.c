@@ -121,6 +121,7 @@ uint32_t sim_ledger_on_read(struct sim_ledger *l,
         m = l->messages + number;
         t = l->transactions + m->write.transaction;
         sim_ledger_on_stored(l, number, (uint64_t) r->offset);
+        sim_checked(l->verdict, "isolated");
         if (t->is_aborted || !t->is_committing)
                 object(l, "isolated", m, "is visible, although it is open or aborted");
         t->is_committed = true;
@@ -156,6 +157,7 @@ void sim_ledger_judge(struct sim_ledger *l, uint64_t copied_offset) {
         for (const struct ledger_message *m = first; m < end; m++) {
                 if (!is_committed(l, m) || m->write.partition == SIM_LEDGER_TABLE)
                         continue;
+                sim_checked(l->verdict, "atomic");
                 if (!m->is_read || l->is_gap[m->write.partition][m->offset])
                         object(l, "atomic", m, "is committed, but a reader has not found it");
                 l->messages[m->write.source].n_copies++;
@@ -167,6 +169,8 @@ void sim_ledger_judge(struct sim_ledger *l, uint64_t copied_offset) {
                 if (m->write.partition == SIM_LEDGER_TABLE &&
                     (!m->is_read || l->is_gap[SIM_LEDGER_TABLE][m->offset]) && !is_superseded(l, m))
                         object(l, "latest", m, "is the latest value of its key, but is gone");
+                if (m->write.partition == SIM_LEDGER_INPUT)
+                        sim_checked(l->verdict, "copied");
                 if (m->write.partition == SIM_LEDGER_INPUT &&
                     m->n_copies != (m->offset < copied_offset))
                         object(l,
@@ -219,6 +223,8 @@ void sim_check_open_transactions(struct sim_verdict *v,
 
                         if (!is_current(shard, servers, n))
                                 continue;
+                        if (!list_is_empty(&shard->state->transactions.open_writers))
+                                sim_checked(v, "hanging");
                         LIST_FOREACH(&shard->state->transactions.open_writers,
                                      w,
                                      struct transaction_writer,

@@ -60,6 +60,8 @@ static void on_ready(void *userdata) {
         note_power_lost(s);
         s->n_starts_failed = 0;
         broker_summary(s->broker, &summary);
+        sim_checked(s->verdict, "start");
+        sim_checked(s->verdict, "running");
         if (!summary.is_writable && !s->may_find_damage && s->config.n_nodes == 0)
                 sim_violation(s->verdict,
                               "damage",
@@ -88,6 +90,7 @@ static void on_fatal(void *userdata, int error, const char *what) {
                 s->is_removed = true;
                 return;
         }
+        sim_skipped(s->verdict, "running"); /* or it is a violation */
         if (!s->had_disk_faults && !sim_disk_has_crashed(s->disk) &&
             !(s->may_find_damage && error == -EBADMSG))
                 sim_violation(s->verdict,
