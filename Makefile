@@ -180,6 +180,7 @@ help:
 	@echo 'make check-sqs            real SQS clients against real nodes, and schemathesis'
 	@echo 'make clients              the Python and Node packages, to build/clients; check-clients tests and lints them'
 	@echo 'make check-matrix         every kind of message, in and out by every way'
+	@echo 'make check-model          random operations on jobs by every interface, against a model; MODEL=DURATION:SEED'
 	@echo 'make check-bystanders     running applications through splits, restarts, kills and other events; SEEDS= selects'
 	@echo 'make check-reference      the same requests to Apache Kafka and to DRMQ, compared'
 	@echo 'make check-interop        Kafka tools, clients, Streams, Connect, MirrorMaker, Flink and check-reference;'
@@ -221,7 +222,7 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := check check-mirror check-gateway check-kafka check-sqs check-clients check-matrix check-bystanders check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-cold check-storage check-cluster check-security check-upgrade check-systemd check-containers check-seeds check-threads check-valgrind coverage fuzz lint soak soak-real soaker
+installing_goals := check check-mirror check-gateway check-kafka check-sqs check-clients check-matrix check-model check-bystanders check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-cold check-storage check-cluster check-security check-upgrade check-systemd check-containers check-seeds check-threads check-valgrind coverage fuzz lint soak soak-real soaker
 ifneq ($(filter-out clean help manual format clients dashboard dashboard-files build/web/% run stop deb dist uninstall check-release check-package check-optimized check-ports check-ports-% portable portable-% build/glibc/% release-files install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif

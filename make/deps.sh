@@ -12,6 +12,7 @@
 #   bench   what `make bench-publish` needs besides
 #   sqs   what installs the clients that `make check-sqs` runs        clients   what builds and tests clients/
 #   bystanders   what `make check-bystanders` needs in addition to check and clients
+#   model   what `make check-model` needs in addition to check
 #   containers   what `make check-containers` needs in addition to check        ci   what only .ci/run needs
 #   portable   what packs the portable archives        cross   what builds them for the other processor, and runs them
 #   manual   what renders the site of `make manual`
@@ -32,6 +33,8 @@ command -v npm >/dev/null || sqs+=(npm)
 clients=(git postgresql python3-venv python3-boto3)
 command -v npm >/dev/null || clients+=(npm)
 bystanders=(python3-venv python3-boto3 nginx-light libnginx-mod-stream)
+model=(esbuild python3-hypothesis)
+command -v node >/dev/null || model+=(nodejs)
 bench=(iputils-ping nftables wrk python3-confluent-kafka)
 java=(default-jdk-headless maven)
 interop=(postgresql python3-venv)
@@ -70,6 +73,7 @@ for arg in "$@"; do
         sqs) packages+=("${sqs[@]}") ;;
         clients) packages+=("${clients[@]}") ;;
         bystanders) packages+=("${bystanders[@]}") ;;
+        model) packages+=("${model[@]}") ;;
         bench) packages+=("${bench[@]}") ;;
         java) packages+=("${java[@]}") ;;
         interop) packages+=("${interop[@]}") ;;
@@ -83,7 +87,7 @@ for arg in "$@"; do
         ci) packages+=(ccache) ;;
         containers) packages+=("${containers[@]}") ;;
         *)
-                echo "usage: deps.sh [--only-check|--list] build|check|dashboard|browser|deb|package|more|kafka|sqs|clients|bench|java|interop|systemd|containers|portable|cross|manual|ci..." >&2
+                echo "usage: deps.sh [--only-check|--list] build|check|dashboard|browser|deb|package|more|kafka|sqs|clients|model|bench|java|interop|systemd|containers|portable|cross|manual|ci..." >&2
                 exit 2
                 ;;
         esac

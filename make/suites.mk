@@ -100,6 +100,14 @@ check-clients: deps-check clients build/example-node/installed $(addprefix $(B)/
 check-matrix: deps-kafka product
 	$(call run_tests,tests/matrix/matrix.py)
 
+# See tests/model/README.md.
+.PHONY: check-model deps-model
+deps-model: deps-check
+	@make/deps.sh model
+check-model: export DRMQ_FILE_TIMEOUT ?= $(if $(MODEL),86400,900)
+check-model: deps-model product
+	$(call run_tests,tests/model/model.py)
+
 # See tests/bystanders/README.md. Either default has every event.
 SEEDS ?= $(if $(SANITIZE),$(shell seq -f %gof5 5),$(shell seq 30))
 previous_release := $(lastword $(RELEASES))

@@ -15,7 +15,7 @@ lint                  idle   lint-interop lint
 seeds                 idle   check-seeds
 sanitized-seeds       idle   check-seeds
 check                 fill   check
-bystanders            cores  check-bystanders check-matrix
+bystanders            cores  check-bystanders check-matrix check-model
 suites                fill   $(echo check-{crash,cluster,systemd,mirror,cold,package,optimized,kafka,sqs,clients,storage,gateway,security,upgrade})
 interop               cores  check-interop
 threads               cores  check-threads

@@ -1,0 +1,35 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The operations and options that an interface lacks, and why. A run must use every other combination."""
+
+INTERFACES = "http", "sqs", "tools", "python", "node"
+
+# Operations and options | interfaces | reason
+TABLE = """
+id until_finished priority expires keep_result | sqs | SendMessage has no such parameter on a standard queue.
+send_batch batch_status | sqs tools | Only the HTTP API and the libraries start batches with callbacks.
+cancel_batch | http sqs tools | The libraries do this by cancelling each job of the batch.
+take ack fail extend | python node | A library's worker holds and ends its own leases; see work.
+reject release | sqs tools python node | Only HTTP can do this to a lease that the caller holds; see work.
+extend | tools | drmq-recv extends its own leases, and drmqctl has no verb for it.
+work | http sqs | These have no worker; see take.
+as_task | http sqs tools | Tasks are a feature of the libraries.
+chain | sqs tools | SQS has no atomic follow-up. The tools have pipelines instead.
+pipeline | http sqs python node | These chain jobs instead.
+result | sqs tools | SQS has no results, and drmq-send waits only for the jobs that it has sent itself.
+show cancel | sqs | SQS cannot name a message that the caller has not received.
+listing run pause | sqs python node | These are an operator's commands.
+retry retry_all redrive delete_letter | sqs python node | These are an operator's commands.
+purge create delete | python node | These are an operator's commands. A library's send creates a missing queue.
+purge_letters add_partition | http sqs python node | Only drmqctl has these commands.
+lost_response | sqs | SendMessage on a standard queue stores a repetition again, as at Amazon.
+lost_response | tools | The tools connect to each node, past any proxy. The simulator loses libdrmq's responses.
+"""
+ROWS = [[cell.strip() for cell in line.split("|")] for line in TABLE.strip().splitlines()]
+GAPS = {(word, name) for words, names, _ in ROWS for word in words.split() for name in names.split()}
+OPERATIONS = list(dict.fromkeys(["send", "key", "delay", "denied", "large", "full"]
+                                + [operation for row in ROWS for operation in row[0].split()]))
+
+
+def having(operation: str) -> list[str]:
+    assert operation in OPERATIONS
+    return [name for name in INTERFACES if (operation, name) not in GAPS]

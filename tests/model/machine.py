@@ -1,0 +1,653 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Does random operations to the model and to a cluster, and compares each response and the state after each step.
+
+No step depends on the machine's speed. Leases, back-offs and delays last for an hour, unless a step ends them. Whatever
+the cluster does in the background is awaited. A step picks its job by an index, and has no precondition, so Hypothesis
+draws the same steps whichever choices the cluster makes.
+"""
+import collections
+import contextlib
+import os
+import functools
+import itertools
+import time
+from collections.abc import Callable, Iterator
+from typing import Any, TypeVar
+
+import gaps
+import waiting
+from cluster import LIMIT, NODES, READER, USERS, Cluster, Proxy
+from hypothesis import strategies as st
+from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
+from interfaces import HOUR_MS, LISTED, SIZE_LIMIT, TTL_MS, Delivery, Library, Plan, Rejected, name_in, position_of
+from rules import UNFINISHED, Batch, Job, Queue, Violation, require
+
+PENDING = os.environ.get("MODEL_PENDING", "ids pause libs to steps nack").split()
+T = TypeVar("T")
+ADMIN = USERS[0]
+SPLITS_MAX = 6  # for each cluster, because every shard stays
+
+users = st.sampled_from(USERS)
+queues = st.sampled_from([0, 0, 0, 1])
+indexes = st.sampled_from(range(12))
+seldom = st.sampled_from([False, False, False, True])
+ids = st.sampled_from(["x", "x", "x", "1", "2", "0:1", "id:x"])
+options = st.fixed_dictionaries(dict(
+    user=st.sampled_from([ADMIN, *USERS]), id=st.none() | ids, until_finished=st.sampled_from([False, True, True]),
+    key=st.sampled_from([None, "a", "a", "b", "c"]), priority=st.sampled_from([0, 0, 0, 1, 3]), delay=seldom,
+    keep_result=st.booleans()))
+forms = st.sampled_from(["position", "id", "old position", "number"])
+
+
+def via(operation: str) -> Any:
+    return st.sampled_from(gaps.having(operation))
+
+
+def pick(items: list[T], index: int) -> T | None:
+    return items[index % len(items)] if items else None
+
+
+def same(what: str, actual: object, *allowed: object) -> None:
+    require(actual in allowed, f"{what} is {actual!r}, but must be {' or '.join(map(repr, allowed))}")
+
+
+def step(weight: int = 1, declare: Any = rule, **strategies: Any) -> Callable[[Callable[..., None]], Any]:
+    """Like Hypothesis's rule. The step is followed by a comparison, and is chosen `weight` times as often."""
+    def decorate(function: Callable[..., None]) -> Any:
+        @functools.wraps(function)
+        def run(self: "Machine", **arguments: Any) -> None:
+            if not self.is_abandoned:
+                with self.judging():
+                    function(self, **arguments)
+                    self.compare()
+        WEIGHTS[function.__name__] = weight
+        return declare(**strategies)(run)
+    return decorate
+
+
+WEIGHTS: dict[str, int] = {}
+
+
+class Machine(RuleBasedStateMachine):
+    # These are set for each cluster.
+    cluster: Cluster
+    proxy: Proxy
+    interfaces: dict[str, Any]
+    splits = 0
+    # These last for the whole run.
+    counts: collections.Counter[tuple[str, str]] = collections.Counter()
+    failures: list[list[str]] = []
+    serials = itertools.count()
+
+    @classmethod
+    def rules(cls) -> list[Any]:
+        return [one for one in super().rules() for _ in range(WEIGHTS[one.function.__name__])]
+
+    def __init__(self, is_idle: bool) -> None:
+        super().__init__()
+        self.http, self.tools = self.interfaces["http"], self.interfaces["tools"]
+        self.queues: list[Queue] = []
+        self.leases: list[tuple[str, Queue, Job, str]] = []  # with the interface that has taken it
+        self.old_leases: list[tuple[str, Queue, Job, str]] = []
+        self.batches: list[tuple[str, Queue, Batch, str]] = []
+        self.names = (f"j{n}" for n in itertools.count(1))
+        self.history: list[str] = []
+        self.is_abandoned, self.cluster.has_stalled = is_idle, False
+
+    # Comparing
+
+    @contextlib.contextmanager
+    def judging(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:
+            self.is_abandoned = True
+            self.cluster.check_processes()
+            if self.cluster.has_stalled:  # a client may have given up on a request that still took effect
+                self.counts["examples", "abandoned"] += 1
+                print(f"# Abandoned an example after a stall: {self.history[-1:]}: {error}", flush=True)
+                return
+            self.failures.append([*self.history, f"=> {error}"])
+            raise Violation(error) from error
+
+    def eventually(self, check: Callable[[], T]) -> T:
+        """Waits for what the cluster does in the background. It is less patient while it shrinks a failure."""
+        deadline, pause = time.monotonic() + (3 if self.failures else 45), 0.002
+        for is_last in iter(lambda: time.monotonic() > deadline, None):
+            try:
+                return check()
+            except Violation:
+                if is_last:
+                    raise
+            time.sleep(pause := min(2 * pause, 0.2))
+        raise AssertionError
+
+    def do(self, name: str, operation: str, *arguments: Any, also: tuple[str, ...] = ()) -> Any:
+        shown = (describe(argument) for argument in arguments)
+        self.history.append(f"{name}: {operation}({', '.join(shown)}){''.join(f' [{word}]' for word in also)}")
+        self.counts.update((word, name) for word in (operation, *also))
+        reply = getattr(self.interfaces[name], operation)(*arguments)
+        self.history[-1] += "" if reply is None or operation == "work" else f" -> {reply}"
+        return reply
+
+    def attempt(self, name: str, operation: str, *arguments: Any, also: tuple[str, ...] = ()) -> Any:
+        """Returns the reason if the operation is rejected."""
+        try:
+            return self.do(name, operation, *arguments, also=also)
+        except Rejected as error:
+            self.history[-1] += f" -> {error}"
+            return error.reason
+
+    def compare(self) -> None:
+        for queue in self.queues:
+            for batch in queue.batches:
+                batch.advance()
+        for queue in self.queues:
+            self.eventually(lambda: self.compare_listing(queue, self.http))
+        ended = [lease for lease in self.leases if lease[2].state != "running" or lease[1] not in self.queues]
+        self.leases = [lease for lease in self.leases if lease not in ended]
+        self.old_leases += ended
+        self.counts["states", "compared"] += 1
+
+    def compare_listing(self, queue: Queue, interface: Any) -> None:
+        rows = [row for state in LISTED for row in interface.listing(ADMIN, queue, state)]
+        listed = {name_in(row["value"]): row for row in rows}
+        actual = {(name, row["state"], row["attempts"]) for name, row in listed.items()}
+        expected = {(name, *rest) for name, rest in queue.listing().items()}
+        require(actual == expected, f"{queue} lists {sorted(actual - expected)}, not {sorted(expected - actual)}")
+        require(len(rows) == len(listed), f"{queue} lists a job twice: {rows}")
+        for job in queue.jobs:
+            if row := listed.get(job.name):
+                queue.place(job, position_of(row["job"]))
+                same(f"The key and priority of {job}", (row["key"], row["priority"]), (job.key, job.priority))
+                if job.error and job.state in ("retrying", "dead"):
+                    require(job.error in str(row["error"]), f"The error of {job} is {row['error']!r}")
+
+    # Beginning and end
+
+    @step(declare=initialize, group=st.sampled_from(["workers", "workers", "workers", "sqs"]), per_key=st.booleans(),
+          partitions=st.sampled_from([1, 1, 2, 3]), cleanup=st.sampled_from(["acked", "delete"]),
+          creator=st.sampled_from(["http", "tools"]), jobs=st.lists(options, min_size=3, max_size=6))
+    def begin(self, group: str, per_key: bool, partitions: int, cleanup: str, creator: str, jobs: list[Any]) -> None:
+        self.cleanup, self.creator = cleanup, "sqs" if group == "sqs" else creator
+        tries, per_key, partitions = (None, False, 1) if group == "sqs" else (2, per_key, partitions)
+        self.history.append(f"group {group}: tries={tries}, per_key={per_key}; {partitions} partitions")
+        self.http.call(ADMIN, "PATCH", f"/consumer-groups/{group}/settings", {"lease_ms": HOUR_MS} | ({
+            "max_attempts": tries, "backoff_min_ms": HOUR_MS, "breaker": False, "per_key": 1 if per_key else None
+        } if tries else {}))
+        serial = next(self.serials)
+        for name in f"main{serial}", f"next{serial}":
+            self.queues.append(Queue(name, group, partitions, tries, per_key))
+            self.create(self.queues[-1])
+        for one in jobs:
+            self.send_job("http", self.queues[0], self.new_job("http", one))
+
+    def create(self, queue: Queue) -> None:
+        self.do(self.creator, "create", ADMIN, queue, self.cleanup)
+        require(not self.http.take(ADMIN, queue, False), f"The new queue {queue} has a job")  # this creates the group
+
+    def teardown(self) -> None:
+        try:
+            if self.queues and not self.is_abandoned:
+                with self.judging():
+                    self.finish()
+        finally:
+            for queue in self.queues:
+                for name in queue.name, f"dlq.{queue.group}.{queue}":
+                    with contextlib.suppress(Rejected):
+                        self.http.call(ADMIN, "DELETE", f"/topics/{name}")
+
+    def finish(self) -> None:
+        """Works off every job that is left, and then checks how each job has ended."""
+        self.history.append("(the end of the example)")
+        for queue in self.queues:
+            if queue.is_paused:
+                self.set_paused("http", queue, False)
+        while any(queue.having(*UNFINISHED) for queue in self.queues):
+            for queue in self.queues:
+                for job in queue.having("delayed", "retrying"):
+                    same("The result", self.do("http", "run", ADMIN, queue, "%d:%d" % job.position), queue.run(job))
+                while self.take_job("http", queue):
+                    pass
+            while self.leases:
+                self.end_lease(self.leases.pop(), "ack")
+            self.compare()
+        for queue in self.queues:
+            for job in queue.jobs:
+                self.check_job("http", "show", ADMIN, queue, "%d:%d" % job.position, job)
+                self.check_job("http", "result", ADMIN, queue, "%d:%d" % job.position, job)
+        for name, queue, batch, id in self.batches:
+            self.check_batch("http", queue, batch, id)
+        self.counts["examples", "finished"] += 1
+
+    # Sending
+
+    def new_job(self, name: str, options: dict[str, Any], suffix: str = "") -> Job:
+        job = Job(next(self.names) + suffix, **{k: v for k, v in options.items() if (k, name) not in gaps.GAPS})
+        job.until_finished &= bool(job.id) and "ids" not in PENDING
+        return job
+
+    def send_job(self, name: str, queue: Queue, job: Job, is_lost: bool = False, then_run: bool = False) -> Job:
+        stored = queue.send(job)
+
+        def meanwhile() -> None:
+            self.history.append("(the response is lost)")
+            self.compare()
+            while then_run and stored.state == "ready" and self.take_job("http", queue):
+                self.end_lease(self.leases.pop(), "ack")
+                self.compare()
+
+        used = [word for word in vars(job) if word in gaps.OPERATIONS and getattr(job, word)]
+        with self.proxy.losing(meanwhile) if is_lost else contextlib.nullcontext():
+            position, is_duplicate = self.do(name, "send", queue, job, also=(*used, *["lost_response"] * is_lost))
+        if position:
+            if position not in stored.earlier_positions:
+                queue.place(stored, position)
+            if not is_lost:
+                same("The flag duplicate", is_duplicate, stored is not job)
+        return stored
+
+    @step(6, name=via("send"), q=queues, options=options)
+    def send(self, name: str, q: int, options: dict[str, Any]) -> None:
+        self.send_job(name, self.queues[q], self.new_job(name, options))
+
+    @step(3, name=via("id"), q=queues, index=indexes, options=options)
+    def send_id_again(self, name: str, q: int, index: int, options: dict[str, Any]) -> None:
+        jobs = [job for job in self.queues[q].jobs if job.id]
+        if earlier := pick([job for job in jobs if job.state not in UNFINISHED] * 2 + jobs, index):
+            again = {"user": earlier.user, "id": earlier.id, "until_finished": earlier.until_finished}
+            self.send_job(name, self.queues[q], self.new_job(name, options | again))
+
+    @step(2, name=via("lost_response"), q=queues, options=options, then_run=st.booleans())
+    def send_and_lose_response(self, name: str, q: int, options: dict[str, Any], then_run: bool) -> None:
+        job = self.new_job(name, options)
+        if job.until_finished and "ids" in PENDING:
+            return
+        self.send_job(name, self.queues[q], job, True, then_run)
+
+    @step(name=via("denied"), q=queues, options=options)
+    def send_without_right(self, name: str, q: int, options: dict[str, Any]) -> None:
+        job = self.new_job(name, options | {"user": READER})
+        same("The response", self.attempt(name, "send", self.queues[q], job, also=("denied",)), "denied")
+
+    @contextlib.contextmanager
+    def limited(self, topic: str, setting: str, size: int) -> Iterator[None]:
+        self.history.append(f"(while {topic} has {setting}={size})")
+        self.http.call(ADMIN, "PATCH", f"/topics/{topic}/settings", {setting: size})
+        yield
+        self.http.call(ADMIN, "PATCH", f"/topics/{topic}/settings", {setting: None})
+
+    @step(name=via("large"), q=queues, options=options)
+    def send_too_large(self, name: str, q: int, options: dict[str, Any]) -> None:
+        """A rejected job does not use up its id."""
+        queue, job = self.queues[q], self.new_job(name, options, "large")
+        if not queue.original(job):
+            with self.limited(queue.name, "max_message_bytes", SIZE_LIMIT):
+                same("The response", self.attempt(name, "send", queue, job, also=("large",)), "large")
+
+    def fill(self, queue: Queue) -> None:
+        """Gives each partition a job that stays, so that any size limit is reached."""
+        for partition in range(queue.partitions):
+            job = queue.send(Job(next(self.names), ADMIN, delay=True))
+            self.http.call(ADMIN, "POST", f"/topics/{queue}/produce", self.http.message(job) | {"partition": partition})
+        self.compare()
+
+    @step(name=via("full"), q=queues, options=options)
+    def send_to_full_queue(self, name: str, q: int, options: dict[str, Any]) -> None:
+        queue, job = self.queues[q], self.new_job(name, options)
+        if not queue.original(job):
+            self.fill(queue)
+            with self.limited(queue.name, "max_partition_bytes", 1):
+                same("The response", self.attempt(name, "send", queue, job, 0.01, also=("full",)), "full")
+
+    @step(name=via("expires"), q=queues, options=options, is_taken=st.booleans())
+    def send_and_expire(self, name: str, q: int, options: dict[str, Any], is_taken: bool) -> None:
+        queue = self.queues[q]
+        job = self.new_job(name, options | {"expires": True, "until_finished": False, "delay": False, "priority": 3})
+        if self.send_job(name, queue, job) is not job:
+            return
+        delivery = self.do("http", "take", ADMIN, queue, False) if is_taken else None  # it may be too late
+        if not delivery or delivery.name != job.name:
+            queue.expire(job)
+        if delivery:
+            self.leases.append(("http", queue, self.deliver(queue, delivery), delivery.lease))
+        waiting.let_time_pass(TTL_MS / 1000 + 0.05, "the job's time to live")
+        queue.expire(job)
+
+    @step(2, name=via("send_batch"), user=users, q=queues, size=st.integers(1, 3), is_lost=seldom)
+    def send_batch(self, name: str, user: str, q: int, size: int, is_lost: bool) -> None:
+        then, on_failure, *jobs = (Job(next(self.names), user) for _ in range(size + 2))
+        queue, batch = self.queues[q], Batch(jobs, self.queues[1 - q], then, on_failure)
+        queue.send_batch(batch)
+        with self.losing(is_lost) as also:
+            self.batches.append((name, queue, batch, self.do(name, "send_batch", user, queue, batch, also=also)))
+
+    @contextlib.contextmanager
+    def losing(self, is_lost: bool) -> Iterator[tuple[str, ...]]:
+        with self.proxy.losing(lambda: None) if is_lost else contextlib.nullcontext():
+            yield ("lost_response",) * is_lost
+
+    def check_batch(self, name: str, queue: Queue, batch: Batch, id: str) -> None:
+        self.eventually(lambda: same(f"Batch {id}", self.do(name, "batch_status", ADMIN, queue, id),
+                                     (batch.state, batch.succeeded)))
+
+    @step(2, index=indexes, cancels=seldom)
+    def look_at_batch(self, index: int, cancels: bool) -> None:
+        if sent := pick(self.batches, index):
+            name, queue, batch, id = sent
+            self.check_batch(*sent)
+            if cancels and name in gaps.having("cancel_batch"):
+                count = sum(job.state in UNFINISHED for job in batch.jobs)
+                same("The number of unfinished jobs", self.do(name, "cancel_batch", ADMIN, queue, id), count)
+                for job in batch.jobs:
+                    queue.cancel(job)
+
+    # Working
+
+    def deliver(self, queue: Queue, delivery: Delivery, has_prefetched: bool = False) -> Job:
+        job = next((job for job in queue.jobs if job.name == delivery.name), None)
+        if not job:
+            raise Violation(f"{delivery.name} was delivered, but is not in {queue}")
+        same(f"The attempt of {job}", delivery.attempt, queue.take(job, has_prefetched), None)
+        same(f"The key of {job}", delivery.key, job.key)
+        return job
+
+    def take_job(self, name: str, queue: Queue) -> bool:
+        available = queue.available()
+        if delivery := self.do(name, "take", USERS[1], queue, bool(available)):
+            self.leases.append((name, queue, self.deliver(queue, delivery), delivery.lease))
+        elif available:
+            self.cluster.has_stalled = False  # the receive has waited on purpose
+            raise Violation(f"No job was delivered, although {available} are ready")
+        return bool(delivery)
+
+    def interface_for(self, name: str, queue: Queue) -> str:
+        """SQS has its own group, and affects only that."""
+        return "http" if name == "sqs" and queue.group != "sqs" else name
+
+    @step(5, name=via("take"), q=queues)
+    def take(self, name: str, q: int) -> None:
+        self.take_job("sqs" if self.queues[q].group == "sqs" and name == "tools" else
+                      self.interface_for(name, self.queues[q]), self.queues[q])
+
+    def end_lease(self, held: tuple[str, Queue, Job, str], how: str, chain: list[Job] = []) -> None:
+        name, queue, job, lease = held
+        error = f"error of {job}"
+        if how == "ack":
+            result = f"result of {job}" if job.keep_result and name == "http" else None
+            follow_ups = [(self.other(queue), one) for one in chain if name in gaps.having("chain")]
+            self.do(name, "ack", USERS[1], queue, lease, result, follow_ups, also=("chain",) * bool(follow_ups))
+            queue.acknowledge(job, result, follow_ups)
+        elif how == "reject" and name in gaps.having(how):
+            self.do(name, how, USERS[1], queue, lease, error)
+            queue.fail(job, error, True, True)
+        elif how == "release" and name in gaps.having(how):
+            self.do(name, how, USERS[1], queue, lease)
+            queue.release(job)
+        elif how == "lapse" and name == "http":
+            self.do(name, "extend", USERS[1], queue, lease, 1000)
+            queue.fail(job, None, False)
+        else:
+            has_backoff = how == "fail" and name != "sqs" or name == "tools" and "nack" in PENDING
+            self.do(name, "fail", USERS[1], queue, lease, error, has_backoff)
+            queue.fail(job, None if name == "sqs" else error, has_backoff)
+
+    def other(self, queue: Queue) -> Queue:
+        return self.queues[1 - self.queues.index(queue)]
+
+    def held(self, index: int, name: str) -> tuple[str, Queue, Job, str] | None:
+        """Takes a job if none is running."""
+        if not self.leases:
+            self.take_job(self.interface_for(name, self.queues[0]), self.queues[0])
+        return pick(self.leases, index)
+
+    def follow_ups(self, chain: list[dict[str, Any]]) -> list[Job]:
+        return [self.new_job("http", one | {"user": USERS[1], "until_finished": False}) for one in chain]
+
+    @step(3, name=via("take"), index=indexes, chain=st.lists(options, max_size=2))
+    def acknowledge(self, name: str, index: int, chain: list[dict[str, Any]]) -> None:
+        if held := self.held(index, name):
+            self.end_lease(held, "ack", self.follow_ups(chain))
+
+    @step(5, name=via("take"), index=indexes,
+          how=st.sampled_from(["fail", "fail at once", "reject", "release"] * 2 + ["reject", "lapse"]))
+    def give_back(self, name: str, index: int, how: str) -> None:
+        if held := self.held(index, name):
+            self.end_lease(held, how)
+
+    @step(index=indexes, options=options)
+    def chain_to_full_queue(self, index: int, options: dict[str, Any]) -> None:
+        """A follow-up is never lost to a size limit."""
+        if held := self.held(index, "http"):
+            self.fill(self.other(held[1]))
+            with self.limited(self.other(held[1]).name, "max_partition_bytes", 1):
+                self.end_lease(held, "ack", self.follow_ups([options]))
+
+    @step(name=via("extend"), index=indexes)
+    def extend(self, name: str, index: int) -> None:
+        if (held := self.held(index, name)) and held[0] in gaps.having("extend"):
+            name, queue, job, lease = held
+            same("The flag cancelled", self.do(name, "extend", USERS[1], queue, lease, HOUR_MS), job.is_cancelled, None)
+
+    @step(2, index=indexes, acknowledges=st.booleans())
+    def use_old_lease(self, index: int, acknowledges: bool) -> None:
+        """A lease that has ended changes nothing. It is rejected, unless its job has finished."""
+        if old := pick(self.old_leases, index):
+            name, queue, job, lease = old
+            arguments = ("ack", USERS[1], queue, lease, None, []) if acknowledges else (
+                "fail", USERS[1], queue, lease, "late", True)
+            reply = self.attempt(name, *arguments)
+            if job.state in UNFINISHED and queue in self.queues and name != "sqs" and not job.earlier_positions:
+                same("The response", reply, "stale")
+
+    def run_worker(self, queue: Queue, plan: Plan, deliveries: Callable[[], list[Delivery]],
+                   keeps_results: bool = True) -> list[Job]:
+        """Follows a worker until no job is available."""
+        jobs: list[Job] = []
+        while queue.available():
+            self.eventually(lambda: require(deliveries()[len(jobs):], f"The worker did not get {queue.available()}"))
+            jobs.append(job := self.deliver(queue, deliveries()[len(jobs)], True))
+            self.history.append(f"(the worker runs {job})")
+            if plan.outcome == "ack":
+                chain = [(self.other(queue), Job(f"{job}+", USERS[1], key=job.key))] if plan.chain_to else []
+                queue.acknowledge(job, f"result of {job}" if keeps_results else None, chain)
+            else:
+                queue.fail(job, f"error of {job}", True, plan.outcome == "reject")
+        self.compare()
+        require(not deliveries()[len(jobs):], f"The worker also ran {deliveries()[len(jobs):]}")
+        return jobs
+
+    @step(4, name=via("work"), q=queues, outcome=st.sampled_from(["ack", "fail", "reject"]), as_task=st.booleans(),
+          chains=st.booleans())
+    def work(self, name: str, q: int, outcome: str, as_task: bool, chains: bool) -> None:
+        queue = self.queues[q]
+        also = tuple(word for word in ["as_task"] * as_task + ["chain"] * chains if name in gaps.having(word))
+        plan = Plan(outcome, "as_task" in also, self.other(queue).name if "chain" in also else None)
+        with self.do(name, "work", USERS[1], queue, plan, also=also) as deliveries:
+            self.run_worker(queue, plan, deliveries)
+
+    @step(q=queues, is_full=seldom)
+    def pipeline(self, q: int, is_full: bool) -> None:
+        """drmq-recv --exec --to stores each output once, and waits while its target is full."""
+        queue, target, plan = self.queues[q], f"output{next(self.serials)}", Plan("ack")
+        if not queue.available() or "to" in PENDING:
+            return
+        self.tools.call(ADMIN, "drmqctl", "topics", "create", target, "--with", queue)
+        for partition in range(queue.partitions):
+            self.http.call(ADMIN, "POST", f"/topics/{target}/produce", {"value": "first", "partition": partition})
+        with contextlib.ExitStack() as stack:
+            with self.limited(target, "max_partition_bytes", 1) if is_full else contextlib.nullcontext():
+                work = self.do("tools", "work", USERS[1], queue, plan, f"--to={target}", also=("pipeline",))
+                deliveries = stack.enter_context(work)
+                self.eventually(lambda: require(not is_full or "full" in self.tools.worker_log(), "No warning"))
+            jobs = self.run_worker(queue, plan, deliveries, keeps_results=False)
+        output = sorted(self.tools.call(ADMIN, "drmq-recv", target, "-e").splitlines())
+        same("The output", output, sorted(["first"] * queue.partitions + [f'"result of {job}"' for job in jobs]))
+        self.http.call(ADMIN, "DELETE", f"/topics/{target}")
+
+    # An operator's commands
+
+    def target(self, name: str, user: str, queue: Queue, jobs: list[Job], index: int, form: str) -> tuple[Any, Any]:
+        """Returns a way to name one of these jobs, or else any job, and the job that it really names."""
+        job = pick(jobs * 3 + queue.jobs if jobs else queue.jobs, index)
+        is_library = isinstance(self.interfaces[name], Library)
+        if not job or form == "id" and not job.id and index % 4 == 0:
+            return "unknown", None
+        if form == "number" and is_library and job.id in ("1", "2"):
+            return job.id if "libs" in PENDING else int(job.id), queue.with_id(user, job.id)
+        if form == "number" and not is_library and queue.partitions == 1:
+            text = job.id if job.id in ("1", "2") else str(job.position[1])
+        elif form == "id" and job.id:
+            text = job.id if job.id == "x" else f"id:{job.id}"
+        else:
+            text = "%d:%d" % (job.earlier_positions[0] if form == "old position" and job.earlier_positions
+                              else job.position)
+        return text, queue.find(user, text)
+
+    def check_job(self, name: str, operation: str, user: str, queue: Queue, text: Any, job: Job | None) -> None:
+        reply = self.attempt(name, operation, user, queue, text)
+        if not job or isinstance(reply, str):
+            return same("The response", reply, "a job" if job else "not-found")
+        if operation == "result":
+            state, value = reply
+            if state == "dead" and job.state == "dead" and (not job.error or job.error in str(value)):
+                value = job.error
+            return same(f"The outcome of {job}", (state, value), *queue.outcomes(job))
+        same(f"The position of {job}", position_of(reply["job"]), job.position)
+        same(f"The state of {job}", reply["state"], *queue.shown_states(job))
+        same(f"The retries of {job}", reply["retries"], len(job.earlier_positions))
+        if job.name in queue.listing():
+            same(f"The attempts of {job}", reply["attempts"], job.attempts)
+
+    @step(2, name=via("show"), user=users, q=queues, index=indexes, form=forms)
+    def show(self, name: str, user: str, q: int, index: int, form: str) -> None:
+        queue = self.queues[q]
+        self.check_job(name, "show", user, queue, *self.target(name, user, queue, [], index, form))
+
+    @step(2, name=via("result"), user=users, q=queues, index=indexes, form=forms)
+    def result(self, name: str, user: str, q: int, index: int, form: str) -> None:
+        queue = self.queues[q]
+        text, job = self.target(name, user, queue, queue.having("done", "dead"), index, form)
+        self.check_job(name, "result", user, queue, text, job)
+
+    @step(name=via("listing"), q=queues)
+    def listing(self, name: str, q: int) -> None:
+        self.counts["listing", name] += 1
+        self.compare_listing(self.queues[q], self.interfaces[name])
+
+    def change(self, name: str, operation: str, user: str, q: int, states: tuple[str, ...], index: int, form: str,
+               is_lost: bool) -> None:
+        queue = self.queues[q]
+        text, job = self.target(name, user, queue, queue.having(*states), index, form)
+        with self.losing(is_lost and name in gaps.having("lost_response")) as also:
+            reply = self.attempt(name, operation, user, queue, text, also=also)
+        if job and text in ("1", "2") and name != "python" and name != "node" and "ids" not in PENDING:
+            if queue.with_id(user, text) not in (None, job):
+                require(self.interfaces[name].warning, f"{text} is also the id of another job, but there is no warning")
+        if not job:
+            return same("The result", reply, "not-found", "not-dead", False)
+        was_unfinished = job.state in UNFINISHED
+        allowed: list[object] = [getattr(queue, operation)(job)]
+        if isinstance(reply, bool):
+            allowed = [was_unfinished] + [True] * (job.state == "cancelled")
+        if not was_unfinished and operation in ("cancel", "run"):  # the message may have been deleted
+            allowed += ["not-found", "finished", False]
+        if also:  # the first request has made the change
+            allowed += ["already", "not-dead", "not-found", "finished", False]
+        same(f"The result for {job}", reply, *allowed)
+
+    @step(3, name=via("cancel"), user=users, q=queues, index=indexes, form=forms, is_lost=seldom)
+    def cancel(self, name: str, user: str, q: int, index: int, form: str, is_lost: bool) -> None:
+        self.change(name, "cancel", user, q, UNFINISHED, index, form, is_lost)
+
+    @step(2, name=via("run"), user=users, q=queues, index=indexes, form=forms, is_lost=seldom)
+    def make_due(self, name: str, user: str, q: int, index: int, form: str, is_lost: bool) -> None:
+        self.change(name, "run", user, q, ("delayed", "retrying"), index, form, is_lost)
+
+    @step(3, name=via("retry"), operation=st.sampled_from(["retry", "retry", "delete_letter"]), user=users, q=queues,
+          index=indexes, form=forms, is_lost=seldom)
+    def change_letter(self, name: str, operation: str, user: str, q: int, index: int, form: str, is_lost: bool) -> None:
+        self.change(name, operation, user, q, ("dead",), index, form, is_lost)
+
+    @step(3, name=via("retry_all"), operation=st.sampled_from(["retry_all", "redrive"] * 2 + ["purge_letters"]),
+          user=users, q=queues)
+    def change_all_letters(self, name: str, operation: str, user: str, q: int) -> None:
+        queue = self.queues[q]
+        if letters := queue.letters():
+            count = self.do(name if name in gaps.having(operation) else "tools", operation, user, queue)
+            results = [(queue.delete_letter if operation == "purge_letters" else queue.retry)(job) for job in letters]
+            same("The number of jobs", count, results.count("retried"), None)
+
+    def set_paused(self, name: str, queue: Queue, is_paused: bool) -> None:
+        self.do(name, "pause", ADMIN, queue, "pause" if is_paused else "resume")
+        queue.is_paused = is_paused
+
+    @step(2, name=via("pause"), q=queues, is_paused=st.sampled_from([False, False, True]))
+    def pause(self, name: str, q: int, is_paused: bool) -> None:
+        self.set_paused(name, self.queues[q], is_paused)
+
+    @step(name=via("purge"), q=queues)
+    def purge(self, name: str, q: int) -> None:
+        self.do(self.interface_for(name, self.queues[q]), "purge", ADMIN, self.queues[q])
+        self.queues[q].purge()
+
+    @step(q=queues)
+    def add_partition(self, q: int) -> None:
+        if self.queues[q].is_paused and "pause" in PENDING:
+            return
+        if self.queues[q].partitions < 4:
+            self.do("tools", "add_partition", ADMIN, self.queues[q])
+            self.queues[q].add_partition()
+            self.take_job("http", self.queues[q])  # a group has no jobs in a partition until a worker has come
+
+    @step(q=queues)
+    def delete_and_create(self, q: int) -> None:
+        old = self.queues[q]
+        if any(batch.state == "running" for batch in old.batches) and "steps" in PENDING:
+            return
+        if old.deaths:  # they would stay, under positions that no job has
+            self.do("tools", "purge_letters", ADMIN, old)
+        self.do(self.creator, "delete", ADMIN, old)
+        self.batches = [sent for sent in self.batches if sent[1] is not old]
+        self.queues[q] = old.recreated()
+        self.queues[q].partitions = 1 if old.group == "sqs" else old.partitions
+        self.create(self.queues[q])
+        for batch in self.other(self.queues[q]).batches:
+            batch.target = self.queues[q]
+
+    # These change nothing for any job.
+
+    @step(which=st.sampled_from([("gateway",), *((node,) for node in NODES), NODES]), kill=st.booleans(),
+          does=st.booleans())
+    def restart(self, which: tuple[str, ...], kill: bool, does: bool) -> None:
+        if does:
+            self.history.append(f"({'kill' if kill else 'stop'} and start {', '.join(which)})")
+            self.cluster.stop(*which, kill=kill)
+            self.cluster.start(*which)
+            self.counts["restarts", "done"] += 1
+
+    @step(q=queues, index=indexes, does=st.booleans())
+    def split(self, q: int, index: int, does: bool) -> None:
+        queue = self.queues[q]
+        partition = index % queue.partitions
+
+        def shard() -> int:
+            return int(self.http.call(ADMIN, "GET", f"/topics/{queue}/partitions/{partition}")["shard"])
+
+        if does and Machine.splits < SPLITS_MAX:
+            self.history.append(f"(split {queue}:{partition} from shard {(old := shard())})")
+            Machine.splits += 1
+            self.cluster.admin("shards", "split", old, f"{queue}:{partition}")
+            waiting.until(lambda: shard() != old, LIMIT)
+            self.counts["splits", "done"] += 1
+
+
+def describe(value: object) -> str:
+    if isinstance(value, Job):
+        names = "id", "until_finished", "key", "priority", "delay", "expires", "keep_result"
+        return " ".join([f"{value} by {value.user}", *(f"{n}={getattr(value, n)}" for n in names if getattr(value, n))])
+    if isinstance(value, Batch):
+        return f"{value.jobs} then={value.then} on_failure={value.on_failure}"
+    if isinstance(value, list):
+        return f"[{', '.join(describe(job) for _, job in value)}]"
+    return str(value)

@@ -1,0 +1,115 @@
+#!/usr/bin/python3
+# SPDX-License-Identifier: Apache-2.0
+"""Tests a cluster against the model of a job's life, and prints TAP. See README.md."""
+import contextlib
+import itertools
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import time
+import traceback
+from collections.abc import Iterator
+from pathlib import Path
+
+import gaps
+import hypothesis
+from cluster import Cluster, Proxy
+from hypothesis import Phase
+from hypothesis.internal.conjecture import engine
+from hypothesis.stateful import run_state_machine_as_test
+from interfaces import Http, Node, Python, Sqs, Tools
+from machine import Machine
+
+HERE = Path(__file__).resolve().parent
+TREE = Path(os.environ.get("MODEL_TREE") or HERE.parent.parent).resolve()
+BUILD = TREE / "build" if os.environ.get("MODEL_TREE") else Path(os.environ.get("DRMQ_BUILD", TREE / "build"))
+EXAMPLES = 40  # for each seed, which has a cluster of its own
+STEPS_MIN, STEPS_FOR_ALL = 300, 20_000
+SETTINGS = hypothesis.settings(max_examples=EXAMPLES, stateful_step_count=60, database=None, deadline=None,
+                               suppress_health_check=hypothesis.HealthCheck.all(), report_multiple_bugs=False,
+                               verbosity=hypothesis.Verbosity.quiet, phases=[Phase.generate, Phase.shrink])
+
+
+def comment(text: str) -> None:
+    print(*(f"# {line}" for line in text.splitlines()), sep="\n", flush=True)
+
+
+@contextlib.contextmanager
+def new_cluster() -> Iterator[Cluster]:
+    with contextlib.ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="model.")))
+        sources = (TREE / "clients/node/src").glob("*.ts")
+        subprocess.run(["esbuild", *sources, "--format=cjs", "--platform=node", "--target=node18",
+                        "--log-level=error", f"--outdir={directory}/node"], check=True)
+        cluster = Machine.cluster = stack.enter_context(Cluster(BUILD, directory).running())
+        proxy = Machine.proxy = stack.enter_context(Proxy(cluster).running())
+        python = Python(cluster, proxy).running(sys.executable, "-B", HERE / "library.py", TREE / "clients/python")
+        node = Node(cluster, proxy).running("node", HERE / "library.cjs", directory / "node/index.js")
+        interfaces = [kind(cluster, proxy) for kind in (Http, Sqs, Tools)]
+        interfaces += [stack.enter_context(python), stack.enter_context(node)]
+        Machine.interfaces, Machine.splits = {interface.name: interface for interface in interfaces}, 0
+        yield cluster
+
+
+def run_seed(seed: int, deadline: float) -> bool:
+    @hypothesis.seed(seed)
+    def new_machine() -> Machine:
+        return Machine(is_idle=time.monotonic() > deadline and not Machine.failures)
+
+    with new_cluster() as cluster:
+        try:
+            run_state_machine_as_test(new_machine, settings=SETTINGS)
+        except Exception:
+            comment(cluster.logs())
+            if not (failures := Machine.failures):
+                comment(traceback.format_exc())
+            for title, history in zip(("first", "shortest"), (*failures[:1], *sorted(failures, key=len))):
+                comment("\n  ".join([f"The {title} of {len(failures)} failures of seed {seed}:", *history]))
+            return False
+    return True
+
+
+def print_counts() -> None:
+    counts = Machine.counts
+    comment(f"{'':16}" + "".join(f"{name:>8}" for name in gaps.INTERFACES))
+    for operation in gaps.OPERATIONS:
+        cells = ("-" if (operation, name) in gaps.GAPS else counts[operation, name] for name in gaps.INTERFACES)
+        comment(f"{operation:16}" + "".join(f"{cell:>8}" for cell in cells))
+    comment(", ".join(f"{n} {what} {how}" for (what, how), n in sorted(counts.items()) if how not in gaps.INTERFACES))
+
+
+def shortcomings() -> list[str]:
+    """Thresholds are low, because a busy machine does less. A long run must have used every combination."""
+    counts, steps = Machine.counts, Machine.counts["states", "compared"]
+    found = [f"Only {steps} steps were checked"] * (steps < STEPS_MIN)
+    found += [f"Nothing was sent by {name}" for name in gaps.INTERFACES if not counts["send", name]]
+    if counts["examples", "abandoned"] > 2 + counts["examples", "finished"] / 4:
+        found.append("Too many examples were abandoned")
+    if steps > STEPS_FOR_ALL:
+        found += [f"{name} never did {operation}" for operation in gaps.OPERATIONS for name in gaps.having(operation)
+                  if not counts[operation, name]]
+    return found
+
+
+def main() -> int:
+    match = re.fullmatch(r"(\d+)(s|min|h)(?::(\d+))?", os.environ.get("MODEL") or "2min")
+    if not match:
+        sys.exit("MODEL must be DURATION[:SEED], such as 90s, 2min:1 or 1h:1000")
+    deadline = time.monotonic() + int(match[1]) * {"s": 1, "min": 60, "h": 3600}[match[2]]
+    engine.MAX_SHRINKING_SECONDS = int(os.environ.get("MODEL_SHRINK", 120))
+
+    print("1..2")
+    seeds = itertools.takewhile(lambda _: time.monotonic() < deadline, itertools.count(int(match[3] or 1)))
+    agrees = all(run_seed(seed, deadline) for seed in seeds)
+    print(f"{'' if agrees else 'not '}ok 1 - the cluster agrees with the model")
+    print_counts()
+    missing = shortcomings()
+    comment("\n".join(missing))
+    print(f"{'not ' if missing else ''}ok 2 - the run has checked enough")
+    return int(not agrees or bool(missing))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
