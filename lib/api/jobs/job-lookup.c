@@ -195,9 +195,10 @@ static bool on_report(_unused_ size_t i, const struct job_report *report, void *
         d->state = keep_text(s, report->status, strlen(report->status)) ?: states[report->state];
         d->has_result = report->state == RESULT_DONE;
         d->exit_status = report->exit_status;
-        if (report->state == RESULT_DEAD)
+        if (report->state == RESULT_DEAD) {
                 d->error = keep_text(s, report->value, report->size);
-        else if (report->state == RESULT_PENDING) {
+                d->attempts = report->attempt;
+        } else if (report->state == RESULT_PENDING) {
                 d->error = keep_text(s, report->last_error, strlen(report->last_error));
                 d->progress = keep_text(s, report->value, report->size);
                 d->attempts =

@@ -26,6 +26,7 @@ is_empty() { drmqctl topics describe "$topic" --json | jq -e '.partitions[0] | .
         receive -n 2 --exec 'grep -q good || exit 100'
         patience=30 wait_until is_empty
         [ "$(why 0 1)" = "acknowledged dead" ]
+        drmqctl jobs show "$topic" 1 --json | jq -e '[.state, .attempts] == ["dead", 1]'
 
         drmq-send "$topic" retrying running
         lease=$(receive --no-commit --lease 1h -n 2 --json | jq -rs '.[0].lease')

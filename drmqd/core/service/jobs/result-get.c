@@ -68,6 +68,7 @@ respond(struct job_call *call, Drmq__Proto__ResultState state, const struct job_
         if (state == STATE(GONE) && x->is_expired)
                 answer.status = (char *) RESULT_STATUS_EXPIRED;
         answer.exit_status = item ? item->row.exit_status : 0;
+        answer.attempt = item ? item->row.n_failures : 0;
         request_answer(call->request,
                        &answer,
                        x->neighbors,
@@ -196,6 +197,7 @@ static int visit(struct job_call *call, struct job_item *item, const struct reco
         item->origin_id = c.partition_id;
         item->origin = c.offset;
         item->row.exit_status = c.exit_status;
+        item->row.n_failures = c.n_failures;
         if (c.n_text == 0 || c.offset - x->offset >= MAX(x->n_wanted, UINT64_C(1)) ||
             c.partition != call->partition)
                 return 0;
