@@ -162,6 +162,7 @@ enum frame_type {
         FRAME_JOB_IDS = 108,      /* between nodes */
         FRAME_STEP_FORWARD = 110, /* between nodes */
         FRAME_BATCH_LIST = 111,
+        FRAME_STEP_APPROVE = 112,
         FRAME_TRIAL = 114,
         FRAME_BACKUP = 118,
         FRAME_BACKUP_STEP = 119, /* between nodes */

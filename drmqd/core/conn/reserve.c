@@ -27,6 +27,7 @@ static const struct {
         [RESERVE_OPEN_PARTITIONS] = { "partitions in open transactions", DRMQ_ERROR_BUSY },
         [RESERVE_ABORTED] = { "aborted transactions (transactions.max_aborted)",
                               DRMQ_ERROR_TOO_MANY },
+        [RESERVE_STEPS] = { "unfinished batches and follow-ups on a shard", DRMQ_ERROR_TOO_MANY },
         [RESERVE_WATCHERS] = { "clients that watch the cluster", DRMQ_ERROR_BUSY },
 };
 

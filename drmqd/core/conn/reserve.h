@@ -36,6 +36,7 @@ enum reserve {
         RESERVE_JOB_CALLS,
         RESERVE_WATCHERS,
         RESERVE_POLLS,
+        RESERVE_STEPS,
         _RESERVE_MAX,
 };
 

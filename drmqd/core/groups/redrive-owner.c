@@ -76,8 +76,8 @@ static bool find_redrive(const struct broker *b, const struct group *g, struct r
                     tp->topic->policy.configs, QUEUE_DEAD_OWNER, ret->value, sizeof(ret->value)) ||
             strlen(ret->value) < 2)
                 return false;
-        ret->owner =
-                (struct owner){ (enum schedule_owner)(ret->value[0] - '0'), ret->value + 2, NULL };
+        ret->owner = (struct owner){ .kind = (enum schedule_owner)(ret->value[0] - '0'),
+                                     .name = ret->value + 2 };
         space = strchr(ret->value, ' ');
         if (space) {
                 const ssize_t n = base64_read(space + 1,

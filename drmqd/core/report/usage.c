@@ -19,7 +19,7 @@ static const char *oldest_state(const struct group *g) {
                                                  : "delayed";
         if (pending && offsets_has(pending, g->first_offset))
                 return "delayed";
-        if (g->pause != GROUP_RUNS)
+        if (group_is_paused(g))
                 return "paused";
         return w ? "waiting" : "new";
 }

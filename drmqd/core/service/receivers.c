@@ -103,7 +103,7 @@ static void supply_add(struct supply *y, struct shard *s, struct group *g, uint6
         if (n > 0 && room <= n_claimed)
                 g->limits.was_denied = y->is_held_back = true;
         y->is_limited |= room != UINT64_MAX;
-        y->is_paused |= g->pause != GROUP_RUNS;
+        y->is_paused |= group_is_paused(g);
         y->has_leases |= g->n_leased > 0;
         y->has_keys |= g->keys != NULL;
         for (unsigned level = 0; g->keys && group_is_served(g) && level < PRIORITY_LEVELS; level++)

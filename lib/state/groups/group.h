@@ -142,6 +142,8 @@ enum group_op {
         GROUP_OP_STEPS_FORGET = 78,
         GROUP_OP_BATCH_SUCCESS = 79,
         GROUP_OP_BATCH_RETRY = 80,
+        GROUP_OP_STEPS_MARK = 110, /* state/groups/steps.h */
+        GROUP_OP_STALL = 111,      /* state/groups/stalls.h */
 };
 
 /* These are set only by operations that need FEATURE_LEVEL_SHARE_GROUPS. */
@@ -307,6 +309,8 @@ struct group {
         struct group_limits limits;
         struct queue_rules queue;
         enum group_pause pause;
+        unsigned stalls; /* state/groups/stalls.h */
+        struct list stalled;
         uint64_t first_offset;
         uint64_t next_offset; /* nothing from here on was assigned */
         struct offsets done;
@@ -354,6 +358,7 @@ struct groups {
         struct list vacant;   /* members that go when the entry ends */
         struct list tripped;  /* groups that the breaker has paused, by the last one */
         struct list trimmed;  /* groups that lost messages to retention, by the last one */
+        struct list stalled;  /* groups that have stalls */
         int64_t due_ms;   /* nothing that is delayed is due before; INT64_MAX: nothing is delayed */
         uint8_t *results; /* enum group_result, of each of its operations but positions */
         size_t n_results, n_allocated;
@@ -389,8 +394,12 @@ struct member *group_find_member(const struct group *g, uint64_t id);
 /* The lease, or what waits, that has @offset in its range; NULL: none. */
 struct lease *group_lease(const struct group *g, uint64_t offset);
 struct waiting *group_waiting(const struct group *g, uint64_t offset);
-/* Whether its members are given messages. They are not if it is paused, or if the leader runs its steps. */
+/* Whether its members are given messages. They are not if it is paused or stalled, or if the leader runs its steps. */
 bool group_is_served(const struct group *g);
+/* For reports, a stalled group is paused. */
+static inline bool group_is_paused(const struct group *g) {
+        return g->pause != GROUP_RUNS || g->stalls != 0;
+}
 /* In words; empty: it is not paused. */
 const char *group_why_paused(const struct group *g);
 /* The earliest time at which something that is delayed is due; INT64_MAX: nothing is. */

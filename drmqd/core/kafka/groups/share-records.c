@@ -113,7 +113,7 @@ static uint64_t backlog(const struct share_call *q, const struct share_partition
                                                           MAX(p->start, stored->first_offset))
                               : 0;
         }
-        if (g->pause == GROUP_RUNS)
+        if (!group_is_paused(g))
                 n = end_offset(p) - g->next_offset + g->n_waiting[WAITING_READY] + group_n_due(g);
         for (const struct map_node *i = m ? map_first(&m->unsent) : NULL; i; i = map_next(i)) {
                 const struct lease *l = CONTAINER_OF(i, struct lease, in_unsent);

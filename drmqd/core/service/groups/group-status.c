@@ -127,7 +127,7 @@ static int listing_add_group(struct listing *l, struct group *g) {
         row->status.partition_id = g->partition->id;
         row->status.group_id = g->id;
         row->status.n_resets = g->n_resets;
-        row->status.is_paused = g->pause != GROUP_RUNS;
+        row->status.is_paused = group_is_paused(g);
         row->status.why_paused = (char *) group_why_paused(g);
         row->status.first_offset = g->first_offset;
         row->status.next_offset = g->next_offset;

@@ -69,8 +69,12 @@ bool schedule_is_owned_by(const struct schedule *x, const struct conn *c) {
                (x->owner_kind == theirs.owner_kind && x->owner_id == theirs.owner_id);
 }
 
+static struct owner schedule_owner(const struct schedule *x) {
+        return (struct owner){ .kind = x->owner_kind, .name = x->owner, .groups = x->owner_groups };
+}
+
 const struct access_user *schedule_user(const struct broker *b, const struct schedule *x) {
-        return owner_user(b, (struct owner){ x->owner_kind, x->owner, x->owner_groups });
+        return owner_user(b, schedule_owner(x));
 }
 
 bool schedule_owner_may_write(const struct broker *b, const struct schedule *x) {
@@ -80,10 +84,7 @@ bool schedule_owner_may_write(const struct broker *b, const struct schedule *x) 
 
         if (u && x->owner_kind == SCHEDULE_OWNER_USER && u->id != x->owner_id)
                 return false;
-        return owner_may(b,
-                         (struct owner){ x->owner_kind, x->owner, x->owner_groups },
-                         RIGHT_WRITE,
-                         tp->topic->name);
+        return owner_may(b, schedule_owner(x), RIGHT_WRITE, tp->topic->name);
 }
 
 size_t schedule_cost(const struct schedule *x) {
