@@ -905,7 +905,6 @@ static const struct broker_hooks hooks = {
         .take_shard = on_take_shard,
         .drop_shard = on_drop_shard,
         .on_bad_pack = scrubber_on_bad_read,
-        .make_topic = topics_make_internal,
         .request_label = request_type_label,
         .drain_shard = share_drain,
         .serve = request_serve_local,

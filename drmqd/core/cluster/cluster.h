@@ -35,8 +35,6 @@ bool decide_level_is_coming(const struct broker *b, uint64_t level);
 enum class_step decide_class_shards(struct broker *b, struct shard_class k, uint64_t n_partitions);
 /* Adds a shard of class @k on exactly these nodes, unless one of that class is about to be added. */
 void decide_assigned_shard(struct broker *b, struct shard_class k, const uint64_t *nodes);
-/* A node is to lead a shard: where this node decides. */
-void decide_preference(struct broker *b, uint64_t shard, uint64_t node_id);
 void decisions_free_all(struct broker *b);
 void handle_node_change(struct request *r);
 void handle_shard_add(struct request *r);

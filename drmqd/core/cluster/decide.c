@@ -1540,17 +1540,6 @@ void handle_preference(struct request *r) {
         handle(r, &drmq__proto__transfer_leader_request__descriptor);
 }
 
-void decide_preference(struct broker *b, uint64_t shard, uint64_t node_id) {
-        Drmq__Proto__TransferLeaderRequest *q = new0(Drmq__Proto__TransferLeaderRequest, 1);
-
-        if (!q)
-                return;
-        drmq__proto__transfer_leader_request__init(q);
-        q->shard = shard;
-        q->to_node_id = node_id;
-        (void) decision_begin(b, NULL, FRAME_TRANSFER_LEADER, q); /* it leads, for a while */
-}
-
 void handle_node_change(struct request *r) {
         if (!request_await_lead(r, handle_node_change))
                 handle(r, &drmq__proto__node_change_request__descriptor);

@@ -6,12 +6,12 @@
 #include "base/alloc.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/drive.h"
+#include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/node/slowness.h"
 
-#define TELL_USEC (3 * USEC_PER_SEC)
 #define DRAIN_POLL_USEC (20 * USEC_PER_MSEC)
 
 struct hand_over {
@@ -24,44 +24,17 @@ struct hand_over {
         struct io_timer timer;
 };
 
-/* What is told to who decides. */
-struct telling {
-        struct peer_call call;
-};
-
-static void on_told(struct peer_call *c, int error, const struct frame *answer) {
-        (void) error; /* then it is so for a while only */
-        (void) answer;
-        mem_free(CONTAINER_OF(c, struct telling, call));
-}
-
+/* If this does not arrive, the new leader keeps the shard only for a while. */
 static void prefer(struct broker *b, uint64_t shard, uint64_t to) {
-        const struct shard *metadata = broker_metadata(b);
         Drmq__Proto__TransferLeaderRequest q = DRMQ__PROTO__TRANSFER_LEADER_REQUEST__INIT;
-        struct telling *t;
 
-        if (shard == SHARD_METADATA)
-                return;
-        if (shard_is_writable(metadata)) {
-                decide_preference(b, shard, to);
-                return;
-        }
-
-        t = new0(struct telling, 1);
-        if (!t)
-                return;
-        t->call.on_done = on_told;
         q.shard = shard;
         q.to_node_id = to;
-        if (!metadata->raft || peers_call(b->peers,
-                                          raft_leader(metadata->raft),
-                                          &t->call,
-                                          FRAME_TRANSFER_LEADER,
-                                          &q,
-                                          /* table= */ NULL,
-                                          /* table_bytes= */ 0,
-                                          TELL_USEC) < 0)
-                mem_free(t);
+        if (shard != SHARD_METADATA)
+                node_notify(b,
+                            &(struct node_request){ .shard = SHARD_METADATA,
+                                                    .type = FRAME_TRANSFER_LEADER,
+                                                    .message = &q });
 }
 
 static void answer(struct request *r, uint64_t leader) {

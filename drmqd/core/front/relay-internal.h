@@ -4,6 +4,7 @@
 /* Shared by the files named relay*.c. The invariants are those of relay.h. A row is what a request has for one
  * partition: an element of a repeated field, or a row of its table. */
 
+#include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/front/relay.h"
 
 enum {
@@ -27,10 +28,8 @@ struct relay_type {
 struct relay_part {
         struct relay *relay;
         uint64_t shard; /* 0: whatever this node serves */
-        uint64_t node_id, number;
-        bool is_pending;
-        struct request *local; /* while it is pending on this node */
-        struct peer_call call;
+        uint64_t number;
+        struct node_call call;
 
         /* The outcome: an error, or a response. */
         enum drmq_error error;

@@ -12,12 +12,10 @@
 /* A request waits this long for the new shard's first leader, and looks for it at this interval. */
 #define HOLD_USEC (2 * USEC_PER_SEC)
 #define HOLD_POLL_USEC (5 * USEC_PER_MSEC)
-#define PEER_TIMEOUT_USEC (30 * USEC_PER_SEC)
 #define NOTICE_INTERVAL_USEC USEC_PER_SEC
 #define NOTICE_POLL_USEC (100 * USEC_PER_MSEC)
 /* Of a fetch's part. Its response shares a link with log entries. */
 #define FETCH_BYTES (UINT32_C(1) << 20)
-#define HINTS 16u
 
 /* conn.front of a native connection. */
 struct relay_client {
@@ -25,9 +23,6 @@ struct relay_client {
         uint64_t n_parts;
         usec_t notice_usec; /* the earliest time for the next notice */
         struct io_timer notice_timer;
-        struct hint {
-                uint64_t shard, node_id;
-        } hints[HINTS]; /* the leaders of shards without a replica here */
 };
 
 /* ---- Life ---- */
@@ -47,10 +42,7 @@ static struct request *relay_free(struct relay *x) {
 
         io_timer_cancel(r->broker->io, &x->timer);
         for (struct relay_part *p = x->parts; p < x->parts + x->n_parts; p++) {
-                if (p->local)
-                        p->local->front = NULL;
-                else if (p->is_pending)
-                        peers_call_cancel(&p->call);
+                node_call_cancel(&p->call);
                 part_clear(p);
         }
         message_free(x->message);
@@ -156,25 +148,15 @@ static bool leads(const struct broker *b, uint64_t shard) {
         return s && broker_refusal(b, s) == DRMQ_ERROR_NONE;
 }
 
-static void
-on_told(_unused_ struct peer_call *c, _unused_ int error, _unused_ const struct frame *answer) {}
-
 static void tell(struct conn *c, uint64_t node_id, Drmq__Proto__RelayOp op, uint64_t number) {
         Drmq__Proto__RelayRequest q = DRMQ__PROTO__RELAY_REQUEST__INIT;
-        struct peer_call call = { .on_done = on_told };
 
         q.op = op;
         q.connection = c->serial;
         q.number = number;
-        if (c->broker->peers && peers_call(c->broker->peers,
-                                           node_id,
-                                           &call,
-                                           FRAME_RELAY,
-                                           &q,
-                                           NULL,
-                                           0,
-                                           PEER_TIMEOUT_USEC) >= 0)
-                peers_call_cancel(&call);
+        node_notify(
+                c->broker,
+                &(struct node_request){ .node_id = node_id, .type = FRAME_RELAY, .message = &q });
 }
 
 void relay_on_conn_free(struct conn *c) {
@@ -185,46 +167,6 @@ void relay_on_conn_free(struct conn *c) {
                 tell(c, client->nodes.numbers[i], DRMQ__PROTO__RELAY_OP__RELAY_CLOSE, 0); /* I3 */
         shard_set_done(&client->nodes);
         io_timer_cancel(c->broker->io, &client->notice_timer);
-}
-
-static struct hint *hint_of(const struct conn *c, uint64_t shard) {
-        return ((struct relay_client *) c->front)->hints + shard % HINTS;
-}
-
-/* Returns 0 if there is no node to try. */
-static uint64_t find_leader(const struct conn *c, uint64_t shard) {
-        const struct cluster_shard *placement =
-                cluster_shard(&broker_metadata_state(c->broker)->cluster, shard);
-        const char *address;
-        const uint64_t leader = broker_leader(c->broker, shard, &address);
-
-        if (leader != 0 || !placement || placement->n_nodes == 0)
-                return leader;
-        if (hint_of(c, shard)->shard == shard)
-                return hint_of(c, shard)->node_id;
-        for (unsigned i = 0; i < placement->n_nodes; i++)
-                if (peers_is_up(c->broker->peers, placement->nodes[i]))
-                        return placement->nodes[i];
-        return 0;
-}
-
-/* The part's node does not lead its shard. @leader: 0 unless it has named another. */
-static void note_refusal(const struct relay_part *p, uint64_t leader) {
-        const struct conn *c = p->relay->request->conn;
-        const struct cluster_shard *placement =
-                cluster_shard(&broker_metadata_state(c->broker)->cluster, p->shard);
-        unsigned at = 0;
-
-        if (!placement || placement->n_nodes == 0)
-                return;
-        while (at < placement->n_nodes && placement->nodes[at] != p->node_id)
-                at++;
-        *hint_of(c, p->shard) = (struct hint){
-                p->shard,
-                leader != 0 && leader != p->node_id
-                        ? leader
-                        : placement->nodes[(at + 1) % placement->n_nodes],
-        };
 }
 
 /* ---- Parts ---- */
@@ -240,30 +182,8 @@ static void relay_wake(struct relay *x, usec_t usec) {
 }
 
 static void part_end(struct relay_part *p) {
-        p->is_pending = false;
-        p->local = NULL;
         p->relay->n_pending--;
         relay_wake(p->relay, 0);
-}
-
-/* The client would take an error about leaders to be about the shard that it has in mind, so it gets TIMED_OUT, which
- * it repeats at the same node. */
-static void part_store_error(struct relay_part *p, struct slice header) {
-        const Drmq__Proto__Error *e;
-
-        if (message_unpack(
-                    &drmq__proto__error_response__descriptor, header, (void **) &p->failure) < 0)
-                return;
-        e = p->failure->error;
-        if (e && e->code != DRMQ_ERROR_NONE && e->code != DRMQ_ERROR_NOT_LEADER &&
-            e->code != DRMQ_ERROR_NO_QUORUM && e->code != DRMQ_ERROR_STOPPING &&
-            e->code != DRMQ_ERROR_UNBORN && e->code != DRMQ_ERROR_REMOVED) {
-                p->error = e->code;
-                return;
-        }
-        if (p->relay->request->conn)
-                note_refusal(p, e && e->shard == p->shard ? e->leader_node_id : 0);
-        message_free(TAKE_PTR(p->failure));
 }
 
 static struct slice slice_copy(const void *data, size_t size) {
@@ -272,96 +192,66 @@ static struct slice slice_copy(const void *data, size_t size) {
         return b ? slice_of(b, memcpy(b->data, data, size), size) : (struct slice){};
 }
 
-static void part_store(struct relay_part *p,
-                       uint16_t type,
-                       struct slice header,
-                       struct slice table,
-                       const struct slice *body,
-                       size_t n_body) {
-        if (type == FRAME_ERROR) {
-                part_store_error(p, header);
+static void part_store(struct relay_part *p, struct node_response *response) {
+        p->table = slice_copy(response->table.data, response->table.size);
+        p->body = new (struct slice, response->n_body + 1);
+        if (p->table.size != response->table.size || !p->body)
                 return;
-        }
-        p->table = slice_copy(table.data, table.size);
-        p->body = new (struct slice, n_body + 1);
-        if (p->table.size != table.size || !p->body ||
-            message_unpack(p->relay->type->response, header, &p->response) < 0)
-                return;
-        for (; p->n_body < n_body; p->n_body++)
-                p->body[p->n_body] = slice_ref(body[p->n_body]);
+        for (; p->n_body < response->n_body; p->n_body++)
+                p->body[p->n_body] = slice_ref(response->body[p->n_body]);
+        p->response = TAKE_PTR(response->message);
         p->error = DRMQ_ERROR_NONE;
 }
 
-static int on_local_response(struct request *r,
-                             uint16_t type,
-                             const void *message,
-                             const void *table,
-                             size_t table_bytes,
-                             const struct slice *body,
-                             size_t n_body) {
-        _cleanup_(byte_writer_done) struct byte_writer w = { .limit = FRAME_HEADER_BYTES_MAX };
-        const int k = r->front ? message_pack(message, &w) : 0;
+/* The client would take an error about leaders to be about the shard that it has in mind, so it gets TIMED_OUT, which
+ * it repeats at the same node. */
+static void on_part_response(struct node_call *call, struct node_response *response) {
+        struct relay_part *p = CONTAINER_OF(call, struct relay_part, call);
 
-        if (r->front && k >= 0)
-                part_store(r->front,
-                           type,
-                           (struct slice){ .data = w.data, .size = w.size },
-                           (struct slice){ .data = table, .size = table_bytes },
-                           body,
-                           n_body);
-        return k;
+        if (response->error == DRMQ_ERROR_NONE)
+                part_store(p, response);
+        else if (response->details && !response->needs_other_node) {
+                p->error = response->error;
+                p->failure = TAKE_PTR(response->message);
+        }
+        part_end(p);
 }
 
-static void on_local_free(struct request *r) {
-        if (r->front)
-                part_end(r->front);
-}
-
+/* These two return an error only if they have not started the call. */
 static int send_local(struct relay_part *p, const struct byte_writer w[static 3]) {
         const struct request *whole = p->relay->request;
+        const struct node_request q = {
+                .node_id = whole->broker->shard_config.node_id,
+                .type = whole->type,
+                .response = p->relay->type->response,
+        };
         struct request *r;
 
         if (whole->broker->stage != BROKER_SERVING ||
-            request_new_internal(whole->conn, whole->type, on_local_response, &r) < 0)
-                return -ENOMEM;
+            (p->shard != 0 && !leads(whole->broker, p->shard)))
+                return -ESTALE;
+        r = node_call_start_as(whole->conn, &p->call, &q);
+        if (!r)
+                return 0;
         r->frame.header = slice_copy(w[0].data, w[0].size);
         r->frame.table = slice_copy(w[1].data, w[1].size);
         r->frame.body = slice_copy(w[2].data, w[2].size);
         if (r->frame.header.size + r->frame.table.size + r->frame.body.size !=
             w[0].size + w[1].size + w[2].size) {
                 request_drop(r);
-                return -ENOMEM;
+                return 0;
         }
         r->budget = whole->budget;
         request_recharge(r, w[0].size + w[1].size + w[2].size);
         r->is_part = true;
-        r->front = p;
-        r->on_free = on_local_free;
-        p->local = r;
         request_type_find(r->type)->client(r);
         return 0;
 }
 
-static void on_remote_response(struct peer_call *call, int error, const struct frame *answer) {
-        struct relay_part *p = call->userdata;
-
-        if (error >= 0)
-                part_store(p,
-                           answer->type,
-                           answer->header,
-                           answer->table,
-                           &answer->body,
-                           answer->body.size > 0);
-        else
-                note_refusal(p, 0);
-        part_end(p);
-}
-
-static int send_remote(struct relay_part *p, struct byte_writer w[static 3]) {
+static int send_remote(struct relay_part *p, uint64_t node_id, struct byte_writer w[static 3]) {
         Drmq__Proto__RelayRequest q = DRMQ__PROTO__RELAY_REQUEST__INIT;
         Drmq__Proto__RelayClient client = DRMQ__PROTO__RELAY_CLIENT__INIT;
         struct conn *c = p->relay->request->conn;
-        int k;
 
         client.kind = c->principal.kind;
         client.name = c->principal.name;
@@ -384,44 +274,40 @@ static int send_remote(struct relay_part *p, struct byte_writer w[static 3]) {
         q.table_bytes = (uint32_t) w[1].size;
         if (w[2].size > 0)
                 byte_writer_bytes(w + 1, w[2].data, w[2].size);
-        if (w[1].failed ||
-            shard_set_add(&((struct relay_client *) c->front)->nodes, p->node_id) < 0)
+        if (w[1].failed || shard_set_add(&((struct relay_client *) c->front)->nodes, node_id) < 0)
                 return -ENOMEM;
 
-        p->call = (struct peer_call){ .on_done = on_remote_response, .userdata = p };
-        k = peers_call(c->broker->peers,
-                       p->node_id,
-                       &p->call,
-                       FRAME_RELAY,
-                       &q,
-                       w[1].data,
-                       w[1].size,
-                       PEER_TIMEOUT_USEC + (p->relay->type->flags & RELAY_POLLS
-                                                    ? c->broker->poll_usec_max
-                                                    : 0));
-        if (k == -ENOTCONN)
-                note_refusal(p, 0);
-        return k;
+        node_call_start(c->broker,
+                        &p->call,
+                        &(struct node_request){
+                                .node_id = node_id,
+                                .shard = p->shard,
+                                .type = FRAME_RELAY,
+                                .message = &q,
+                                .table = w[1].data,
+                                .table_bytes = w[1].size,
+                                .response = p->relay->type->response,
+                                .timeout_usec = NODE_CALL_TIMEOUT_USEC +
+                                                (p->relay->type->flags & RELAY_POLLS
+                                                         ? c->broker->poll_usec_max
+                                                         : 0),
+                        });
+        return 0;
 }
 
 void relay_send(struct relay_part *p, const void *message) {
-        struct conn *c = p->relay->request->conn;
-        const uint64_t self = c->broker->shard_config.node_id;
+        struct broker *b = p->relay->request->broker;
+        const uint64_t self = b->shard_config.node_id;
+        const uint64_t node_id = p->shard == 0 ? self : node_call_find_leader(b, p->shard);
         struct byte_writer w[3] = {};
 
         part_clear(p);
         p->error = DRMQ_ERROR_TIMED_OUT; /* until a response arrives */
-        p->is_pending = true;
+        p->call.on_done = on_part_response;
         p->relay->n_pending++;
-        p->node_id = p->shard == 0 ? self : find_leader(c, p->shard);
-        if (p->shard != 0 && p->node_id == self && !leads(c->broker, p->shard)) {
-                note_refusal(p, 0);
-                part_end(p);
-                return;
-        }
         relay_pack_part(p, message, w);
-        if (p->node_id == 0 || w[0].failed || w[1].failed || w[2].failed ||
-            (p->node_id == self ? send_local(p, w) : send_remote(p, w)) < 0)
+        if (w[0].failed || w[1].failed || w[2].failed ||
+            (node_id == self ? send_local(p, w) : send_remote(p, node_id, w)) < 0)
                 part_end(p);
         for (size_t i = 0; i < 3; i++)
                 byte_writer_done(w + i);
@@ -437,11 +323,11 @@ void relay_await(struct relay *x, void (*on_done)(struct relay *x)) {
 static void relay_hurry(struct relay *x) {
         x->is_hurried = true;
         for (struct relay_part *p = x->parts; p < x->parts + x->n_parts; p++)
-                if (p->local)
-                        fetch_hurry(p->local);
-                else if (p->is_pending)
+                if (p->call.request)
+                        fetch_hurry(p->call.request);
+                else if (node_call_is_pending(&p->call))
                         tell(x->request->conn,
-                             p->node_id,
+                             p->call.node_id,
                              DRMQ__PROTO__RELAY_OP__RELAY_HURRY,
                              p->number);
 }

@@ -18,6 +18,7 @@
 #include "base/messages.h"
 #include "drmqd/core/cold/read.h"
 #include "drmqd/core/conn/auth.h"
+#include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/envelopes.h"
@@ -67,7 +68,7 @@ struct dead_letters {
         struct io_timer retry;
         struct waiter waiter;
         struct group_ask ask;
-        struct peer_call call; /* to who makes topics */
+        struct node_call call; /* to who makes topics */
         uint64_t call_group_id;
         usec_t lacks_room_until_usec;
         usec_t told_usec; /* that there is no room; 0: never */
@@ -209,18 +210,13 @@ static uint64_t charged_user(const struct broker *b, const struct group *g, stru
 }
 
 /* Whether it is there now is seen by the retry. */
-static void on_topic_made(struct peer_call *c, int error, const struct frame *answer) {
+static void on_topic_made(struct node_call *c, struct node_response *response) {
         struct dead_letters *d = CONTAINER_OF(c, struct dead_letters, call);
-        _cleanup_(message_freep) Drmq__Proto__TopicCreateResponse *m = NULL;
-        struct group *g = groups_find_id(&d->shard->state->groups, d->call_group_id);
+        const Drmq__Proto__TopicCreateResponse *m = response->message;
 
-        if (error >= 0 && answer->type == FRAME_TOPIC_CREATE &&
-            message_unpack(&drmq__proto__topic_create_response__descriptor,
-                           answer->header,
-                           (void **) &m) >= 0 &&
-            m->n_topic == 1 && m->topic[0]->error &&
+        if (response->error == DRMQ_ERROR_NONE && m->n_topic == 1 && m->topic[0]->error &&
             m->topic[0]->error->code == DRMQ_ERROR_TOO_MANY)
-                on_no_room(d, g);
+                on_no_room(d, groups_find_id(&d->shard->state->groups, d->call_group_id));
 }
 
 /* From the reserve of limits.partitions (conn/reserve.h), the topic takes only
@@ -248,34 +244,27 @@ static void make_topic(struct dead_letters *d,
                        struct conn *c) {
         Drmq__Proto__TopicCreateRequest q = DRMQ__PROTO__TOPIC_CREATE_REQUEST__INIT;
         Drmq__Proto__NewTopic topic = DRMQ__PROTO__NEW_TOPIC__INIT, *topics[] = { &topic };
-        const struct shard *metadata = broker_metadata(d->broker);
+        const struct node_request request = {
+                .shard = SHARD_METADATA,
+                .type = FRAME_TOPIC_CREATE,
+                .message = &q,
+                .response = &drmq__proto__topic_create_response__descriptor,
+                .timeout_usec = CALL_USEC,
+        };
 
         q.charged_user_id = charged_user(d->broker, g, c);
         topic.partitions = count_partitions(d->broker, source);
-        if (shard_is_writable(metadata)) {
-                if (topics_make(
-                            d->broker, name, topic.partitions, source->name, q.charged_user_id) ==
-                    -ENOSPC)
-                        on_no_room(d, g);
-                return; /* the retry sees whether it is there */
-        }
-        if (!metadata->raft || peer_call_is_pending(&d->call))
-                return;
         topic.name = (char *) name;
         topic.if_missing = true;
         topic.with = source->name;
         q.topic = topics;
         q.n_topic = 1;
-        d->call.on_done = on_topic_made;
-        d->call_group_id = g ? g->id : 0;
-        (void) peers_call(d->broker->peers,
-                          raft_leader(metadata->raft),
-                          &d->call,
-                          FRAME_TOPIC_CREATE,
-                          &q,
-                          /* table= */ NULL,
-                          /* table_bytes= */ 0,
-                          CALL_USEC);
+        if (!node_call_is_pending(&d->call)) {
+                d->call.on_done = on_topic_made;
+                d->call_group_id = g ? g->id : 0;
+                node_call_start(d->broker, &d->call, &request);
+        } else if (d->call.request) /* on this node, many groups need not take turns */
+                node_notify(d->broker, &request);
 }
 
 /* A partition of the dead-letter topic on this shard; 0: there is none yet. The topic may be older than
@@ -661,7 +650,7 @@ struct dead_letters *dead_letters_free(struct dead_letters *d) {
 
         io_timer_cancel(d->broker->io, &d->retry);
         io_cancel(d->broker->io, &d->job);
-        peers_call_cancel(&d->call);
+        node_call_cancel(&d->call);
         list_remove(&d->waiter.link);
         list_remove(&d->ask.link);
         forget_batch(d);

@@ -2,11 +2,11 @@
 /* The native requests that a Kafka call issues, to this node or to another one. */
 #include "base/alloc.h"
 #include "drmqd/core/conn/filter.h"
+#include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/front/dispatch.h"
 #include "drmqd/core/front/permit.h"
 #include "drmqd/core/kafka/call.h"
 
-#define PEER_TIMEOUT_USEC (30 * USEC_PER_SEC)
 /* A handler that needs more must ask in a loop of steps, with kafka_free_replies(). */
 #define REPLIES_MAX 16384u
 
@@ -14,106 +14,88 @@ struct reply {
         struct kafka_reply result;
         struct list link; /* call.replies */
         struct kafka_call *call;
-        const ProtobufCMessageDescriptor *descriptor;
-        bool is_pending;
-        struct request *request; /* while it is pending on this node */
-        struct peer_call peer;
+        uint16_t type;
+        struct conn *conn; /* of a request to this node; NULL if it goes to another */
+        struct node_call request;
 };
 
-static void reply_fail(struct reply *reply, enum drmq_error error) {
+static void reply_fail(struct reply *reply, enum drmq_error error, const char *text) {
         reply->result.error = error;
-        reply->result.error_text = drmq_error_text(error);
+        reply->result.error_text =
+                (text ? arena_string(&reply->call->arena, text, strlen(text)) : NULL)
+                        ?: drmq_error_text(error);
 }
 
 static void reply_end(struct reply *reply) {
-        reply->is_pending = false;
-        reply->request = NULL;
         reply->call->n_pending--;
         conn_touch(reply->call->conn);
 }
 
-static void reply_store_error(struct reply *reply, const Drmq__Proto__Error *e) {
-        const bool is_known = e && e->code != 0 && e->code < _DRMQ_ERROR_MAX;
+/* The other node does not know the client, so its response is filtered here. */
+static int filter_response(const struct reply *reply, struct node_response *response) {
+        _cleanup_(byte_writer_done) struct byte_writer w = { .limit = FRAME_HEADER_BYTES_MAX };
+        struct filter filter = { 0 };
+        int k;
 
-        reply_fail(reply, is_known ? e->code : DRMQ_ERROR_INTERNAL);
-        if (is_known)
-                reply->result.error_text =
-                        arena_string(&reply->call->arena, e->text, strlen(e->text))
-                                ?: reply->result.error_text;
+        k = filter_apply(&filter, reply->call->conn, reply->type, response->message);
+        if (k >= 0)
+                k = message_pack(response->message, &w);
+        filter_undo(&filter);
+        if (k < 0)
+                return k;
+        message_free(TAKE_PTR(response->message));
+        response->message_bytes = w.size;
+        return message_unpack(reply->request.response,
+                              (struct slice){ .data = w.data, .size = w.size },
+                              &response->message);
 }
 
-/* Keeps a response, which its sender only lends, for the next step. */
-static void reply_store(struct reply *reply,
-                        uint16_t type,
-                        struct slice header,
-                        struct slice table,
-                        const struct slice *body,
-                        size_t n_body) {
-        _cleanup_(message_freep) void *message = NULL;
-        struct kafka_call *call = reply->call;
-        const size_t n_bytes = n_body * sizeof(struct slice) + table.size;
+/* Keeps a response, which its sender only lends, for the next step. Returns false without memory. */
+static bool reply_store(struct reply *reply, struct node_response *response) {
+        const struct slice table = response->table;
+        const size_t n_body = response->n_body,
+                     n_bytes = n_body * sizeof(struct slice) + table.size;
         _cleanup_(mem_freep) struct slice *slices = mem_alloc(n_bytes + 1); /* and the table */
 
-        if (!slices || !kafka_charge_reply(call, header.size + n_bytes) ||
-            message_unpack(type == FRAME_ERROR ? &drmq__proto__error_response__descriptor
-                                               : reply->descriptor,
-                           header,
-                           &message) < 0) {
-                reply_fail(reply, DRMQ_ERROR_NO_MEMORY);
-                return;
-        }
-        if (type == FRAME_ERROR) {
-                reply_store_error(reply, ((const Drmq__Proto__ErrorResponse *) message)->error);
-                return;
-        }
+        if (!slices || (!reply->conn && filter_response(reply, response) < 0) ||
+            !kafka_charge_reply(reply->call, response->message_bytes + n_bytes))
+                return false;
 
         if (table.size > 0)
                 memcpy(slices + n_body, table.data, table.size);
         for (size_t i = 0; i < n_body; i++)
-                slices[i] = slice_ref(body[i]);
+                slices[i] = slice_ref(response->body[i]);
         reply->result = (struct kafka_reply){
                 .error_text = "",
-                .message = TAKE_PTR(message),
+                .message = TAKE_PTR(response->message),
                 .table = slices + n_body,
                 .table_bytes = table.size,
                 .body = slices,
                 .n_body = n_body,
         };
         TAKE_PTR(slices);
+        return true;
 }
 
-static int local_send(struct request *r,
-                      uint16_t type,
-                      const void *message,
-                      const void *table,
-                      size_t table_bytes,
-                      const struct slice *body,
-                      size_t n_body) {
-        _cleanup_(byte_writer_done) struct byte_writer w = { .limit = FRAME_HEADER_BYTES_MAX };
-        struct reply *reply = r->front;
-        int k;
+static void on_response(struct node_call *c, struct node_response *response) {
+        struct reply *reply = CONTAINER_OF(c, struct reply, request);
+        struct conn *sender = reply->call->conn;
 
-        if (!reply)
-                return 0;
-        if (n_body > 0 && r->conn && r->conn != reply->call->conn) {
+        if (response->n_body > 0 && reply->conn && reply->conn != sender) {
                 /* The connection that sends the batches holds their part of the fetch budget. */
-                reply->call->conn->fetched_bytes += r->conn->fetched_bytes;
-                r->conn->fetched_bytes = 0;
+                sender->fetched_bytes += reply->conn->fetched_bytes;
+                reply->conn->fetched_bytes = 0;
         }
-        k = message_pack(message, &w);
-        if (k >= 0)
-                reply_store(reply,
-                            type,
-                            (struct slice){ .data = w.data, .size = w.size },
-                            (struct slice){ .data = table, .size = table_bytes },
-                            body,
-                            n_body);
-        return k;
-}
-
-static void local_on_free(struct request *r) {
-        if (r->front)
-                reply_end(r->front);
+        if (response->error != DRMQ_ERROR_NONE)
+                reply_fail(reply,
+                           response->error,
+                           response->details &&
+                                           kafka_charge_reply(reply->call, response->message_bytes)
+                                   ? response->text
+                                   : NULL);
+        else if (!reply_store(reply, response))
+                reply_fail(reply, DRMQ_ERROR_NO_MEMORY, /* text= */ NULL);
+        reply_end(reply);
 }
 
 /* Moves the Kafka message and its charge to @r, which may outlive the call. */
@@ -134,70 +116,20 @@ static int take_batches(struct kafka_call *call, const struct kafka_ask *ask, st
         return 0;
 }
 
-static int ask_local(struct reply *reply, const struct kafka_ask *ask) {
-        _cleanup_(byte_writer_done) struct byte_writer w = { .limit = FRAME_HEADER_BYTES_MAX };
-        _cleanup_(buf_unrefp) struct buf *b = NULL;
+static void
+ask_local(struct reply *reply, const struct kafka_ask *ask, const struct node_request *q) {
         struct request *r;
-        int k;
 
-        k = message_pack(ask->message, &w);
-        if (k < 0)
-                return k;
-        b = buf_new(w.size + ask->table_bytes);
-        if (!b ||
-            request_new_internal(ask->conn ?: reply->call->conn, ask->type, local_send, &r) < 0)
-                return -ENOMEM;
+        reply->conn = ask->conn ?: reply->call->conn;
+        r = node_call_start_as(reply->conn, &reply->request, q);
+        if (!r)
+                return;
         if (ask->batches && take_batches(reply->call, ask, r) < 0) {
-                request_drop(r);
-                return -ENOMEM;
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
         }
-
-        if (w.size > 0)
-                r->frame.header = slice_of(b, memcpy(b->data, w.data, w.size), w.size);
-        if (ask->table_bytes > 0)
-                r->frame.table = slice_of(b,
-                                          memcpy(b->data + w.size, ask->table, ask->table_bytes),
-                                          ask->table_bytes);
-        request_recharge(r, b->capacity + r->frame.body.size);
-        r->front = reply;
-        r->on_free = local_on_free;
-        reply->request = r;
+        request_recharge(r, r->frame.header.size + r->frame.table.size + r->frame.body.size);
         request_dispatch(r);
-        return 0;
-}
-
-/* The other node does not know the client, so its response is filtered here. */
-static int
-filter_header(const struct reply *reply, const struct frame *answer, struct byte_writer *w) {
-        _cleanup_(message_freep) void *message = NULL;
-        struct filter filter = { 0 };
-        int k;
-
-        k = message_unpack(reply->descriptor, answer->header, &message);
-        if (k >= 0)
-                k = filter_apply(&filter, reply->call->conn, answer->type, message);
-        if (k >= 0)
-                k = message_pack(message, w);
-        filter_undo(&filter);
-        return k;
-}
-
-static void peer_on_done(struct peer_call *c, int error, const struct frame *answer) {
-        _cleanup_(byte_writer_done) struct byte_writer w = { .limit = FRAME_HEADER_BYTES_MAX };
-        struct reply *reply = c->userdata;
-        const bool is_filtered = error >= 0 && answer->type != FRAME_ERROR;
-
-        if (is_filtered && filter_header(reply, answer, &w) < 0)
-                reply_fail(reply, DRMQ_ERROR_NO_MEMORY);
-        else if (error >= 0)
-                reply_store(reply,
-                            answer->type,
-                            is_filtered ? (struct slice){ .data = w.data, .size = w.size }
-                                        : answer->header,
-                            answer->table,
-                            &answer->body,
-                            answer->body.size > 0);
-        reply_end(reply);
 }
 
 /* Other nodes trust this one, so the client's rights are checked here. A denial ends the reply. */
@@ -212,9 +144,7 @@ static bool may_forward(struct reply *reply, const struct kafka_ask *ask) {
 
         if (code == DRMQ_ERROR_NONE)
                 return true;
-        reply_fail(reply, code);
-        reply->result.error_text =
-                arena_string(&reply->call->arena, text, strlen(text)) ?: reply->result.error_text;
+        reply_fail(reply, code, text);
         reply_end(reply);
         return false;
 }
@@ -229,8 +159,15 @@ const struct kafka_reply *kafka_ask(struct kafka_call *call, const struct kafka_
                 .error_text = "the request has too many parts",
         };
         struct broker *b = call->broker;
+        const struct node_request q = {
+                .node_id = ask->node_id ?: b->shard_config.node_id,
+                .type = ask->type,
+                .message = ask->message,
+                .table = ask->table,
+                .table_bytes = ask->table_bytes,
+                .response = ask->response,
+        };
         struct reply *reply;
-        int k;
 
         if (call->n_replies >= REPLIES_MAX)
                 return &too_many;
@@ -239,45 +176,25 @@ const struct kafka_reply *kafka_ask(struct kafka_call *call, const struct kafka_
                 return &no_memory;
         call->n_replies++;
 
-        *reply = (struct reply){
-                .call = call,
-                .descriptor = ask->response,
-                .is_pending = true,
-                .peer = { .on_done = peer_on_done, .userdata = reply },
-        };
-        reply_fail(reply, DRMQ_ERROR_TIMED_OUT); /* until a response arrives */
+        *reply = (struct reply){ .call = call,
+                                 .type = ask->type,
+                                 .request = { .on_done = on_response } };
+        reply_fail(reply, DRMQ_ERROR_TIMED_OUT, /* text= */ NULL); /* until a response arrives */
         list_append(&call->replies, &reply->link);
         call->n_pending++;
 
-        if (ask->node_id == 0 || ask->node_id == datadir_identity(b->datadir)->node_id)
-                k = ask_local(reply, ask);
-        else if (!may_forward(reply, ask))
-                k = 0;
-        else
-                k = peers_call(b->peers,
-                               ask->node_id,
-                               &reply->peer,
-                               ask->type,
-                               ask->message,
-                               ask->table,
-                               ask->table_bytes,
-                               PEER_TIMEOUT_USEC);
-        if (k < 0) {
-                reply_fail(reply,
-                           k == -ENOTCONN ? DRMQ_ERROR_NOT_LEADER : drmq_error_from_errno(k));
-                reply_end(reply);
-        }
+        if (q.node_id == b->shard_config.node_id)
+                ask_local(reply, ask, &q);
+        else if (may_forward(reply, ask))
+                node_call_start(b, &reply->request, &q);
         return &reply->result;
 }
 
 void kafka_abandon_requests(struct kafka_call *call) {
         LIST_FOREACH(&call->replies, reply, struct reply, link) {
-                if (!reply->is_pending)
+                if (!node_call_is_pending(&reply->request))
                         continue;
-                if (reply->request)
-                        reply->request->front = NULL;
-                else
-                        peers_call_cancel(&reply->peer);
+                node_call_cancel(&reply->request);
                 reply_end(reply);
         }
 }

@@ -49,11 +49,6 @@ struct broker_hooks {
                             const struct shard *s,
                             uint64_t partition_id,
                             const struct log_read *read);
-        int (*make_topic)(struct broker *b,
-                          const char *name,
-                          uint32_t n_partitions,
-                          const char *with,
-                          uint64_t charged_user_id);
         const char *(*request_label)(uint16_t type);
         bool (*drain_shard)(struct broker *b, struct shard *s, usec_t deadline_usec);
         void (*serve)(struct request *r);

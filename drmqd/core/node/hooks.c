@@ -24,11 +24,3 @@ void broker_drop_shard(struct broker *b, struct shard *s) {
 bool broker_drain_shard(struct broker *b, struct shard *s, usec_t deadline_usec) {
         return b->hooks->drain_shard(b, s, deadline_usec);
 }
-
-int topics_make(struct broker *b,
-                const char *name,
-                uint32_t n_partitions,
-                const char *with,
-                uint64_t charged_user_id) {
-        return b->hooks->make_topic(b, name, n_partitions, with, charged_user_id);
-}

@@ -25,12 +25,3 @@ void broker_drop_shard(struct broker *b, struct shard *s);
 /* For cluster.c: what follows when the node turns out to be of a cluster. As datadir and shards. */
 int broker_open_shards(struct broker *b, char **reterr_what);
 void broker_start_shards(struct broker *b);
-
-/* Of the broker's own: where we lead shard 0, a topic that may be there already. @with: as a client has
- * it, a topic that is there. What comes of it is seen in the state. Return: 0; -ENOMEM; -ENOSPC there are as
- * many partitions as there may be, or the user (conn/reserve.h) has used its share. */
-int topics_make(struct broker *b,
-                const char *name,
-                uint32_t n_partitions,
-                const char *with,
-                uint64_t charged_user_id);

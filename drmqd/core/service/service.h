@@ -111,12 +111,6 @@ void offsets_free_all(struct broker *b);
 /* topics.c */
 void handle_metadata(struct request *r);
 void handle_topic_create(struct request *r);
-/* The implementation of topics_make() in node/hooks.h. */
-int topics_make_internal(struct broker *b,
-                         const char *name,
-                         uint32_t n_partitions,
-                         const char *with,
-                         uint64_t charged_user_id);
 void handle_topic_alter(struct request *r);
 void handle_topic_delete(struct request *r);
 /* Drops, on the data shard, what shard 0 no longer knows: a delete that a crash interrupted. */

@@ -1733,55 +1733,6 @@ void handle_topic_create(struct request *r) {
         change_begin(r, TAKE_PTR(q), n, names);
 }
 
-int topics_make_internal(struct broker *b,
-                         const char *name,
-                         uint32_t n_partitions,
-                         const char *with,
-                         uint64_t charged_user_id) {
-        const struct state *metadata = broker_metadata(b)->state;
-        const struct topic *t = state_topic(metadata, name), *source = state_topic(metadata, with);
-        Drmq__Proto__TopicCreateRequest q = DRMQ__PROTO__TOPIC_CREATE_REQUEST__INIT;
-        Drmq__Proto__NewTopic topic = DRMQ__PROTO__NEW_TOPIC__INIT, *topics[] = { &topic };
-        struct byte_writer w;
-        struct request *r;
-        void *message;
-        int k;
-
-        if (!has_room(b,
-                      charged_user_id,
-                      t ? partitions_to_reach(t, source) - t->n_partitions : n_partitions))
-                return -ENOSPC;
-
-        topic.name = (char *) name;
-        topic.partitions = n_partitions;
-        topic.if_missing = true;
-        topic.with = (char *) with;
-        q.topic = topics;
-        q.n_topic = 1;
-        byte_writer_init(&w, FRAME_HEADER_BYTES_MAX);
-        k = message_pack(&q, &w);
-        if (k >= 0)
-                k = message_unpack(&drmq__proto__topic_create_request__descriptor,
-                                   (struct slice){ .data = w.data, .size = w.size },
-                                   &message);
-        byte_writer_done(&w);
-        if (k < 0)
-                return k;
-
-        /* As if the client had gone: nobody is answered. */
-        r = new0(struct request, 1);
-        if (!r) {
-                message_free(message);
-                return -ENOMEM;
-        }
-        list_init(&r->link);
-        r->broker = b;
-        r->type = FRAME_TOPIC_CREATE;
-        r->budget = &b->small_requests;
-        change_begin(r, message, 1, NULL);
-        return 0;
-}
-
 void handle_topic_alter(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__TopicAlterRequest *q = NULL;
         const struct topic *t;
