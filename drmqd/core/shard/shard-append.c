@@ -374,8 +374,16 @@ void shard_append_more(struct shard *s) {
                 return;
 
         /* Proposals while I2 would not hold are never made: who follows has none. */
-        if (shard_append_arrived(s) && shard_append_wanted(s))
+        if (shard_append_arrived(s) && shard_append_wanted(s) && !s->is_held)
                 shard_append_proposals(s);
+}
+
+void shard_hold(struct shard *s, bool is_held) {
+        const bool resumes = s->is_held && !is_held;
+
+        s->is_held = is_held;
+        if (resumes)
+                shard_append_more(s);
 }
 
 int shard_truncate(struct shard *s, uint64_t index) {

@@ -229,6 +229,7 @@ struct shard {
         struct list arrived;       /* of another leader: the log has no room for them yet (I6) */
         size_t arrived_bytes;
         struct list unappended; /* proposals that have no index yet (I2) */
+        bool is_held;           /* shard_hold() */
         struct waiters waiters;
         struct waiters persisted_waiters;
         struct watches watches; /* told when a partition of ours has moved */
@@ -486,6 +487,9 @@ uint64_t shard_propose_persisted(struct shard *s,
                                  int64_t time_ms,
                                  struct waiter *w,
                                  void (*on_done)(struct waiter *w, int error));
+
+/* While the shard is held, proposals wait instead of being appended. Raft's own entries do not wait. */
+void shard_hold(struct shard *s, bool is_held);
 
 /* Makes the head anew from what is in flight: a caller noted batches in it that it will not propose
  * after all. */
