@@ -105,6 +105,7 @@
         X(SPLIT_MOVES_EARLY, "split-moves-early") /* a child moves with its parent's messages */   \
         X(SPLIT_DELETES_COLD, "split-deletes-cold") /* a drop deletes objects in the bucket */     \
         X(SPLIT_STALE_KEY, "split-stale-key") /* a key is looked up only where the client asks */  \
+        X(BACKUP_NO_HOLD, "backup-no-hold")   /* leaders append during a backup's hold */          \
         X(KEEP_CHRONICLE, "keep-chronicle")   /* what a node remembers is not freed */
 
 enum bug {
