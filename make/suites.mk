@@ -174,13 +174,13 @@ release: deps-more
 # SUITE@COMMIT runs a suite against one release: `make check-upgrade TESTS=tests/upgrade/data.bats@14f2cf83`.
 # without_COMMIT lists the suites for features that a release lacks, or for changes that it already has.
 without_a4424656 := setup split
-without_c129406b := setup split
-without_d81e1626 := level-10
-without_f55be4d1 := level-9 job-libraries setup $(without_d81e1626)
+without_c129406b := setup split libraries-outbox libraries-workers
+without_d81e1626 := level-10 libraries-outbox libraries-workers
+without_f55be4d1 := level-9 job-libraries libraries-% setup $(without_d81e1626)
 without_14f2cf83 := level-8 moves-level-8 $(without_f55be4d1)
 without_f0783d1 := features gateway moves-gateway $(without_14f2cf83)
 upgrade_suites = $(filter-out $(patsubst %,tests/upgrade/%.bats,first-release $(without_$(1))),$(wildcard tests/upgrade/*.bats))
-check-upgrade: deps-kafka all release clients
+check-upgrade: deps-kafka all release clients build/example-node/installed
 	$(call run_tests,$(sort tests/upgrade/first-release.bats@f0783d1 $(foreach r,$(RELEASES),$(addsuffix @$(r),$(call upgrade_suites,$(r))))))
 
 # Each suite runs in its own container; see tests/systemd/README.md.
