@@ -1136,6 +1136,7 @@ struct broker *broker_free(struct broker *b) {
         b->transactions = transaction_service_free(b->transactions);
         b->ordered = ordered_coordinator_free(b->ordered);
         b->mirror_reports = mirror_reports_free(b->mirror_reports);
+        b->outboxes = mem_free(b->outboxes);
         io_timer_cancel(b->io, &b->survey_timer);
         b->journal = journal_free(b->journal);
         b->slowness = slowness_free(b->slowness);

@@ -164,6 +164,7 @@ enum frame_type {
         FRAME_BATCH_LIST = 111,
         FRAME_STEP_APPROVE = 112,
         FRAME_TRIAL = 114,
+        FRAME_OUTBOX_REPORT = 117,
         FRAME_BACKUP = 118,
         FRAME_BACKUP_STEP = 119, /* between nodes */
         _FRAME_TYPE_MAX,

@@ -184,6 +184,7 @@ struct broker {
         struct cold_sampler *cold_sampler; /* cold/sample.h */
         struct ordered_coordinator *ordered;
         struct mirror_reports *mirror_reports; /* service/mirrors/mirrors.h */
+        struct outbox *outboxes;               /* report/outboxes.h */
         struct zone_cache *zones;              /* service/schedules/schedule-times.h */
         size_t n_proposed_schedules, proposed_schedule_bytes; /* not yet applied */
         struct transaction_service *transactions;
