@@ -970,6 +970,7 @@ int broker_new(struct io *io,
         list_init(&b->openings);
         list_init(&b->rejects);
         list_init(&b->job_calls);
+        list_init(&b->id_inquiries);
         list_init(&b->cold_calls);
         list_init(&b->topic_changes);
         list_init(&b->waiting_topic_changes);

@@ -152,8 +152,9 @@ struct broker {
         struct list openings;            /* produce-open.c */
         struct send_queue *send_queues;  /* service/send-queue.h */
         uint64_t n_queued_sends, n_shed_sends;
-        struct list rejects;   /* ordered-reject.c */
-        struct list job_calls; /* job-call.c */
+        struct list rejects;      /* ordered-reject.c */
+        struct list job_calls;    /* job-call.c */
+        struct list id_inquiries; /* id-guard.c */
         struct result_index *result_index;
         usec_t result_dropped_usec; /* result-store.c; 0: never */
         struct list cold_calls;     /* cold/control.c */
