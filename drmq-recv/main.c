@@ -494,6 +494,7 @@ static int parse_option(struct options *o, int id, const char *value) {
                 arg_brokers = value;
                 return 0;
         case ARG_TIMEOUT:
+                arg_share.worker.has_timeout = true;
                 return options_duration(o, value, &arg_timeout_usec);
         default:
                 assert(id >= ARG_SETTING);
@@ -932,6 +933,7 @@ static int run_shared(void) {
                 .timeout_usec = arg_timeout_usec,
                 .waits = waits_for_topics(),
         };
+        arg_share.worker.timeout_usec = arg_timeout_usec;
         arg_share.n_max = arg_config.n_max;
         arg_share.idle_usec = arg_config.idle_usec;
         arg_share.fail_if_empty = arg_config.fail_if_empty;

@@ -298,5 +298,7 @@ int pipeline_tolerate(struct pipeline *p, int r) {
                             drmq_client_error(p->client));
         }
         p->failed_usec = now;
+        if (r == -ENOSPC)
+                return worker_may_await_room(&p->config->worker, p->failing_usec) ? 0 : r;
         return now - p->failing_usec < p->config->topics.timeout_usec ? 0 : r;
 }

@@ -66,6 +66,10 @@
 #define STOP_CHECK_USEC (20 * USEC_PER_MSEC)
 /* How long the cleanup setting of the --to topic is cached. */
 #define TARGET_CHECK_USEC USEC_PER_SEC
+/* How often an output is offered again to a full topic or disk. */
+#define ROOM_CHECK_USEC (500 * USEC_PER_MSEC)
+/* The result of settling a job whose output has no room yet. */
+#define AWAITS_ROOM 1
 /* Descriptors that are needed in addition to two per job. */
 #define OTHER_FDS 256u
 
@@ -123,7 +127,9 @@ struct worker {
         bool is_broken, is_proven;
         usec_t first_usec;  /* the first command was started; 0: none yet */
         usec_t target_usec; /* is_target_compacted is valid until then */
-        bool is_target_compacted, has_warned_of_empty;
+        bool is_target_compacted, has_warned_of_empty, has_warned_of_result;
+        usec_t full_usec,
+                retry_usec; /* since when an output has had no room, and its next try; or 0 */
         usec_t failure_usec;
         uint64_t n_silent; /* failures that were not told */
         char buffer[READ_BYTES];
@@ -219,7 +225,8 @@ struct worker *worker_free(struct worker *w) {
 }
 
 bool worker_is_full(const struct worker *w) {
-        return w->n_busy >= w->n_jobs || outlet_backlog(w->outlet) > BACKLOG_BYTES ||
+        return w->n_busy >= w->n_jobs || w->full_usec > 0 ||
+               outlet_backlog(w->outlet) > BACKLOG_BYTES ||
                /* These commands have succeeded, but would run again if the reader went away. */
                outlet_n_unwritten(w->outlet) > w->n_jobs || relay_is_full(&w->relay);
 }
@@ -252,7 +259,7 @@ static usec_t proof_wait_usec(const struct worker *w) {
 
 usec_t worker_wait_usec(const struct worker *w) {
         usec_t usec = MIN(proof_wait_usec(w), w->n_stopped > 0 ? STOP_CHECK_USEC : USEC_INFINITY);
-        usec_t signal_usec = USEC_INFINITY;
+        usec_t signal_usec = w->retry_usec ?: USEC_INFINITY;
 
         for (unsigned i = 0; w->config->time_limit_usec > 0 && i < w->config->n_jobs; i++)
                 if (w->jobs[i].pid > 0)
@@ -363,6 +370,40 @@ static int fail_because(struct worker *w, struct job *j, const char *what) {
         return report_failure(w, j, /* reject= */ false);
 }
 
+bool worker_may_await_room(const struct worker_config *config, usec_t since_usec) {
+        return interrupt_count() < 2 && ((!config->has_timeout && interrupt_count() == 0) ||
+                                         now_monotonic_usec() - since_usec < config->timeout_usec);
+}
+
+/* The output of @j was rejected by a full topic or disk. The job keeps its lease, and no other one starts. */
+static int await_room(struct worker *w, const struct job *j) {
+        const char *what = w->config->to ? "output" : "result";
+        int r;
+
+        if (w->full_usec == 0) {
+                w->full_usec = now_monotonic_usec();
+                log_warning("Waiting for room for the %s of message %" PRIu64 " of %s/%" PRIu32
+                            ": %s",
+                            what,
+                            j->lease.offset,
+                            j->topic,
+                            j->partition,
+                            drmq_client_error(w->client));
+        }
+        if (worker_may_await_room(w->config, w->full_usec))
+                return AWAITS_ROOM;
+        r = connect_error(w->client,
+                          -ENOSPC,
+                          "Cannot store the %s of message %" PRIu64 " of %s/%" PRIu32
+                          ", so it will run again",
+                          what,
+                          j->lease.offset,
+                          j->topic,
+                          j->partition);
+        (void) report(w, &j->lease, DRMQ_OUTCOME_RELEASE);
+        return r;
+}
+
 /* Its output as one message, without the newline at its end, and the acknowledgement, or neither. */
 static int ack_with_output(struct worker *w, struct job *j) {
         const struct drmq_outgoing m = {
@@ -388,6 +429,8 @@ static int ack_with_output(struct worker *w, struct job *j) {
         }
         if (r == -ENOMEM)
                 return log_oom();
+        if (r == -ENOSPC)
+                return await_room(w, j);
         if (r == -ESTALE) {
                 tell_failure(w, j, "finished after the lease expired, so its output was not sent");
                 return 0;
@@ -459,6 +502,8 @@ static int ack_with_result(struct worker *w, struct job *j) {
                 return 0;
         if (r == -ECANCELED)
                 return settled(w, j, r);
+        if (r == -ENOSPC)
+                return await_room(w, j);
         (void) snprintf(what,
                         sizeof(what),
                         "has a result that cannot be stored: %.300s",
@@ -566,8 +611,17 @@ static int job_settle(struct worker *w, struct job *j) {
         interrupt_hold(true);
         if (interrupt_count() < 2)
                 drmq_client_resume(w->client);
+        client_set_waits_for_space(w->client, false);
         r = judge(w, j);
+        client_set_waits_for_space(w->client, true);
         interrupt_hold(false);
+        w->retry_usec = r == AWAITS_ROOM ? now_monotonic_usec() + ROOM_CHECK_USEC : 0;
+        if (r == AWAITS_ROOM)
+                return 0;
+        if (r >= 0 && w->full_usec > 0) {
+                log_info("No longer waiting for room");
+                w->full_usec = 0;
+        }
         job_clear(w, j);
         return r;
 }
@@ -646,14 +700,14 @@ static int worker_moderate(struct worker *w) {
         struct job *j;
         int r;
 
-        while ((j = next_ended(w))) {
+        while ((j = next_ended(w)) && now_monotonic_usec() >= w->retry_usec) {
                 r = w->config->to ? 0 : job_speak(w, j);
                 if (r >= 0)
                         r = job_settle(w, j);
                 if (r < 0)
                         return r;
         }
-        if (w->speaker || w->config->to)
+        if (w->speaker || w->config->to || w->retry_usec > 0)
                 return 0;
 
         for (unsigned i = 0; i < w->config->n_jobs; i++) {
@@ -903,7 +957,18 @@ int worker_start(struct worker *w, const struct shown *m, const struct drmq_leas
 
         j->is_busy = true;
         j->lease = *lease;
-        j->keep_result_ms = w->config->on_outcome || w->config->to ? 0 : keep_result_ms(m);
+        j->keep_result_ms = keep_result_ms(m);
+        if (j->keep_result_ms > 0 && (w->config->on_outcome || w->config->to)) {
+                if (!w->has_warned_of_result)
+                        log_warning("Message %" PRIu64 " of %s/%" PRIu32
+                                    " asks for a result, but none is stored with %s",
+                                    lease->offset,
+                                    m->topic,
+                                    m->partition,
+                                    w->config->to ? "--to" : "--ordered");
+                w->has_warned_of_result = true;
+                j->keep_result_ms = 0;
+        }
         byte_writer_init(&j->result, RESULT_BYTES_MAX);
         j->partition = m->partition;
         j->priority = m->priority;

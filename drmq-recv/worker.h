@@ -37,6 +37,8 @@ struct worker_config {
         uint32_t n_tries;       /* the limit of the group; 0 if unknown */
         usec_t time_limit_usec; /* of one command; 0: none */
         bool keeps_headers;     /* with to: the output gets the headers of its input */
+        usec_t timeout_usec;    /* --timeout */
+        bool has_timeout;       /* that option was given */
         /* Optional. Gets the outcomes instead of the member, which may then be NULL. */
         void (*on_outcome)(void *userdata,
                            const struct drmq_lease *lease,
@@ -56,6 +58,9 @@ struct worker_config {
                          unsigned priority);
         void *userdata;
 };
+
+/* Whether to try again to store an output that has had no room since @since_usec. Only --timeout and signals end the wait. */
+bool worker_may_await_room(const struct worker_config *config, usec_t since_usec);
 
 /* @config: borrows for the life of the worker, as all others. Return: 0; negative errno. */
 int worker_new(const struct worker_config *config,

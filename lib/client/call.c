@@ -399,7 +399,7 @@ on_request_done(struct session_request *q, int r, const struct frame *answer, vo
         if (code == DRMQ_ERROR_UNBORN && c->target == ROSTER_HERE) /* the search leaves it */
                 answer_on_refused(
                         answer, c->answer_descriptor, c->roster, ROSTER_SHARD_METADATA, c->session);
-        if (drmq_error_is_retriable(code)) {
+        if (roster_may_retry(c->roster, code)) {
                 c->in_doubt = c->in_doubt || code == DRMQ_ERROR_TIMED_OUT;
                 roster_on_retry(c->roster, row ?: error);
                 memcpy(c->text, text, sizeof(text));

@@ -88,7 +88,7 @@ static void batch_on_answer(struct pending_batch *b,
                 }
         }
 
-        if (drmq_error_is_retriable(code) || roster_error_is_leadership(code) ||
+        if (roster_may_retry(p->roster, code) || roster_error_is_leadership(code) ||
             code == DRMQ_ERROR_UNKNOWN_PARTITION) {
                 lane->error = drmq_error_to_errno(code);
                 mem_free(lane->text);

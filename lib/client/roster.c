@@ -104,6 +104,7 @@ struct roster {
         struct io_timer work;
         bool has_news, has_loss, has_split;
         bool is_seeking;
+        bool fails_without_space;
         unsigned n_rounds;
         usec_t seek_usec; /* the next round */
         usec_t seek_pause_usec;
@@ -506,6 +507,15 @@ static int roster_check_id(struct roster *c, const ProtobufCBinaryData *id) {
 
 const char *roster_cluster_id(const struct roster *c) {
         return c->has_id ? c->id_text : NULL;
+}
+
+void roster_set_waits_for_space(struct roster *c, bool on) {
+        c->fails_without_space = !on;
+}
+
+bool roster_may_retry(const struct roster *c, uint32_t code) {
+        return drmq_error_is_retriable(code) &&
+               !(code == DRMQ_ERROR_DISK_FULL && c->fails_without_space);
 }
 
 uint32_t roster_feature_level(const struct roster *c) {

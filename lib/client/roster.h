@@ -116,6 +116,10 @@ struct session *roster_main(struct roster *c);
 unsigned roster_n_connections(const struct roster *c);
 /* The cluster's id as 32 hex digits, or NULL before the first metadata response. */
 const char *roster_cluster_id(const struct roster *c);
+/* Calls and sends normally wait for a full disk until their deadlines. A caller that waits by itself turns that off. */
+void roster_set_waits_for_space(struct roster *c, bool on);
+bool roster_may_retry(const struct roster *c, uint32_t code);
+
 /* The highest feature level that a metadata response has reported. Nodes report none below ROSTER_LEVEL_JOBS,
  * which priorities, de-duplication ids and failure reasons need. */
 uint32_t roster_feature_level(const struct roster *c);

@@ -259,3 +259,7 @@ int client_append_step(drmq_client *c,
         call_done(&call);
         return r < 0 ? r : a.result;
 }
+
+void client_set_waits_for_space(drmq_client *c, bool on) {
+        roster_set_waits_for_space(c->roster, on);
+}

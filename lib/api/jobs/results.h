@@ -135,3 +135,6 @@ int client_append_step(drmq_client *c,
                        const char *step,
                        const struct step_topics *topics,
                        struct drmq_job_id *ret);
+
+/* While this is off, a full disk fails a call at once with -ENOSPC, as a full topic does. */
+void client_set_waits_for_space(drmq_client *c, bool on);

@@ -1,7 +1,7 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# drmq-recv --ordered --to keeps trying until its --timeout while its output cannot be stored.
+# drmq-recv --to keeps trying, until its --timeout if it has one, while its output cannot be stored.
 
 load ../../lib/drmq
 
@@ -67,4 +67,49 @@ make_room_and_check() { # [STATUS]
         run_timeout drmq-recv in -g g --ordered --lease 1s --timeout 2s -e --to out --exec cat
         [[ $status == [145] ]]
         says 'Cannot commit the output'
+}
+
+fill_target() {
+        drmqctl config unset log.max_bytes
+        drmqctl topics alter out --max-partition-bytes 1K
+        is_rejected() { ! printf '%04000d\n' 0 | drmq-send out --partition 0 2>/dev/null; }
+        wait_until is_rejected
+}
+
+@test "with leases or without, a worker waits for a full topic, says why, and runs each message once" {
+        fill_target
+        drmq-send in --partition 0 b c
+        for kind in --tries=1 --ordered; do
+                drmq-recv in -g "g${kind//=/}" "$kind" --lease 2s -e --to out --exec "cat; echo >>runs$kind" 2>"log$kind" 3>&- &
+                workers+=($!)
+                patience=60 wait_until grep 'max-partition-bytes' "log$kind"
+        done
+        let_time_pass 3 'longer than a lease'
+        [ "$(wc -l <runs--tries=1)" = 1 ]
+        drmqctl topics alter out --max-partition-bytes 1M
+        timeout 60 tail -s 0.1 --pid="${workers[0]}" -f /dev/null
+        timeout 60 tail -s 0.1 --pid="${workers[1]}" -f /dev/null
+        wait "${workers[0]}"
+        wait "${workers[1]}"
+        [ "$(all_of out | grep '^[abc]' | sort | xargs)" = 'a a b b c c' ]
+        [ "$(wc -l <runs--tries=1)" = 3 ]
+}
+
+@test "a worker with leases that gives up costs no attempt, for a full topic or a full log" {
+        for step in true fill_target; do
+                "$step"
+                run_timeout drmq-recv in -g g --tries 1 --timeout 1s -e --to out --exec cat
+                expect 7
+                says 'Waiting for room for the output'
+                says 'so it will run again'
+                drmqctl groups why g in 0 --partition 0 --json | jq -e '.failures == 0 and .state != "dead"'
+        done
+}
+
+@test "a job that asks for a result gets a warning from a worker that stores none" {
+        drmqctl config unset log.max_bytes
+        drmq-send in --partition 0 -H drmq-keep-result-ms=60000 b c
+        run_timeout drmq-recv in -g g -e --to out --exec cat
+        expect 0
+        [ "$(grep -c 'asks for a result, but none is stored with --to' <<<"$stderr")" = 1 ]
 }
