@@ -77,7 +77,9 @@
         X(SLOTS_REFILL, "slots-refill")         /* slots of the rate arrive full */                \
         X(CATALOG_MISCOUNT, "catalog-miscount") /* a catalog counts as full too early */           \
         X(BALANCE_NO_LEADERS, "balance-no-leaders") /* no single leadership is moved */            \
-        X(FIRE_APART, "fire-apart")     /* an occurrence and its progress are two entries */       \
+        X(IDLE_CHECKER,                                                                            \
+          "idle-checker")           /* the simulator's checker of synced data skips every case */  \
+        X(FIRE_APART, "fire-apart") /* an occurrence and its progress are two entries */           \
         X(DECIDE_EARLY, "decide-early") /* a commit is confirmed before its decision is logged */  \
         X(LATE_OPEN, "late-open")       /* a transaction is opened after its end */                \
         X(STABLE_INCLUSIVE, "stable-inclusive")     /* a fetch reads the last stable offset too */ \

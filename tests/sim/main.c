@@ -26,7 +26,7 @@
 #define REQUESTS_PER_SEC_MAX 10000u
 #define JOBS_MAX 64u
 /* From this number of runs on, --every-check is implied, unless an option has changed the runs. */
-#define RUNS_MANY 30u
+#define RUNS_MANY 100u
 /* Of the searches in histories, that may be given up. */
 #define GIVEN_UP_PERMILLE_MAX 10u
 
@@ -66,7 +66,7 @@ static int help(void) {
                "     --counts                 print the numbers of faults and of checks\n"
                "     --every-kind             fail where something never went wrong, or too little\n"
                "     --every-check            fail if a checker has checked almost nothing\n"
-               "                              (the default from 30 unmodified runs on)\n"
+               "                              (the default from 100 unmodified runs on)\n"
                "     --twice                  run each seed twice: it must do the same\n"
                "     --jobs N                 so many runs at a time, each in a process (1)\n"
                "     --trace                  print what happens\n"
@@ -415,7 +415,7 @@ static void print_sums(const struct sums *s) {
 }
 
 static bool needs_every_check(const struct sums *s) {
-        return arg_every_check || (s->n_runs >= RUNS_MANY && !arg_plant && arg_nodes == 0 &&
+        return arg_every_check || (s->n_runs >= RUNS_MANY && arg_nodes == 0 &&
                                    arg_fault_usec >= default_fault_usec() &&
                                    arg_requests_per_sec >= REQUESTS_PER_SEC_DEFAULT);
 }

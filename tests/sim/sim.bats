@@ -67,6 +67,19 @@ exercised() {
         [[ $output != *'checker applied'* ]]
 }
 
+@test "planted: a checker skips its cases, which fails make check-seeds and any run of many seeds" {
+        local message='FAILED: checker durable has checked almost nothing: 0 cases in'
+
+        # The later options replace the ordinary runs by two short ones.
+        printf '#!/bin/sh\nexec %q "$@" --focus crashes --count 2 --plant idle-checker\n' "$(command -v drmq-sim)" >"$BATS_TEST_TMPDIR/drmq-sim"
+        chmod +x "$BATS_TEST_TMPDIR/drmq-sim"
+        PATH=$BATS_TEST_TMPDIR:$PATH SIM_SEEDS=40 run "$BATS_TEST_DIRNAME/seeds.sh"
+        [[ $output == *"$message 2 runs"*'not ok 1'* ]]
+
+        run -1 drmq-sim --focus crashes --count 100 --plant idle-checker --quiet
+        [[ $output == "$message 100 runs"* ]]
+}
+
 @test "every checker that can report a violation has a row in the table" {
         local name names
 

@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/bug.h"
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "log/format.h"
@@ -324,7 +325,8 @@ void sim_disk_check_after_start(struct sim_disk_check *c) {
 
                 if (i == 0 || g->path != c->groups[i - 1].path)
                         is_segment = walk_begin(&w, c->disk, g->path);
-                sim_checked(c->verdict, "durable");
+                if (!sim_checked_if(c->verdict, "durable", !BUG(IDLE_CHECKER)))
+                        continue;
                 if (!is_segment ||
                     memcmp(walk_sector(&w, g->pos), g->header, sizeof(g->header)) != 0)
                         sim_violation(c->verdict,

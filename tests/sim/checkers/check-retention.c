@@ -113,9 +113,8 @@ static void check_log(struct sim_retention *c, const struct shard *s) {
                         const struct partition *p =
                                 state_partition(s->state, e.slices[i].partition_id);
 
-                        if (p && p->first_offset > 0)
-                                sim_checked_if(
-                                        c->verdict, "retention", !s->state->policies.is_enabled);
+                        if (p && p->first_offset > 0 && !s->state->policies.is_enabled)
+                                sim_checked(c->verdict, "retention");
                         /* Policies delete messages that are still in the log. */
                         if (p && !s->state->policies.is_enabled &&
                             e.slices[i].base_offset < p->first_offset)

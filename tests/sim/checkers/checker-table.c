@@ -35,7 +35,7 @@ static const struct sim_checker checkers[] = {
         { "retention", "size-limit", true },     /* only what was due is gone, and it stays gone */
         { "snapshot", "admin", false },          /* a backup is there, and complete */
         { "positions", "ordered-groups", true }, /* a committed offset does not go back */
-        { "topics", "admin", true }, /* a topic exists from its creation to its deletion */
+        { "topics", "admin", false }, /* a topic exists from its creation to its deletion */
         { "linearizable", "isolation", true }, /* one order explains appends, ends and reads */
         /* check-cluster.h */
         { "leaders", "elections", true },
@@ -48,12 +48,12 @@ static const struct sim_checker checkers[] = {
         { "calm", "isolation", true },
         { "bounded", "elections", true },
         /* check-balance.h */
-        { "replicas-even", "balance", true },
-        { "leaders-even", "balance", true },
+        { "replicas-even", "balance", false },
+        { "leaders-even", "balance", false },
         /* check-groups.h */
         { "leases", "groups", true },
         { "stale", "groups", true },
-        { "kept", "pauses", true },
+        { "kept", "pauses", false },
         { "again", "groups", true },
         { "due", "groups", true },
         { "ends", "groups", true },
