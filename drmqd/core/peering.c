@@ -58,11 +58,21 @@ static void on_requests_gone(void *userdata, struct list *requests) {
 }
 
 /* All shards lie on one disk; one of them may have noticed. */
-static bool is_below_reserve(const struct broker *b) {
+static enum room first_room(const struct broker *b) {
+        enum room room = ROOM_ORDINARY;
+
         for (size_t i = 0; i < b->n_shards; i++)
-                if (shard_log_is_below_reserve(b->shards[i]->log))
-                        return true;
-        return false;
+                while (room < _ROOM_MAX && !shard_log_has_room(b->shards[i]->log, room, 0))
+                        room++;
+        return room;
+}
+
+/* An older node reports no room within its reserve. */
+static enum room first_room_of(const Drmq__Proto__PeerPing *ping) {
+        if (!ping->is_below_reserve)
+                return ROOM_ORDINARY;
+        return ping->first_room > 0 && ping->first_room < _ROOM_MAX ? (enum room) ping->first_room
+                                                                    : _ROOM_MAX;
 }
 
 /* How many replicas are damaged here, and not about to be whole; which, where @ret is not NULL. */
@@ -150,7 +160,8 @@ write_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struct byte_w
         }
         ping.checkpoint = pointers;
         ping.time_ms = io_wall_ms(b->io);
-        ping.is_below_reserve = is_below_reserve(b);
+        ping.first_room = first_room(b);
+        ping.is_below_reserve = ping.first_room != ROOM_ORDINARY;
         ping.has_corruption = b->scrubber && scrubber_has_corruption(b->scrubber);
         ping.has_certificate_problem = auth_certificate_problem(b) != NULL;
         ping.damaged_shard = damaged;
@@ -214,7 +225,7 @@ static int on_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struc
                                            peers_has_moved(b->peers, s->node_id) ||
                                                    broker_slow_mark(b, s->node_id));
                 shard_on_damage(s, node_id, incarnation, says_damaged(ping, s->number));
-                if (shard_on_space(s, node_id, incarnation, ping->is_below_reserve))
+                if (shard_on_space(s, node_id, incarnation, first_room_of(ping)))
                         drive_touch(b->drive);
         }
         for (size_t i = 0; i < ping->n_compaction; i++)
@@ -323,12 +334,12 @@ static const struct peers_events peers_events = {
 };
 
 void peering_settle(struct broker *b) {
-        const bool is_below = is_below_reserve(b);
+        const enum room room = first_room(b);
         const size_t n_damaged = list_damaged(b, /* ret= */ NULL);
 
         /* Who leads goes on taking messages, and who is damaged waits for us, until they know. */
-        if (is_below != b->was_below_reserve || n_damaged != b->n_damaged_told) {
-                b->was_below_reserve = is_below;
+        if (room != b->told_room || n_damaged != b->n_damaged_told) {
+                b->told_room = room;
                 b->n_damaged_told = n_damaged;
                 peers_ping(b->peers);
                 drive_touch(b->drive);

@@ -39,6 +39,14 @@ bool entry_is_transactional(const struct entry *e);
 /* Whether a nearly full disk rejects @e. Transaction markers may use the reserve. */
 bool entry_has_messages(const struct entry *e);
 
+/* How much of the reserve a leader may use for an entry that has messages. Followers accept entries up to half of it. */
+enum room {
+        ROOM_ORDINARY, /* none */
+        ROOM_OUTPUT,   /* an eighth, for the outputs of jobs that the entry finishes */
+        ROOM_DRAIN,    /* three eighths, if those jobs free more space than the entry takes */
+        _ROOM_MAX,
+};
+
 /* Bytes that @e takes in a group write, padding to 8 included. Return: 0; -EMSGSIZE past
  * ENTRY_BYTES_MAX. */
 int entry_size(const struct entry *e, size_t *ret_bytes);

@@ -227,6 +227,10 @@ DEFINE_CLEANUP(struct log_tail *, log_tail_free)
  * -EBADMSG the log's tail is damaged; -EIO the log has failed; -ENOMEM.
  */
 int shard_log_append(struct shard_log *l, const struct entry *e);
+/* Like shard_log_append(), but messages may use that part of the reserve. */
+int shard_log_append_within(struct shard_log *l, const struct entry *e, enum room room);
+/* Whether the free space admits @n bytes of such messages. */
+bool shard_log_has_room(const struct shard_log *l, enum room room, uint64_t n);
 /* The same of what another leader has taken: a produce entry gets -ENOSPC only where it would leave less
  * than half of the reserve. */
 int shard_log_append_accepted(struct shard_log *l, const struct entry *e);

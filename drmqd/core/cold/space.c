@@ -16,7 +16,8 @@ enum space tiering_space(const struct tiering *t) {
         shard_log_stats(s->log, &stats);
         if (stats.is_below_reserve || shard_lacks_room(s) || retention_is_full(s->retention))
                 return SPACE_EXHAUSTED;
-        if (s->short_of_space.n > 0 || (max_bytes > 0 && stats.n_bytes > max_bytes / 2) ||
+        if (s->short_of_space[ROOM_ORDINARY].n > 0 ||
+            (max_bytes > 0 && stats.n_bytes > max_bytes / 2) ||
             (stats.free_bytes > 0 &&
              stats.free_bytes <
                      2 * stats.reserve_bytes + SPARE_OBJECTS * tiering_config(t).object_bytes))

@@ -194,7 +194,7 @@ struct broker {
         struct map share_sessions;           /* kafka/groups/share-session.h */
         struct peers *peers;                 /* the other nodes */
         struct slowness *slowness;           /* node/slowness.h */
-        bool was_below_reserve;              /* what they were told last of our disk, … */
+        enum room told_room;                 /* what they were told last of our disk, … */
         size_t n_damaged_told;               /* … and how many replicas here were damaged then */
         bool has_peers; /* they were named, so it takes connections before it serves */
         struct leader_hint leader_hints[256]; /* by shard number, modulo their count */

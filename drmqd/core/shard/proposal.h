@@ -26,6 +26,7 @@ struct proposal {
         struct raft_membership *membership; /* ENTRY_MEMBERSHIP: what it says; mem_free() */
         struct key_hash *keys; /* that it logs, which stay in the head until then; mem_free() */
         size_t n_keys;
+        enum room room; /* a leader's own: for its messages on a full disk */
         struct entry_slice slices[];
 };
 

@@ -221,7 +221,13 @@ static int shard_append(struct shard *s, struct proposal *p, bool is_ours) {
         r = tail_reserve(&s->tail);
         if (r < 0)
                 return r;
-        r = (is_ours ? shard_log_append : shard_log_append_accepted)(s->log, &p->entry);
+        r = is_ours ? shard_log_append_within(s->log, &p->entry, p->room)
+                    : shard_log_append_accepted(s->log, &p->entry);
+        if (is_ours && p->room != ROOM_ORDINARY) {
+                s->rejected_bytes[p->room] = 0;
+                if (r == -ENOSPC)
+                        (void) entry_size(&p->entry, s->rejected_bytes + p->room);
+        }
         if (r < 0)
                 return r;
 
@@ -352,8 +358,7 @@ static void shard_append_proposals(struct shard *s) {
         int r;
 
         while (!s->has_failed && (p = list_first(&s->unappended, struct proposal, link))) {
-                if (entry_has_messages(&p->entry) &&
-                    (shard_lacks_room(s) || retention_is_full(s->retention))) {
+                if (entry_has_messages(&p->entry) && !shard_admits(s, p->room)) {
                         shard_refuse_messages(s, -ENOSPC);
                         continue;
                 }

@@ -303,7 +303,8 @@ struct shard {
         uint64_t checkpoint_direct_bytes; /* the log's direct_bytes when the last one began */
         struct shard_heard heard[RAFT_MEMBERS_MAX];
         unsigned n_heard;
-        struct member_set short_of_space;
+        struct member_set short_of_space[_ROOM_MAX];
+        size_t rejected_bytes[_ROOM_MAX]; /* of the last such entry, if it found no room */
         struct member_set damaged;
         uint64_t mismatch_index; /* of the last checkpoint that differed from another member's */
         uint64_t n_checkpoint_mismatches;
@@ -550,11 +551,16 @@ bool shard_checkpoint_hash(const struct shard *s, uint64_t *ret_index, uint32_t 
 void shard_on_checkpoint_hash(struct shard *s, const struct shard_heard *heard);
 /* Whether the newest checkpoint differs from another member's of the same index. */
 bool shard_differs(const struct shard *s);
-/* Another member says whether its disk has no more than its reserve. Return: whether that is news. */
-bool shard_on_space(struct shard *s, uint64_t node_id, uint64_t incarnation, bool is_below);
+/* Another member reports the first kind of room that its disk has, or _ROOM_MAX. Returns whether it has reached its
+ * reserve or left it. */
+bool shard_on_space(struct shard *s, uint64_t node_id, uint64_t incarnation, enum room first_room);
 bool shard_member_is_short(const struct shard *s, const struct raft_member *m);
 /* We lead, and a majority of the members has no room for messages: they are refused with -ENOSPC. */
 bool shard_lacks_room(const struct shard *s);
+/* Whether the other members' disks and log.max_bytes admit an entry with messages. */
+bool shard_admits(const struct shard *s, enum room room);
+/* Whether the last entry of that kind would be accepted now. */
+bool shard_has_room(const struct shard *s, enum room room);
 /* Whether all that was acknowledged would outlive a power cut. Where not, a sync begins, and
  * on_event_done() follows it. */
 bool shard_is_synced(struct shard *s);

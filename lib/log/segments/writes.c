@@ -916,6 +916,14 @@ void writes_done(struct shard_log *l) {
 
 /* ---- What is asked of it ---- */
 
+bool shard_log_has_room(const struct shard_log *l, enum room room, uint64_t n) {
+        static const unsigned eighths_kept[_ROOM_MAX] = { [ROOM_OUTPUT] = 7, [ROOM_DRAIN] = 5 };
+
+        return !l->is_below_reserve ||
+               (room != ROOM_ORDINARY && !l->is_short_of_space &&
+                l->free_bytes > zero_reserve(l) / 8 * eighths_kept[room] + l->pending_bytes + n);
+}
+
 /* What others have in their logs already may take half of the reserve: what is behind it, and would make
  * room, is not kept away by it. */
 static bool has_room(const struct shard_log *l, const struct entry *e, size_t n, bool is_accepted) {
@@ -927,7 +935,7 @@ static bool has_room(const struct shard_log *l, const struct entry *e, size_t n,
                l->free_bytes > zero_reserve(l) / 2 + l->pending_bytes + n;
 }
 
-static int append(struct shard_log *l, const struct entry *e, bool is_accepted) {
+static int append(struct shard_log *l, const struct entry *e, enum room room, bool is_accepted) {
         struct group *g;
         size_t n;
         int r;
@@ -953,7 +961,7 @@ static int append(struct shard_log *l, const struct entry *e, bool is_accepted) 
         }
         if (entry_has_messages(e) && !has_zeroed_room(l, /* has_messages= */ true, n, is_accepted))
                 zero_admit(l, n);
-        if (!has_room(l, e, n, is_accepted)) {
+        if (!has_room(l, e, n, is_accepted) && !shard_log_has_room(l, room, n)) {
                 l->wanted_bytes = MAX(l->wanted_bytes, (uint64_t) n);
                 return -ENOSPC;
         }
@@ -986,11 +994,15 @@ static int append(struct shard_log *l, const struct entry *e, bool is_accepted) 
 }
 
 int shard_log_append(struct shard_log *l, const struct entry *e) {
-        return append(l, e, /* is_accepted= */ false);
+        return shard_log_append_within(l, e, ROOM_ORDINARY);
+}
+
+int shard_log_append_within(struct shard_log *l, const struct entry *e, enum room room) {
+        return append(l, e, room, /* is_accepted= */ false);
 }
 
 int shard_log_append_accepted(struct shard_log *l, const struct entry *e) {
-        return append(l, e, /* is_accepted= */ true);
+        return append(l, e, ROOM_ORDINARY, /* is_accepted= */ true);
 }
 
 void shard_log_flush(struct shard_log *l) {

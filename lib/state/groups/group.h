@@ -261,6 +261,7 @@ struct lease {
         uint64_t next_offset;     /* to be sent */
         uint64_t recalled_offset; /* from here on others get it; UINT64_MAX: nothing of it */
         bool is_recalling;        /* that is on its way to the log: it was not refused */
+        bool lacks_room;          /* for its output (drmqd/core/groups/outputs.h) */
         bool is_inherited;        /* the leader before may have sent it */
 };
 

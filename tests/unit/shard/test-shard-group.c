@@ -275,7 +275,9 @@ static void tell_space(struct trio *g) {
                                         g->replicas[i].shard,
                                         g->replicas[k].number,
                                         g->replicas[k].number * 10,
-                                        shard_log_is_below_reserve(g->replicas[k].shard->log));
+                                        shard_log_is_below_reserve(g->replicas[k].shard->log)
+                                                ? _ROOM_MAX
+                                                : ROOM_ORDINARY);
 }
 
 /* One millisecond, everywhere. */
