@@ -70,7 +70,7 @@ struct group_sums {
 };
 
 /* So many rows are wanted of each list. */
-struct room {
+struct response_room {
         size_t n_nodes, n_replicas, n_topics, n_groups, n_users;
 };
 
@@ -559,9 +559,9 @@ static size_t take_lines(size_t *n_left, size_t n_wanted) {
 
 /* Divides a screen among the lists. Nodes and replicas first get up to a quarter each, users an eighth, and
  * topics and groups half of the rest each. Lines that a list does not need go to the others. */
-static struct room share_lines(const struct room *wanted, size_t n_lines) {
+static struct response_room share_lines(const struct response_room *wanted, size_t n_lines) {
         size_t n_left = n_lines, quarter;
-        struct room r;
+        struct response_room r;
 
         (void) take_lines(&n_left, 2); /* time and state */
         quarter = n_left / 4;
@@ -580,8 +580,9 @@ static struct room share_lines(const struct room *wanted, size_t n_lines) {
 }
 
 /* The last line of the screen: the keys, after the number of rows that did not fit. */
-static void
-format_footer(char dest[static FOOTER_MAX], const struct room *wanted, const struct room *shown) {
+static void format_footer(char dest[static FOOTER_MAX],
+                          const struct response_room *wanted,
+                          const struct response_room *shown) {
         const struct {
                 const char *noun;
                 size_t n;
@@ -625,7 +626,7 @@ static int look(struct top *t, size_t n_lines, struct output **ret) {
         _cleanup_(problem_list_done) struct problem_list problems = {};
         ssize_t n_topics;
         int64_t time_ms;
-        struct room wanted, room;
+        struct response_room wanted, room;
         struct output *o;
         int r;
 
@@ -651,7 +652,7 @@ static int look(struct top *t, size_t n_lines, struct output **ret) {
         if (r < 0)
                 return r;
 
-        wanted = (struct room){
+        wanted = (struct response_room){
                 .n_replicas = output_size(replicas),
                 .n_topics = (size_t) n_topics,
                 .n_groups = groups.n,

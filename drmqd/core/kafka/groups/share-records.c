@@ -309,7 +309,7 @@ static void withhold(const struct share_call *q,
 }
 
 /* The room that is left in the response. */
-struct room {
+struct response_room {
         uint64_t n_records;
         size_t n_bytes;
         bool is_empty; /* the first batch is sent even if it is too large */
@@ -321,7 +321,7 @@ static void acquire(const struct share_call *q,
                     Drmq__Proto__GroupDelivery **deliveries,
                     size_t n,
                     uint64_t end,
-                    struct room *room) {
+                    struct response_room *room) {
         struct share_key *key = share_session_key(&q->conn->session, &p->key);
 
         qsort(deliveries, n, sizeof(deliveries[0]), delivery_compare);
@@ -347,8 +347,10 @@ static void acquire(const struct share_call *q,
 
 /* The native response repeats a batch for each lease in it. Kafka needs it once, and in order. Returns
  * the offset of the first batch for which there is no room. */
-static uint64_t
-select_batches(struct share_partition *p, struct slice *batches, size_t n, struct room room) {
+static uint64_t select_batches(struct share_partition *p,
+                               struct slice *batches,
+                               size_t n,
+                               struct response_room room) {
         p->records.slices = batches;
         qsort(batches, n, sizeof(batches[0]), batch_compare);
         for (size_t i = 0; i < n; i++) {
@@ -363,7 +365,7 @@ select_batches(struct share_partition *p, struct slice *batches, size_t n, struc
 }
 
 /* Keeps the selected batches up to the last acquired record, and takes their room. */
-static void keep_batches(struct share_partition *p, struct room *room) {
+static void keep_batches(struct share_partition *p, struct response_room *room) {
         size_t n = 0;
 
         for (;
@@ -387,9 +389,9 @@ int share_on_fetched(struct kafka_call *call) {
         const struct share_call *q = call->body;
         const Drmq__Proto__GroupFetchResponse *native = q->fetched->message;
         const struct fetch_slice *rows = q->fetched->table;
-        struct room room = { (uint64_t) q->max_records,
-                             (size_t) MAX(q->max_bytes, 0),
-                             .is_empty = true };
+        struct response_room room = { (uint64_t) q->max_records,
+                                      (size_t) MAX(q->max_bytes, 0),
+                                      .is_empty = true };
         size_t d = 0, b = 0, e = 0;
 
         /* The deliveries, the batches and the errors are each in the order of the request. */
