@@ -31,6 +31,7 @@ enum sim_part {
         SIM_PART_TRANSACTIONS = 1U << 16U, /* only in a focus */
         SIM_PART_MIRRORS = 1U << 17U,      /* only in a focus */
         SIM_PART_MOVER = 1U << 18U,
+        SIM_PART_FLOWS = 1U << 19U,     /* only in a focus */
         SIM_PART_ARCHIVIST = 1U << 20U, /* only in a focus, or with --cold */
 };
 

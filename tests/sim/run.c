@@ -24,6 +24,7 @@
 #include "tests/sim/checkers/check-moves.h"
 #include "tests/sim/checkers/check-store.h"
 #include "tests/sim/actors/dispatcher.h"
+#include "tests/sim/actors/flows.h"
 #include "tests/sim/actors/keyed.h"
 #include "tests/sim/actors/keeper.h"
 #include "tests/sim/actors/kafka-group.h"
@@ -80,6 +81,7 @@ struct run {
         struct sim_transactions *transactions; /* NULL if there are none */
         struct sim_dispatcher *dispatcher;
         struct sim_limiter *limiter;
+        struct sim_flows *flows; /* NULL if there are none */
         struct sim_archivist *archivist;
         struct sim_keyed keyed;
         struct sim_keeper *keeper;         /* NULL if there is none */
@@ -559,6 +561,7 @@ static void tear_down(struct run *run) {
         sim_prober_kill(&run->prober);
         sim_dispatcher_free(run->dispatcher);
         sim_limiter_free(run->limiter);
+        sim_flows_free(run->flows);
         sim_keyed_kill(&run->keyed);
         sim_owners_kill(&run->owners);
         sim_keeper_free(run->keeper);
@@ -821,6 +824,14 @@ static bool dispatcher_is_done(struct run *run) {
 
 static bool limiter_is_done(struct run *run) {
         return sim_limiter_is_done(run->limiter);
+}
+
+static bool flows_are_running(struct run *run) {
+        return sim_flows_are_running(run->flows);
+}
+
+static bool flows_are_surveyed(struct run *run) {
+        return sim_flows_finish(run->flows);
 }
 
 static bool archivist_is_done(struct run *run) {
@@ -1192,6 +1203,11 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 if (!run_until(run, transactions_are_running, "the transactions' topics exist"))
                         return;
         }
+        if (run->check && has(run, SIM_PART_FLOWS)) {
+                run->flows = sim_flows_start(&run->clients, o->seed);
+                if (!run_until(run, flows_are_running, "the application's queues exist"))
+                        return;
+        }
         if (run->n_servers > 1 && has(run, SIM_PART_OPERATOR))
                 sim_operator_start(&run->operator);
         if (run->moves)
@@ -1264,6 +1280,9 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         if (run->dispatcher && !run_until(run, dispatcher_is_done, "every job is finished"))
                 return;
         run->dispatcher = sim_dispatcher_free(run->dispatcher);
+        if (run->flows && !run_until(run, flows_are_surveyed, "a backup and all jobs are surveyed"))
+                return;
+        run->flows = sim_flows_free(run->flows);
         if (run->limiter &&
             !run_until(run, limiter_is_done, "the limited group has finished its jobs"))
                 return;

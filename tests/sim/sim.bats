@@ -156,6 +156,10 @@ exercised() {
         [ -z "$missing" ]
 }
 
+@test "chains and batches run across splits and full disks" {
+        exercised flow-full-disks 'shards split' 'writes without space' 'checked and 0 skipped by backup'
+}
+
 @test "the Kafka front end runs under faults" {
         exercised kafka 'Kafka batches acknowledged' 'Kafka commits acknowledged' 'power cut'
 }

@@ -64,6 +64,16 @@ static const struct sim_checker checkers[] = {
         { "atomic", "transaction-races", false },
         { "copied", "transaction-races", false },
         { "hanging", "transaction-races", false },
+        /* check-flows.h */
+        { "job-id", "flows", false },
+        { "unique", NULL, false },
+        { "result", "flows", false },
+        { "chain", "flows", false },
+        { "chain-order", NULL, false },
+        { "batch", "flows", false },
+        { "cancel", "flows", false },
+        { "retry", "flows", false },
+        { "backup", "flows", false },
         /* check-moves.h */
         { "moved", "moves", false },
         { "placed", "moves", true },
