@@ -1,7 +1,7 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# The outbox of both libraries on PostgreSQL, and the back end for Django.
+# The outbox of both libraries, and the back end for Django.
 
 load clients
 
@@ -21,8 +21,11 @@ compile() {
         "$tools/.bin/tsc" --strict --module node16 --target es2022 --lib es2022 --skipLibCheck --types node echo.mts
 }
 
-@test "the Python forwarder" { compile && run_file test_outbox.py -k python_command; }
-@test "the Node forwarder" { compile && run_file test_outbox.py -k node_command; }
+@test "the Python forwarder on PostgreSQL" { compile && run_file test_outbox.py -k python_postgres; }
+@test "the Python forwarder behind PgBouncer" { compile && run_file test_outbox.py -k python_pgbouncer; }
+@test "the Python forwarder on SQLite" { compile && run_file test_outbox.py -k python_sqlite; }
+@test "the Node forwarder on PostgreSQL" { compile && run_file test_outbox.py -k node_postgres; }
+@test "the Node forwarder behind PgBouncer" { compile && run_file test_outbox.py -k node_pgbouncer; }
 @test "both libraries together" { compile && run_file test_outbox.py -k 'both_libraries or sqlalchemy'; }
 @test "Django on SQLite and PostgreSQL" { run_file test_django.py; }
 @test "the example of a Django shop" { run_file test_example.py; }

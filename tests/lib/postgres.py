@@ -46,3 +46,29 @@ class Postgres:
     def __exit__(self, *_):
         self.crash()
         shutil.rmtree(self.directory)
+
+
+class PgBouncer:
+    """In transaction mode, in front of a Postgres. It listens in the same directory."""
+
+    def __init__(self, postgres):
+        self.environment, self.directory = {"PGPORT": "6432"}, Path(postgres.directory)
+        (self.directory / "users").write_text('"shop" ""\n')
+        (self.directory / "pool.ini").write_text(
+            f"[databases]\n* = host={self.directory} port=5432\n[pgbouncer]\nlisten_port = 6432\n"
+            f"unix_socket_dir = {self.directory}\nauth_type = trust\nauth_file = users\npool_mode = transaction\n"
+            "server_login_retry = 1\n"
+        )
+        program = shutil.which("pgbouncer") or "/usr/sbin/pgbouncer"
+        with open(self.directory / "pool.log", "w") as log:
+            self.process = subprocess.Popen([program, "pool.ini"], cwd=self.directory, stderr=log, **USER)
+        until((self.directory / ".s.PGSQL.6432").exists)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.process.kill()
+        self.process.wait()
+        for path in self.directory.glob(".s.PGSQL.6432*"):
+            path.unlink()

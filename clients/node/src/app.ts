@@ -2,7 +2,7 @@
 // An application's named tasks, and the running of their jobs.
 import { AsyncLocalStorage } from "node:async_hooks";
 import { inspect } from "node:util";
-import { SUMMARY_HEADER } from "./batch.js";
+import { STARTER, SUMMARY_HEADER, runStarter } from "./batch.js";
 import { Client, type QueueOptions, type SendOptions, capturing } from "./client.js";
 import { type Class, Codec } from "./codec.js";
 import { DrmqError, PermanentFailure } from "./errors.js";
@@ -75,6 +75,7 @@ export class App {
   readonly #outbox?: OutboxPool;
   readonly #codec = new Codec();
   readonly #tasks = new Map<string, { queue: string; handler: TaskHandler; policy: Policy }>();
+  readonly #queues = new Set<string>(); // also of the declared tasks
   readonly #beforeSend: ((headers: Headers, task: string) => void)[] = [];
   readonly #before: ((job: TaskJob) => unknown)[] = [];
   readonly #after: ((job: TaskJob, error: unknown) => unknown)[] = [];
@@ -104,6 +105,7 @@ export class App {
   declare<Args extends unknown[] = unknown[], Result = unknown>(name: string, { queue = "tasks", ...options }: DeclareOptions = {}): Task<Args, Result> {
     if (typeof name !== "string" || !name) throw new TypeError("A task needs a name");
     this.#client.message({ ...options, data: null }); // so that a wrong option fails now
+    this.#queues.add(queue);
     return new Task({ client: this.#client, outbox: this.#outbox, codec: this.#codec, hooks: this.#beforeSend, running: currentJob as () => RunningJob, idsPerTask: this.#idsPerTask, call: this.#call }, name, queue, options);
   }
 
@@ -191,7 +193,8 @@ export class App {
     const { task: name, args = [], kwargs = {}, omitted } = (job.parse().data ?? {}) as Record<string, unknown>;
     if (typeof name !== "string" || !Array.isArray(args) || typeof kwargs !== "object" || !kwargs || Array.isArray(kwargs))
       throw new PermanentFailure('The job is not of the form {"task": NAME, "args": [...]}');
-    const task = this.#tasks.get(name);
+    const start = (key: string, text: string) => runStarter(this.#client, job.queue, this.#queues, key, text);
+    const task = name === STARTER ? { handler: start as TaskHandler, policy: DEFAULT_POLICY } : this.#tasks.get(name);
     if (!task) throw new UnknownTask(`This worker has no task ${JSON.stringify(name)}`);
     Object.assign(job, { task: name, policy: task.policy });
     if ((job.message.attempt ?? 0) > (task.policy.attempts ?? Infinity))

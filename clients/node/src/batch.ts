@@ -2,12 +2,15 @@
 // Sends batches, and reads their state and results. The gateway counts the jobs and sends the callback.
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, type NewMessage, REQUEST_BYTES, topicPath } from "./client.js";
-import { DrmqError, GatewayError } from "./errors.js";
+import { DrmqError, GatewayError, PermanentFailure, ResultTimeout } from "./errors.js";
 import type { Call } from "./gateway.js";
-import { type ResultReply, type WaitOptions, awaitEnd, cancelJobs } from "./results.js";
-import { decodeResult, decodeText, encode, takeBatch, unstored } from "./values.js";
+import { type ResultReply, type SentJob, type WaitOptions, awaitEnd, cancelJobs } from "./results.js";
+import { decodeResult, decodeText, encode, milliseconds, takeBatch, unstored } from "./values.js";
 
 export const SUMMARY_HEADER = "drmq-batch-summary";
+/** The task that every worker has, with which a batch passes through the outbox. */
+export const STARTER = "drmq.batch";
+const STARTER_KEY = "drmq-outbox:"; // all users share the idempotency keys with this prefix
 // How long a cancellation waits for the jobs of a new batch to be sent.
 const SENDING_MS = 30_000;
 
@@ -27,6 +30,7 @@ export interface BatchSummary {
 export type BatchResult<Result> = { job: string } & ({ ok: true; value: Result } | { ok: false; error: string });
 
 export interface SentBatch<Result> {
+  /** For a batch in the outbox, it is empty until one of the methods has seen the batch start. */
   readonly id: string;
   status(): Promise<BatchSummary>;
   /** Waits until all jobs have ended, whether or not they have succeeded. */
@@ -47,12 +51,12 @@ export async function postBatch<T>(client: Client, call: Omit<Call, "method">): 
 }
 
 /** Returns the JSON that starts the batch. The jobs of a large one are uploaded first, and do not run until then. */
-export async function prepareBatch(client: Client, topic: string, messages: NewMessage[], batch: object): Promise<string> {
+export async function prepareBatch(client: Client, topic: string, messages: NewMessage[], batch: object, queuePath = client.queuePath(topic)): Promise<string> {
   const texts = messages.map(encode);
   const parts = [];
   for (let jobs; (jobs = takeBatch(texts, REQUEST_BYTES, String)).length > 0; ) {
     if (parts.length === 0 && texts.length === 0) return encode({ ...batch, jobs: messages });
-    const call = { path: `${client.queuePath(topic)}/batches/parts`, body: `{"jobs":[${jobs.join()}]}` };
+    const call = { path: `${queuePath}/batches/parts`, body: `{"jobs":[${jobs.join()}]}` };
     parts.push((await postBatch<{ part: string }>(client, call)).part);
   }
   return encode({ ...batch, parts: parts.length > 0 ? parts : undefined });
@@ -94,5 +98,39 @@ export function sentBatch<Result>(client: Client, topic: string, id: string, dec
       while (running.length > 0) count += await cancelJobs(client, topic, takeBatch(running, REQUEST_BYTES, String));
       return count;
     },
+  };
+}
+
+/** Returns the batch's id. The worker lends its rights, so the callbacks must be in queues of its own App. */
+export async function runStarter(client: Client, topic: string, served: Set<string>, key: string, text: string): Promise<string> {
+  const { jobs, group, ...batch } = JSON.parse(text);
+  const path = `/consumer-groups/${encodeURIComponent(group)}${topicPath(topic)}`;
+  for (const callback of [batch.then, batch.on_failure])
+    if (callback && !served.has(callback.topic)) throw new PermanentFailure(`The batch has a callback in queue ${encode(callback.topic)}, in which this App has no task`);
+  try {
+    const body = await prepareBatch(client, topic, jobs, batch, path);
+    return (await postBatch<{ batch: string }>(client, { path: `${path}/batches`, body, headers: { "Idempotency-Key": STARTER_KEY + encodeURIComponent(key) } })).batch;
+  } catch (error) {
+    throw error instanceof GatewayError && [400, 413].includes(error.status) ? new PermanentFailure(`The batch is not valid: ${error.message}`) : error;
+  }
+}
+
+/** `summary` applies until a worker has run the job `starter`. */
+export function outboxBatch<Result>(starter: SentJob<string>, summary: BatchSummary, open: (id: string) => SentBatch<Result>): SentBatch<Result> {
+  let batch: SentBatch<Result> | undefined;
+  const find = async (options?: WaitOptions) => (batch ??= open(await starter.result(options)));
+  return {
+    get id() {
+      return batch?.id ?? "";
+    },
+    status: () => find({ timeout: 0 }).then((found) => found.status(), (error: unknown) => (error instanceof ResultTimeout ? summary : Promise.reject(error))),
+    async wait(options = {}) {
+      const deadline = options.timeout === undefined ? undefined : performance.now() + milliseconds("timeout", options.timeout);
+      return (await find(options)).wait({ ...options, timeout: deadline === undefined ? undefined : `${Math.max(0, Math.ceil(deadline - performance.now()))}ms` });
+    },
+    async *results() {
+      yield* (await find({ timeout: `${SENDING_MS}ms` })).results();
+    },
+    cancel: async () => (await find({ timeout: `${SENDING_MS}ms` })).cancel(),
   };
 }

@@ -1,44 +1,66 @@
 // SPDX-License-Identifier: Apache-2.0
 // Moves the rows of the outbox to their queues, by the numbered rules in clients/python/drmq/_forwarder.py.
 import { randomUUID } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, REQUEST_BYTES, topicPath } from "./client.js";
+import { Election, FOLLOW_MS, REGISTER_MS, addSender, otherSenders, secret } from "./election.js";
 import { GatewayError } from "./errors.js";
-import { RESPONSE_MS, backoff } from "./gateway.js";
-import { type Connection, NOW, type OutboxPool } from "./outbox.js";
+import { backoff } from "./gateway.js";
+import { BY_INDEX, Database, NOW, type Raw, lenient, raw } from "./outbox-table.js";
+import { JOB_BYTES_MAX, NAME_RULE, type OutboxPool, WAKE_MS, isQueueName } from "./outbox.js";
+import { otherTask } from "./results.js";
 import { encode } from "./values.js";
 
 export const CLAIM_MS = 5000;
 export const LATE_MS = 60_000; // older rows are a backlog
+const [CLAIM_ROWS, CLAIM_QUEUES] = [1000, 50];
 const DENIED_MS = 10_000;
-const POLL_MS = 500; // no notifications arrive through PgBouncer
+const [POLL_MS, OLD_POLL_MS] = [80, 500]; // the earlier schema has a trigger, and no index
+const [REPORT_MS, REPORT_MS_MAX] = [5000, 60_000];
+const SCAN_SHARE = 0.002; // of the time, for the scans that count the rows
+const HOUR_MS = 3_600_000;
 const ROW_ERRORS = [400, 413, 422]; // the other statuses concern the whole queue
 const UNKNOWN = "An interrupted attempt may have stored this job, and the cluster cannot tell any more";
-
-const CLAIM = `WITH claimed AS (
-  UPDATE drmq_outbox SET due_ms = ${NOW} + ${CLAIM_MS}, sent_ms = coalesce(sent_ms, ${NOW}) WHERE seq = ANY (ARRAY(
-    SELECT seq FROM (SELECT seq, sum(size) OVER (ORDER BY seq) - size AS ahead FROM (
-      SELECT seq, octet_length(data) AS size FROM drmq_outbox WHERE version = 1 AND due_ms <= ${NOW} AND queue <> ALL ($1)
-      ORDER BY seq LIMIT 1000 FOR UPDATE SKIP LOCKED) a) b WHERE ahead < ${REQUEST_BYTES})) RETURNING *)
-  SELECT seq, id, queue, data, options::text, created_ms, sent_ms, due_ms FROM claimed ORDER BY seq`;
-const RELEASE = `UPDATE drmq_outbox o SET error = coalesce(r.error, o.error), sent_ms = r.sent_ms, due_ms = r.due_ms
-  FROM unnest($2::text[], $3::text[], $4::bigint[], $5::bigint[]) r (id, error, sent_ms, due_ms) WHERE o.id = r.id AND o.due_ms = $1`;
+const DUE = `FROM drmq_outbox WHERE version = 1 AND due_ms <= ${NOW}`;
+const SIZE = "octet_length(data) + octet_length(options::text)";
 
 type Found = { job?: string; sent_at?: number | null; status?: number; complete_ms?: number };
-type Row = Record<"seq" | "id" | "queue" | "jobId" | "message", string> & {
-  claimedMs: number; sentMs: number | null; dueMs: 0 | null; untilFinished: boolean; error?: string; isStored?: true;
+type Row = Record<"seq" | "jobId" | "data" | "message", string> & Record<"id" | "queue", Raw> & {
+  claimedMs: number; sentMs: number | null; dueMs: 0 | null; untilFinished?: boolean; hasChosenId?: boolean; error?: string; isStored?: true; duplicateOf?: string;
 };
+type Summary = Record<"waiting" | "held" | "waiting_age_ms" | "held_age_ms" | "failed", number>;
+
+export const unicodeEscape = (character: string) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
+/** Names and errors quote the rows, and go to the log and to a database in any encoding. */
+const oneLine = (text: unknown) => String(text).slice(0, 1000).replace(/[^ -~]/g, unicodeEscape);
+const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+
+/** JSON.parse would round a large id, so such numbers become strings. No other option can be so large. */
+function parseOptions(text: string): Record<string, never> {
+  return JSON.parse(text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, (token) => token.replace(/^(-?\d{16,})(\.0+)?$/, '"$1"')));
+}
+
+export async function summarize(database: Database): Promise<Summary> {
+  const age = (state: string) => `greatest(0, ${NOW} - min(created_ms) FILTER (WHERE due_ms IS ${state}))::float8`;
+  const [row] = await database.query(`SELECT count(due_ms)::float8 AS waiting, (count(*) - count(due_ms))::float8 AS held,
+    ${age("NOT NULL")} AS waiting_age_ms, ${age("NULL")} AS held_age_ms, count(error)::float8 AS failed FROM drmq_outbox`);
+  return row as Summary;
+}
 
 /** Describes the failed rows and the backlog, if there are any. */
-export async function summary(database: Connection): Promise<string | undefined> {
-  const [{ total, failed, age }] = (await database.query(`SELECT count(*) AS total, count(error) AS failed, ${NOW} - min(created_ms) AS age FROM drmq_outbox`)).rows;
-  if (Number(failed) === 0 && Number(age) < LATE_MS) return undefined;
-  return `The outbox has ${total} rows, of which ${failed} have failed. The oldest has waited for ${Math.floor(Number(age) / 1000)} s`;
+export function describe({ waiting, held, waiting_age_ms, held_age_ms, failed }: Summary): string | undefined {
+  const age = Math.max(waiting_age_ms, held_age_ms);
+  if (failed === 0 && age < LATE_MS) return undefined;
+  return `The outbox has ${waiting + held} rows, of which ${failed} have failed. The oldest has waited for ${Math.floor(age / 1000)} s`;
 }
 
 export class Forwarder {
-  readonly #pauses = new Map<string, { end: number; failures: number }>(); // by queue
-  readonly #nextWarning = new Map<string, number>();
-  readonly #created = new Set<string>();
+  readonly #pauses = new Map<Raw, { end: number; failures: number }>(); // by queue
+  readonly #nextTimes = new Map<string, number>();
+  readonly #created = new Set<Raw>();
+  readonly #election = new Election();
+  #waiting: Raw[] = []; // the queues that had rows at the last poll
+  #sender?: string;
   #begin = 0; // a time before the current claim
   #failures = 0;
 
@@ -47,37 +69,56 @@ export class Forwarder {
   async run(signal: AbortSignal): Promise<void> {
     while (!signal.aborted)
       await this.#serve(signal).catch((error: unknown) => {
-        if (this.#isDue("/database", 10_000)) this.log(`Cannot use the table drmq_outbox, and will try again: ${error}`);
+        if (this.#isDue("database", 10_000)) this.log(`Cannot use the table drmq_outbox, and will try again: ${oneLine(error)}`);
         return backoff(this.#failures++, signal);
       });
   }
 
   async #serve(signal: AbortSignal): Promise<void> {
     const connection = await this.pool.connect();
-    // Without a time limit, a query to a machine that has vanished would never end.
-    const database: Connection = { query: (text, values) => connection.query({ text, values, query_timeout: 4 * RESPONSE_MS } as never) };
-    let [isNotified, wake] = [false, () => {}];
-    for (const event of ["notification", "error"] as const) connection.on(event, () => ((isNotified = true), wake()));
+    const [database, election, notices] = [new Database(connection), this.#election, new Set<string>()];
+    let [named, woken, wake] = [[] as Raw[], -Infinity, () => {}];
+    const rest = (ms: number) => sleep(Math.max(0, ms), undefined, { signal }).catch(() => {});
+    const wait = (ms: number) => new Promise<void>((resolve) => {
+      const timer = setTimeout(resolve, notices.size > 0 ? 0 : ms);
+      wake = () => (clearTimeout(timer), resolve());
+    });
+    connection.on("error", () => wake());
+    connection.on("notification", (notice) => (notices.size < CLAIM_ROWS && notices.add((notice as { payload: string }).payload), wake()));
     try {
-      await database.query("LISTEN drmq_outbox");
+      await this.#inspect(database);
       for (; !signal.aborted; this.#failures = 0) {
-        const text = this.#isDue("/report", LATE_MS) && (await summary(database));
-        if (text) this.log(`${text}. See drmq-tasks-node --outbox list`);
-        isNotified = false;
-        if ((await this.#step(database)) || isNotified) continue;
-        await new Promise<void>((resolve) => {
-          const timer = setTimeout(resolve, POLL_MS);
-          wake = () => (clearTimeout(timer), resolve());
-        });
+        if ((election.isUsed = database.isCurrent) && performance.now() >= election.nextTime) {
+          await election.update(database, this.#waiting, (name) => this.#isReady(name));
+          this.#expectPauses();
+        }
+        await database.listen(election.isActive);
+        if (!election.isActive) {
+          await rest(election.nextTime - performance.now());
+          continue;
+        }
+        if (this.#isDue("report", REPORT_MS)) await this.#report(database);
+        notices.clear();
+        if ((await this.#step(database, named)) || named.length > 0) named = [];
+        else if (database.isCurrent) {
+          await wait(performance.now() < woken + WAKE_MS ? WAKE_MS : POLL_MS); // a sender skips the notifications that closely follow its last one
+          named = [...notices].filter((name) => isQueueName(name) && election.serves(name));
+          if (named.length > 0) woken = performance.now();
+          else if ([...notices].some(Boolean)) await rest(POLL_MS); // the senders of a blocked queue must not cause more polls
+        } else {
+          if (this.#pauses.size > 0) await rest(Math.min(DENIED_MS, 100 * this.#elapsed)); // without the index, the claim has read all their rows
+          await wait(OLD_POLL_MS);
+        }
       }
+      await election.resign(database);
     } finally {
       connection.release(true);
     }
   }
 
   #isDue(subject: string, ms: number): boolean {
-    const isDue = performance.now() >= (this.#nextWarning.get(subject) ?? 0);
-    if (isDue) this.#nextWarning.set(subject, performance.now() + ms);
+    const isDue = performance.now() >= (this.#nextTimes.get(subject) ?? 0);
+    if (isDue) this.#nextTimes.set(subject, performance.now() + ms);
     return isDue;
   }
 
@@ -85,69 +126,178 @@ export class Forwarder {
     return performance.now() - this.#begin;
   }
 
+  async #inspect(database: Database): Promise<void> {
+    const text = await database.inspect();
+    if (text && this.#isDue(text, HOUR_MS)) this.log(text);
+  }
+
+  #postReport(fields: object): Promise<{ sender: string }> {
+    return this.client.connection.gateway.once({ method: "POST", path: "/outbox/report", body: encode(fields), timeout: 2000 });
+  }
+
+  async #report(database: Database): Promise<void> {
+    await this.#inspect(database);
+    const [begin, summary] = [performance.now(), await summarize(database)];
+    const ms = Math.ceil(Math.min(REPORT_MS_MAX, Math.max(REPORT_MS * (database.isCurrent ? 1 : 6), (performance.now() - begin) / SCAN_SHARE)));
+    this.#nextTimes.set("report", begin + ms);
+    const text = describe(summary);
+    if (text && this.#isDue("backlog", LATE_MS)) this.log(`${text}. See drmq-tasks-node --outbox list`);
+    const source = { database: database.name, secret: database.isCurrent ? await secret(database) : undefined, period_ms: Math.max(ms, DENIED_MS) };
+    await this.#postReport({ ...summary, failed: undefined, ...source }).catch((error: GatewayError) => {
+      if (!error.retriable && this.#isDue("unreported", HOUR_MS)) this.log(`Cannot report the outbox to the cluster, so its health omits it: ${oneLine(error.message)}`);
+    });
+    for (const [name, { end }] of this.#pauses) if (end < begin - HOUR_MS) this.#pauses.delete(name);
+  }
+
+  /** The rows of other queues pass meanwhile. */
+  #pause(name: Raw, { message, retriable }: GatewayError, begin: number): void {
+    const [now, failures] = [performance.now(), this.#pauses.get(name)?.failures ?? 0];
+    const ms = retriable ? Math.max(Math.min(2000, 25 * 2 ** failures), 2 * (now - begin)) : DENIED_MS;
+    this.#pauses.set(name, { end: now + ms * Math.max(1, this.#election.forwarders / 5), failures: failures + 1 });
+    if (this.#isDue(`queue ${name}`, LATE_MS)) this.log(`Cannot forward the outbox to queue ${oneLine(lenient(name))}, and will try again: ${oneLine(message)}`);
+  }
+
+  /** Looks at the leases again when the next pause ends. */
+  #expectPauses(): void {
+    const [now, election] = [performance.now(), this.#election];
+    for (const { end } of this.#pauses.values()) if (end > now) election.nextTime = Math.min(election.nextTime, Math.max(end, now + FOLLOW_MS * election.forwarders));
+  }
+
+  async #create(name: Raw): Promise<void> {
+    if (!isQueueName(name)) throw new GatewayError(NAME_RULE, 400);
+    await this.client.createNow(name);
+    this.#created.add(name);
+  }
+
+  /** Whether to try a queue that has failed. While the cluster is away, this spares the database. */
+  async #isReady(name: Raw): Promise<boolean> {
+    const [begin, pause] = [performance.now(), this.#pauses.get(name) ?? { end: 0, failures: 0 }];
+    this.#pauses.set(name, pause);
+    return begin >= pause.end && this.#create(name).then(() => true, (error: GatewayError) => (this.#pause(name, error, begin), false));
+  }
+
   #hold(row: Row, error: string): void {
-    this.log(`Row ${row.seq} of the outbox is held: ${error}. See drmq-tasks-node --outbox list`);
-    Object.assign(row, { error, dueMs: null });
+    Object.assign(row, { error: oneLine(error), dueMs: null });
+    this.log(`Row ${row.seq} of the outbox is held: ${row.error}. See drmq-tasks-node --outbox list`);
   }
 
   #parse(columns: Record<string, unknown>): Row {
-    const { seq, id, queue, data, options: text } = columns as Record<string, string>;
     const [createdMs, sentMs, claimedMs] = [Number(columns.created_ms), Number(columns.sent_ms), Number(columns.due_ms) - CLAIM_MS];
-    const row: Row = { seq, id, queue, jobId: id, message: "", claimedMs, sentMs: sentMs === claimedMs ? null : sentMs, dueMs: 0, untilFinished: false };
+    const names = { seq: String(columns.seq), id: raw(columns.id), queue: raw(columns.queue) };
+    const row: Row = { ...names, jobId: "", data: "", message: "", claimedMs, sentMs: sentMs === claimedMs ? null : sentMs, dueMs: 0 };
+    if (!columns.data) return (this.#hold(row, `The row has more than ${JOB_BYTES_MAX} bytes`), row);
     try {
-      const options = JSON.parse(text);
+      const options: Record<string, number | string | undefined> = parseOptions(utf8.decode(columns.options as Buffer));
       if (Object.prototype.toString.call(options) !== "[object Object]") throw new TypeError();
       if ((row.untilFinished = options.dedup_until === "finished")) options.dedup_until = undefined;
-      row.jobId = String(options.dedup_id || id);
+      row.hasChosenId = !!options.dedup_id || options.dedup_id === 0;
+      [row.jobId, row.data] = [row.hasChosenId ? String(options.dedup_id) : utf8.decode(columns.id as Buffer), utf8.decode(columns.data as Buffer)];
       // Durations count from the insertion. The gateway rejects those that are not numbers.
-      if (Number.isInteger(options.delay_ms) && options.delay_ms >= 0)
-        Object.assign(options, { deliver_at_ms: options.deliver_at_ms ?? createdMs + options.delay_ms, delay_ms: undefined });
-      const { deliver_at_ms: startMs = 0, ttl_ms: ttlMs } = options;
+      const { delay_ms: delayMs, ttl_ms: ttlMs } = options as Record<string, number>;
+      if (Number.isInteger(delayMs) && delayMs >= 0) Object.assign(options, { deliver_at_ms: options.deliver_at_ms ?? createdMs + delayMs, delay_ms: undefined });
+      const { deliver_at_ms: startMs = 0 } = options as Record<string, number>;
       if (Number.isInteger(ttlMs) && ttlMs > 0 && Number.isInteger(startMs))
         Object.assign(options, { expires_at_ms: options.expires_at_ms ?? Math.max(startMs, createdMs) + ttlMs, ttl_ms: undefined });
-      row.message = encode({ ...options, value: data, dedup_id: row.jobId });
+      row.message = encode({ ...options, value: row.data, dedup_id: row.jobId });
+      if (row.hasChosenId && typeof options.dedup_id === "object") this.#hold(row, "An id must be text or a number");
     } catch {
-      this.#hold(row, "The options must be a JSON object");
+      this.#hold(row, "The options must be a JSON object, and the data must be text in UTF-8");
     }
     return row;
   }
 
-  /** Returns whether there were rows. */
-  async #step(database: Connection): Promise<boolean> {
+  /** Returns the query for the rows to claim, or "" if there are none. */
+  async #dueRows(database: Database, named: Raw[]): Promise<string> {
+    const paused = [...this.#pauses].filter(([, { end }]) => end > performance.now()).map(([name]) => name);
+    const rows = `SELECT seq, ${SIZE} AS size ${DUE}`;
+    if (!database.isCurrent) return `${rows} ${paused.length > 0 ? `AND queue NOT ${database.among(paused)}` : ""} ORDER BY seq LIMIT ${CLAIM_ROWS} FOR UPDATE SKIP LOCKED`;
+    // This reads one entry of the index for each queue, however many rows wait.
+    if (named.length === 0)
+      named = this.#waiting = (await database.query(`WITH RECURSIVE q (name) AS (SELECT (SELECT queue ${DUE} ORDER BY queue LIMIT 1) UNION ALL
+        SELECT (SELECT queue ${DUE} AND queue > name ORDER BY queue LIMIT 1) FROM q WHERE name IS NOT NULL)
+        SELECT ${database.bytesOf("name")} AS name FROM q WHERE name IS NOT NULL`, BY_INDEX)).map(({ name }) => raw(name));
+    const names = named.filter((name) => !paused.includes(name) && this.#election.serves(name));
+    while (names.length > CLAIM_QUEUES) names.splice(Math.floor(Math.random() * names.length), 1);
+    // With an equality, PostgreSQL could get the order from the primary key, and read the other queues' rows.
+    return names.map((name) => `SELECT * FROM (${rows} AND queue BETWEEN ${database.literal(name)} AND ${database.literal(name)} ORDER BY queue, seq
+      LIMIT ${this.#pauses.has(name) ? 1 : Math.floor(CLAIM_ROWS / names.length)} FOR UPDATE SKIP LOCKED) q`).join(" UNION ALL ");
+  }
+
+  async #claim(database: Database, named: Raw[]): Promise<Row[]> {
     this.#begin = performance.now();
-    const paused = [...this.#pauses].filter(([, { end }]) => end > this.#begin).map(([name]) => name);
-    const rows = (await database.query(CLAIM, [paused])).rows.map((columns) => this.#parse(columns));
+    const first = await this.#dueRows(database, named);
+    if (!first) return [];
+    const fitting = (text: string) => database.bytesOf(`CASE WHEN ${SIZE} <= ${JOB_BYTES_MAX} THEN ${text} END`);
+    const rows = await database.query(`WITH claimed AS (UPDATE drmq_outbox SET due_ms = ${NOW} + ${CLAIM_MS}, sent_ms = coalesce(sent_ms, ${NOW}) WHERE seq = ANY (ARRAY(
+        SELECT seq FROM (SELECT seq, sum(size) OVER (ORDER BY seq) - size AS ahead FROM (${first}) a) b WHERE ahead < ${REQUEST_BYTES})) RETURNING *)
+      SELECT seq, ${database.bytesOf("id")} AS id, ${database.bytesOf("queue")} AS queue, ${fitting("data")} AS data, ${fitting("options::text")} AS options,
+        created_ms, sent_ms, due_ms FROM claimed ORDER BY seq`, BY_INDEX);
+    return rows.map((columns) => this.#parse(columns));
+  }
+
+  /** Returns whether there were rows. `named` has the queues that senders have named. */
+  async #step(database: Database, named: Raw[]): Promise<boolean> {
+    const rows = await this.#claim(database, named);
     const valid = rows.filter((row) => !row.error);
     for (const name of [...new Set(valid.map((row) => row.queue))].sort((a, b) => Number(this.#pauses.has(a)) - Number(this.#pauses.has(b))))
-      if (this.#elapsed < CLAIM_MS) await this.#forward(name, valid.filter((row) => row.queue === name));
-    const [stored, left] = [rows.filter((row) => row.isStored), rows.filter((row) => !row.isStored)];
-    if (stored.length > 0) await database.query("DELETE FROM drmq_outbox WHERE id = ANY ($1)", [stored.map((row) => row.id)]);
-    const columns = (["id", "error", "sentMs", "dueMs"] as const).map((name) => left.map((row) => row[name] ?? null));
-    if (left.length > 0) await database.query(RELEASE, [left[0].claimedMs + CLAIM_MS, ...columns]);
+      if (this.#elapsed < CLAIM_MS) await this.#forward(database, name, valid.filter((row) => row.queue === name));
+    const [stored, left] = [rows.filter((row) => row.isStored), new Map<string, Raw[]>()];
+    if (stored.length > 0) await database.query(`DELETE FROM drmq_outbox WHERE id ${database.among(stored.map((row) => row.id))}`, BY_INDEX);
+    for (const { id, error, sentMs, dueMs, claimedMs } of rows.filter((row) => !row.isStored)) {
+      const change = `error = coalesce(${database.literal(error)}, error), sent_ms = ${sentMs}, due_ms = ${dueMs} WHERE due_ms + 0 = ${claimedMs + CLAIM_MS}`;
+      (left.get(change) ?? left.set(change, []).get(change))?.push(id);
+    }
+    for (const [change, ids] of left) await database.query(`UPDATE drmq_outbox SET ${change} AND id ${database.among(ids)}`, BY_INDEX);
+    await this.#warnOfOtherTasks(stored).catch(() => {});
     return rows.length > 0;
   }
 
-  /** After an error, the queue is paused, so that the rows of other queues pass. */
-  async #forward(name: string, rows: Row[]): Promise<void> {
+  async #warnOfOtherTasks(rows: Row[]): Promise<void> {
+    const seen = new Set<string>();
+    for (const { queue, data, jobId, duplicateOf } of rows) {
+      if (!duplicateOf) continue;
+      const task: unknown = await (async () => JSON.parse(data).task)().catch(() => undefined);
+      if (typeof task !== "string" || seen.size === seen.add(`${queue} ${duplicateOf} ${task}`).size) continue;
+      const other = await otherTask(this.client, queue, duplicateOf, task, (call) => this.client.connection.gateway.once({ ...call, timeout: CLAIM_MS }));
+      if (other) this.log(oneLine(`Task ${task} was not sent, because task ${other} has used the id "${jobId}". To keep them apart, use the option idsPerTask`));
+    }
+  }
+
+  /** Records this forwarder's user before it sends. Returns the header that names the others, if it matters. */
+  async #shareIds(database: Database, rows: Row[]): Promise<Record<string, string> | undefined> {
+    if (!database.isCurrent) return undefined;
+    if (performance.now() >= (this.#nextTimes.get("sender") ?? 0)) {
+      const reply = await this.#postReport({}).catch((error: GatewayError) => {
+        if (error.retriable && !this.#sender) throw error; // otherwise the cluster is older, or the user cannot send
+      });
+      if (reply) await addSender(database, (this.#sender = reply.sender));
+      this.#nextTimes.set("sender", performance.now() + (this.#sender ? REGISTER_MS : 1000));
+    }
+    const others = this.#sender && rows.some((row) => row.hasChosenId || row.sentMs) ? await otherSenders(database, this.#sender) : [];
+    return others.length > 0 ? { "Drmq-Other-Senders": others.join() } : undefined;
+  }
+
+  async #forward(database: Database, name: Raw, rows: Row[]): Promise<void> {
     const [begin, batches] = [performance.now(), [] as Row[][]];
     try {
-      if (!this.#created.has(name) || rows.some((row) => row.sentMs)) await this.client.createNow(name); // the topic may have been deleted
-      this.#created.add(name);
+      if (!this.#created.has(name) || rows.some((row) => row.sentMs)) await this.#create(name); // the topic may have been deleted
+      const headers = await this.#shareIds(database, rows);
       for (const row of rows) {
         if (row.sentMs && row !== rows[0] && this.#elapsed > CLAIM_MS / 2) break;
         if (row.sentMs && !(await this.#wasNotStored(row, row.sentMs))) continue;
         // A request cannot be repeated in parts if its ids end with their jobs.
-        if (row.untilFinished || (batches.at(-1)?.[0].untilFinished ?? true)) batches.push([]);
+        if (row.untilFinished || !batches.at(-1) || batches.at(-1)?.[0].untilFinished) batches.push([]);
         batches.at(-1)?.push(row);
       }
-      for (const batch of batches) await this.#send(batch);
-      if (this.#pauses.delete(name)) this.log(`The outbox reaches queue ${name} again`);
+      for (const batch of batches) await this.#send(batch, headers);
+      if (this.#pauses.get(name)?.failures) this.log(`The outbox reaches queue ${name} again`);
+      this.#pauses.delete(name);
     } catch (error) {
-      const { message, retriable } = error as GatewayError;
-      const [now, failures] = [performance.now(), this.#pauses.get(name)?.failures ?? 0];
-      this.#pauses.set(name, { end: now + (retriable ? Math.max(Math.min(2000, 25 * 2 ** failures), 2 * (now - begin)) : DENIED_MS), failures: failures + 1 });
-      if (this.#isDue(name, LATE_MS)) this.log(`Cannot forward the outbox to queue ${name}, and will try again: ${message}`);
-      for (const row of rows) row.error ??= message;
+      if (!(error instanceof GatewayError)) throw error;
+      this.#pause(name, error, begin);
+      await this.#election.offer(database, name, error.status);
+      this.#expectPauses();
+      for (const row of rows) row.error ??= oneLine(error.message);
     }
   }
 
@@ -164,27 +314,29 @@ export class Forwarder {
     // A user who may only write is denied the jobs that exist, but not the report that one is unknown.
     const isFound = "job" in reply || (reply.status === 403 && "complete_ms" in (await find(randomUUID())));
     const sentAt = reply.sent_at ?? NaN;
-    if (isFound && (row.jobId === row.id || sentAt >= sentMs)) row.isStored = true;
+    if (isFound && (!row.hasChosenId || sentAt >= sentMs)) row.isStored = true;
     // An earlier job with an id that the application has chosen is not this one.
     else if (sentAt < sentMs || (reply.complete_ms ?? 0) > row.claimedMs + this.#elapsed - sentMs) row.sentMs = row.claimedMs;
     else this.#hold(row, UNKNOWN);
     return !row.isStored && !row.error;
   }
 
-  async #send(rows: Row[]): Promise<void> {
+  async #send(rows: Row[], headers?: Record<string, string>): Promise<void> {
     const path = `${topicPath(rows[0].queue)}/produce${rows[0].untilFinished ? "?dedup_until=finished" : ""}`;
     const body = `[${rows.map((row) => row.message).join()}]`;
     if (this.#elapsed > CLAIM_MS) return;
     try {
-      await this.client.connection.gateway.once({ method: "POST", path, body, timeout: CLAIM_MS });
-      for (const row of rows) row.isStored = true;
+      type Reply = { results: { partition: number; offset: number; duplicate?: true }[] };
+      const { results } = await this.client.connection.gateway.once<Reply>({ method: "POST", path, body, headers, timeout: CLAIM_MS });
+      for (const [i, { partition, offset, duplicate }] of results.entries())
+        Object.assign(rows[i], { isStored: true, duplicateOf: duplicate && rows[i].hasChosenId ? `${partition}:${offset}` : undefined });
     } catch (error) {
       const { status, message } = error as GatewayError;
       if (status !== 401 && status !== 403 && !(status === 0 && message.includes("ECONNREFUSED"))) for (const row of rows) row.sentMs = row.claimedMs;
       if (!(error instanceof GatewayError) || !ROW_ERRORS.includes(status)) throw error;
       if (rows.length === 1) return this.#hold(Object.assign(rows[0], { sentMs: null }), message);
-      await this.#send(rows.slice(0, rows.length >> 1));
-      await this.#send(rows.slice(rows.length >> 1));
+      await this.#send(rows.slice(0, rows.length >> 1), headers);
+      await this.#send(rows.slice(rows.length >> 1), headers);
     }
   }
 }

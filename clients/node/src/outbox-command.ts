@@ -7,8 +7,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { SERVICE, findApp } from "./app.js";
 import { DrmqError } from "./errors.js";
-import { CLAIM_MS, Forwarder, LATE_MS, summary } from "./forwarder.js";
-import { type Connection, NOW, SCHEMA } from "./outbox.js";
+import { CLAIM_MS, Forwarder, LATE_MS, describe, summarize, unicodeEscape } from "./forwarder.js";
+import { Database, NOW, SCHEMA } from "./outbox-table.js";
 import { encode } from "./values.js";
 
 type Log = (message: string) => void;
@@ -20,22 +20,29 @@ export function parseOrder(file: string, verb: string, rows: string[]): OutboxOr
   return { file, verb, rows };
 }
 
-async function listRows(database: Connection): Promise<number> {
-  const text = await summary(database);
-  if (!text) return 0;
-  const { rows } = await database.query(`SELECT seq::float8 AS row, queue, CASE WHEN due_ms IS NULL THEN 'held' ELSE 'waiting' END AS state,
-    (${NOW} - created_ms)::float8 AS age_ms, CASE version WHEN 1 THEN error ELSE 'The row has the newer format ' || version END AS error, left(data, 100) AS data
+async function listRows(database: Database): Promise<number> {
+  const flaw = await database.inspect();
+  if (flaw) console.error(flaw);
+  const text = describe(await summarize(database));
+  if (!text) return Number(!!flaw && database.isCurrent);
+  const texts = Object.entries({ queue: 300, error: 1000, data: 100 }).map(([name, n]) => `${database.bytesOf(`left(${name}, ${n})`)} AS ${name}`);
+  const rows = await database.query(`SELECT seq::text AS number, version, (${NOW} - created_ms)::float8 AS age_ms, due_ms IS NULL AS is_held, ${texts.join()}
     FROM drmq_outbox WHERE error IS NOT NULL OR created_ms <= ${NOW} - ${LATE_MS} ORDER BY due_ms IS NULL DESC, seq LIMIT 100`);
-  await new Promise((done) => process.stdout.write(rows.map((row) => `${encode(row)}\n`).join(""), done));
+  const lines = rows.map(({ number, version, age_ms, is_held, queue, error, data }) => {
+    const reason = version === 1 ? error && String(error) : `The row has the newer format ${version}`;
+    const line = encode({ queue: String(queue), state: is_held ? "held" : "waiting", age_ms, error: reason, data: String(data) });
+    return `{"row":${number},${line.slice(1).replace(/[\x7f-\x9f\u2028-\u202e\u2066-\u2069]/g, unicodeEscape)}\n`;
+  });
+  await new Promise((done) => process.stdout.write(lines.join(""), done));
   console.error(text);
   return 1;
 }
 
-async function changeRows(database: Connection, { verb, rows }: OutboxOrder): Promise<number> {
+async function changeRows(database: Database, { verb, rows }: OutboxOrder): Promise<number> {
   const action = verb === "retry" ? "UPDATE drmq_outbox SET due_ms = 0, sent_ms = NULL, error = NULL WHERE due_ms IS NULL" : "DELETE FROM drmq_outbox WHERE TRUE";
-  const changed = (await database.query(`${action} AND (seq = ANY ($1) OR $1 = '{}') RETURNING seq`, [rows])).rows.map(({ seq }) => Number(seq));
+  const changed = (await database.query(`${action} ${rows.length > 0 ? `AND seq ${database.among(rows)}` : ""} RETURNING seq::text`)).map(({ seq }) => BigInt(seq as string));
   console.log(`Rows changed: ${changed.length}`);
-  const missing = rows.find((row) => !changed.includes(Number(row)));
+  const missing = rows.find((row) => !changed.includes(BigInt(row)));
   if (missing) throw new DrmqError(`The outbox has no ${verb === "retry" ? "held " : ""}row ${missing}`);
   return 0;
 }
@@ -51,9 +58,10 @@ export async function runOrder(order: OutboxOrder, log: Log): Promise<number> {
     log("Forwarding the outbox");
     return new Forwarder(outbox, client, log).run(stop.signal).then(() => 0);
   }
-  const database = await outbox.connect();
-  if (order.verb === "create") return database.query(SCHEMA).then(() => 0);
-  return order.verb === "list" ? listRows(database) : changeRows(database, order);
+  const database = new Database(await outbox.connect());
+  if (order.verb !== "create") return order.verb === "list" ? listRows(database) : changeRows(database, order);
+  for (const statement of SCHEMA) await database.connection.query(statement);
+  return 0;
 }
 
 /** Keeps a forwarder running. It has its own process, so that no handler can block it or kill it. */

@@ -1,21 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-// The table drmq_outbox, which holds the jobs of a transaction until a worker forwards them.
-// docs/outbox.md describes its columns. The Python library has the same statements.
+// The sender's side of the outbox, which holds the jobs of a transaction until a worker forwards them.
+// docs/outbox.md describes the table.
 import { randomUUID } from "node:crypto";
+import type { EventEmitter } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type NewMessage, capturing } from "./client.js";
 import { encode } from "./values.js";
 
 const ID_BYTES_MAX = 255;
 const READ_MS = 5000;
-export const NOW = "(extract(epoch FROM statement_timestamp()) * 1000)::bigint";
-export const SCHEMA = `CREATE TABLE IF NOT EXISTS drmq_outbox (
-    seq bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, id text NOT NULL UNIQUE DEFAULT (gen_random_uuid()), version integer NOT NULL DEFAULT 1,
-    queue text NOT NULL, data text NOT NULL, options json NOT NULL DEFAULT '{}',
-    created_ms bigint NOT NULL DEFAULT (${NOW}), due_ms bigint DEFAULT 0, sent_ms bigint, error text
-  );
-  CREATE OR REPLACE FUNCTION drmq_outbox_notify() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NOTIFY drmq_outbox; RETURN NULL; END';
-  CREATE OR REPLACE TRIGGER notify AFTER INSERT ON drmq_outbox EXECUTE FUNCTION drmq_outbox_notify()`;
+export const JOB_BYTES_MAX = 8 << 20; // of a row's data and options
+export const WAKE_MS = 10; // the least time between two notifications of a process
+export const NAME_RULE = "A queue's name must have 1 to 249 letters, digits and characters of ._-";
+export const isQueueName = (name: string) => /^[\w.-]{1,249}$/.test(name) && !/^\.\.?$/.test(name);
 
 /** A client of the package pg. */
 export interface Connection {
@@ -24,7 +21,7 @@ export interface Connection {
 
 /** A Pool of the package pg. A forwarder keeps one of its clients. */
 export interface OutboxPool {
-  connect(): Promise<Connection & { on(event: "notification" | "error", listener: () => void): unknown; release(destroy: boolean): void }>;
+  connect(): Promise<Connection & { on(event: "notification" | "error", listener: (message: unknown) => void): unknown; release(destroy: boolean): void }>;
 }
 
 /** The gateway would reject these options only after the transaction has committed. */
@@ -48,9 +45,41 @@ export async function hasRow(pool: OutboxPool, id: string): Promise<boolean> {
   });
 }
 
+const watched = new WeakSet<object>();
+let nextWake = 0;
+
+/** Notifies the forwarder when the client's transaction has ended. In the transaction, NOTIFY would make all commits take turns. */
+function wakeAfter(connection: Connection, pool: OutboxPool, queue: string): void {
+  const wire = (connection as { connection?: EventEmitter }).connection;
+  const wake = async () => {
+    const other = await pool.connect();
+    await other.query(`NOTIFY drmq_outbox, '${queue}'`).finally(() => other.release(false));
+  };
+  const onReady = ({ status }: { status: string }) => {
+    if (status !== "I") return;
+    wire?.off("readyForQuery", onReady);
+    watched.delete(connection);
+    // The application may need the pool's clients, or be about to end it. The forwarder also polls.
+    setImmediate(() => {
+      if (performance.now() < nextWake || !(pool as { idleCount?: number }).idleCount) return;
+      nextWake = performance.now() + WAKE_MS;
+      wake().catch(() => {});
+    });
+  };
+  if (!wire?.on || watched.has(connection)) return;
+  watched.add(connection);
+  wire.on("readyForQuery", onReady);
+}
+
 /** Returns the ids of the rows. */
-export async function insertRows(connection: Connection, queue: string, messages: NewMessage[], untilFinished?: boolean): Promise<string[]> {
-  for (const message of messages) check(message, untilFinished);
+export async function insertRows(connection: Connection, pool: OutboxPool, queue: string, messages: NewMessage[], untilFinished?: boolean): Promise<string[]> {
+  if (!isQueueName(queue)) throw new RangeError(`${NAME_RULE}, unlike ${encode(queue)}`);
+  const options = messages.map((message) => encode({ ...message, value: undefined, dedup_until: untilFinished ? "finished" : undefined }));
+  for (const [i, message] of messages.entries()) {
+    check(message, untilFinished);
+    const size = Buffer.byteLength(message.value) + Buffer.byteLength(options[i]);
+    if (size > JOB_BYTES_MAX) throw new RangeError(`The job has ${size} bytes, and the limit is ${JOB_BYTES_MAX}`);
+  }
   const ids = messages.map(() => randomUUID());
   if (capturing.recordRows) {
     capturing.recordRows(queue, messages);
@@ -58,7 +87,7 @@ export async function insertRows(connection: Connection, queue: string, messages
   }
   // Each query of a pool may use another connection, and so would not be in the caller's transaction.
   if (typeof connection?.query !== "function" || "idleCount" in connection) throw new TypeError("connection must be a client of pg, such as that of pool.connect()");
-  const options = messages.map((message) => encode({ ...message, value: undefined, dedup_until: untilFinished ? "finished" : undefined }));
+  wakeAfter(connection, pool, queue);
   await connection.query(
     "INSERT INTO drmq_outbox (queue, id, data, options) SELECT $1, * FROM unnest($2::text[], $3::text[], $4::json[])",
     [queue, ids, messages.map((message) => message.value), options],

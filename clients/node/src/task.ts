@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Sends the jobs of one task: singly, after the current job, or as a batch.
 import { randomUUID } from "node:crypto";
-import { type BatchSummary, type SentBatch, postBatch, prepareBatch, sentBatch } from "./batch.js";
+import { type BatchSummary, STARTER, type SentBatch, outboxBatch, postBatch, prepareBatch, sentBatch } from "./batch.js";
 import { type Client, type NewJob, type NewMessage, type ScheduleOptions, type SendOptions, capturing } from "./client.js";
 import type { Codec } from "./codec.js";
 import type { RunningJob } from "./job.js";
@@ -11,7 +11,7 @@ import { type Headers, traceHeaders, traced } from "./trace.js";
 import { type Duration, KEEP_MS_MAX, asText, encode, milliseconds, rejectOptions } from "./values.js";
 
 const BATCH_KEEP_MS = 7 * 86_400_000;
-const NO_CONNECTION = "Chains, batches and schedules take no connection. Send a task that starts them";
+const NO_CONNECTION = "Chains, callbacks and schedules take no connection. Send a task that starts them";
 
 /** The parts of an App that its tasks use. */
 type Owner = { client: Client; outbox?: OutboxPool; codec: Codec; hooks: ((headers: Headers, task: string) => void)[]; running: () => RunningJob; idsPerTask: boolean;
@@ -74,7 +74,7 @@ export class Task<Args extends unknown[], Result> {
     if (connection !== undefined) {
       if (!outbox) throw new TypeError("No worker would forward this job. Pass the connection's pool to new App({ outbox })");
       const messages = () => calls.map((args) => client.message(this.#job(args, true), undefined, true));
-      const ids = await traced(this.name, this.queue, undefined, async () => insertRows(connection, this.queue, messages(), untilFinished));
+      const ids = await traced(this.name, this.queue, undefined, async () => insertRows(connection, outbox, this.queue, messages(), untilFinished));
       const rowOf = (id: string) => ({ isWaiting: this.#id === undefined ? undefined : () => hasRow(outbox, id) });
       return ids.map((id) => sentJob(client, this.queue, `id:${this.#id ?? id}`, false, this.#decode, this.name, rowOf(id)));
     }
@@ -94,6 +94,17 @@ export class Task<Args extends unknown[], Result> {
   /** Sends a job for each item, either all of them or none. `options({ id })` makes it safe to send the batch twice. */
   async batch(items: Iterable<Item<Args>>, options: BatchOptions = {}): Promise<SentBatch<Result>> {
     const { client } = this.#owner;
+    const { connection, priority, ...rest } = this.#options;
+    if (connection !== undefined) {
+      const task = new Task<Args, Result>(this.#owner, this.name, this.queue, { ...rest, priority }, this.#bound);
+      if (capturing.connection) return task.batch(items, options);
+      const jobs = await traced(this.name, this.queue, undefined, async () => task.#items(items));
+      const text = encode({ ...task.#batch(options), jobs, group: client.group });
+      const terms = { connection, priority, keepResult: "7d", id: this.#id === undefined ? undefined : `${STARTER}:${this.#id}` } as const;
+      const starter = await new Task<string[], string>({ ...this.#owner, idsPerTask: false }, STARTER, this.queue, terms).send(randomUUID(), text);
+      const counts = { total: jobs.length, pending: jobs.length, succeeded: 0, failed: 0 };
+      return outboxBatch(starter, { batch: "", queue: this.queue, group: client.group, state: "sending", ...counts }, (id) => this.sentBatch(id));
+    }
     const id = this.#id ?? randomUUID();
     const headers = { "Idempotency-Key": /[^\t -~\x80-\xff]/.test(id) ? encodeURIComponent(id) : id };
     const { batch } = await traced(this.name, this.queue, undefined, async () => {

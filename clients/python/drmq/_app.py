@@ -12,21 +12,23 @@ import os
 import sys
 import threading
 import time
-from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+import uuid
+from collections.abc import Callable, Container, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, cast, overload
 
 from . import _batch, _orm, _outbox, _trace
-from ._batch import SUMMARY_HEADER, Batch
+from ._batch import STARTER, SUMMARY_HEADER, Batch, OutboxBatch
 from ._codec import Codec
-from ._errors import GatewayError, JobNotFound, NoResult, PermanentFailure, ResultTimeout, Retry
+from ._errors import Error, GatewayError, JobNotFound, NoResult, PermanentFailure, ResultTimeout, Retry
 from ._forwarder import Forwarder
 from ._job import Backoff, Job, Policy, Process, UnknownTask, current, current_job
 from ._leases import Source
 from ._log import log
 from ._models import InvalidValue, Parameters, Typed
+from ._outbox_table import connector
 from ._queue import Capturing, JobInfo, JobStatus, NewJob, Queue, SentJob, is_position, message_of
 from ._values import KEEP_MS_MAX, Duration, Id, as_text, encode, milliseconds
 from ._worker import Worker
@@ -54,7 +56,25 @@ class SentTask(SentJob, Generic[R]):
     _codec: Codec | Typed = field(default_factory=Codec, repr=False, compare=False)
     _task: str | None = field(default=None, repr=False, compare=False)  # None: it is known to be the job's
     _was_in_outbox: bool = field(default=False, repr=False, compare=False)
-    _has_row: Callable[[], bool] | None = field(default=None, repr=False, compare=False)  # if its id is not unique
+    _has_row: Callable[[], bool | None] | None = field(default=None, repr=False, compare=False)
+    _is_id_chosen: bool = field(default=False, repr=False, compare=False)  # so an earlier job may have it
+    _commit: _outbox.Commit | None = field(default=None, repr=False, compare=False)  # with Django's "outbox": "all"
+
+    def _check_commit(self) -> None:
+        """Raises an error in place of a wait that would never end."""
+        if not self._commit or self._commit.is_seen:
+            return
+        if self._commit.is_pending():
+            raise Error(
+                f"Cannot wait for job {self.id}, because its transaction has not committed. Wait after the "
+                "atomic block, or send the task at once with options(connection=False)"
+            )
+        # Django also skips a hook if an earlier one fails. A row is deleted only after its job is stored.
+        if self._has_row and self._has_row() is False:
+            try:
+                SentJob._info(self, self.queue._seconds)
+            except JobNotFound:
+                raise NoResult(f"Job {self.id} was not sent, because its transaction was rolled back") from None
 
     def status(self) -> JobStatus:
         try:
@@ -66,6 +86,7 @@ class SentTask(SentJob, Generic[R]):
 
     def cancel(self) -> bool:
         """A job in the outbox must be forwarded first. If that takes too long, it raises ResultTimeout."""
+        self._check_commit()
         deadline = time.monotonic() + self.queue._seconds
         while True:
             try:
@@ -79,7 +100,8 @@ class SentTask(SentJob, Generic[R]):
 
     def _info(self, seconds: float) -> JobInfo:
         info = super()._info(seconds)
-        if not self._has_row or is_position(self.id) or info.state in ("ready", "delayed", "running", "retrying"):
+        is_unfinished = info.state in ("ready", "delayed", "running", "retrying")
+        if not self._has_row or not self._is_id_chosen or is_position(self.id) or is_unfinished:
             return info
         # A finished job may be an earlier one with the same id. A row is deleted only after its job is stored.
         if self._has_row():
@@ -116,9 +138,12 @@ class SentTask(SentJob, Generic[R]):
         return job.id
 
     def result(self, timeout: Duration | None = None) -> R:
+        self._check_commit()
         return cast(R, self._codec.unpack(super().result(timeout)))
 
     async def result_async(self, timeout: Duration | None = None) -> R:
+        if self._commit:
+            await asyncio.to_thread(self._check_commit)
         return cast(R, self._codec.unpack(await super().result_async(timeout)))
 
 
@@ -160,6 +185,7 @@ class Task(Generic[P, R]):
         """Returns a copy that sends with these options of `Queue.send`.
 
         With a `connection` of psycopg or Django, the job is a row of the outbox in that connection's transaction.
+        `connection=False` sends it at once, also if Django has the option "outbox": "all".
         """
         given = dict(
             id=self._own_id(id), key=key, delay=delay, priority=priority, keep_result=keep_result,
@@ -175,10 +201,9 @@ class Task(Generic[P, R]):
     async def send_async(self, *args: P.args, **kwargs: P.kwargs) -> SentTask[R]:
         if _outbox.is_async(connection := self._options.get("connection")):
             sent, statements = self._rows([self._data(args, kwargs)])
-            for statement in statements:
-                await cast(Any, connection).execute(*statement)
+            await _outbox.insert_async(connection, self.queue, statements)
             return sent[0]
-        return (await asyncio.to_thread(self._send, [self._data(args, kwargs)]))[0]
+        return (await self.app._in_thread(functools.partial(self._send, [self._data(args, kwargs)]), connection))[0]
 
     def send_many(self: Callable[[T], object], items: Iterable[T]) -> list[SentTask[R]]:
         """Sends one job for each item, with few requests. After an error, some of them may be stored."""
@@ -187,7 +212,9 @@ class Task(Generic[P, R]):
 
     def chain(self, *args: P.args, **kwargs: P.kwargs) -> None:
         """In a handler: sends the job atomically with the acknowledgement of the current one, or not at all."""
-        self.app.queue(self.queue)._chain(current_job(), self.name, self._data(args, kwargs), self._send_options())
+        self._reject_connection()
+        job = current_job(), self.name, self._data(args, kwargs), self._send_options()
+        self._follow_commit(self.app.queue(self.queue)._chain, *job)
 
     def batch(
         self: Callable[[T], object], items: Iterable[T], *, then: Callback[R] | None = None,
@@ -196,8 +223,18 @@ class Task(Generic[P, R]):
         """Sends one job for each item, all or none. When all have ended, one of the two tasks runs once."""
         task = cast(Task[..., R], self)
         queue = task.app.queue(task.queue)
-        summary = _batch.start(queue, task._upload(items, then, on_failure, {}), task._own_id(id))
-        return Batch(queue, summary, task._result.unpack)
+        if (connection := task._connection()) is None or Capturing.gateway:
+            summary = _batch.start(queue, task._upload(items, then, on_failure, {}), task._own_id(id))
+            return Batch(queue, summary, task._result.unpack)
+        if _outbox.is_async(connection):
+            raise ValueError("Batches take no connection that is asynchronous. Send a task that starts the batch")
+        _outbox.check(NewJob(None, priority=task._options.get("priority", 0)))
+        items, fields = list(task._listed(items)), {"group": queue.group}
+        options = {"connection": connection, "keep_result": "7d", "priority": task._options.get("priority", 0)}
+        options |= {} if id is None else {"id": f"{STARTER}:{task._own_id(id)}"}
+        args = [uuid.uuid4().hex, task._upload(items, then, on_failure, fields, is_inline=True)]
+        [starter] = task.app._starter(task.queue, options)._send([{"task": STARTER, "args": args}])
+        return OutboxBatch(starter, len(items), task._result.unpack)
 
     def chain_batch(
         self: Callable[[T], object], items: Iterable[T], *, then: Callback[R] | None = None,
@@ -207,7 +244,8 @@ class Task(Generic[P, R]):
         task, parent = cast(Task[..., R], self), current_job()
         task.app.queue(task.queue)._check_follows(parent._url_of and parent._url_of(parent.queue))
         fields = {"topic": task.queue, "group": task.app.queue(task.queue).group}
-        parent._add_follow_up("batches", task._upload(items, then, on_failure, fields))
+        task._reject_connection()
+        task._follow_commit(parent._add_follow_up, "batches", task._upload(items, then, on_failure, fields))
 
     def bind(  # type: ignore[misc]
         self: Callable[Concatenate[Batch[T], Q], object], *args: Q.args, **kwargs: Q.kwargs
@@ -236,7 +274,8 @@ class Task(Generic[P, R]):
         if ignored := [option for option, value in given.items() if value and option not in SCHEDULE_OPTIONS]:
             log.warning("Schedule %s ignores these options of task %s: %s", name, self.name, ", ".join(ignored))
         options = {option: given[option] for option in SCHEDULE_OPTIONS & given.keys()}
-        self.app.queue(self.queue).schedule(name, self._data(args, {}), cron=cron, zone=zone, every=every, **options)
+        add = functools.partial(self.app.queue(self.queue).schedule, cron=cron, zone=zone, every=every, **options)
+        self._follow_commit(add, name, self._data(args, {}))
 
     def _own_id(self, id: Id | None) -> str | None:
         if id is None:
@@ -272,44 +311,53 @@ class Task(Generic[P, R]):
         except InvalidValue as error:
             raise PermanentFailure(f"Invalid argument {error}") from None
 
-    def _each(self, items: Iterable[Any]) -> Iterable[dict[str, Any]]:
+    def _listed(self, items: Iterable[T]) -> Iterable[T]:
         if isinstance(items, str | bytes | dict):
             raise TypeError("The items must be a list or another iterable, with one item for each job")
         if "id" in self._options:
             raise ValueError("Several jobs cannot share one id")
-        return (self._data([item], {}) for item in items)
+        return items
+
+    def _each(self, items: Iterable[Any]) -> Iterable[dict[str, Any]]:
+        return (self._data([item], {}) for item in self._listed(items))
 
     def _reject_connection(self) -> None:
+        if self._options.get("connection", False) is not False:
+            raise ValueError("Chains, callbacks and schedules take no connection. Send a task that starts them")
+
+    def _connection(self) -> Any:
+        """Returns the connection in whose outbox the job belongs, or None."""
+        if "connection" not in self._options:
+            return self.app._default_connection(self.name)
+        return None if self._options["connection"] is False else self._options["connection"]
+
+    def _follow_commit(self, function: Callable[..., None], *args: Any) -> None:
         if "connection" in self._options:
-            raise ValueError("Chains, batches and schedules take no connection. Send a task that starts them")
+            function(*args)
+        else:
+            self.app._after_commit(functools.partial(function, *args))
 
     def _rows(
         self, jobs: list[dict[str, Any]], id: str | None = None
     ) -> tuple[list[SentTask[R]], list[_outbox.Statement]]:
         if not self.app._outbox:
             raise ValueError("No worker would forward this job. Name the connection's database in App(outbox=...)")
-        task, queue = copy.copy(self), self.app.queue(self.queue)
-        task._options = {name: value for name, value in self._options.items() if name != "connection"}
-        options = task._send_options()
-        ids, statements = _outbox.prepare(queue, self.name, [NewJob(data, **options) for data in jobs], id)
-        sent = replace(self.job("0:0"), _task=self.name, _was_in_outbox=not Capturing.gateway)
-        if "id" in options:
-            has_row = functools.partial(_outbox.has_row, self.app._outbox, ids[0])
-            return [replace(sent, id=f"id:{options['id']}", _has_row=has_row)], statements
-        return [replace(sent, id=f"id:{id}") for id in ids], statements
+        queue, options = self.app.queue(self.queue), self._send_options()
+        new = [NewJob(data, **options) for data in jobs]
+        ids, statements = _outbox.prepare(queue, self.name, new, id)
+        return self.app._in_outbox(replace(self.job("0:0"), _task=self.name), new, ids), statements
 
     def _send_options(self) -> dict[str, Any]:
-        self._reject_connection()
         headers = dict(self._options.get("headers", {}))
         for hook in self.app._before_send:
             hook(self.name, headers)
-        return self._options | {"headers": headers}
+        return {name: value for name, value in self._options.items() if name != "connection"} | {"headers": headers}
 
     def _send(self, jobs: list[dict[str, Any]]) -> list[SentTask[R]]:
-        if "connection" in self._options:
+        if (connection := self._connection()) is not None:
             rows, statements = self._rows(jobs)
-            _outbox.insert(self._options["connection"], statements)
-            return rows
+            commit = _outbox.insert(connection, self.queue, statements)
+            return [replace(row, _commit=commit) for row in rows] if self.app._follows_transactions else rows
         options = self._send_options()
         sent = self.app.queue(self.queue)._send(self.name, [NewJob(data, **options) for data in jobs])
         codec = self._result
@@ -325,13 +373,16 @@ class Task(Generic[P, R]):
                 )
         return tasks
 
-    def _upload(self, items: Iterable[Any], then: object, on_failure: object, fields: dict[str, Any]) -> str:
+    def _upload(
+        self, items: Iterable[Any], then: object, on_failure: object, fields: dict[str, Any], is_inline: bool = False
+    ) -> str:
         options = self._send_options()
         if (keep := options.pop("keep_result")) is not None:  # results must outlast the batch, which counts them
             fields["keep_ms"] = max(milliseconds("keep_result", keep, 1, KEEP_MS_MAX), milliseconds("", "7d"))
         with _trace.sending(self.name, self.queue) as trace:
             for role, task in (("then", then), ("on_failure", on_failure)):
                 if isinstance(task, Task):
+                    task._reject_connection()
                     if "id" in task._options:
                         raise ValueError(f"The callback {role} cannot have an id. Give it to the batch")
                     task.app.queue(task.queue)._check_follows(self.app._url_of(self.queue))
@@ -342,6 +393,8 @@ class Task(Generic[P, R]):
                     raise TypeError(f"{role} must be a task, not {task!r}")
             mark = {} if keep is None else {"keep": True}  # see Job._keep
             messages = (encode(message_of(NewJob(data | mark, **options), trace=trace)) for data in self._each(items))
+            if is_inline:
+                return f'{{"jobs":[{",".join(messages)}],{encode(fields)[1:]}'
             return _batch.upload(self.app.queue(self.queue), messages, fields)
 
 
@@ -369,12 +422,14 @@ class App:
     With `convert_dicts=False`, a value that was sent as a dict stays one, even if it is annotated as a model.
     """
 
+    _follows_transactions = False
+
     def __init__(
         self, *, url: str | Sequence[str] | None = None, token: str | None = None, group: str | None = None,
         timeout: Duration = 30, ca: str | None = None, token_file: str | os.PathLike[str] | None = None,
         ids_per_task: bool = False, outbox: str | None = None, convert_dicts: bool | None = None,
     ) -> None:
-        self._outbox = None if outbox is None else _outbox.connector(outbox)
+        self._outbox = None if outbox is None else connector(outbox)
         self._ids_per_task = ids_per_task
         self.tasks: dict[str, Task[..., Any]] = {}
         self._settings: dict[str, Any] = dict(
@@ -442,7 +497,7 @@ class App:
 
     def queue(self, name: str) -> Queue:
         if name not in self._queues:
-            queue = Queue(name, **self._settings)
+            queue = self._new_queue(name)
             queue._exempt_in, queue._has_tasks = None, True
             self._queues[name] = queue
         return self._queues[name]
@@ -470,7 +525,41 @@ class App:
         fewest = min(task._policy.attempts or ATTEMPTS for task in self.tasks.values() if task.queue in served)
         return Source(queue._gateway, queue.group, served, fewest)
 
+    def _in_outbox(self, sent: SentTask[R], jobs: list[NewJob], ids: list[str]) -> list[SentTask[R]]:
+        """Returns a copy of `sent` for each row."""
+        assert self._outbox
+        return [
+            replace(
+                sent, id=f"id:{id if job.id is None else job.id}", _is_id_chosen=job.id is not None,
+                _was_in_outbox=not Capturing.gateway, _has_row=functools.partial(_outbox.has_row, self._outbox, id),
+            ) for job, id in zip(jobs, ids, strict=True)
+        ]
+
+    def _new_queue(self, name: str) -> Queue:
+        """Django's app overrides this method and the next four."""
+        return Queue(name, **self._settings)
+
+    def _default_connection(self, task: str) -> Any:
+        return None
+
+    def _after_commit(self, function: Callable[[], None]) -> None:
+        function()
+
+    async def _in_thread(self, function: Callable[[], T], connection: object) -> T:
+        return await asyncio.to_thread(function)
+
+    def _known_queues(self) -> Container[str]:
+        return {task.queue for task in self.tasks.values()}
+
+    def _starter(self, queue: str, options: dict[str, Any]) -> Task[..., Any]:
+        def start(key: str, text: str) -> str:
+            return _batch.run_starter(self.queue(current_job().queue), self._known_queues(), key, text)
+
+        return Task(self, start, STARTER, queue, self._policy, options)
+
     def _find(self, name: str) -> Task[..., Any]:
+        if name == STARTER:
+            return self._starter("", {})
         if name not in self.tasks:
             raise UnknownTask(f"This worker has no task {name!r}")
         return self.tasks[name]

@@ -1,20 +1,25 @@
 # SPDX-License-Identifier: Apache-2.0
 """Batches: many jobs, and one callback when all have ended. The cluster does the counting."""
 
+import contextlib
+import copy
 import itertools
+import json
 import math
 import time
 import uuid
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from typing import Any, Generic, TypeVar
 from urllib.parse import quote
 
-from ._errors import Error, GatewayError, JobFailed, NoResult, ResultTimeout
+from ._errors import Error, GatewayError, JobFailed, NoResult, PermanentFailure, ResultTimeout
 from ._gateway import POLL_SECONDS
-from ._queue import BATCH_JOBS, Queue, batches, deadline_of, value_of
+from ._queue import BATCH_JOBS, Queue, SentJob, batches, deadline_of, value_of
 from ._values import Duration, encode
 
 SUMMARY_HEADER = "drmq-batch-summary"
+STARTER = "drmq.batch"  # the task that every worker has, with which a batch passes through the outbox
+STARTER_KEY = "drmq-outbox:"  # all users share the idempotency keys with this prefix
 
 R_co = TypeVar("R_co", covariant=True)
 
@@ -44,6 +49,21 @@ def upload(queue: Queue, messages: Iterable[str], fields: dict[str, Any]) -> str
 def start(queue: Queue, body: str, id: str | None) -> dict[str, Any]:
     reply = post(queue, "batches", body, uuid.uuid4().hex if id is None else quote(id))
     return {"state": "sending", "pending": reply["total"]} | reply
+
+
+def run_starter(queue: Queue, served: Container[str], key: str, text: str) -> str:
+    """Returns the batch's id. The worker lends its rights, so the callbacks must be in queues of its own app."""
+    fields, queue = json.loads(text), copy.copy(queue)
+    jobs, queue.group = fields.pop("jobs"), fields.pop("group")
+    for topic in (fields[role]["topic"] for role in ("then", "on_failure") if role in fields):
+        if topic not in served:
+            raise PermanentFailure(f"The batch has a callback in queue {topic!r}, in which this app has no task")
+    try:
+        return str(post(queue, "batches", upload(queue, map(encode, jobs), fields), STARTER_KEY + quote(key))["batch"])
+    except GatewayError as error:
+        if error.status in (400, 413):
+            raise PermanentFailure(f"The batch is not valid: {error}") from None
+        raise
 
 
 class Batch(Generic[R_co]):
@@ -122,3 +142,25 @@ class Batch(Generic[R_co]):
                 except (JobFailed, NoResult) as error:
                     outcome = error
                 yield outcome
+
+
+class OutboxBatch(Batch[R_co]):
+    """Its `id` is empty until a worker has started it."""
+
+    def __init__(self, starter: SentJob, total: int, unpack: Callable[[Any], Any]) -> None:
+        super().__init__(starter.queue, {"batch": "", "state": "sending", "total": total, "pending": total}, unpack)
+        self._starter = starter
+
+    def _find(self, timeout: Duration | None) -> None:
+        if not self.id:
+            super().__init__(self.queue, {"batch": self._starter.result(timeout), "state": "sending"}, self._unpack)
+
+    def refresh(self) -> Batch[R_co]:
+        with contextlib.suppress(ResultTimeout):
+            self._find(0)
+        return super().refresh() if self.id else self
+
+    def wait(self, timeout: Duration | None = None) -> Batch[R_co]:
+        deadline = deadline_of(timeout)
+        self._find(timeout)
+        return super().wait(None if timeout is None else max(0, deadline - time.monotonic()))

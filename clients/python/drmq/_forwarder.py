@@ -14,154 +14,328 @@ import copy
 import itertools
 import json
 import math
+import random
+import re
 import threading
 import time
 import uuid
 from collections import defaultdict
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple
 from urllib.parse import quote
 
+from ._election import FOLLOW_SECONDS, REGISTER_SECONDS, Election, add_sender, other_senders, secret
 from ._errors import GatewayError
 from ._gateway import backoff
 from ._log import log
-from ._outbox import VERSION, Connector, Database, placeholders
+from ._outbox import JOB_BYTES_MAX, NAME_RULE, WAKE_SECONDS, is_queue_name
+from ._outbox_table import BY_INDEX, VERSION, Connector, Database, lenient
 from ._queue import BATCH_BYTES, BATCH_JOBS, Queue
 from ._values import encode
 
 CLAIM_MS = 5000
+CLAIM_QUEUES = 50
 DENIED_SECONDS = 10.0
+POLL_SECONDS, OLD_POLL_SECONDS = 0.08, 0.5  # the earlier schema has a trigger, and no index
+REPORT_SECONDS, REPORT_SECONDS_MAX = 5.0, 60.0
+SCAN_SHARE = 0.002  # of the time, for the scans that count the rows
 LATE_MS = 60_000  # older rows are a backlog
 ROW_ERRORS = (400, 413, 422)  # the other statuses concern the whole queue
 UNKNOWN = "An interrupted attempt may have stored this job, and the cluster cannot tell any more"
 
 
 def whole_if_possible(text: str) -> float:
-    """SQL writes a computed duration as 60000.000000."""
+    """SQL writes a computed duration as 60000.000000. A float would round a large id."""
+    if re.fullmatch(r"-?\d+\.0+", text):
+        return int(text.partition(".")[0])
     return int(number) if (number := float(text)).is_integer() else number
 
 
+def one_line(text: object) -> str:
+    """Names and errors quote the rows, and go to the log and to a database in any encoding."""
+    return re.sub("[^ -~]", lambda match: ascii(match[0])[1:-1], str(text)[:1000])
+
+
 class Row:
-    def __init__(self, columns: tuple[Any, ...]) -> None:
+    def __init__(self, columns: Sequence[Any]) -> None:
         self.seq, self.id, self.queue, self.data, self._options, self._created_ms, sent_ms, self.claim = columns
         self.claimed_ms = self.claim - CLAIM_MS
         self.sent_ms: int | None = None if sent_ms == self.claimed_ms else sent_ms
         self.due_ms: int | None = 0
         self.error: str | None = None
+        self.duplicate_of: str | None = None
         self.is_stored = False
 
     def parse(self) -> bool:
+        if self.data is None:
+            self.hold(f"The row has more than {JOB_BYTES_MAX} bytes")
+            return False
         try:
-            options = json.loads(self._options, parse_float=whole_if_possible)
+            options = json.loads(self._options.decode(), parse_float=whole_if_possible)
             self.until_finished = options.get("dedup_until") == "finished" and bool(options.pop("dedup_until"))
-            self.job_id = str(options.pop("dedup_id", None) or self.id)
+            id = options.pop("dedup_id", None)
+            self.has_chosen_id = id is not None and id != "" and id is not False
+            self.job_id = str(id) if self.has_chosen_id else self.id.decode()
             # Durations count from the insertion. The gateway rejects those that are not numbers.
             if type(options.get("delay_ms")) is int and options["delay_ms"] >= 0:
                 options.setdefault("deliver_at_ms", self._created_ms + options.pop("delay_ms"))
             start_ms = options.get("deliver_at_ms", 0)
             if type(options.get("ttl_ms")) is int and options["ttl_ms"] > 0 and type(start_ms) is int:
                 options.setdefault("expires_at_ms", max(start_ms, self._created_ms) + options.pop("ttl_ms"))
-            self.message = encode(options | {"value": self.data, "dedup_id": self.job_id})
+            self.message = encode(options | {"value": self.data.decode(), "dedup_id": self.job_id})
+            if isinstance(id, dict | list):
+                self.hold("An id must be text or a number")
         except (AttributeError, RecursionError, TypeError, ValueError):
-            self.hold("The options must be a JSON object, and the data must be text")
+            self.hold("The options must be a JSON object, and the data must be text in UTF-8")
         return not self.error
 
-    def hold(self, error: str) -> None:
-        log.error("Row %d of the outbox is held: %s. See drmq-tasks --outbox list", self.seq, error)
-        self.error, self.due_ms = error, None
+    def hold(self, error: object) -> None:
+        self.error, self.due_ms = one_line(error), None
+        log.error("Row %d of the outbox is held: %s. See drmq-tasks --outbox list", self.seq, self.error)
 
 
-def summary(database: Database) -> str | None:
-    """Describes the failed rows and the backlog, if there are any."""
-    query = f"SELECT count(*), count(error), {database.now} - min(created_ms) FROM drmq_outbox"
-    total, failed, age_ms = database.query(query)[0]
-    if not failed and (age_ms or 0) < LATE_MS:
-        return None
-    return f"The outbox has {total} rows, of which {failed} have failed. The oldest has waited for {age_ms // 1000} s"
+class Summary(NamedTuple):
+    waiting: int
+    held: int
+    waiting_age_ms: int
+    held_age_ms: int
+    failed: int
+
+    @classmethod
+    def read(cls, database: Database) -> "Summary":
+        ages = (f"{database.now} - min(created_ms) FILTER (WHERE due_ms IS {state})" for state in ("NOT NULL", "NULL"))
+        query = f"SELECT count(due_ms), count(*) - count(due_ms), {', '.join(ages)}, count(error) FROM drmq_outbox"
+        return cls(*(max(0, number or 0) for number in database.query(query)[0]))
+
+    def describe(self) -> str | None:
+        """Describes the failed rows and the backlog, if there are any."""
+        if (age_ms := max(self.waiting_age_ms, self.held_age_ms)) < LATE_MS and not self.failed:
+            return None
+        rows = f"The outbox has {self.waiting + self.held} rows, of which {self.failed} have failed"
+        return f"{rows}. The oldest has waited for {age_ms // 1000} s"
 
 
 class Forwarder:
     def __init__(self, connect: Connector, queue_of: Callable[[str], Queue]) -> None:
         self._connect, self._queue_of = connect, queue_of
-        self._queues: dict[str, Queue] = {}
-        self._pauses: dict[str, tuple[float, int]] = {}  # by queue: the end, and the failures in a row
-        self._next_warning: dict[str, float] = {}
+        self._queues: dict[bytes, Queue] = {}
+        self._pauses: dict[bytes, tuple[float, int]] = {}  # by queue: the end, and the failures in a row
+        self._next_times: dict[object, float] = {}
         self._begin = 0.0  # a time before the current claim
+        self._election = Election()
+        self._waiting: list[bytes] = []  # the queues that had rows at the last poll
+        self._sender: str | None = None
+        self._failures = 0
 
     def run(self, stop: threading.Event) -> None:
-        failures = 0
         while not stop.is_set():
             try:
                 with contextlib.closing(Database(self._connect)) as database:
-                    database.listen()
-                    while not stop.is_set():
-                        if self._is_due("/report", LATE_MS / 1000) and (text := summary(database)):
-                            log.warning("%s. See drmq-tasks --outbox list", text)
-                        if not self._step(database):
-                            database.wait(stop)
-                        failures = 0
+                    self._serve(database, stop)
+                    self._election.resign(database)
             except Exception as error:  # each driver has its own classes
-                if self._is_due("/database", 10):
+                if self._is_due("database", 10):
                     log.error("Cannot use the table drmq_outbox, and will try again: %r", error)
-                stop.wait(backoff(failures))
-                failures += 1
+                stop.wait(backoff(self._failures))
+                self._failures += 1
 
-    def _is_due(self, subject: str, seconds: float) -> bool:
-        if is_due := time.monotonic() >= self._next_warning.get(subject, 0):
-            self._next_warning[subject] = time.monotonic() + seconds
+    def _serve(self, database: Database, stop: threading.Event) -> None:
+        election, named, woken = self._election, list[bytes](), 0.0
+        self._inspect(database)
+        database.watch()
+        while not stop.is_set():
+            election.is_used = database.is_current and not database.is_sqlite
+            if election.is_used and time.monotonic() >= election.next_time:
+                election.update(database, self._waiting, self._is_ready)
+                self._expect_pauses()
+            database.listen(election.is_active)
+            if not election.is_active:
+                self._failures = 0
+                stop.wait(election.next_time - time.monotonic())
+                continue
+            if self._is_due("report", REPORT_SECONDS):
+                self._report(database)
+            has_rows, self._failures = self._step(database, named), 0
+            if has_rows or named:
+                named = []
+                database.take_notices()  # the next poll finds their rows
+            elif database.is_current:  # a sender skips the notifications that closely follow its last one
+                seconds = WAKE_SECONDS if time.monotonic() < woken + WAKE_SECONDS else POLL_SECONDS
+                notices = set(database.wait(seconds, stop))
+                if named := [name for name in notices if is_queue_name(lenient(name)) and election.serves(name)]:
+                    woken = time.monotonic()
+                elif any(notices):  # the senders of a blocked queue must not cause more polls
+                    stop.wait(POLL_SECONDS)
+            else:  # without the index, the claim has read all rows of the paused queues
+                stop.wait(min(DENIED_SECONDS, self._elapsed_ms() / 10) if self._pauses else 0)
+                database.wait(POLL_SECONDS if database.is_sqlite else OLD_POLL_SECONDS, stop)
+
+    def _is_due(self, subject: object, seconds: float) -> bool:
+        if is_due := time.monotonic() >= self._next_times.get(subject, 0):
+            self._next_times[subject] = time.monotonic() + seconds
         return is_due
 
     def _elapsed_ms(self) -> float:
         return (time.monotonic() - self._begin) * 1000
 
-    def _claim(self, database: Database) -> list[Row]:
+    def _queue(self, name: bytes) -> Queue:
+        if not is_queue_name(lenient(name)):
+            raise GatewayError(NAME_RULE, 400)
+        if name not in self._queues:
+            self._queues[name] = copy.copy(self._queue_of(name.decode()))
+            self._queues[name]._seconds = 0
+        return self._queues[name]
+
+    def _inspect(self, database: Database) -> None:
+        if (text := database.inspect()) and self._is_due(text, 3600):
+            log.warning("%s", text)
+
+    def _post_report(self, **fields: object) -> dict[str, Any]:
+        return self._queue(b"tasks")._gateway.once("POST", "/outbox/report", encode(fields), timeout=2)
+
+    def _report(self, database: Database) -> None:
+        self._inspect(database)
+        begin, summary = time.monotonic(), Summary.read(database)
+        seconds = max(REPORT_SECONDS * (1 if database.is_current else 6), (time.monotonic() - begin) / SCAN_SHARE)
+        self._next_times["report"] = begin + (seconds := min(seconds, REPORT_SECONDS_MAX))
+        if (text := summary.describe()) and self._is_due("backlog", LATE_MS / 1000):
+            log.warning("%s. See drmq-tasks --outbox list", text)
+        fields = summary._asdict() | ({"secret": secret(database)} if database.is_current else {})
+        del fields["failed"]
+        try:
+            self._post_report(database=database.name, period_ms=int(1000 * max(seconds, DENIED_SECONDS)), **fields)
+        except GatewayError as error:
+            if not error.retriable and self._is_due("unreported", 3600):
+                log.warning("Cannot report the outbox to the cluster, so its health omits it: %s", one_line(error))
+        for name in [name for name, (end, _) in self._pauses.items() if end < begin - 3600]:
+            del self._pauses[name]
+
+    def _pause(self, name: bytes, error: GatewayError, begin: float) -> None:
+        """The rows of other queues pass meanwhile."""
+        now, failures = time.monotonic(), self._pauses.get(name, (0, 0))[1]
+        seconds = max(backoff(failures), 2 * (now - begin)) if error.retriable else DENIED_SECONDS
+        self._pauses[name] = now + seconds * max(1, self._election.forwarders / 5), failures + 1
+        if self._is_due(name, LATE_MS / 1000):
+            texts = one_line(lenient(name)), one_line(error)
+            log.error("Cannot forward the outbox to queue %s, and will try again: %s", *texts)
+
+    def _expect_pauses(self) -> None:
+        """Looks at the leases again when the next pause ends."""
+        now, election = time.monotonic(), self._election
+        if ends := [end for end, _ in self._pauses.values() if end > now]:
+            election.next_time = min(election.next_time, max(min(ends), now + FOLLOW_SECONDS * election.forwarders))
+
+    def _is_ready(self, name: bytes) -> bool:
+        """Whether to try a queue that has failed. While the cluster is away, this spares the database."""
+        if (begin := time.monotonic()) < self._pauses.setdefault(name, (0, 0))[0]:
+            return False
+        try:
+            (queue := self._queue(name))._created_on = None
+            queue._create()
+        except GatewayError as error:
+            self._pause(name, error, begin)
+            return False
+        return True
+
+    def _due_rows(self, database: Database, named: list[bytes]) -> str | None:
+        """Returns the query for the rows to claim, or None if there are none."""
+        paused = {name for name, (end, _) in self._pauses.items() if end > time.monotonic()}
+        due = f"FROM drmq_outbox WHERE version = {VERSION} AND due_ms <= {database.now}"
+        rows = f"SELECT seq, {database.size_of('data')} + {database.size_of('CAST(options AS text)')} AS size {due}"
+        lock = "" if database.is_sqlite else "FOR UPDATE SKIP LOCKED"
+        if not database.is_current:
+            rows += f" AND queue NOT {database.among(paused)}" if paused else ""
+            if database.is_sqlite and not database.query(f"{rows} LIMIT 1"):
+                return None  # an UPDATE would lock the database
+            return f"{rows} ORDER BY seq LIMIT {BATCH_JOBS} {lock}"
+        if not named:  # this reads one entry of the index for each queue, however many rows wait
+            named = self._waiting = [name for [name] in database.query(
+                f"WITH RECURSIVE q (name) AS (SELECT (SELECT queue {due} ORDER BY queue LIMIT 1) UNION ALL "
+                f"SELECT (SELECT queue {due} AND queue > name ORDER BY queue LIMIT 1) FROM q WHERE name IS NOT NULL) "
+                f"SELECT {database.bytes_of('name')} FROM q WHERE name IS NOT NULL", BY_INDEX,
+            )]
+        names = [name for name in named if name not in paused and self._election.serves(name)]
+        names = random.sample(names, min(len(names), CLAIM_QUEUES))
+        # With an equality, PostgreSQL could get the order from the primary key, and read the other queues' rows.
+        test = "= {0}" if database.is_sqlite else "BETWEEN {0} AND {0}"
+        return " UNION ALL ".join(
+            f"SELECT * FROM ({rows} AND queue {test.format(database.literal(name))} ORDER BY queue, seq "
+            f"LIMIT {1 if name in self._pauses else BATCH_JOBS // len(names)} {lock}) q" for name in names
+        ) or None
+
+    def _claim(self, database: Database, named: list[bytes]) -> list[Row]:
         self._begin, now = time.monotonic(), database.now
-        paused = [name for name, (end, _) in self._pauses.items() if end > self._begin]
-        others = f"AND queue NOT IN ({placeholders(paused)})" if paused else ""
-        due = f"FROM drmq_outbox WHERE version = {VERSION} AND due_ms <= {now} {others} ORDER BY seq"
-        if database.is_sqlite and not database.query(f"SELECT 1 {due} LIMIT 1", paused):
-            return []  # an UPDATE would lock the database
-        size, lock, among = "octet_length(data)", "FOR UPDATE SKIP LOCKED", "= ANY (ARRAY({}))"
-        if database.is_sqlite:
-            size, lock, among = "length(CAST(data AS blob))", "", "IN ({})"
-        first = f"SELECT seq, {size} AS size {due} LIMIT {BATCH_JOBS} {lock}"
+        if not (first := self._due_rows(database, named)):
+            return []
+        among = "IN ({})" if database.is_sqlite else "= ANY (ARRAY({}))"
         sums = f"SELECT seq, sum(size) OVER (ORDER BY seq) - size AS ahead FROM ({first}) a"
+        data, options = "data", "CAST(options AS text)"
+        fits = f"CASE WHEN {database.size_of(data)} + {database.size_of(options)} <= {JOB_BYTES_MAX} THEN {{}} END"
+        texts = map(database.bytes_of, ("id", "queue", fits.format(data), fits.format(options)))
         rows = database.query(
             f"UPDATE drmq_outbox SET due_ms = {now} + {CLAIM_MS}, sent_ms = coalesce(sent_ms, {now}) "
             f"WHERE seq {among.format(f'SELECT seq FROM ({sums}) b WHERE ahead < {BATCH_BYTES}')} "
-            "RETURNING seq, id, queue, data, CAST(options AS text), created_ms, sent_ms, due_ms", paused,
+            f"RETURNING seq, {', '.join(texts)}, created_ms, sent_ms, due_ms", BY_INDEX,
         )
         return [Row(columns) for columns in sorted(rows)]
 
-    def _step(self, database: Database) -> bool:
-        """Returns whether there were rows."""
-        rows, by_queue = self._claim(database), defaultdict[str, list[Row]](list)
+    def _step(self, database: Database, named: list[bytes]) -> bool:
+        """Returns whether there were rows. `named` has the queues that senders have named."""
+        rows, by_queue = self._claim(database, named), defaultdict[bytes, list[Row]](list)
         for row in filter(Row.parse, rows):
             by_queue[row.queue].append(row)
         for name in sorted(by_queue, key=lambda name: name in self._pauses):
             if self._elapsed_ms() < CLAIM_MS:
-                self._forward(name, by_queue[name])
+                self._forward(database, name, by_queue[name])
         if stored := [row.id for row in rows if row.is_stored]:
-            database.query(f"DELETE FROM drmq_outbox WHERE id IN ({placeholders(stored)})", stored)
+            database.query(f"DELETE FROM drmq_outbox WHERE id {database.among(stored)}", BY_INDEX)
         left = (row for row in rows if not row.is_stored)
         for state, same in itertools.groupby(left, lambda row: (row.error, row.sent_ms, row.due_ms, row.claim)):
-            ids = [row.id for row in same]
+            error, sent_ms, due_ms, claim = map(database.literal, state)
             database.query(
-                "UPDATE drmq_outbox SET error = coalesce(%s, error), sent_ms = %s, due_ms = %s "
-                f"WHERE due_ms = %s AND id IN ({placeholders(ids)})", [*state, *ids],
+                f"UPDATE drmq_outbox SET error = coalesce({error}, error), sent_ms = {sent_ms}, due_ms = {due_ms} "
+                f"WHERE due_ms + 0 = {claim} AND id {database.among(row.id for row in same)}", BY_INDEX,
             )
+        with contextlib.suppress(GatewayError):  # the user may only send
+            self._warn_of_other_tasks([row for row in rows if row.duplicate_of])
         return bool(rows)
 
-    def _forward(self, name: str, rows: list[Row]) -> None:
-        """After an error, the queue is paused, so that the rows of other queues pass."""
+    def _warn_of_other_tasks(self, rows: list[Row]) -> None:
+        owners: dict[tuple[bytes, str], str | None] = {}
+        for row in rows:
+            with contextlib.suppress(LookupError, RecursionError, TypeError, ValueError):  # it is not a task
+                task, job = json.loads(row.data)["task"], (row.queue, str(row.duplicate_of))
+                if job not in owners:
+                    owners[job] = self._queue(row.queue).job(job[1]).info().task
+                if owners[job] not in (None, task):
+                    log.warning(
+                        "Task %s was not sent, because task %s has used the id %r. To keep them apart, use the option "
+                        "ids_per_task", one_line(task), one_line(owners[job]), row.job_id,
+                    )
+
+    def _share_ids(self, database: Database, rows: list[Row]) -> dict[str, str]:
+        """Records this forwarder's user before it sends. Returns the header that names the others, if it matters."""
+        if database.is_current and time.monotonic() >= self._next_times.get("sender", 0):
+            try:
+                self._sender = self._post_report()["sender"]
+                add_sender(database, str(self._sender))
+            except GatewayError as error:
+                if error.retriable and not self._sender:  # otherwise the cluster is older, or the user cannot send
+                    raise
+            self._next_times["sender"] = time.monotonic() + (REGISTER_SECONDS if self._sender else 1)
+        if not self._sender or not database.is_current or not any(row.has_chosen_id or row.sent_ms for row in rows):
+            return {}
+        others = other_senders(database, self._sender)
+        return {"Drmq-Other-Senders": ",".join(others)} if others else {}
+
+    def _forward(self, database: Database, name: bytes, rows: list[Row]) -> None:
         begin, ready = time.monotonic(), list[Row]()
-        if not (queue := self._queues.get(name)):
-            queue = self._queues[name] = copy.copy(self._queue_of(name))
-            queue._seconds = 0
         try:
+            queue = self._queue(name)
             if any(row.sent_ms for row in rows):
                 queue._created_on = None  # the topic may have been deleted
             queue._create()
+            headers = self._share_ids(database, rows)
             for row in rows:
                 if row.sent_ms and row is not rows[0] and self._elapsed_ms() > CLAIM_MS / 2:
                     break
@@ -169,17 +343,15 @@ class Forwarder:
                     ready.append(row)
             # A request cannot be repeated in parts if its ids end with their jobs.
             for _, batch in itertools.groupby(ready, lambda row: row.until_finished and row):
-                self._send(queue, list(batch))
-            if self._pauses.pop(name, None):
-                log.info("The outbox reaches queue %s again", name)
+                self._send(queue, list(batch), headers)
+            if self._pauses.pop(name, (0, 0))[1]:
+                log.info("The outbox reaches queue %s again", queue.name)
         except GatewayError as error:
-            now, failures = time.monotonic(), self._pauses.get(name, (0, 0))[1]
-            seconds = max(backoff(failures), 2 * (now - begin)) if error.retriable else DENIED_SECONDS
-            self._pauses[name] = now + seconds, failures + 1
-            if self._is_due(name, LATE_MS / 1000):
-                log.error("Cannot forward the outbox to queue %s, and will try again: %s", name, error)
+            self._pause(name, error, begin)
+            self._election.offer(database, name, error.status)
+            self._expect_pauses()
             for row in rows:
-                row.error = row.error or str(error)
+                row.error = row.error or one_line(error)
 
     def _was_not_stored(self, queue: Queue, row: Row) -> bool:
         """Rule 3. Otherwise the row is stored or held."""
@@ -195,11 +367,11 @@ class Forwarder:
                 return error.problem
 
         assert row.sent_ms
-        reply, is_own = find(row.job_id), row.job_id == row.id
+        reply = find(row.job_id)
         # A user who may only write is denied the jobs that exist, but not the report that one is unknown.
         is_found = "job" in reply or (reply.get("status") == 403 and "complete_ms" in find(str(uuid.uuid4())))
         sent_at = reply.get("sent_at") or math.nan
-        if is_found and (is_own or sent_at >= row.sent_ms):
+        if is_found and (not row.has_chosen_id or sent_at >= row.sent_ms):
             row.is_stored = True
         # An earlier job with an id that the application has chosen is not this one.
         elif sent_at < row.sent_ms or reply.get("complete_ms", 0) > row.claimed_ms + self._elapsed_ms() - row.sent_ms:
@@ -209,13 +381,13 @@ class Forwarder:
             row.hold(UNKNOWN)
         return False
 
-    def _send(self, queue: Queue, rows: list[Row]) -> None:
+    def _send(self, queue: Queue, rows: list[Row], headers: dict[str, str]) -> None:
         path = f"{queue._path}/produce{'?dedup_until=finished' if rows[0].until_finished else ''}"
         body, sent_ms = f"[{','.join(row.message for row in rows)}]", rows[0].claimed_ms
         if self._elapsed_ms() > CLAIM_MS:
             return
         try:
-            queue._gateway.once("POST", path, body, timeout=CLAIM_MS / 1000)
+            reply = queue._gateway.once("POST", path, body, timeout=CLAIM_MS / 1000, headers=headers)
         except GatewayError as error:
             if error.status not in (401, 403) and not isinstance(error.__cause__, ConnectionRefusedError):
                 for row in rows:
@@ -224,9 +396,11 @@ class Forwarder:
                 raise
             if len(rows) == 1:
                 rows[0].sent_ms = None
-                return rows[0].hold(str(error))
+                return rows[0].hold(error)
             half = len(rows) // 2
-            self._send(queue, rows[:half])
-            return self._send(queue, rows[half:])
-        for row in rows:
+            self._send(queue, rows[:half], headers)
+            return self._send(queue, rows[half:], headers)
+        for row, result in zip(rows, reply["results"], strict=True):
             row.is_stored = True
+            if row.has_chosen_id and result.get("duplicate"):
+                row.duplicate_of = f"{result['partition']}:{result['offset']}"

@@ -1,61 +1,42 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The table drmq_outbox, which holds the jobs of a transaction until a worker forwards them.
+"""The sender's side of the outbox, which holds the jobs of a transaction until a worker forwards them.
 
-docs/outbox.md describes its columns. The Node library has the same statements.
+docs/outbox.md describes the table.
 """
 
 import contextlib
-import importlib
 import inspect
+import itertools
 import json
-import select
-import socket
-import threading
+import re
+import time
 import uuid
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from typing import Any
 
 from . import _trace
-from ._errors import Error
-from ._gateway import detect_vanishing
 from ._log import log
+from ._outbox_table import Connector, Database, vendor_of
 from ._queue import Capturing, NewJob, Queue, message_of
 from ._values import encode
 
-VERSION = 1
 INSERT_ROWS = 1000
 ID_BYTES_MAX = 255
-NOW = "(extract(epoch FROM statement_timestamp()) * 1000)::bigint"
-SQLITE_NOW = "CAST(round((julianday('now') - 2440587.5) * 86400000) AS integer)"
-COLUMNS = """CREATE TABLE IF NOT EXISTS drmq_outbox (
-    seq {seq}, id text NOT NULL UNIQUE DEFAULT ({id}), version integer NOT NULL DEFAULT 1,
-    queue text NOT NULL, data text NOT NULL, options {json} NOT NULL DEFAULT '{{}}',
-    created_ms bigint NOT NULL DEFAULT ({now}), due_ms bigint DEFAULT 0, sent_ms bigint, error text
-)"""
-SCHEMA = (
-    COLUMNS.format(seq="bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY", id="gen_random_uuid()", json="json", now=NOW),
-    "CREATE OR REPLACE FUNCTION drmq_outbox_notify() RETURNS trigger LANGUAGE plpgsql AS "
-    "'BEGIN NOTIFY drmq_outbox; RETURN NULL; END'",
-    "CREATE OR REPLACE TRIGGER notify AFTER INSERT ON drmq_outbox EXECUTE FUNCTION drmq_outbox_notify()",
-)
-SQLITE_SCHEMA = (
-    COLUMNS.format(
-        seq="integer PRIMARY KEY AUTOINCREMENT", id="lower(hex(randomblob(16)))", json="text", now=SQLITE_NOW
-    ),
-)
+JOB_BYTES_MAX = 8 << 20  # of a row's data and options
+WAKE_SECONDS = 0.01  # the least time between two notifications of a process
+NAME_RULE = "A queue's name must have 1 to 249 letters, digits and characters of ._-"
 
-Connector = Callable[[], Any]  # opens a connection in autocommit mode
 Statement = tuple[str, list[str]]
 
 
-def connector(dsn: str) -> Connector:
-    # PgBouncer may not support prepared statements.
-    options = {"autocommit": True, "prepare_threshold": None, "connect_timeout": 10}
-    return lambda: importlib.import_module("psycopg").connect(dsn, **options)
+def is_queue_name(name: str) -> bool:
+    return re.fullmatch("[A-Za-z0-9._-]{1,249}", name) is not None and name not in (".", "..")
 
 
-def placeholders(values: Sequence[object]) -> str:
-    return ",".join(["%s"] * len(values))
+def check_size(data: str, options: str) -> None:
+    size = len(data.encode()) + len(options.encode())
+    if size > JOB_BYTES_MAX:
+        raise ValueError(f"The job has {size} bytes, and the limit is {JOB_BYTES_MAX}")
 
 
 def check(job: NewJob) -> None:
@@ -70,6 +51,8 @@ def check(job: NewJob) -> None:
 
 def prepare(queue: Queue, name: str, jobs: list[NewJob], id: str | None = None) -> tuple[list[str], list[Statement]]:
     """Returns the ids of the jobs' rows, and the statements that insert them. `id` names the row of a single job."""
+    if not is_queue_name(queue.name):
+        raise ValueError(f"{NAME_RULE}, unlike {queue.name!r}")
     rows = []
     with _trace.sending(name, queue.name) as trace:
         for job in jobs:
@@ -78,6 +61,7 @@ def prepare(queue: Queue, name: str, jobs: list[NewJob], id: str | None = None) 
             if job.until_finished:
                 options["dedup_until"] = "finished"
             rows.append((id or str(uuid.uuid4()), queue.name, options.pop("value"), encode(options)))
+            check_size(*rows[-1][2:])
     ids = [row[0] for row in rows]
 
     if Capturing.gateway:
@@ -94,16 +78,59 @@ def prepare(queue: Queue, name: str, jobs: list[NewJob], id: str | None = None) 
 
 
 def is_async(connection: Any) -> bool:
-    return inspect.iscoroutinefunction(getattr(connection, "execute", None)) and hasattr(connection, "pgconn")
+    """Whether it is a connection of asyncpg, or an AsyncConnection of psycopg."""
+    is_psycopg = hasattr(connection, "pgconn") and inspect.iscoroutinefunction(getattr(connection, "execute", None))
+    return is_psycopg or hasattr(connection, "is_in_transaction")
 
 
-def insert(connection: Any, statements: list[Statement]) -> None:
+class Waker:
+    """Notifies the forwarder after a commit. In the transaction, NOTIFY would make all commits take turns."""
+
+    next_time = 0.0
+
+    @classmethod
+    def statement(cls, queue: str) -> str | None:
+        if (now := time.monotonic()) < cls.next_time:
+            return None
+        cls.next_time = now + WAKE_SECONDS
+        return f"NOTIFY drmq_outbox, '{queue}'"
+
+    @classmethod
+    def wake(cls, driver: Any, queue: str) -> None:
+        if statement := cls.statement(queue):
+            with contextlib.suppress(Exception), driver.cursor() as cursor:  # the forwarder also polls
+                cursor.execute(statement)
+
+
+def has_committed(driver: Any) -> bool:
+    """Whether a connection of psycopg commits each statement."""
+    status = getattr(getattr(driver, "info", None), "transaction_status", None)
+    return bool(status == 0 and getattr(driver, "autocommit", False))
+
+
+class Commit:
+    """Follows the transaction of a connection of Django."""
+
+    def __init__(self, connection: Any, queue: str) -> None:
+        self._connection, self._queue, self.is_seen = connection, queue, False
+        connection.on_commit(self._on_commit)
+
+    def _on_commit(self) -> None:
+        self.is_seen = True
+        if vendor_of(self._connection) == "postgresql":
+            Waker.wake(self._connection.connection, self._queue)
+
+    def is_pending(self) -> bool:
+        return any(hook[1] == self._on_commit for hook in self._connection.run_on_commit)
+
+
+def insert(connection: Any, queue: str, statements: list[Statement]) -> Commit | None:
     if Capturing.gateway:
-        return
-    if is_async(connection) or not hasattr(connection, "cursor"):
+        return None
+    if is_async(connection) or not hasattr(connection, "cursor") or inspect.iscoroutinefunction(connection.cursor):
         raise TypeError(
-            "connection must be one of psycopg or Django. With an AsyncConnection, use send_async. "
-            "With SQLAlchemy, pass session.connection().connection"
+            "connection must be one of psycopg or Django, and not a pool. With asyncpg or an AsyncConnection, use "
+            "send_async. With SQLAlchemy, pass session.connection().connection"
         )
     cursor = connection.cursor()
     try:
@@ -111,64 +138,34 @@ def insert(connection: Any, statements: list[Statement]) -> None:
             cursor.execute(*statement)
     finally:
         cursor.close()
+    if hasattr(connection, "on_commit"):
+        return Commit(connection, queue) if connection.in_atomic_block or connection.get_autocommit() else None
+    if has_committed(connection):
+        Waker.wake(connection, queue)
+    return None
 
 
-def has_row(connect: Connector, id: str) -> bool:
-    """Whether the row has committed and still waits. A sender need not have the right to read the table."""
+def numbered(text: str) -> str:
+    """Returns the statement with the placeholders of asyncpg. Its codecs for JSON would encode the options twice."""
+    numbers = itertools.count(1)
+    return re.sub("%s", lambda _: f"${next(numbers)}::text", text).replace("::text)", "::text::json)")
+
+
+async def insert_async(connection: Any, queue: str, statements: list[Statement]) -> None:
+    is_psycopg = hasattr(connection, "pgconn")
+    for text, values in statements:
+        await (connection.execute(text, values) if is_psycopg else connection.execute(numbered(text), *values))
+    is_over = has_committed(connection) if is_psycopg else not connection.is_in_transaction()
+    if statements and is_over and (statement := Waker.statement(queue)):
+        with contextlib.suppress(Exception):
+            await connection.execute(statement)
+
+
+def has_row(connect: Connector, id: str) -> bool | None:
+    """Whether the row has committed and still waits, or None if the sender has no right to read the table."""
     try:
         with contextlib.closing(Database(connect)) as database:
-            return bool(database.query("SELECT 1 FROM drmq_outbox WHERE id = %s", [id]))
+            return bool(database.query(f"SELECT 1 FROM drmq_outbox WHERE id = {database.literal(id)}"))
     except Exception as error:  # each driver has its own classes
         log.warning("Cannot read the outbox, so an earlier job with the same id may be taken for this one: %r", error)
-        return False
-
-
-def schema_of(connection: Any) -> Sequence[str]:
-    vendor = getattr(connection, "vendor", "postgresql")  # only Django's connections have one
-    if vendor not in ("postgresql", "sqlite"):
-        raise Error(f"The outbox needs PostgreSQL or SQLite, not {vendor}")
-    return SQLITE_SCHEMA if vendor == "sqlite" else SCHEMA
-
-
-class Database:
-    """The connection of a forwarder or a command."""
-
-    def __init__(self, connect: Connector) -> None:
-        self._connection = connect()
-        self.is_sqlite = schema_of(self._connection) is SQLITE_SCHEMA
-        self.now = SQLITE_NOW if self.is_sqlite else NOW
-        self._notices: list[object] = []
-
-    def close(self) -> None:
-        self._connection.close()
-
-    def query(self, text: str, values: Sequence[object] = ()) -> list[Any]:
-        with self._connection.cursor() as cursor:
-            cursor.execute(text, list(values))
-            return list(cursor.fetchall()) if cursor.description else []
-
-    def create(self) -> None:
-        for statement in schema_of(self._connection):
-            self.query(statement)
-
-    def listen(self) -> None:
-        if self.is_sqlite:
-            return
-        self.query("LISTEN drmq_outbox")
-        driver = self._connection.connection
-        if hasattr(driver, "add_notify_handler"):
-            driver.add_notify_handler(self._notices.append)
-        else:  # psycopg2
-            self._notices = driver.notifies
-        with socket.socket(fileno=socket.dup(driver.fileno())) as sock:
-            detect_vanishing(sock)
-        self._poll = select.poll()
-        self._poll.register(driver.fileno(), select.POLLIN)
-
-    def wait(self, stop: threading.Event) -> None:
-        """Returns when there may be new rows. No notifications arrive through PgBouncer, so it also returns early."""
-        if self.is_sqlite:
-            stop.wait(0.1)
-        elif not self._notices:  # the last query may have received one
-            self._poll.poll(500)
-        self._notices.clear()
+        return None

@@ -4,6 +4,7 @@
 import contextlib
 import logging
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -12,9 +13,9 @@ import threading
 from ._app import App
 from ._child import LOG_FORMAT, load
 from ._errors import Error
-from ._forwarder import CLAIM_MS, LATE_MS, Forwarder, summary
+from ._forwarder import CLAIM_MS, LATE_MS, Forwarder, Summary
 from ._log import log
-from ._outbox import VERSION, Connector, Database, placeholders
+from ._outbox_table import VERSION, Connector, Database, lenient
 from ._values import encode
 
 LISTED_ROWS = 100
@@ -30,17 +31,20 @@ def parse(words: list[str]) -> tuple[str, list[int]]:
 
 
 def list_rows(database: Database) -> int:
-    if not (text := summary(database)):
-        return 0
-    for seq, version, queue, age_ms, is_held, error, data in database.query(
-        f"SELECT seq, version, queue, {database.now} - created_ms, due_ms IS NULL, error, "
-        f"substr(CAST(data AS text), 1, 100) FROM drmq_outbox "
-        f"WHERE error IS NOT NULL OR created_ms <= {database.now} - {LATE_MS} "
+    if flaw := database.inspect():
+        print(flaw, file=sys.stderr)
+    if not (text := Summary.read(database).describe()):
+        return int(bool(flaw) and database.is_current)
+    texts = (f"substr(CAST({name} AS text), 1, {n})" for name, n in (("queue", 300), ("error", 1000), ("data", 100)))
+    for seq, version, age_ms, is_held, queue, error, data in database.query(
+        f"SELECT seq, version, {database.now} - created_ms, due_ms IS NULL, {', '.join(map(database.bytes_of, texts))} "
+        f"FROM drmq_outbox WHERE error IS NOT NULL OR created_ms <= {database.now} - {LATE_MS} "
         f"ORDER BY due_ms IS NULL DESC, seq LIMIT {LISTED_ROWS}"
     ):
-        reason = error if version == VERSION else f"The row has the newer format {version}"
-        state = "held" if is_held else "waiting"
-        print(encode({"row": seq, "queue": queue, "state": state, "age_ms": age_ms, "error": reason, "data": data}))
+        reason = error and lenient(error) if version == VERSION else f"The row has the newer format {version}"
+        row = {"row": seq, "queue": lenient(queue), "state": "held" if is_held else "waiting", "age_ms": age_ms}
+        line = encode(row | {"error": reason or None, "data": lenient(data)})
+        print(re.sub("[\x7f-\x9f\u2028-\u202e\u2066-\u2069]", lambda match: f"\\u{ord(match[0]):04x}", line))
     print(text, file=sys.stderr)
     return 1
 
@@ -48,7 +52,7 @@ def list_rows(database: Database) -> int:
 def change_rows(database: Database, verb: str, rows: list[int]) -> int:
     action = "UPDATE drmq_outbox SET due_ms = 0, sent_ms = NULL, error = NULL WHERE due_ms IS NULL"
     action = action if verb == "retry" else "DELETE FROM drmq_outbox WHERE TRUE"
-    changed = database.query(f"{action} {f'AND seq IN ({placeholders(rows)})' if rows else ''} RETURNING seq", rows)
+    changed = database.query(f"{action} {f'AND seq {database.among(rows)}' if rows else ''} RETURNING seq")
     print(f"Rows changed: {len(changed)}")
     if missing := set(rows) - {seq for (seq,) in changed}:
         raise Error(f"The outbox has no {'held ' * (verb == 'retry')}row {min(missing)}")

@@ -12,17 +12,18 @@ import socket
 import sys
 import traceback
 import uuid
-from collections.abc import Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from datetime import datetime
-from typing import Any
+from typing import Any, TypeVar
 
 from . import _app, _outbox
+from ._batch import STARTER
 from ._django_api import HAS_METADATA, PACKAGE, SUCCESSFUL, backends, base, exceptions, normalize_json, signals
 from ._errors import GatewayError, JobNotFound, PermanentFailure
 from ._job import Job, Policy, UnknownTask, current_job
 from ._leases import Source
 from ._log import log
-from ._queue import JobInfo, Queue
+from ._queue import Capturing, JobInfo, NewJob, Queue, SentJob
 from ._values import decode_result, decode_text, encode, milliseconds
 
 db, transaction, timezone, caching, loading, conf, checks = (
@@ -32,12 +33,14 @@ db, transaction, timezone, caching, loading, conf, checks = (
 Status = base.TaskResultStatus
 BaseTaskBackend: Any = backends.BaseTaskBackend
 
-APP_OPTIONS = {"url", "token", "token_file", "ca", "group", "convert_dicts"}
+APP_OPTIONS = {"url", "token", "token_file", "ca", "group", "convert_dicts", "ids_per_task"}
 OPTIONS = APP_OPTIONS | {"attempts", "backoff", "delays", "timeout", "keep_result", "database"}
 OPTIONS |= {"outbox", "send_timeout"}
 ID_HEADER, ENQUEUED_HEADER = "django-task-id", "django-enqueued-at"
 ARGUMENT_BYTES_MAX = 20_000  # larger arguments are not copied into the result
 SEND_TIMEOUT = "5s"  # a view waits for this long
+
+T = TypeVar("T")
 
 upgraded_urls: set[str] = set()
 
@@ -82,6 +85,24 @@ def find(path: str) -> Any:
     return task
 
 
+class TransactionalQueue(Queue):
+    """A queue of DjangoApp. Its plain jobs are sent like the tasks."""
+
+    _app: "DjangoApp"
+
+    async def send_async(self, data: Any, **options: Any) -> SentJob:
+        return await self._app._in_thread(lambda: self.send(data, **options), None)
+
+    def send_many(self, jobs: Iterable[Any]) -> list[SentJob]:
+        if isinstance(jobs, str | bytes | dict) or (connection := self._app._default_connection(self.name)) is None:
+            return super().send_many(jobs)
+        new = [job if isinstance(job, NewJob) else NewJob(job) for job in jobs]
+        ids, statements = _outbox.prepare(self, self.name, new)
+        commit = _outbox.insert(connection, self.name, statements)
+        sent: _app.SentTask[Any] = _app.SentTask(self, "", False, _commit=commit)
+        return list(self._app._in_outbox(sent, new, ids))
+
+
 class DjangoApp(_app.App):
     """Its tasks are imported by name when their first job arrives."""
 
@@ -90,11 +111,47 @@ class DjangoApp(_app.App):
         super().__init__(**{name: options[name] for name in APP_OPTIONS & options.keys()})
         self._settings["timeout"] = options.get("send_timeout", SEND_TIMEOUT)
         self._outbox = backend._connect if options.get("outbox") else None
-        self._backend = backend
+        self._backend, self._has_warned = backend, False
+        self._follows_transactions = options.get("outbox") == "all"
         self._policy = Policy.parse(
             options.get("attempts", _app.ATTEMPTS), options.get("backoff", _app.BACKOFF),
             options.get("timeout", _app.TIMEOUT), options.get("delays"),
         )
+
+    def _new_queue(self, name: str) -> Queue:
+        queue = TransactionalQueue(name, **self._settings)
+        queue._app = self
+        return queue
+
+    def _default_connection(self, task: str) -> Any:
+        connection = db.connections[self._backend._database]
+        if self._follows_transactions:
+            return connection
+        # Django's TestCase wraps each test in such a block.
+        if not self._has_warned and any(not getattr(one, "_from_testcase", 0) for one in connection.atomic_blocks):
+            self._has_warned = True
+            log.warning(
+                'A job of %s was sent inside a transaction, and runs even if that is rolled back. Set the option '
+                '"outbox": "all", or confirm this with options(connection=False)', task,
+            )
+        return None
+
+    def _after_commit(self, function: Callable[[], None]) -> None:
+        connection = db.connections[self._backend._database]
+        if self._follows_transactions and connection.in_atomic_block and not Capturing.gateway:
+            connection.on_commit(function)
+        else:
+            function()
+
+    async def _in_thread(self, function: Callable[[], T], connection: object) -> T:
+        """A connection of Django, with its transaction, belongs to the thread in which the ORM's calls run."""
+        if not hasattr(connection, "on_commit") and (connection is False or not self._follows_transactions):
+            return await super()._in_thread(function, connection)
+        result: T = await importlib.import_module("asgiref.sync").sync_to_async(function)()
+        return result
+
+    def _known_queues(self) -> Container[str]:
+        return {*self._backend.queues, *(task.queue for task in self.tasks.values())}
 
     def _source(self, queues: Sequence[str]) -> Source:
         if not (names := list(queues) or sorted(self._backend.queues)):
@@ -107,7 +164,7 @@ class DjangoApp(_app.App):
         return Source(queue._gateway, queue.group, dict.fromkeys(names, max(_app.ATTEMPTS, *attempts)), min(attempts))
 
     def _find(self, name: str) -> _app.Task[..., Any]:
-        if name not in self.tasks:
+        if name not in self.tasks and name != STARTER:
             try:
                 task = find(name)
             except Exception as error:
@@ -117,7 +174,7 @@ class DjangoApp(_app.App):
                 return self._backend._run(task, current_job(), list(args), kwargs)
 
             self.tasks[name] = _app.Task(self, run, name, task.queue_name, self._policy, {})
-        return self.tasks[name]
+        return super()._find(name)
 
 
 class Backend(BaseTaskBackend):  # type: ignore[misc]
@@ -143,6 +200,8 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         yield from super().check(**kwargs)
         if self.app._outbox and "drmq" not in conf.settings.INSTALLED_APPS:
             yield checks.Error('The option outbox needs "drmq" in INSTALLED_APPS, for its migration', id="drmq.E001")
+        if isinstance(self.options.get("outbox"), str) and self.options["outbox"] not in ("", "all"):
+            yield checks.Warning('The option outbox must be "all", True or False. It counts as True', id="drmq.W001")
         if self.app._outbox and db.connections[self._database].vendor not in ("postgresql", "sqlite"):
             yield checks.Error("The option outbox needs PostgreSQL or SQLite", id="drmq.E002")
 
@@ -160,7 +219,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         options = {
             "priority": (task.priority >= 0) + (task.priority > 0) + (task.priority > 50),
             "delay": task.run_after and max(0, (task.run_after - now).total_seconds()), "keep_result": self._keep,
-            "headers": {ENQUEUED_HEADER: now.isoformat()} | ({ID_HEADER: id} if id else {}),
+            "headers": {ENQUEUED_HEADER: now.isoformat()} | ({ID_HEADER: id} if id else {}), "connection": False,
         }
         return _app.Task(self.app, task.func, task.module_path, task.queue_name, self.app._policy, options)
 
@@ -174,7 +233,8 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         is_deferred, uses_outbox = follows_commit and connection.in_atomic_block, follows_commit and self.app._outbox
         if uses_outbox:
             assign(result, enqueued_at=timezone.now())
-            _outbox.insert(connection, self._sender(task, result.id, result.enqueued_at)._rows([data], result.id)[1])
+            statements = self._sender(task, result.id, result.enqueued_at)._rows([data], result.id)[1]
+            _outbox.insert(connection, task.queue_name, statements)
 
         def finish() -> None:
             try:
@@ -199,7 +259,9 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
     def _send(self, result: Any, data: dict[str, Any], is_id_known: bool) -> None:
         task, now = result.task, timezone.now()
         if has_job_ids(self.app.queue(task.queue_name)):
-            self._sender(task, result.id, now).options(id=result.id)._send([data])
+            sender = self._sender(task, result.id, now)
+            sender._options["id"] = result.id  # also with ids_per_task
+            sender._send([data])
         else:
             sender = self._sender(task, result.id if is_id_known else None, now)
             old_id = f"{task.queue_name}/{task.module_path}/{sender._send([data])[0].id}"

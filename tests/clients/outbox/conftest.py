@@ -10,7 +10,7 @@ from postgres import Postgres
 
 @pytest.fixture(scope="session")
 def postgres():
-    with Postgres("fsync=off") as server:
+    with Postgres("fsync=off", "max_prepared_transactions=1") as server:
         os.environ.update(server.environment)
         yield server
 

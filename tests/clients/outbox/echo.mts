@@ -1,22 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
-// The twin of echo.py. With the argument "send" or "early", it is a test of the sender.
+// The twin of echo.py. With the argument "send", "early" or "wake", it is a test of the sender.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { App, ResultTimeout } from "drmq";
 import pg from "pg";
 
 const pool = new pg.Pool();
 export const app = new App({ outbox: pool });
 const echo = app.task("echo", { keepResult: "1h" }, (value: unknown) => value);
+app.task("echo.count", (summary: { total: number }) => summary.total);
 
 if (process.argv[2] === "send") {
   const connection = await pool.connect();
   const task = echo.options({ connection });
   await connection.query("BEGIN");
   const lost = await task.send("rolled back");
+  await task.batch(["rolled back"]);
   await connection.query("ROLLBACK; BEGIN");
   const sent = await task.sendMany([["node"], ["\0\ud800'"]]);
   await task.options({ id: "later", delay: "1h", expires: "1h", priority: 3 }).send("later");
-  await assert.rejects(task.batch([1]), /take no connection/);
+  const batch = await task.batch([1, 2]);
+  assert.equal((await batch.status()).state, "sending");
+  await assert.rejects(task.schedule("s", { every: "1h" }, 1), /take no connection/);
+  await assert.rejects(task.send("x".repeat(8 << 20)), /the limit is/);
+  await assert.rejects(app.declare("echo", { queue: "a b" }).options({ connection }).send(), /queue's name/);
   await assert.rejects(echo.options({ connection: pool }).send(1), /must be a client/);
   await assert.rejects(new App().declare("echo").options({ connection }).send(), /No worker would forward/);
   await assert.rejects(sent[0].result({ timeout: 0 }), ResultTimeout);
@@ -25,6 +32,7 @@ if (process.argv[2] === "send") {
   const stop = new AbortController();
   const working = process.argv[3] === "work" && app.work({ signal: stop.signal });
   assert.deepEqual(await Promise.all(sent.map((job) => job.result({ timeout: "120s" }))), ["node", "\0\ud800'"]);
+  assert.equal((await batch.wait({ timeout: "120s" })).succeeded, 2);
   await assert.rejects(lost.result({ timeout: 0 }), ResultTimeout);
   stop.abort();
   await working;
@@ -49,5 +57,17 @@ if (process.argv[2] === "early") {
   const cancelling = later.cancel();
   await working(async () => assert.deepEqual([await second.result({ timeout: "120s" }), await cancelling], ["second", true]));
   connection.release();
+  await pool.end();
+}
+
+if (process.argv[2] === "wake") {
+  const [connection, listener] = [await pool.connect(), await pool.connect()];
+  const notified = once(listener, "notification");
+  await listener.query("LISTEN drmq_outbox");
+  await connection.query("BEGIN");
+  await echo.options({ connection }).send(1);
+  await connection.query("COMMIT").finally(() => connection.release());
+  assert.equal((await notified)[0].payload, "tasks");
+  listener.release();
   await pool.end();
 }

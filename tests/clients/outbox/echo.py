@@ -7,3 +7,8 @@ app = drmq.App(outbox="")  # the variables of libpq select the database
 @app.task(name="echo", keep_result="1h")
 def echo(value):
     return value
+
+
+@app.task(name="echo.count")
+def count(batch):
+    return batch.total

@@ -2,7 +2,7 @@
 import importlib
 import os
 
-from drmq.django import PACKAGE
+from drmq.django import PACKAGE, app
 
 api = importlib.import_module(os.environ.get("TASKS_API", PACKAGE))  # an application may use the backport on Django 6
 
@@ -30,6 +30,15 @@ def fail():
 def unstorable():
     note("unstorable")
     return object()
+
+
+def triple(number):
+    note(number)
+    return 3 * number
+
+
+triples = {alias: app(alias).task(queue="default", keep_result="1h")(triple)
+           for alias in ("sqlite", "all_sqlite", "all_postgres")}
 
 
 def broken_receiver(**_):

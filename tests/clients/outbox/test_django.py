@@ -2,6 +2,7 @@
 """Django's contract, with the installed tasks API. tests/interop/django.bats repeats this for each version."""
 import contextlib
 import importlib
+import io
 import os
 import re
 import subprocess
@@ -12,6 +13,7 @@ from pathlib import Path
 import django.test.utils
 import drmq
 import pytest
+from asgiref.sync import async_to_sync
 from django.core.cache import cache
 from django.core.management import call_command
 from django.db import connections, transaction
@@ -70,6 +72,79 @@ def test_a_task_runs_once_if_its_transaction_commits_and_any_process_finds_it(si
     for id in lost.id, "", "nonsense", "other-" + 32 * "a", "default/os.system/0:0", "default/a.b/" + 32 * "a":
         with pytest.raises(drmq.django.exceptions.TaskResultDoesNotExist):
             task.get_result(id)
+
+
+@pytest.mark.parametrize("alias, database", [("all_sqlite", "default"), ("all_postgres", "postgres")])
+def test_with_the_value_all_every_send_follows_the_transaction(site, drmq_node, start, alias, database):
+    def send(first):
+        task.schedule(f"s{first}", first, every="1h")
+        queue.send(first)
+        return [task.options(id=first).send(first), async_to_sync(task.send_async)(first + 1),
+                *task.send_many([first + 2])], task.batch([first + 3, first + 4])
+
+    def listed(*words):
+        return subprocess.run(words, capture_output=True, text=True, timeout=120, check=True).stdout
+
+    task = site.triples[alias]
+    queue = task.app.queue("plain")
+    with contextlib.suppress(ZeroDivisionError), transaction.atomic(database):
+        lost, _ = send(10)
+        direct = task.options(connection=False).send(1)
+        raise ZeroDivisionError
+    with pytest.raises(drmq.NoResult, match="rolled back"):
+        lost[1].result()
+    with transaction.atomic(database):
+        jobs, batch = send(20)
+        for wait in jobs[0].result, jobs[0].cancel, async_to_sync(jobs[1].result_async), batch.wait:
+            with pytest.raises(drmq.Error, match="has not committed. Wait after"):
+                wait()
+    assert (batch.refresh().state, batch.total) == ("sending", 2)
+    with task.app.worker("default"):
+        assert [job.result(120) for job in (direct, *jobs)] + list(batch.wait(120).results()) == [3, 60, 63, 66, 69, 72]
+    assert sorted(map(int, Path("runs").read_text().split())) == [1, 20, 21, 22, 23, 24]
+    assert listed("drmq-recv", queue.name, "-e") == "20\n"
+    assert re.findall(r"^s\d+", listed("drmqctl", "schedules", "list"), re.M) == ["s20"]
+    assert jobs[0].id == ("id:site_tasks.triple:20" if alias == "all_sqlite" else "id:20")
+
+
+def test_without_the_value_all_a_direct_send_in_a_transaction_warns_once(site, drmq_node, caplog):
+    task = site.triples["sqlite"]
+    task.send(1)
+    with transaction.atomic():
+        task.options(connection=False).send(2)
+        assert not caplog.messages
+        assert [task.send(3).id, task.send(4).id] == ["0:2", "0:3"]
+    assert ['"outbox": "all"' in message for message in caplog.messages] == [True]
+
+
+def test_a_commit_is_announced_after_its_end(site, postgres, monkeypatch):
+    monkeypatch.setattr(drmq._outbox.Waker, "next_time", 0)
+    with drmq._outbox_table.connector("")() as listener:
+        listener.execute("LISTEN drmq_outbox")
+        with transaction.atomic("postgres"):
+            site.double.using(backend="postgres").enqueue(1)
+        assert [notice.payload for notice in listener.notifies(timeout=120, stop_after=1)] == ["default"]
+        listener.execute("DELETE FROM drmq_outbox")
+
+
+def test_the_migration_of_a_released_table_keeps_its_rows_and_can_be_shown(site, postgres):
+    def schema():
+        text = subprocess.check_output([postgres.programs / "pg_dump", "--schema-only"], text=True)
+        return re.sub(r"\\\w*restrict.*", "", text)
+
+    fresh = schema()
+    released = (Path(__file__).parents[2] / "golden/outbox/v1.sql").read_text()
+    shown = call_command("sqlmigrate", "drmq", "0002", database="postgres", stdout=io.StringIO())
+    for migrate in lambda: postgres.psql(shown), lambda: call_command("migrate", database="postgres", verbosity=0):
+        call_command("migrate", "drmq", "zero", database="postgres", verbosity=0)
+        postgres.psql("DROP TABLE IF EXISTS drmq_outbox_leases;" + released)
+        call_command("migrate", "drmq", "0001", fake=True, database="postgres", verbosity=0)
+        migrate()
+        assert schema() == fresh and postgres.psql("SELECT count(*) FROM drmq_outbox") == "8\n"
+    postgres.psql("DELETE FROM drmq_outbox")
+    for target in "0001", "0002":
+        call_command("migrate", "drmq", target, verbosity=0)
+    assert "CREATE TABLE" in call_command("sqlmigrate", "drmq", "0001", stdout=io.StringIO())
 
 
 def test_failed_results_have_times_and_a_finished_task_is_not_repeated(site, work):

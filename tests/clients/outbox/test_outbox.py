@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The forwarders of both libraries, on PostgreSQL. outbox.bats sets $NODE_APP to the compiled echo.mts."""
+"""The cases of the outbox. Each names the setups that it runs in: a library's forwarder, and a database.
+
+outbox.bats sets $NODE_APP to the compiled echo.mts.
+"""
 import asyncio
 import concurrent.futures
 import contextlib
@@ -10,22 +13,26 @@ import os
 import random
 import re
 import signal
+import sqlite3
 import subprocess
 import sys
 import threading
+import time
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
+import asyncpg
 import drmq
 import psycopg
 import pytest
 import sqlalchemy.orm
 from drmq.testing import TemporaryNode
-from echo import app, echo
+from echo import app, count, echo
+from postgres import PgBouncer
 from waiting import until
 
 ROOT = Path(__file__).parents[3]
-GOLDEN = (ROOT / "tests/golden/outbox/v1.sql").read_text()
+RELEASED, GOLDEN = ((ROOT / f"tests/golden/outbox/v{n}.sql").read_text() for n in (1, 2))
 NODE_APP = os.environ["NODE_APP"]
 COMMANDS = {
     "python": [sys.executable, "-m", "drmq", "echo"],
@@ -34,9 +41,22 @@ COMMANDS = {
 WAIT = 120
 
 
-@pytest.fixture(params=COMMANDS, ids="{}_command".format)
-def command(request):
-    return COMMANDS[request.param]
+def on(*databases):
+    setups = [f"{name}_{database}" for database in databases for name in COMMANDS]
+    return pytest.mark.parametrize("place", [setup for setup in setups if setup != "node_sqlite"])
+
+
+direct, pooled, anywhere = on("postgres"), on("postgres", "pgbouncer"), on("postgres", "pgbouncer", "sqlite")
+
+
+@pytest.fixture
+def place():
+    return "python_postgres"
+
+
+@pytest.fixture
+def command(place):
+    return [*COMMANDS["python"][:-1], "drmq.django:sqlite"] if "sqlite" in place else COMMANDS[place.split("_")[0]]
 
 
 @pytest.fixture
@@ -51,13 +71,30 @@ small_window = pytest.mark.parametrize("node", [["--set=limits.dedup_ids=10"]], 
 
 
 @pytest.fixture
-def sql(postgres):
+def pooler(postgres, place, monkeypatch):
+    with contextlib.ExitStack() as stack:
+        if "pgbouncer" in place:
+            monkeypatch.setenv("PGPORT", stack.enter_context(PgBouncer(postgres)).environment["PGPORT"])
+        yield
+
+
+@pytest.fixture
+def sql(pooler, place, start, monkeypatch):
+    """Creates the outbox. The queries of the test itself bypass PgBouncer."""
     def query(text, *values):
-        with psycopg.connect(autocommit=True) as connection:
+        if "sqlite" in place:
+            with contextlib.closing(sqlite3.connect("db", WAIT, isolation_level=None)) as connection:
+                return connection.execute(text.replace("%s", "?"), values).fetchall()
+        with psycopg.connect(port=5432, autocommit=True, client_encoding="UTF8") as connection:
             cursor = connection.execute(text, values or None)
             return cursor.fetchall() if cursor.description else None
 
-    query("DROP SCHEMA public CASCADE; CREATE SCHEMA public;" + GOLDEN.partition("INSERT INTO")[0])
+    if "sqlite" in place:
+        monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "site_settings")
+        monkeypatch.setenv("SQLITE_FILE", "db")
+        run(sys.executable, "-m", "django", "migrate", check=True)
+    else:
+        query("ALTER ROLE shop RESET ALL; DROP SCHEMA public CASCADE; CREATE SCHEMA public;" + schema_of(GOLDEN))
     return query
 
 
@@ -99,6 +136,10 @@ def proxy(node):
         server.shutdown()
 
 
+def schema_of(golden):
+    return golden.partition("INSERT INTO")[0]
+
+
 def run(*command, **options):
     return subprocess.run(command, capture_output=True, text=True, timeout=WAIT, **options)
 
@@ -111,8 +152,14 @@ def insert(sql, queue, data, options="{}"):
     sql("INSERT INTO drmq_outbox (queue, data, options) VALUES (%s, %s, %s)", queue, data, options)
 
 
+def insert_many(sql, queue, count):
+    sql(f"WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < {count}) "
+        f"INSERT INTO drmq_outbox (queue, data) SELECT '{queue}', n FROM s")
+
+
 def drained(sql, left=0):
-    until(lambda: sql("SELECT count(*) FROM drmq_outbox") == [(left,)], WAIT, lambda: sql("TABLE drmq_outbox LIMIT 5"))
+    until(lambda: sql("SELECT count(*) FROM drmq_outbox") == [(left,)], WAIT,
+          lambda: sql("SELECT seq, queue, error FROM drmq_outbox LIMIT 5"))
 
 
 def stored(queue):
@@ -134,28 +181,35 @@ def flood(queue):
     tool(f"drmq-send {queue} --json", input="\n".join(lines))
 
 
+def kill(process, sql):
+    process.kill()
+    process.wait()
+    sql("UPDATE drmq_outbox_leases SET until_ms = 0 WHERE holder IS NOT NULL")
+
+
 def interrupt(forwarder, proxy, sql, when, **environment):
     """Kills a forwarder during a send, and lets its claim end."""
     proxy.fault = when
     process = forwarder(proxy.url, **environment)
     until(proxy.is_hanging.is_set, WAIT)
-    process.kill()
-    process.wait()
+    kill(process, sql)
     sql("UPDATE drmq_outbox SET due_ms = 0")
 
 
-def writer_of(*queues):
-    tool("drmqctl users add app --no-password")
+def writer_of(*queues, user="app"):
+    tool(f"drmqctl users add {user} --no-password")
     for queue in queues:
-        tool(f"drmqctl acl allow app write --topic {queue}")
-    return tool("drmqctl tokens create app").strip()
+        tool(f"drmqctl acl allow {user} write --topic {queue}")
+    return tool(f"drmqctl tokens create {user}").strip()
 
 
+@pooled
 def test_a_job_exists_exactly_if_its_transaction_commits(start, command, node, sql):
     worker = start(*command, "--processes", "1")
-    with psycopg.connect() as early, psycopg.connect() as late:
+    with psycopg.connect() as early, psycopg.connect(prepare_threshold=None) as late:
         slow = echo.options(connection=early).send("first row, last commit")
         lost = echo.options(connection=late).send("rolled back")
+        echo.options(connection=late).batch(["rolled back"])
         late.rollback()
         task = echo.options(connection=late)
         sent = task.send_many(["python", "\0\ud800'"])
@@ -164,7 +218,10 @@ def test_a_job_exists_exactly_if_its_transaction_commits(start, command, node, s
             raise psycopg.Rollback
         start_at = datetime(2020, 1, 1, tzinfo=timezone.utc)
         expired = task.options(start_at=start_at, expires=start_at + timedelta(1)).send("expired")
+        batch, again = (task.batch(range(3), id="b", then=count) for _ in "12")
+        assert (batch.refresh().state, batch.id) == ("sending", "")
         late.commit()
+        assert list(batch.wait(WAIT).results()) == [0, 1, 2] and again.wait(WAIT).id == batch.id
         assert [job.result(WAIT) for job in sent] == ["python", "\0\ud800'"]
         for job in slow, lost:
             with pytest.raises(drmq.ResultTimeout, match="still in the outbox"):
@@ -176,25 +233,28 @@ def test_a_job_exists_exactly_if_its_transaction_commits(start, command, node, s
     drained(sql)
     later = echo.job("later").info()
     assert later.state == "delayed" and timedelta(minutes=55) < later.due_at - later.sent_at <= timedelta(minutes=61)
-    assert echo.options(delay="1h").send("direct").id == "0:7"
+    assert echo.options(delay="1h").send("direct").id == "0:15"
     worker.terminate()
     assert worker.wait(WAIT) == 0
-    until(lambda: sql("SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'") == [(1,)], WAIT)
+    assert sql("SELECT holder FROM drmq_outbox_leases WHERE name = 'leader'") == [(None,)]
 
 
-def test_the_golden_table_is_the_one_that_is_created_and_its_rows_are_sent(postgres, command, sql, forwarder):
+@pooled
+def test_the_released_table_is_forwarded_and_migrated_to_the_golden_one(postgres, command, sql, forwarder, start):
     def schema():
-        return re.sub(r"\\\w*restrict.*", "", tool(f"{postgres.programs}/pg_dump --schema-only"))
+        return re.sub(r"\\\w*restrict.*", "", tool(f"{postgres.programs}/pg_dump --schema-only -p 5432"))
 
     golden = schema()
-    sql("DROP FUNCTION drmq_outbox_notify CASCADE; DROP TABLE drmq_outbox")
+    sql("DROP TABLE drmq_outbox, drmq_outbox_leases")
+    assert run(*command, "--outbox", "create").returncode == 0 and schema() == golden
+    sql("DROP TABLE drmq_outbox, drmq_outbox_leases")
     assert run(*command, "--outbox", "list").returncode == 1
     forwarder()
     logged("Cannot use the table drmq_outbox")
-    assert run(*command, "--outbox", "create").returncode == 0
-    assert schema() == golden
+    postgres.psql(schema_of(RELEASED))
+    logged("has an earlier schema")
     guide = (ROOT / "docs/outbox.md").read_text().partition("```sql\n")[2].partition("```")[0]
-    postgres.psql(GOLDEN[GOLDEN.index("INSERT INTO"):] + guide)
+    postgres.psql(RELEASED.removeprefix(schema_of(RELEASED)) + guide)
     drained(sql)
     assert stored("golden") == [
         '{"task":"echo","args":["é",9007199254740993]}', '"options"', '"chosen id"', '"debounced"',
@@ -204,7 +264,34 @@ def test_the_golden_table_is_the_one_that_is_created_and_its_rows_are_sent(postg
     assert (message["key"], message["priority"], message["headers"]["trace"]) == ("k", 2, "7")
     assert json.loads(stored("mail")[0]) == {"task": "shop.welcome", "args": [42]}
 
+    # A long transaction delays the migration, but no inserts.
+    with psycopg.connect() as long:
+        long.execute("INSERT INTO drmq_outbox (queue, data) VALUES ('q', 'long')")
+        migration = start(*command, "--outbox", "create")
+        until(lambda: sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), WAIT)
+        insert(sql, "q", "meanwhile")
+    assert migration.wait(WAIT) == 0 and schema() == golden
+    drained(sql)
+    sql(RELEASED[RELEASED.index("CREATE FUNCTION"):RELEASED.index("INSERT INTO")])  # as the released command does
+    done = run(*command, "--outbox", "list")
+    assert done.returncode == 1 and "restored the outbox's trigger" in done.stderr
+    sql("UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'drmq_outbox_due'::regclass")
+    assert run(*command, "--outbox", "create").returncode == 0 and schema() == golden
 
+
+@direct
+def test_the_golden_leases_and_batch_are_accepted(postgres, command, node, sql, start):
+    postgres.psql(GOLDEN.removeprefix(schema_of(GOLDEN)))
+    start(*command, "--processes", "1")
+    drained(sql)
+    id = app.queue("tasks").job("batch").result(WAIT)
+    assert list(drmq.Batch(app.queue("tasks"), {"batch": id, "state": "sending"}, int).wait(WAIT).results()) == [7]
+    callback = {"jobs": [], "group": "workers", "then": {"topic": "foreign", "value": "x"}}
+    with pytest.raises(drmq.JobFailed, match="has no task"):
+        app.queue("tasks").send({"task": "drmq.batch", "args": ["k", json.dumps(callback)]}).result(WAIT)
+
+
+@on("postgres", "sqlite")
 @small_window
 @pytest.mark.parametrize("when", ["before", "after"])
 def test_a_killed_send_is_stored_once_after_its_id_is_evicted(forwarder, proxy, sql, when):
@@ -220,6 +307,7 @@ def test_a_killed_send_is_stored_once_after_its_id_is_evicted(forwarder, proxy, 
     assert stored("q").count("mine") == 1
 
 
+@direct
 def test_an_earlier_job_with_the_same_id_does_not_count_as_the_killed_send(forwarder, proxy, sql):
     for data, when in ("first", "after"), ("second", "before"):
         proxy.is_hanging.clear()
@@ -228,10 +316,11 @@ def test_an_earlier_job_with_the_same_id_does_not_count_as_the_killed_send(forwa
         ran = tool("drmq-recv q -g workers -e")
         process = forwarder()
         drained(sql)
-        process.kill()
+        kill(process, sql)
         assert ran + tool("drmq-recv q -g workers -e") == f"{data}\n"
 
 
+@on("pgbouncer", "sqlite")
 @small_window
 def test_a_killed_send_whose_job_may_be_forgotten_is_held(forwarder, proxy, node, sql, command):
     insert(sql, "q", "mine")
@@ -256,6 +345,7 @@ def test_a_killed_send_whose_job_may_be_forgotten_is_held(forwarder, proxy, node
     assert stored("q") == ["next", "mine"]
 
 
+@on("pgbouncer")
 def test_a_forwarder_that_hangs_is_replaced_and_deletes_no_row_of_a_recreated_table(forwarder, proxy, sql):
     insert(sql, "q", "old")
     proxy.fault = "after"
@@ -264,8 +354,7 @@ def test_a_forwarder_that_hangs_is_replaced_and_deletes_no_row_of_a_recreated_ta
     hung.send_signal(signal.SIGSTOP)
     other = forwarder()
     drained(sql)
-    other.kill()
-    other.wait()
+    kill(other, sql)
     sql("TRUNCATE drmq_outbox RESTART IDENTITY")
     insert(sql, "q", "new")
     proxy.fault = None
@@ -275,6 +364,7 @@ def test_a_forwarder_that_hangs_is_replaced_and_deletes_no_row_of_a_recreated_ta
     assert stored("q") == ["old", "new"]
 
 
+@anywhere
 def test_rows_that_cannot_be_sent_block_no_others_and_are_reported(forwarder, sql, command):
     tool("drmqctl topics create q denied --partitions 1")
     token = writer_of("q")
@@ -283,7 +373,7 @@ def test_rows_that_cannot_be_sent_block_no_others_and_are_reported(forwarder, sq
     insert(sql, "q", "x" * 20_000_000)
     insert(sql, "no such/name", "poison")
     sql("INSERT INTO drmq_outbox (queue, data, version, created_ms) VALUES ('q', 'future', 2, 0)")
-    sql("INSERT INTO drmq_outbox (queue, data) SELECT 'denied', n FROM generate_series(1, 1500) n")
+    insert_many(sql, "denied", 1500)
     insert(sql, "q", "good")
     forwarder(DRMQ_TOKEN=token)
     drained(sql, 1508)
@@ -303,6 +393,7 @@ def test_rows_that_cannot_be_sent_block_no_others_and_are_reported(forwarder, sq
     assert listed(command) == []
 
 
+@pooled
 def test_rows_wait_for_a_quota_a_full_disk_the_cluster_and_the_database(forwarder, proxy, postgres, node, sql):
     forwarder(proxy.url)
     for status in 429, 507, 503:
@@ -318,8 +409,6 @@ def test_rows_wait_for_a_quota_a_full_disk_the_cluster_and_the_database(forwarde
     node.start()
     postgres.start()
     drained(sql)
-    until(lambda: sql("SELECT 1 FROM pg_stat_activity WHERE query ~ 'UPDATE drmq_outbox' AND pid <> pg_backend_pid()"))
-    sql("DROP TRIGGER notify ON drmq_outbox")  # as behind PgBouncer
     insert(sql, "q", "polled")
     drained(sql)
     assert stored("q") == ["429", "507", "503", "away", "polled"]
@@ -362,12 +451,23 @@ def test_sqlalchemy_asyncio_and_workers_in_the_same_process(start, node, sql):
                     wrong()
             with pytest.raises(ValueError, match="No worker would forward"):
                 await drmq.App().task(print).options(connection=connection).send_async()
-            return await task.send_async(43)
+            sent.append(await task.send_async(43))
+        async with asyncpg.create_pool(min_size=1) as pool, pool.acquire() as connection:
+            await connection.set_type_codec("json", schema="pg_catalog", encoder=json.dumps, decoder=json.loads)
+            with contextlib.suppress(ZeroDivisionError):
+                async with connection.transaction():
+                    await echo.options(connection=connection).send_async("rolled back")
+                    raise ZeroDivisionError
+            sent.append(await echo.options(connection=connection).send_async(44))
+            with pytest.raises(TypeError, match="send_async"):
+                echo.options(connection=connection).send(1)
+            with pytest.raises(TypeError, match="not a pool"):
+                await echo.options(connection=pool).send_async(1)
 
-    sent.append(asyncio.run(send()))
-    assert sql("SELECT count(*) FROM drmq_outbox") == [(2,)]
+    asyncio.run(send())
+    assert sql("SELECT count(*) FROM drmq_outbox") == [(3,)]
     with app.worker():
-        assert [job.result(WAIT) for job in sent] == [42, 43]
+        assert [job.result(WAIT) for job in sent] == [42, 43, 44]
     assert start("node", NODE_APP, "send", "work").wait(WAIT) == 0
 
 
@@ -378,6 +478,10 @@ def test_a_job_of_both_libraries_can_be_used_before_it_is_forwarded(start, node,
         for wrong in {"id": ""}, {"id": "é" * 128}, {"priority": 4}, {"id": "a", "until_finished": True, "expires": 1}:
             with pytest.raises(ValueError):
                 task.options(**wrong).send("invalid")
+        with pytest.raises(ValueError, match="the limit is"):
+            task.send("x" * (8 << 20))
+        with pytest.raises(ValueError, match="queue's name"):
+            drmq.App(outbox="").task(queue="a b")(print).options(connection=connection).send()
         assert sql("SELECT count(*) FROM drmq_outbox") == [(0,)]
         reused = task.options(id="reused", until_finished=True)
         with app.worker():
@@ -396,6 +500,7 @@ def test_a_job_of_both_libraries_can_be_used_before_it_is_forwarded(start, node,
     assert start("node", NODE_APP, "early").wait(WAIT) == 0
 
 
+@direct
 def test_a_worker_replaces_its_forwarder_which_ends_with_it(start, command, node, sql):
     def forwarders():
         children = " ".join(path.read_text() for path in Path(f"/proc/{worker.pid}/task").glob("*/children")).split()
@@ -409,3 +514,136 @@ def test_a_worker_replaces_its_forwarder_which_ends_with_it(start, command, node
     logged("forwarder of the outbox has ended")
     worker.kill()
     until(lambda: sql("SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'") == [(1,)], WAIT)
+
+
+def test_senders_of_both_libraries_need_only_insert_and_notify_after_the_commit(start, node, sql, monkeypatch):
+    sql("DROP ROLE IF EXISTS sender; CREATE ROLE sender LOGIN; GRANT USAGE ON SCHEMA public TO sender;"
+        "GRANT INSERT ON drmq_outbox TO sender")
+    monkeypatch.setattr(drmq._outbox.Waker, "next_time", 0)
+    with psycopg.connect(autocommit=True) as listener, psycopg.connect(user="sender", autocommit=True) as connection:
+        listener.execute("LISTEN drmq_outbox")
+        echo.options(connection=connection).send(1)
+        assert [notice.payload for notice in listener.notifies(timeout=WAIT, stop_after=1)] == ["tasks"]
+    with psycopg.connect(user="sender") as connection:
+        connection.tpc_begin("two phases")
+        echo.options(connection=connection).send(2)
+        connection.tpc_prepare()
+        connection.tpc_commit()
+    assert start("node", NODE_APP, "wake", PGUSER="sender").wait(WAIT) == 0
+
+
+@direct
+def test_a_forwarder_acts_on_a_notification(forwarder, sql):
+    """A poll of an empty table leads to no claim."""
+    sql("""CREATE TABLE claims ();
+        CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO claims SELECT; RETURN NULL; END';
+        CREATE TRIGGER note AFTER UPDATE ON drmq_outbox EXECUTE FUNCTION note()""")
+    forwarder()
+    until(lambda: sql("NOTIFY drmq_outbox, 'q'") or sql("SELECT 1 FROM claims"), WAIT)
+
+
+@on("pgbouncer")
+def test_no_listener_stays_on_a_pooled_connection(forwarder, sql):
+    forwarder()
+    insert(sql, "q", "polled")
+    drained(sql)
+    with contextlib.ExitStack() as stack:
+        for _ in range(4):  # the open transactions occupy different connections of the pool
+            assert not stack.enter_context(psycopg.connect()).execute("SELECT pg_listening_channels()").fetchall()
+
+
+@pooled
+def test_a_forwarder_sets_what_it_relies_on(forwarder, sql):
+    sql("""ALTER ROLE shop SET synchronous_commit = off;
+        ALTER ROLE shop SET default_transaction_isolation = serializable;
+        CREATE TABLE seen (sync text, isolation text);
+        CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            INSERT INTO seen VALUES (current_setting('synchronous_commit'), current_setting('transaction_isolation'));
+            RETURN NULL;
+        END $$;
+        CREATE TRIGGER note AFTER UPDATE OR DELETE ON drmq_outbox EXECUTE FUNCTION note()""")
+    insert(sql, "q", "job")
+    forwarder()
+    drained(sql)
+    assert sql("SELECT DISTINCT * FROM seen") == [("on", "read committed")]
+    with psycopg.connect() as connection:
+        assert connection.execute("SHOW synchronous_commit").fetchall() == [("off",)]
+
+
+@pooled
+@pytest.mark.parametrize("encoding", ["SQL_ASCII", "LATIN1"])
+def test_other_encodings(forwarder, command, sql, monkeypatch, place, encoding):
+    sql(f"CREATE DATABASE {place}_{encoding} ENCODING {encoding} TEMPLATE template0")
+    monkeypatch.setenv("PGDATABASE", f"{place}_{encoding}".lower())
+    assert run(*command, "--outbox", "create").returncode == 0
+    sql("INSERT INTO drmq_outbox (id, queue, data) VALUES ('é''', 'q', 'é'), ('b', 'q', convert_from('\\xff', %s))",
+        encoding)
+    forwarder()
+    drained(sql, held := encoding == "SQL_ASCII")
+    assert stored("q") == (["é"] if held else ["é", "ÿ"])
+    until(lambda: [row["data"] for row in listed(command)] == ["\ufffd"] * held, WAIT)
+
+
+@anywhere
+def test_ids_are_not_rounded_and_that_of_another_task_is_reported(forwarder, sql):
+    ids = [2**53, 2**53 + 1, f"{2**53 + 3}.0", 10**21, 0]
+    for id in *ids, f'"{2**53 + 3}"', f'"{10**21}"', '"0"':
+        insert(sql, "q", str(id), f'{{"headers":{{"a":"\\"{2**60}"}},"dedup_id":{id}}}')
+    for task in "first", "second":
+        insert(sql, "named", f'{{"task":"{task}"}}', '{"dedup_id":"order-1"}')
+    forwarder()
+    drained(sql)
+    assert stored("q") == list(map(str, ids))
+    logged("Task second was not sent, because task first has used the id .order-1")
+
+
+@anywhere
+def test_the_text_of_a_row_stays_text_and_a_huge_row_is_not_read(forwarder, sql, command, place):
+    insert(sql, name := "a\nFORGED \x1b[2J\x9b'\\", "\x7f\x9b")
+    insert(sql, "q", "x", '{"a\\nFORGED":1}')
+    huge = "hex(zeroblob(5000000))" if "sqlite" in place else "repeat('x', 100000000)"  # SQLite is in the process
+    sql(f"INSERT INTO drmq_outbox (queue, data) VALUES ('q', {huge})")
+    process = forwarder()
+    until(lambda: sql("SELECT count(error) FROM drmq_outbox") == [(3,)], WAIT)
+    text = run(*command, "--outbox", "list").stdout
+    assert name in [json.loads(line)["queue"] for line in text.splitlines()]
+    assert not re.search("^FORGED|[\x1b\x7f\x9b]", text + Path("log").read_text(), re.M)
+    assert int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{process.pid}/status").read_text())[1]) < 150_000
+
+
+@pooled
+def test_blocked_rows_are_read_only_for_the_reports(forwarder, sql):
+    def rows_read():
+        sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE pid <> pg_backend_pid() "
+            "AND backend_type = 'client backend'")  # they publish their statistics when they end
+        return sql("SELECT seq_tup_read + (SELECT sum(idx_tup_read) FROM pg_stat_user_indexes WHERE relid = t.relid) "
+                   "FROM pg_stat_user_tables t WHERE relname = 'drmq_outbox'")[0][0]
+
+    tool("drmqctl topics create q denied --partitions 1")
+    insert_many(sql, "denied", 20_000)
+    sql("ANALYZE drmq_outbox")
+    before, begin = rows_read(), time.monotonic()
+    process = forwarder(DRMQ_TOKEN=writer_of("q"))
+    for n in range(20):
+        insert(sql, "q", str(n))
+        until(lambda: not sql("SELECT 1 FROM drmq_outbox WHERE seq = %s", 20_001 + n), WAIT)
+    kill(process, sql)
+    reports = 1 + (time.monotonic() - begin) // 5
+    assert rows_read() - before < 20_000 * (reports + 1)
+
+
+@pooled
+def test_one_forwarder_leads_and_another_takes_the_queue_that_it_is_denied(forwarder, sql):
+    def holders():
+        return dict(sql("SELECT name, holder FROM drmq_outbox_leases WHERE holder IS NOT NULL AND name <> 'secret'"))
+
+    tool("drmqctl topics create a b --partitions 1")
+    leader = forwarder(DRMQ_TOKEN=writer_of("a", user="ann"))
+    first = until(holders, WAIT)["leader"]
+    forwarder(DRMQ_TOKEN=writer_of("a", "b", user="bob"))
+    for queue in "abab":
+        insert(sql, queue, "job")
+        drained(sql)
+    assert holders() == {"leader": first, "queue:b": (second := holders()["queue:b"])} and first != second
+    leader.terminate()
+    until(lambda: holders() == {"leader": second}, WAIT, holders)

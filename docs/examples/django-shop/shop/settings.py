@@ -21,4 +21,4 @@ DATABASES = {
 }
 
 # DRMQ_URL names the gateway.
-TASKS = {"default": {"BACKEND": "drmq.django.Backend", "QUEUES": ["default", "mail"], "OPTIONS": {"outbox": True}}}
+TASKS = {"default": {"BACKEND": "drmq.django.Backend", "QUEUES": ["default", "mail"], "OPTIONS": {"outbox": "all"}}}

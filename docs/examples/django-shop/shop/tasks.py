@@ -21,11 +21,10 @@ def send_receipt(number: int) -> None:
     send_mail(f"Order {number}", f"Thank you for: {', '.join(order.products)}", "shop@example.org", [order.email])
 
 
-@task()
-def fulfil(number: int) -> None:
-    """The batch starts atomically with the end of this task, so it starts once."""
-    items = [(number, product) for product in Order.objects.get(pk=number).products]
-    make_label.chain_batch(items, then=ship.bind(number), on_failure=give_up.bind(number))
+def fulfil(order: Order) -> None:
+    """The batch commits with the caller's transaction."""
+    items = [(order.pk, product) for product in order.products]
+    make_label.batch(items, then=ship.bind(order.pk), on_failure=give_up.bind(order.pk))
 
 
 @app.task(queue="default", attempts=5)

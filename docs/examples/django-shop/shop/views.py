@@ -41,7 +41,7 @@ def place_order(request: HttpRequest) -> JsonResponse:
         with transaction.atomic():
             order = Order.objects.create(**form.cleaned_data)
             tasks.send_receipt.enqueue(order.pk)
-            tasks.fulfil.enqueue(order.pk)
+            tasks.fulfil(order)
             for product in order.products:
                 reserve(product)
     except SoldOut as error:
