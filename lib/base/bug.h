@@ -107,8 +107,14 @@
         X(SPLIT_MOVES_EARLY, "split-moves-early") /* a child moves with its parent's messages */   \
         X(SPLIT_DELETES_COLD, "split-deletes-cold") /* a drop deletes objects in the bucket */     \
         X(SPLIT_STALE_KEY, "split-stale-key") /* a key is looked up only where the client asks */  \
-        X(BACKUP_NO_HOLD, "backup-no-hold")   /* leaders append during a backup's hold */          \
-        X(KEEP_CHRONICLE, "keep-chronicle")   /* what a node remembers is not freed */
+        X(RETRY_IGNORES_ID, "retry-ignores-id") /* a retry runs beside another job of its id */    \
+        X(RESULT_UNCLAIMED, "result-unclaimed") /* a lease that has ended stores a result */       \
+        X(STEP_NEW_KEY, "step-new-key")         /* each leader has its own key for a follow-up */  \
+        X(BATCH_SKIPS_LEASED, "batch-skips-leased")     /* a delivered job counts as ended */      \
+        X(CANCEL_SKIPS_WAITING, "cancel-skips-waiting") /* a job in back-off stays queued */       \
+        X(RETRY_RIVALS, "retry-rivals")     /* two retries of a letter are in flight */            \
+        X(BACKUP_NO_HOLD, "backup-no-hold") /* leaders append during a backup's hold */            \
+        X(KEEP_CHRONICLE, "keep-chronicle") /* what a node remembers is not freed */
 
 enum bug {
         BUG_NONE,
