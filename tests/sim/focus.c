@@ -225,6 +225,15 @@ static const struct sim_focus focuses[] = {
                 .value_bytes_max = 100,
         },
         {
+                .name = "slots",
+                .fault_usec = 20 * USEC_PER_SEC,
+                .n_servers = 3,
+                .parts = SIM_PART_LIMITER,
+                .acts = CRASHES | CUTS | ACT(BREAK) | ACT(PAUSE) | ACT(SLOW_DISK),
+                .pause_max_usec = 6 * USEC_PER_SEC,
+                .value_bytes_max = 100,
+        },
+        {
                 .name = "schedules",
                 .fault_usec = 30 * USEC_PER_SEC,
                 .n_servers = 3,

@@ -1184,6 +1184,8 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         }
         if (run->check && has(run, SIM_PART_DISPATCHER))
                 run->dispatcher = sim_dispatcher_start(&run->clients, o->seed);
+        if (run->check && has(run, SIM_PART_LIMITER))
+                run->limiter = sim_limiter_start(&run->clients, run->servers, o->seed);
         if (run->owners.all)
                 sim_owners_start(&run->owners);
         if (run->check && has(run, SIM_PART_KEEPER))

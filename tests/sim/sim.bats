@@ -282,6 +282,18 @@ exercised() {
         found receive-lowest job-restarts priority
 }
 
+@test "planted: a shard returns slots whose jobs are still leased" {
+        found slots-overgrant slots slots
+}
+
+@test "planted: slots of the rate arrive full at another shard" {
+        found slots-refill slots tokens
+}
+
+@test "the limits of a group hold while its shards are split" {
+        drmq-sim --focus slots --moves --count "$(volume 2 30)" --every-check --quiet
+}
+
 @test "planted: the balancer leaves the leaders uneven, and reports nothing to do" {
         found balance-no-leaders balance leaders-even
 }

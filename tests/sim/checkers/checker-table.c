@@ -21,8 +21,8 @@ static const struct sim_checker checkers[] = {
         { "premature", "job-restarts", false },
         { "dropped", "job-restarts", false },
         /* check-slots.h */
-        { "slots", NULL, false },
-        { "tokens", NULL, false },
+        { "slots", "slots", false },
+        { "tokens", "slots", false },
         /* check-messages.c */
         { "acknowledged", "crashes", true }, /* an acknowledged message is at its offset */
         { "invented", "crashes", true },     /* a message that is read was sent, byte for byte */
