@@ -33,6 +33,8 @@
 
 #define FEATURE_LEVEL_STEPS 10u
 #define FEATURE_LEVEL_LEADER_STEPS 11u
+/* Of approvals and other marks (state/groups/steps.h), and of the further terms of a step. */
+#define FEATURE_LEVEL_STEP_MARKS 12u
 #define STEP_LEVEL_ERROR "follow-up jobs and batches need feature level 10 (see drmqctl nodes)"
 #define BATCH_LEVEL_ERROR "a list of batches needs feature level 11 (see drmqctl nodes)"
 #define STEP_PREFIX "drmq-steps."

@@ -10,6 +10,7 @@
 #include "state/groups/group-receive.h"
 #include "state/groups/jobs-moved.h"
 #include "state/groups/position-metadata.h"
+#include "state/groups/stalls.h"
 #include "state/groups/starts.h"
 #include "state/operation.h"
 #include "state/groups/timer-clock.h"
@@ -77,6 +78,7 @@ void groups_init(struct groups *gs) {
         map_init(&gs->by_id, id_compare);
         map_init(&gs->delaying, delaying_compare);
         list_init(&gs->touched);
+        list_init(&gs->stalled);
         list_init(&gs->assigned);
         list_init(&gs->changed);
         list_init(&gs->dying);
@@ -179,7 +181,7 @@ uint64_t group_next_dying(struct group *g, uint64_t offset) {
 }
 
 bool group_is_served(const struct group *g) {
-        return g->pause == GROUP_RUNS && !g->partition->steps;
+        return !group_is_paused(g) && !g->partition->steps;
 }
 
 const char *group_why_paused(const struct group *g) {
@@ -190,7 +192,7 @@ const char *group_why_paused(const struct group *g) {
                 return "by the breaker: more than half of its last messages were dead letters";
         case GROUP_RUNS:
         default:
-                return "";
+                return group_why_stalled(g);
         }
 }
 
@@ -565,6 +567,7 @@ static void group_free(struct groups *gs, struct group *g) {
         list_remove(&g->tripped);
         list_remove(&g->trimmed);
         list_remove(&g->timed);
+        list_remove(&g->stalled);
         map_remove(&gs->by_name, &g->by_name);
         map_remove(&gs->by_id, &g->by_id);
         mem_free(g->name);
@@ -611,6 +614,7 @@ int group_new(
         list_init(&g->trimmed);
         list_init(&g->deadlines);
         list_init(&g->timed);
+        list_init(&g->stalled);
         g->used_ms = gs->entry_ms;
         if (map_insert(&gs->by_name, &key, &g->by_name, NULL) < 0 ||
             map_insert(&gs->by_id, &id, &g->by_id, NULL) < 0) {
@@ -676,6 +680,7 @@ int group_finish(struct group *g, uint64_t first, uint64_t last) {
         if (offsets_add(&g->done, first, last) < 0)
                 return -ENOMEM;
         group_keys_on_finished(g, first, last);
+        steps_on_jobs(CONTAINER_OF(g->groups, struct state, groups), g->partition, first, last + 1);
         if (first <= g->first_offset)
                 group_advance(g);
         return 0;
@@ -1024,6 +1029,7 @@ int group_get(struct state *s,
         (*ret)->flags = flags;
         (*ret)->first_offset = (*ret)->next_offset =
                 MAX(p->first_offset, MIN(offset, p->next_offset));
+        steps_on_jobs(s, p, p->first_offset, (*ret)->first_offset);
         return 0;
 }
 
@@ -1398,6 +1404,8 @@ int group_apply_change(struct state *s, struct operation *op) {
         }
 
         group_touch(&s->groups, g);
+        if (op->kind != GROUP_CHANGE_PAUSE && op->kind != GROUP_CHANGE_RESUME)
+                steps_on_jobs(s, g->partition, 0, OFFSET_MAX);
         switch (op->kind) {
         case GROUP_CHANGE_PAUSE:
                 g->pause = GROUP_PAUSED;

@@ -327,6 +327,8 @@ static int apply_cancel(struct state *s, uint64_t partition_id, uint64_t offset)
                 return GROUP_FULL; /* I3 */
 
         expiring_on_ended(&p->policy.expiring, offset, offset);
+        steps_on_jobs(s, p, offset, offset + 1);
+        s->steps.needs_review |= p->steps != NULL;
         r = mark(js, key, offset);
         for (struct group *g = groups_first_of(&s->groups, p); r >= 0 && g; g = group_next_of(g))
                 if (is_done(g, offset) || is_dying(g, offset) || group_lease(g, offset))

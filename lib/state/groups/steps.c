@@ -17,6 +17,14 @@ struct tally_run {
         struct batch_tally *tally;
 };
 
+enum { MARK_STORER, MARK_APPROVAL };
+
+struct step_mark {
+        struct step_node by_key; /* source id, kind, first offset */
+        uint64_t end;
+        char *storer; /* empty for an approval */
+};
+
 static int key_compare(const void *key, const struct map_node *n) {
         const uint64_t *a = key, *b = CONTAINER_OF(n, struct step_node, node)->key;
 
@@ -51,6 +59,8 @@ void steps_init(struct steps *x) {
         map_init(&x->receipts, key_compare);
         map_init(&x->tallies, key_compare);
         map_init(&x->runs, key_compare);
+        map_init(&x->marks, key_compare);
+        list_init(&x->changed);
 }
 
 /* ---- Receipts ---- */
@@ -102,6 +112,7 @@ static void tally_free(struct state *s, struct batch_tally *t) {
         while ((run = list_pop(&t->runs, struct tally_run, link)))
                 node_free(&s->steps.runs, &run->by_place);
         offsets_done(&t->open);
+        list_remove(&t->changed);
         mem_free(t->group);
         node_free(&s->steps.tallies, &t->by_step);
 }
@@ -116,6 +127,7 @@ tally_new(struct state *s, const uint64_t *key, struct partition *p, char **grou
                 t->group = TAKE_PTR(*group);
                 offsets_init(&t->open);
                 list_init(&t->runs);
+                list_init(&t->changed);
         }
         return t;
 }
@@ -207,6 +219,79 @@ bool tally_has_ended(const struct state *s, struct batch_tally *t, int64_t now_m
         return at == UINT64_MAX;
 }
 
+int64_t tally_expiry_ms(const struct batch_tally *t) {
+        const struct expiring *e = &t->partition->policy.expiring;
+
+        for (size_t i = 0; i < e->n && e->ranges[i].first <= t->hint; i++)
+                if (t->hint < e->ranges[i].end)
+                        return e->ranges[i].at_ms;
+        return 0;
+}
+
+static void tally_touch(struct state *s, struct batch_tally *t) {
+        if (list_is_empty(&t->changed))
+                list_append(&s->steps.changed, &t->changed);
+}
+
+void steps_on_jobs(struct state *s, const struct partition *p, uint64_t first, uint64_t end) {
+        if (first >= end)
+                return;
+        for (const struct map_node *n = map_find_le(&s->steps.runs, KEY(p->id, first))
+                                                ?: map_first(&s->steps.runs);
+             n && key_compare(KEY(p->id, end), n) > 0;
+             n = map_next(n))
+                tally_touch(s, ((const struct tally_run *) n)->tally);
+}
+
+/* ---- Marks ---- */
+
+static struct step_mark *
+mark_before(const struct state *s, uint64_t source_id, uint64_t kind, uint64_t offset) {
+        struct step_mark *m = (void *) map_find_le(&s->steps.marks, KEY(source_id, kind, offset));
+
+        return m && m->by_key.key[0] == source_id && m->by_key.key[1] == kind ? m : NULL;
+}
+
+const char *step_storer(const struct state *s, uint64_t source_id, uint64_t step) {
+        const struct step_mark *m = mark_before(s, source_id, MARK_STORER, step);
+
+        return m && step < m->end ? m->storer : NULL;
+}
+
+bool step_is_approved(const struct state *s, uint64_t source_id, uint64_t step) {
+        return map_find(&s->steps.marks, KEY(source_id, MARK_APPROVAL, step));
+}
+
+/* Drops the marks that end at or before @end. */
+static void marks_drop(struct state *s, uint64_t source_id, uint64_t end) {
+        struct step_mark *m;
+
+        for (uint64_t kind = MARK_STORER; kind <= MARK_APPROVAL; kind++)
+                while ((m = node_between(&s->steps.marks,
+                                         KEY(source_id, kind),
+                                         KEY(source_id, kind, end))) &&
+                       m->end <= end) {
+                        mem_free(m->storer);
+                        node_free(&s->steps.marks, &m->by_key);
+                }
+}
+
+/* Takes @storer if it succeeds. */
+static int
+mark_add(struct state *s, uint64_t source_id, uint64_t first, uint64_t end, char **storer) {
+        const uint64_t kind = (*storer)[0] ? MARK_STORER : MARK_APPROVAL;
+        struct step_mark *m = kind == MARK_STORER ? mark_before(s, source_id, kind, first) : NULL;
+
+        if (!m || m->end != first || !streq(m->storer, *storer))
+                m = node_get(&s->steps.marks, KEY(source_id, kind, first), sizeof(*m));
+        if (!m)
+                return -ENOMEM;
+        mem_free(m->storer);
+        m->storer = TAKE_PTR(*storer);
+        m->end = end;
+        return 0;
+}
+
 /* ---- Sources ---- */
 
 static int source_new(struct state *s, struct partition *p) {
@@ -230,11 +315,15 @@ void steps_on_partition_gone(struct state *s, struct partition *p) {
         MAP_FOREACH(&s->steps.tallies, n) {
                 struct batch_tally *t = (void *) n;
 
-                if (t->partition == p || t->by_step.key[0] == p->id) /* I3 */
-                        tally_free(s, t);
+                if (t->partition != p && t->by_step.key[0] != p->id) /* I3 */
+                        continue;
+                tally_free(s, t);
+                s->steps.needs_review = true;
         }
+        marks_drop(s, p->id, UINT64_MAX);
         if (!p->steps)
                 return;
+        s->steps.needs_review = true;
         list_remove(&p->steps->active);
         offsets_done(&p->steps->finished);
         p->steps = mem_free(p->steps);
@@ -323,11 +412,36 @@ int steps_apply_finish(struct state *s, struct operation *op) {
                 tally_free(s, t);
 
         r = offsets_add(&p->steps->finished, op->offset, last);
+        if (s->steps.marks.n_nodes > 0)
+                marks_drop(s, p->id, offsets_next_gap(&p->steps->finished, 0));
         if (r >= 0 && op->group[0] && !state_position(s, op->group, p->id, &position))
                 r = group_get(s, op->group, p->id, /* offset= */ 0, GROUP_NO_BREAKER, &g);
         for (g = groups_first_of(&s->groups, p); r >= 0 && g; g = group_next_of(g))
                 r = group_follow(g, op->offset, last);
         return r < 0 ? r : GROUP_DONE;
+}
+
+void steps_write_mark(struct byte_writer *w,
+                      uint64_t source_id,
+                      uint64_t first,
+                      uint64_t end,
+                      const char *storer) {
+        WRITE_OP(w, GROUP_OP_STEPS_MARK, source_id, first, end - first - 1);
+        byte_writer_string(w, storer);
+}
+
+int steps_apply_mark(struct state *s, struct operation *op) {
+        const uint64_t end = op->offset + op->n_more + 1;
+        struct partition *p;
+        int r;
+
+        if (end <= op->offset)
+                return -EBADMSG;
+        r = state_get_partition(s, op->partition_id, &p);
+        if (r < 0)
+                return r;
+        marks_drop(s, p->id, p->first_offset);
+        return mark_add(s, p->id, op->offset, end, &op->text) ?: GROUP_DONE;
 }
 
 void steps_write_sent(struct byte_writer *w,
@@ -410,6 +524,7 @@ int steps_apply_member(struct state *s, struct operation *op) {
 
         if (!t || op->index >= t->partition->next_offset)
                 return GROUP_UNKNOWN;
+        tally_touch(s, t);
         if (offsets_remove(&t->open, op->offset, op->offset) < 0)
                 return -ENOMEM;
         if (op->code == GROUP_OP_BATCH_SUCCESS)
@@ -509,5 +624,37 @@ int steps_decode(struct state *s, struct byte_reader *b) {
         for (size_t i = 0; i < ELEMENTSOF(decoders); i++)
                 for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
                         r = decoders[i](s, b);
+        return r;
+}
+
+bool step_marks_are_used(const struct state *s) {
+        return s->steps.marks.n_nodes > 0;
+}
+
+void step_marks_encode(const struct state *s, struct byte_writer *w) {
+        byte_writer_uleb(w, s->steps.marks.n_nodes);
+        MAP_FOREACH(&s->steps.marks, n) {
+                const struct step_mark *m = (void *) n;
+
+                byte_writer_uleb(w, m->by_key.key[0]);
+                byte_writer_uleb(w, m->by_key.key[2]);
+                byte_writer_uleb(w, m->end);
+                byte_writer_string(w, m->storer);
+        }
+}
+
+int step_marks_decode(struct state *s, struct byte_reader *b) {
+        int r = 0;
+
+        for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--) {
+                const uint64_t id = byte_reader_uleb(b), first = byte_reader_uleb(b),
+                               end = byte_reader_uleb(b);
+                _cleanup_(mem_freep) char *storer = byte_reader_string(b, STEP_STORER_BYTES_MAX);
+
+                if (!storer)
+                        return byte_reader_result(b);
+                r = state_partition(s, id) && first < end ? mark_add(s, id, first, end, &storer)
+                                                          : -EBADMSG;
+        }
         return r;
 }

@@ -7,6 +7,7 @@
  *     source    a partition of steps that the leader has claimed, and which of them are finished
  *     receipt   a partition has the messages of one piece of a step, which may be on another shard
  *     tally     the jobs of a batch that have not succeeded. It belongs to the step that sends or awaits them.
+ *     mark      a client has stored these steps, and lends them only its own rights; or an administrator has approved one
  *
  *  I1  The groups of a source are given no messages. They follow its finished steps, so that those are deleted.
  *  I2  A receipt is logged with its messages. It is kept until the step's shard reports that the step is finished.
@@ -14,16 +15,21 @@
  *  I3  A tally exists only while its step and its jobs are on one shard. All its jobs are in one partition.
  *  I4  A job of a tally is pending until its group has finished it, or it is cancelled or deleted, or has expired and is
  *      not running. Then it has failed.
+ *  I5  Whatever can end a tally, except for the passing of time, adds it to steps.changed.
  *
  * drmq-log(5) describes the operations and the checkpoint section.
  */
 
 #include "base/list.h"
+#include "base/text/job-result.h"
 #include "state/groups/offsets.h"
 
 struct group;
+struct operation;
 struct partition;
 struct state;
+
+#define STEP_STORER_BYTES_MAX 65535u
 
 struct step_source {
         struct partition *partition;
@@ -52,6 +58,7 @@ struct batch_tally {
         struct offsets open;
         struct list runs;
         uint64_t hint; /* the leader's: where a job was last found to be pending */
+        struct list changed;
 };
 
 struct steps {
@@ -59,6 +66,10 @@ struct steps {
         struct list active; /* sources that may have steps that the leader has not seen */
         struct map receipts, tallies;
         struct map runs; /* an index that leads from a job to its tally */
+        struct map marks;
+        /* The leader's notes. */
+        struct list changed; /* I5 */
+        bool needs_review;   /* a step was cancelled, has left the shard, or has lost its tally */
 };
 
 /* A piece of a step, and where its messages are. */
@@ -78,6 +89,18 @@ uint64_t tally_n_succeeded(struct batch_tally *t);
 uint64_t tally_n_pending(const struct state *s, struct batch_tally *t, int64_t now_ms);
 /* Whether no job is pending. This is fast if one is. */
 bool tally_has_ended(const struct state *s, struct batch_tally *t, int64_t now_ms);
+/* Returns when the job that tally_has_ended() has last found expires, or 0. */
+int64_t tally_expiry_ms(const struct batch_tally *t);
+
+/* Returns NULL unless the step has such a mark. */
+const char *step_storer(const struct state *s, uint64_t source_id, uint64_t step);
+bool step_is_approved(const struct state *s, uint64_t source_id, uint64_t step);
+/* Marks the steps from @first up to, but not including, @end. An empty @storer approves step @first instead. */
+void steps_write_mark(struct byte_writer *w,
+                      uint64_t source_id,
+                      uint64_t first,
+                      uint64_t end,
+                      const char *storer);
 
 void steps_write_claim(struct byte_writer *w, uint64_t source_id);
 /* The tally of step @first passes to step @next, unless that is 0. Any other tally in the range is dropped.
@@ -118,7 +141,13 @@ void steps_init(struct steps *x);
 void steps_done(struct state *s);
 void steps_on_messages(struct state *s, struct partition *p);
 void steps_on_partition_gone(struct state *s, struct partition *p);
+/* I5. The jobs from @first up to, but not including, @end may no longer be pending. */
+void steps_on_jobs(struct state *s, const struct partition *p, uint64_t first, uint64_t end);
+int steps_apply_mark(struct state *s, struct operation *op);
 
 bool steps_are_used(const struct state *s);
 void steps_encode(const struct state *s, struct byte_writer *w);
 int steps_decode(struct state *s, struct byte_reader *b);
+bool step_marks_are_used(const struct state *s);
+void step_marks_encode(const struct state *s, struct byte_writer *w);
+int step_marks_decode(struct state *s, struct byte_reader *b);

@@ -399,6 +399,7 @@ int partition_trim(struct state *s, struct partition *p, uint64_t offset, uint64
         s->policies.n_deletions += first > p->first_offset;
         transactions_on_trim(s, p, first);
         starts_trim(s, p->id, first);
+        steps_on_jobs(s, p, p->first_offset, first);
         p->first_offset = first;
         partition_recount(s, p);
         policies_touch(s, p);
@@ -425,6 +426,7 @@ static int add_dead_range(struct state *s,
         if (r.first <= p->first_offset)
                 return partition_trim(s, p, r.end, /* n_bytes= */ 0);
 
+        steps_on_jobs(s, p, r.first, r.end);
         from = to = dead_index(pp, r.first - 1);
         for (; to < pp->n_dead && pp->dead[to].first <= r.end; to++) {
                 r.first = MIN(r.first, pp->dead[to].first);
