@@ -141,6 +141,19 @@ int conn_set_outside_user(struct conn *c,
         return 0;
 }
 
+void conn_end_with_token(struct conn *c) {
+        const struct access_token *t =
+                access_find_token(auth_state(c->broker), c->principal.token_id);
+        struct io *io = c->broker->io;
+        int64_t left_ms;
+
+        if (!t || t->expires_ms == 0)
+                return;
+        left_ms = MIN(MAX(t->expires_ms - io_wall_ms(io), INT64_C(0)), JOB_DELAY_MS_MAX);
+        if (io_timer_set(io, &c->session_timer, io_now(io) + (usec_t) left_ms * USEC_PER_MSEC) < 0)
+                conn_close(c, CONN_END_MEMORY);
+}
+
 void conn_end_session(struct conn *c) {
         io_timer_cancel(c->broker->io, &c->session_timer);
         c->groups = mem_free(c->groups);

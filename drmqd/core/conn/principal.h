@@ -78,6 +78,8 @@ int conn_set_outside_user(struct conn *c,
                           const char *method);
 /* Forgets the groups and the expiry time of an outside user. */
 void conn_end_session(struct conn *c);
+/* Ends the session when the client's token or access key expires, so that no request that waits outlasts it. */
+void conn_end_with_token(struct conn *c);
 /* Keeps the login valid if the password changes to that of @next. */
 void principal_expect_password(struct principal *p, const struct access_user *next);
 /* Gives a new connection the identity of its transport. */

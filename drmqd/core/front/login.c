@@ -71,6 +71,7 @@ static void respond(struct request *r, bool is_done) {
         login_add_hints(c, &response);
         if (is_done) {
                 c->principal = c->login->principal;
+                conn_end_with_token(c);
                 response.user = c->principal.name;
                 login_state_free(c);
         }
