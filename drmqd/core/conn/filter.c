@@ -83,6 +83,12 @@ bool filter_shows_group(struct conn *c, const char *group, uint64_t partition_id
         return v.grants.rights & RIGHT_DESCRIBE || sees_group_on(&v, group, partition_id);
 }
 
+bool filter_denies_group(struct conn *c, const char *group) {
+        const struct grants grants = c ? conn_grants(c) : (struct grants){};
+
+        return grants_denied(&grants, ACL_GROUP, group) & (RIGHT_READ | RIGHT_DESCRIBE);
+}
+
 bool filter_shows_content(struct conn *c, uint64_t partition_id) {
         const struct topic_partition *tp =
                 state_topic_partition(broker_metadata_state(c->broker), partition_id);

@@ -16,6 +16,7 @@
 #include "base/alloc.h"
 #include "drmqd/core/groups/letter.h"
 #include "drmqd/core/node/mirrored.h"
+#include "drmqd/core/conn/filter.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/jobs/job-call.h"
 #include "drmqd/core/service/jobs/result-index.h"
@@ -49,6 +50,7 @@ struct search {
                 uint64_t limit;      /* the end of the partition */
                 uint64_t low, high;  /* the blocks that a binary search has left, if any */
                 uint64_t group; /* job_group_hash() of the group whose letters it has; 0: results */
+                bool is_hidden; /* the client is denied that group, so it gets no error text */
         } places[];
 };
 
@@ -130,7 +132,8 @@ static void respond_pending(struct job_call *call, struct group *g, uint64_t off
         Drmq__Proto__ResultGetResponse answer = DRMQ__PROTO__RESULT_GET_RESPONSE__INIT;
         const struct lease *l = g ? group_lease(g, offset) : NULL;
         const struct waiting *w = g ? group_waiting(g, offset) : NULL;
-        const size_t n = l && l->progress ? strlen(l->progress) : 0;
+        const bool is_hidden = g && filter_denies_group(call->request->conn, g->name);
+        const size_t n = l && l->progress && !is_hidden ? strlen(l->progress) : 0;
         struct buf *b = n > 0 ? buf_new(n) : NULL;
         _cleanup_(slice_done) struct slice progress = {};
         char error[FAILURE_SUMMARY_SIZE];
@@ -140,10 +143,10 @@ static void respond_pending(struct job_call *call, struct group *g, uint64_t off
                 buf_unref(b);
         }
         answer.attempt = 1 + (l ? l->n_failures : w ? waiting_n_failures(w) : 0);
-        if (g) {
+        if (g)
                 answer.status = (char *) (names[job_state(g, offset)] ?: "");
+        if (g && !is_hidden)
                 answer.last_error = failures_text(g, offset, error);
-        }
         request_answer(call->request, &answer, NULL, 0, &progress, progress.size > 0);
         job_call_free(call);
 }
@@ -273,7 +276,9 @@ static void on_read(struct job_call *call) {
         if (found) {
                 if (x->lists_neighbors && place->group == 0)
                         list_neighbors(call, b);
-                respond(call, place->group != 0 ? STATE(DEAD) : STATE(DONE), found);
+                respond(call,
+                        place->group != 0 ? STATE(DEAD) : STATE(DONE),
+                        place->is_hidden ? NULL : found);
                 return;
         }
         if (x->is_fetching || has_unreadable)
@@ -421,6 +426,8 @@ static bool add_places(struct job_call *call,
                                 .low = p->first_offset / RESULT_BLOCK,
                                 .high = only ? (end - 1) / RESULT_BLOCK + 1 : 0,
                                 .group = group ? job_group_hash(group) : 0,
+                                .is_hidden =
+                                        group && filter_denies_group(call->request->conn, group),
                         };
         }
         return true;
