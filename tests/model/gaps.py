@@ -5,7 +5,7 @@ INTERFACES = "http", "sqs", "tools", "python", "node"
 
 # Operations and options | interfaces | reason
 TABLE = """
-id until_finished priority expires keep_result | sqs | SendMessage has no such parameter on a standard queue.
+id until_finished priority expires keep_result | sqs | SendMessage has no such parameter, and its own ids name no job.
 send_batch batch_status | sqs tools | Only the HTTP API and the libraries start batches with callbacks.
 cancel_batch | http sqs tools | The libraries do this by cancelling each job of the batch.
 take ack fail extend | python node | A library's worker holds and ends its own leases; see work.
@@ -17,11 +17,11 @@ chain | sqs tools | SQS has no atomic follow-up. The tools have pipelines instea
 pipeline | http sqs python node | These chain jobs instead.
 result | sqs tools | SQS has no results, and drmq-send waits only for the jobs that it has sent itself.
 show cancel | sqs | SQS cannot name a message that the caller has not received.
-listing run pause | sqs python node | These are an operator's commands.
+listing counts why list_batches run pause | sqs python node | These are an operator's commands.
 retry retry_all redrive delete_letter | sqs python node | These are an operator's commands.
 purge create delete | python node | These are an operator's commands. A library's send creates a missing queue.
-purge_letters add_partition | http sqs python node | Only drmqctl has these commands.
-lost_response | sqs | SendMessage on a standard queue stores a repetition again, as at Amazon.
+purge_letters add_partition pause_group | http sqs python node | Only drmqctl has these commands.
+send_many | sqs tools | These report no position for each job, or take one id for a whole command.
 lost_response | tools | The tools connect to each node, past any proxy. The simulator loses libdrmq's responses.
 """
 ROWS = [[cell.strip() for cell in line.split("|")] for line in TABLE.strip().splitlines()]

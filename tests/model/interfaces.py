@@ -38,7 +38,7 @@ class Delivery(NamedTuple):
 class Plan(NamedTuple):
     """What a worker's handler does with each job."""
 
-    outcome: str  # ack, fail or reject
+    outcome: str  # ack, fail, reject, or opaque to return something other than JSON
     as_task: bool = False
     chain_to: str | None = None  # the follow-up has the job's key, and its name with a plus sign
 
@@ -55,6 +55,10 @@ def data_of(name: str) -> dict[str, Any]:
 def position_of(text: str) -> Position:
     partition, offset = text.split(":")
     return int(partition), int(offset)
+
+
+def is_fifo(queue: Queue) -> bool:
+    return queue.name.endswith(".fifo")
 
 
 def present(**fields: Any) -> dict[str, Any]:
@@ -101,8 +105,14 @@ class Http(Interface):
 
     def send(self, queue: Queue, job: Job, patience: float = LIMIT) -> tuple[Position | None, bool | None]:
         path = f"/topics/{queue}/produce" + "?dedup_until=finished" * job.until_finished
-        reply = self.call(job.user, "POST", path, self.message(job), None if job.id else uuid.uuid4().hex)
+        key = uuid.uuid4().hex if job.until_finished or not job.id else None
+        reply = self.call(job.user, "POST", path, self.message(job), key)
         return (reply["partition"], reply["offset"]), "duplicate" in reply
+
+    def send_many(self, queue: Queue, jobs: list[Job]) -> list[tuple[Position, bool]]:
+        path = f"/topics/{queue}/produce" + "?dedup_until=finished" * jobs[0].until_finished
+        rows = self.call(jobs[0].user, "POST", path, [self.message(job) for job in jobs])["results"]
+        return [((row["partition"], row["offset"]), "duplicate" in row) for row in rows]
 
     def send_batch(self, user: str, queue: Queue, batch: Batch) -> str:
         body = {role: self.message(getattr(batch, role)) | {"topic": batch.target.name}
@@ -148,6 +158,16 @@ class Http(Interface):
             page = self.call(user, "GET", f"{path}&cursor={quote(page['next_cursor'])}")
             jobs += page["jobs"]
         return jobs
+
+    def counts(self, user: str, queue: Queue) -> list[dict[str, Any]]:
+        return list(self.call(user, "GET", "/consumer-groups")["groups"])
+
+    def list_batches(self, user: str, queue: Queue) -> list[dict[str, Any]]:
+        return list(self.call(user, "GET", f"/topics/{queue}/batches")["batches"])
+
+    def why(self, user: str, queue: Queue, position: Position) -> str:
+        path = f"/consumer-groups/{queue.group}/topics/{queue}/partitions/%d/messages/%d" % position
+        return str(self.call(user, "GET", path)["state"])
 
     def show(self, user: str, queue: Queue, text: str) -> dict[str, Any]:
         return dict(self.call(user, "GET", f"/topics/{queue}/jobs/find?job={quote(text)}"))
@@ -215,7 +235,8 @@ class Sqs(Interface):
 
     def send(self, queue: Queue, job: Job, patience: float = LIMIT) -> tuple[Position | None, bool | None]:
         self.call(job.user, "SendMessage", queue, MessageBody=json.dumps(data_of(job.name)),
-                  **present(MessageGroupId=job.key, DelaySeconds=job.delay * 900))
+                  **present(MessageGroupId=job.key, DelaySeconds=job.delay * 900,
+                            MessageDeduplicationId=is_fifo(queue) and job.name))
         return None, None
 
     def take(self, user: str, queue: Queue, waits: bool) -> Delivery | None:
@@ -237,7 +258,8 @@ class Sqs(Interface):
         self.call(user, "PurgeQueue", queue)
 
     def create(self, user: str, queue: Queue, cleanup: str) -> None:
-        self.call(user, "CreateQueue", queue, Attributes={"VisibilityTimeout": str(HOUR_MS // 1000)})
+        attributes = present(VisibilityTimeout=str(HOUR_MS // 1000), FifoQueue=is_fifo(queue) and "true")
+        self.call(user, "CreateQueue", queue, Attributes=attributes)
 
     def delete(self, user: str, queue: Queue) -> None:
         self.call(user, "DeleteQueue", queue)
@@ -306,6 +328,18 @@ class Tools(Interface):
 
     def listing(self, user: str, queue: Queue, state: str) -> list[dict[str, Any]]:
         return self.rows(user, "jobs", "list", queue.group, queue, "--state", state)
+
+    def counts(self, user: str, queue: Queue) -> list[dict[str, Any]]:
+        return self.rows(user, "groups", "list")
+
+    def list_batches(self, user: str, queue: Queue) -> list[dict[str, Any]]:
+        return self.rows(user, "batches", "list", queue)
+
+    def why(self, user: str, queue: Queue, position: Position) -> str:
+        return str(self.rows(user, "groups", "why", queue.group, queue, "%d:%d" % position)[0]["state"])
+
+    def pause_group(self, user: str, group: str, verb: str) -> None:
+        self.call(user, "drmqctl", "groups", verb, group)
 
     def show(self, user: str, queue: Queue, text: str) -> dict[str, Any]:
         return self.rows(user, "jobs", "show", queue, text)[0]
@@ -376,12 +410,18 @@ class Library(Interface):
             finally:
                 self.process.kill()
 
+    def new_job(self, job: Job) -> dict[str, Any]:
+        return present(data=data_of(job.name), id=job.id, until_finished=job.until_finished, key=job.key,
+                       priority=job.priority, delay=job.delay and "1h", expires=job.expires and f"{TTL_MS}ms",
+                       keep_result=job.keep_result and "1h")
+
     def send(self, queue: Queue, job: Job, patience: float = LIMIT) -> tuple[Position | None, bool | None]:
-        options = present(id=job.id, until_finished=job.until_finished, key=job.key, priority=job.priority,
-                          delay=job.delay and "1h", expires=job.expires and f"{TTL_MS}ms",
-                          keep_result=job.keep_result and "1h")
-        id, is_duplicate = self.call("send", job.user, queue, patience, data=data_of(job.name), options=options)
+        id, is_duplicate = self.call("send", job.user, queue, patience, job=self.new_job(job))
         return position_of(id), is_duplicate
+
+    def send_many(self, queue: Queue, jobs: list[Job]) -> list[tuple[Position, bool]]:
+        sent = self.call("send_many", jobs[0].user, queue, jobs=[self.new_job(job) for job in jobs])
+        return [(position_of(id), is_duplicate) for id, is_duplicate in sent]
 
     def send_batch(self, user: str, queue: Queue, batch: Batch) -> str:
         return str(self.call("batch", user, queue, names=[job.name for job in batch.jobs], target=batch.target.name,

@@ -13,13 +13,17 @@ const cached = (map, key, make) => map.get(key) ?? map.set(key, make()).get(key)
 const optionsOf = (r) => ({ ...r.login, timeout: r.seconds * 1000 });
 const queueOf = (r, name = r.queue) => cached(queues, JSON.stringify([name, optionsOf(r)]), () => new drmq.Queue(name, optionsOf(r)));
 const taskOf = (r, queue = r.queue) => cached(apps, JSON.stringify(optionsOf(r)), () => new drmq.App(optionsOf(r))).declare("job", { queue });
+const newJob = ({ until_finished: untilFinished, keep_result: keepResult, ...rest }) => ({ ...rest, untilFinished, keepResult });
+const opaque = { toJSON() { throw new TypeError("It has no JSON"); } };
 
 const operations = {
   async send(r) {
-    const { until_finished: untilFinished, keep_result: keepResult, ...options } = r.options;
-    const sent = await queueOf(r).send(r.data, { ...options, untilFinished, keepResult });
+    const { data, ...options } = newJob(r.job);
+    const sent = await queueOf(r).send(data, options);
     return [sent.id, sent.duplicate];
   },
+
+  send_many: async (r) => (await queueOf(r).sendMany(r.jobs.map(newJob))).map((sent) => [sent.id, sent.duplicate]),
 
   async batch(r) {
     const callback = taskOf(r, r.target);
@@ -38,8 +42,8 @@ const operations = {
       const name = job.data.args.at(-1);
       deliveries.push([name, job.key, job.attempt]);
       if (r.chain_to) job.chain(queueOf(r, r.chain_to), { task: "job", args: [`${name}+`] }, { key: job.key ?? undefined });
-      if (r.outcome !== "ack") throw new (r.outcome === "reject" ? drmq.PermanentFailure : Error)(`error of ${name}`);
-      return `result of ${name}`;
+      if (["fail", "reject"].includes(r.outcome)) throw new (r.outcome === "reject" ? drmq.PermanentFailure : Error)(`error of ${name}`);
+      return r.outcome === "opaque" ? opaque : `result of ${name}`;
     };
     const stop = new AbortController();
     const options = { signal: stop.signal, lease: "1h", log() {} };

@@ -26,8 +26,12 @@ def task_of(r: Request, queue: str, function: Any = lambda *_: None) -> Any:
 
 
 def send(r: Request) -> object:
-    sent = queue_of(r).send(r.data, **r.options)
+    sent = queue_of(r).send(**r.job)
     return sent.id, sent.duplicate
+
+
+def send_many(r: Request) -> object:
+    return [(sent.id, sent.duplicate) for sent in queue_of(r).send_many(drmq.NewJob(**job) for job in r.jobs)]
 
 
 def batch(r: Request) -> object:
@@ -47,15 +51,15 @@ def cancel_batch(r: Request) -> object:
 
 
 def work(r: Request) -> None:
-    def handle(*_: object) -> str:
+    def handle(*_: object) -> object:
         job = drmq.current_job()
         name = job.data["args"][-1]
         deliveries.append((name, job.key, job.attempt))
         if r.chain_to:
             job.chain(queue_of(r, r.chain_to), {"task": "job", "args": [f"{name}+"]}, key=job.key)
-        if r.outcome != "ack":
+        if r.outcome in ("fail", "reject"):
             raise (drmq.PermanentFailure if r.outcome == "reject" else ValueError)(f"error of {name}")
-        return f"result of {name}"
+        return object() if r.outcome == "opaque" else f"result of {name}"
 
     deliveries.clear()
     worker.enter_context(

@@ -11,6 +11,7 @@ import os
 import functools
 import itertools
 import time
+import types
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
@@ -19,10 +20,11 @@ import waiting
 from cluster import LIMIT, NODES, READER, USERS, Cluster, Proxy
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
-from interfaces import HOUR_MS, LISTED, SIZE_LIMIT, TTL_MS, Delivery, Library, Plan, Rejected, name_in, position_of
-from rules import UNFINISHED, Batch, Job, Queue, Violation, require
+from interfaces import (HOUR_MS, LISTED, SIZE_LIMIT, TTL_MS, Delivery, Library, Plan, Rejected, is_fifo, name_in,
+                        position_of)
+from rules import UNFINISHED, Batch, Job, Position, Queue, Violation, require
 
-PENDING = os.environ.get("MODEL_PENDING", "ids pause libs to steps nack").split()
+PENDING = os.environ.get("MODEL_PENDING", "ids steps nack order").split()
 T = TypeVar("T")
 ADMIN = USERS[0]
 SPLITS_MAX = 6  # for each cluster, because every shard stays
@@ -85,6 +87,8 @@ class Machine(RuleBasedStateMachine):
 
     def __init__(self, is_idle: bool) -> None:
         super().__init__()
+        # Hypothesis would leave out a random part of the steps in each example, but most faults need many kinds.
+        self._rules_strategy.enabled_rules_strategy = st.just(types.SimpleNamespace(is_enabled=lambda _: True))
         self.http, self.tools = self.interfaces["http"], self.interfaces["tools"]
         self.queues: list[Queue] = []
         self.leases: list[tuple[str, Queue, Job, str]] = []  # with the interface that has taken it
@@ -92,6 +96,9 @@ class Machine(RuleBasedStateMachine):
         self.batches: list[tuple[str, Queue, Batch, str]] = []
         self.names = (f"j{n}" for n in itertools.count(1))
         self.history: list[str] = []
+        self.compared: dict[Queue, object] = {}
+        self.n_compared = 0  # lines of the history
+        self.is_group_paused = False
         self.is_abandoned, self.cluster.has_stalled = is_idle, False
 
     # Comparing
@@ -127,7 +134,7 @@ class Machine(RuleBasedStateMachine):
         self.history.append(f"{name}: {operation}({', '.join(shown)}){''.join(f' [{word}]' for word in also)}")
         self.counts.update((word, name) for word in (operation, *also))
         reply = getattr(self.interfaces[name], operation)(*arguments)
-        self.history[-1] += "" if reply is None or operation == "work" else f" -> {reply}"
+        self.history[-1] += "" if reply is None or operation in ("work", "counts") else f" -> {reply}"
         return reply
 
     def attempt(self, name: str, operation: str, *arguments: Any, also: tuple[str, ...] = ()) -> Any:
@@ -139,15 +146,23 @@ class Machine(RuleBasedStateMachine):
             return error.reason
 
     def compare(self) -> None:
+        """Compares the queues that have changed in the model, or that an operation has named."""
+        news, self.n_compared = self.history[self.n_compared:], len(self.history)
         for queue in self.queues:
+            for job in queue.having("ready"):
+                if job.expires and job.earlier_positions:
+                    self.let_expire(queue, job)
+                    queue.place(job, position_of(self.http.show(ADMIN, queue, "%d:%d" % job.earlier_positions[0])["job"]))
             for batch in queue.batches:
                 batch.advance()
         for queue in self.queues:
-            self.eventually(lambda: self.compare_listing(queue, self.http))
+            if queue.listing() != self.compared.get(queue) or any(queue.name in line or line[0] == "(" for line in news):
+                self.eventually(lambda: self.compare_listing(queue, self.http))
+                self.compared[queue] = queue.listing()
         ended = [lease for lease in self.leases if lease[2].state != "running" or lease[1] not in self.queues]
         self.leases = [lease for lease in self.leases if lease not in ended]
         self.old_leases += ended
-        self.counts["states", "compared"] += 1
+        self.counts["states", "compared"] += bool(news)
 
     def compare_listing(self, queue: Queue, interface: Any) -> None:
         rows = [row for state in LISTED for row in interface.listing(ADMIN, queue, state)]
@@ -157,6 +172,7 @@ class Machine(RuleBasedStateMachine):
         require(actual == expected, f"{queue} lists {sorted(actual - expected)}, not {sorted(expected - actual)}")
         require(len(rows) == len(listed), f"{queue} lists a job twice: {rows}")
         for job in queue.jobs:
+            job.follows = None if "order" in PENDING else job.follows
             if row := listed.get(job.name):
                 queue.place(job, position_of(row["job"]))
                 same(f"The key and priority of {job}", (row["key"], row["priority"]), (job.key, job.priority))
@@ -167,15 +183,18 @@ class Machine(RuleBasedStateMachine):
 
     @step(declare=initialize, group=st.sampled_from(["workers", "workers", "workers", "sqs"]), per_key=st.booleans(),
           partitions=st.sampled_from([1, 1, 2, 3]), cleanup=st.sampled_from(["acked", "delete"]),
-          creator=st.sampled_from(["http", "tools"]), jobs=st.lists(options, min_size=3, max_size=6))
-    def begin(self, group: str, per_key: bool, partitions: int, cleanup: str, creator: str, jobs: list[Any]) -> None:
+          creator=st.sampled_from(["http", "tools"]), audits=seldom, jobs=st.lists(options, min_size=3, max_size=6))
+    def begin(self, group: str, per_key: bool, partitions: int, cleanup: str, creator: str, audits: bool,
+              jobs: list[Any]) -> None:
+        """With `audits`, a second group reads the queues at the end."""
+        self.audits = audits and group != "sqs"
         self.cleanup, self.creator = cleanup, "sqs" if group == "sqs" else creator
-        tries, per_key, partitions = (None, False, 1) if group == "sqs" else (2, per_key, partitions)
-        self.history.append(f"group {group}: tries={tries}, per_key={per_key}; {partitions} partitions")
+        tries, per_key, partitions = (None, per_key, 1) if group == "sqs" else (2, per_key, partitions)
+        self.history.append(f"group {group}: tries={tries}, per_key={per_key}; partitions={partitions}, audits={audits}")
         self.http.call(ADMIN, "PATCH", f"/consumer-groups/{group}/settings", {"lease_ms": HOUR_MS} | ({
             "max_attempts": tries, "backoff_min_ms": HOUR_MS, "breaker": False, "per_key": 1 if per_key else None
         } if tries else {}))
-        serial = next(self.serials)
+        serial = f"{next(self.serials)}{'.fifo' * (group == 'sqs' and per_key)}"
         for name in f"main{serial}", f"next{serial}":
             self.queues.append(Queue(name, group, partitions, tries, per_key))
             self.create(self.queues[-1])
@@ -185,6 +204,25 @@ class Machine(RuleBasedStateMachine):
     def create(self, queue: Queue) -> None:
         self.do(self.creator, "create", ADMIN, queue, self.cleanup)
         require(not self.http.take(ADMIN, queue, False), f"The new queue {queue} has a job")  # this creates the group
+        if self.audits:
+            self.audit(queue)
+
+    def audit(self, queue: Queue) -> None:
+        """Reads the whole queue in another group. A receive may return fewer jobs than there are."""
+        received: collections.Counter[str] = collections.Counter()
+
+        def receive() -> None:
+            path, body = f"/consumer-groups/audit/topics/{queue}/receive", {"max_messages": 100, "lease_ms": HOUR_MS}
+            while messages := self.http.call(ADMIN, "POST", path, body)["messages"]:
+                received.update(name_in(message["value"]) for message in messages)
+            for job in queue.jobs:
+                if job.delay and not received[job.name] and job.copies.start:
+                    first = "%d:%d" % (*job.earlier_positions, job.position)[0]
+                    self.http.call(ADMIN, "POST", path.replace("receive", "jobs/run"), {"jobs": [first]})
+            for job in queue.jobs:
+                same(f"How often the other group has received {job}", received[job.name], *job.copies)
+
+        self.eventually(receive)
 
     def teardown(self) -> None:
         try:
@@ -192,6 +230,8 @@ class Machine(RuleBasedStateMachine):
                 with self.judging():
                     self.finish()
         finally:
+            if self.is_group_paused:
+                self.cluster.tool(ADMIN, "drmqctl", "groups", "resume", self.queues[0].group)
             for queue in self.queues:
                 for name in queue.name, f"dlq.{queue.group}.{queue}":
                     with contextlib.suppress(Rejected):
@@ -218,12 +258,16 @@ class Machine(RuleBasedStateMachine):
                 self.check_job("http", "result", ADMIN, queue, "%d:%d" % job.position, job)
         for name, queue, batch, id in self.batches:
             self.check_batch("http", queue, batch, id)
+        for queue in self.queues * self.audits:
+            self.audit(queue)
         self.counts["examples", "finished"] += 1
 
     # Sending
 
     def new_job(self, name: str, options: dict[str, Any], suffix: str = "") -> Job:
         job = Job(next(self.names) + suffix, **{k: v for k, v in options.items() if (k, name) not in gaps.GAPS})
+        if is_fifo(self.queues[0]):  # a message needs a group, and has no delay of its own
+            job.key, job.delay = job.key or ("a" if name == "sqs" else None), False
         job.until_finished &= bool(job.id) and "ids" not in PENDING
         return job
 
@@ -241,11 +285,26 @@ class Machine(RuleBasedStateMachine):
         with self.proxy.losing(meanwhile) if is_lost else contextlib.nullcontext():
             position, is_duplicate = self.do(name, "send", queue, job, also=(*used, *["lost_response"] * is_lost))
         if position:
-            if position not in stored.earlier_positions:
-                queue.place(stored, position)
-            if not is_lost:
-                same("The flag duplicate", is_duplicate, stored is not job)
+            self.check_sent(queue, job, stored, position, None if is_lost else is_duplicate)
         return stored
+
+    def check_sent(self, queue: Queue, job: Job, stored: Job, position: Position, is_duplicate: bool | None) -> None:
+        same(f"The flag duplicate of {job}", is_duplicate, stored is not job, None)
+        if stored.earlier_positions:
+            same(f"The first position of {stored}", position, stored.earlier_positions[0])
+        else:
+            queue.place(stored, position)
+
+    @step(2, name=via("send_many"), q=queues, many=st.lists(options, min_size=2, max_size=4))
+    def send_many(self, name: str, q: int, many: list[dict[str, Any]]) -> None:
+        """All jobs have an id, or none. A repeated id keeps its key, because partitions have no common order."""
+        queue, first = self.queues[q], many[0]
+        shared = {"user": first["user"], "until_finished": first["until_finished"]}
+        jobs = [self.new_job(name, one | shared | {"id": first["id"] and (one["id"] or "x")}) for one in many]
+        for job in jobs:
+            job.key = next(other for other in jobs if other is job or job.id and other.id == job.id).key
+        for job, reply in zip(jobs, self.do(name, "send_many", queue, jobs), strict=True):
+            self.check_sent(queue, job, queue.send(job), *reply)
 
     @step(6, name=via("send"), q=queues, options=options)
     def send(self, name: str, q: int, options: dict[str, Any]) -> None:
@@ -263,7 +322,8 @@ class Machine(RuleBasedStateMachine):
         job = self.new_job(name, options)
         if job.until_finished and "ids" in PENDING:
             return
-        self.send_job(name, self.queues[q], job, True, then_run)
+        if name != "sqs" or is_fifo(self.queues[q]):  # a standard queue stores a repetition again, as at Amazon
+            self.send_job(name, self.queues[q], job, True, then_run)
 
     @step(name=via("denied"), q=queues, options=options)
     def send_without_right(self, name: str, q: int, options: dict[str, Any]) -> None:
@@ -311,6 +371,9 @@ class Machine(RuleBasedStateMachine):
             queue.expire(job)
         if delivery:
             self.leases.append(("http", queue, self.deliver(queue, delivery), delivery.lease))
+        self.let_expire(queue, job)
+
+    def let_expire(self, queue: Queue, job: Job) -> None:
         waiting.let_time_pass(TTL_MS / 1000 + 0.05, "the job's time to live")
         queue.expire(job)
 
@@ -448,8 +511,10 @@ class Machine(RuleBasedStateMachine):
             self.eventually(lambda: require(deliveries()[len(jobs):], f"The worker did not get {queue.available()}"))
             jobs.append(job := self.deliver(queue, deliveries()[len(jobs)], True))
             self.history.append(f"(the worker runs {job})")
-            if plan.outcome == "ack":
-                chain = [(self.other(queue), Job(f"{job}+", USERS[1], key=job.key))] if plan.chain_to else []
+            chain = [(self.other(queue), Job(f"{job}+", USERS[1], key=job.key))] if plan.chain_to else []
+            if plan.outcome == "opaque":
+                queue.return_other_than_json(job, chain)
+            elif plan.outcome == "ack":
                 queue.acknowledge(job, f"result of {job}" if keeps_results else None, chain)
             else:
                 queue.fail(job, f"error of {job}", True, plan.outcome == "reject")
@@ -457,11 +522,12 @@ class Machine(RuleBasedStateMachine):
         require(not deliveries()[len(jobs):], f"The worker also ran {deliveries()[len(jobs):]}")
         return jobs
 
-    @step(4, name=via("work"), q=queues, outcome=st.sampled_from(["ack", "fail", "reject"]), as_task=st.booleans(),
-          chains=st.booleans())
+    @step(4, name=via("work"), q=queues, outcome=st.sampled_from(["ack", "fail", "reject", "opaque"]),
+          as_task=st.booleans(), chains=st.booleans())
     def work(self, name: str, q: int, outcome: str, as_task: bool, chains: bool) -> None:
         queue = self.queues[q]
         also = tuple(word for word in ["as_task"] * as_task + ["chain"] * chains if name in gaps.having(word))
+        outcome = "ack" if outcome == "opaque" and name == "tools" else outcome  # any output is a result
         plan = Plan(outcome, "as_task" in also, self.other(queue).name if "chain" in also else None)
         with self.do(name, "work", USERS[1], queue, plan, also=also) as deliveries:
             self.run_worker(queue, plan, deliveries)
@@ -470,7 +536,7 @@ class Machine(RuleBasedStateMachine):
     def pipeline(self, q: int, is_full: bool) -> None:
         """drmq-recv --exec --to stores each output once, and waits while its target is full."""
         queue, target, plan = self.queues[q], f"output{next(self.serials)}", Plan("ack")
-        if not queue.available() or "to" in PENDING:
+        if not queue.available():
             return
         self.tools.call(ADMIN, "drmqctl", "topics", "create", target, "--with", queue)
         for partition in range(queue.partitions):
@@ -494,7 +560,7 @@ class Machine(RuleBasedStateMachine):
         if not job or form == "id" and not job.id and index % 4 == 0:
             return "unknown", None
         if form == "number" and is_library and job.id in ("1", "2"):
-            return job.id if "libs" in PENDING else int(job.id), queue.with_id(user, job.id)
+            return int(job.id), queue.with_id(user, job.id)
         if form == "number" and not is_library and queue.partitions == 1:
             text = job.id if job.id in ("1", "2") else str(job.position[1])
         elif form == "id" and job.id:
@@ -532,8 +598,38 @@ class Machine(RuleBasedStateMachine):
 
     @step(name=via("listing"), q=queues)
     def listing(self, name: str, q: int) -> None:
+        queue = self.queues[q]
         self.counts["listing", name] += 1
-        self.compare_listing(self.queues[q], self.interfaces[name])
+        self.compare_listing(queue, self.interfaces[name])
+
+        def check() -> None:
+            rows = [row for row in self.do(name, "counts", ADMIN, queue) if row["topic"] == queue.name]
+            row = next(row for row in rows if row["group"] == queue.group)
+            same("The flag paused", bool(row["paused"]), queue.is_paused)
+            if not any(job.expires for job in queue.jobs):  # a restart forgets which jobs have expired
+                same("The lag, leased and delayed", (row["lag"], row["leased"], row["delayed"]), queue.counts())
+            pending = [sum(job.state in UNFINISHED for job in batch.jobs) for batch in queue.batches]
+            listed = [row["pending"] for row in self.do(name, "list_batches", ADMIN, queue)]
+            running = [n for n, batch in zip(pending, queue.batches) if batch.state == "running"]
+            same("The pending jobs of each batch", sorted(listed), sorted(running))
+
+        self.eventually(check)
+
+    @step(name=via("why"), q=queues, index=indexes)
+    def why(self, name: str, q: int, index: int) -> None:
+        queue = self.queues[q]
+        if job := pick(queue.jobs[::-1], index):
+            self.eventually(lambda: same(f"The state of {job}", self.do(name, "why", ADMIN, queue, job.position),
+                                         *queue.explanations(job)))
+
+    @step(name=via("cancel"), operation=st.sampled_from(["cancel", "run", "retry", "delete_letter"]), index=indexes)
+    def change_without_right(self, name: str, operation: str, index: int) -> None:
+        queue = self.queues[0]
+        states = UNFINISHED if operation in ("cancel", "run") else ("dead",)
+        job = pick([job for job in queue.having(*states) if job.name in queue.listing()], index)
+        if job and name in gaps.having(operation):
+            reply = self.attempt(name, operation, READER, queue, "%d:%d" % job.position, also=("denied",))
+            same("The response", reply, "denied")
 
     def change(self, name: str, operation: str, user: str, q: int, states: tuple[str, ...], index: int, form: str,
                is_lost: bool) -> None:
@@ -575,12 +671,20 @@ class Machine(RuleBasedStateMachine):
         queue = self.queues[q]
         if letters := queue.letters():
             count = self.do(name if name in gaps.having(operation) else "tools", operation, user, queue)
-            results = [(queue.delete_letter if operation == "purge_letters" else queue.retry)(job) for job in letters]
+            apply = {"retry_all": queue.retry, "redrive": queue.redrive, "purge_letters": queue.delete_letter}
+            results = [apply[operation](job) for job in letters]
             same("The number of jobs", count, results.count("retried"), None)
 
     def set_paused(self, name: str, queue: Queue, is_paused: bool) -> None:
         self.do(name, "pause", ADMIN, queue, "pause" if is_paused else "resume")
         queue.is_paused = is_paused
+        self.is_group_paused &= any(queue.is_paused for queue in self.queues)
+
+    @step(is_paused=st.sampled_from([False, False, True]))
+    def pause_group(self, is_paused: bool) -> None:
+        """It also covers later queues, for as long as the group is paused on any."""
+        self.do("tools", "pause_group", ADMIN, self.queues[0].group, "pause" if is_paused else "resume")
+        self.is_group_paused = self.queues[0].is_paused = self.queues[1].is_paused = is_paused
 
     @step(2, name=via("pause"), q=queues, is_paused=st.sampled_from([False, False, True]))
     def pause(self, name: str, q: int, is_paused: bool) -> None:
@@ -593,8 +697,6 @@ class Machine(RuleBasedStateMachine):
 
     @step(q=queues)
     def add_partition(self, q: int) -> None:
-        if self.queues[q].is_paused and "pause" in PENDING:
-            return
         if self.queues[q].partitions < 4:
             self.do("tools", "add_partition", ADMIN, self.queues[q])
             self.queues[q].add_partition()
@@ -609,7 +711,9 @@ class Machine(RuleBasedStateMachine):
             self.do("tools", "purge_letters", ADMIN, old)
         self.do(self.creator, "delete", ADMIN, old)
         self.batches = [sent for sent in self.batches if sent[1] is not old]
-        self.queues[q] = old.recreated()
+        self.queues[q] = old.recreate()
+        self.is_group_paused &= self.queues[1 - q].is_paused
+        self.queues[q].is_paused = self.is_group_paused
         self.queues[q].partitions = 1 if old.group == "sqs" else old.partitions
         self.create(self.queues[q])
         for batch in self.other(self.queues[q]).batches:
@@ -649,5 +753,5 @@ def describe(value: object) -> str:
     if isinstance(value, Batch):
         return f"{value.jobs} then={value.then} on_failure={value.on_failure}"
     if isinstance(value, list):
-        return f"[{', '.join(describe(job) for _, job in value)}]"
+        return f"[{', '.join(describe(one[1] if isinstance(one, tuple) else one) for one in value)}]"
     return str(value)

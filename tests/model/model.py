@@ -25,7 +25,7 @@ from machine import Machine
 HERE = Path(__file__).resolve().parent
 TREE = Path(os.environ.get("MODEL_TREE") or HERE.parent.parent).resolve()
 BUILD = TREE / "build" if os.environ.get("MODEL_TREE") else Path(os.environ.get("DRMQ_BUILD", TREE / "build"))
-EXAMPLES = 40  # for each seed, which has a cluster of its own
+EXAMPLES = 20  # for each seed, which has a cluster of its own
 STEPS_MIN, STEPS_FOR_ALL = 300, 20_000
 SETTINGS = hypothesis.settings(max_examples=EXAMPLES, stateful_step_count=60, database=None, deadline=None,
                                suppress_health_check=hypothesis.HealthCheck.all(), report_multiple_bugs=False,
@@ -51,6 +51,13 @@ def new_cluster() -> Iterator[Cluster]:
         interfaces += [stack.enter_context(python), stack.enter_context(node)]
         Machine.interfaces, Machine.splits = {interface.name: interface for interface in interfaces}, 0
         yield cluster
+
+
+def tune_hypothesis() -> None:
+    """It expects cheap examples. Here they take seconds, so do without the tiny first ones and the near copies."""
+    engine.clamp = lambda *_: -1
+    engine.ConjectureRunner.generate_mutations_from = lambda *_: None
+    engine.MAX_SHRINKING_SECONDS = int(os.environ.get("MODEL_SHRINK", 120))
 
 
 def run_seed(seed: int, deadline: float) -> bool:
@@ -98,7 +105,7 @@ def main() -> int:
     if not match:
         sys.exit("MODEL must be DURATION[:SEED], such as 90s, 2min:1 or 1h:1000")
     deadline = time.monotonic() + int(match[1]) * {"s": 1, "min": 60, "h": 3600}[match[2]]
-    engine.MAX_SHRINKING_SECONDS = int(os.environ.get("MODEL_SHRINK", 120))
+    tune_hypothesis()
 
     print("1..2")
     seeds = itertools.takewhile(lambda _: time.monotonic() < deadline, itertools.count(int(match[3] or 1)))

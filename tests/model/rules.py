@@ -50,6 +50,8 @@ class Job:
     is_overdue: bool = False  # likewise, after its expiry
     has_letter: bool = False
     batch: "Batch | None" = None
+    follows: "Job | None" = None  # the previous follow-up with its key from the same partition
+    copies: range = range(1, 2)  # how often another group, which has not begun, will receive it
 
     def __repr__(self) -> str:
         return self.name
@@ -102,6 +104,7 @@ class Queue:
     partition_of_key: dict[str, int] = field(default_factory=dict)
     batches: list[Batch] = field(default_factory=list)
     deaths: list[Job] = field(default_factory=list)
+    last_follow_ups: dict[tuple["Queue", int, str | None], Job] = field(default_factory=dict)
 
     def __repr__(self) -> str:
         return self.name
@@ -151,6 +154,9 @@ class Queue:
         elif job.key and not job.earlier_positions:
             usual = self.partition_of_key.setdefault(job.key, partition)
             require(partition == usual, f"{job} is in partition {partition}, but its key belongs in {usual}")
+        if job.follows and not job.earlier_positions:
+            before = (*job.follows.earlier_positions, job.follows.position)[0]
+            require(not before or before[0] != partition or before < position, f"{job} has overtaken {job.follows}")
         job.position = position
 
     # Naming a job
@@ -203,7 +209,16 @@ class Queue:
         """The result and the follow-ups are stored with the acknowledgement, and in no other way."""
         job.state, job.result = "done", result if job.keep_result else None
         for target, follow_up in follow_ups:
-            target.send(follow_up)
+            if target.send(follow_up) is follow_up and follow_up.key:
+                line = target, job.partition, follow_up.key
+                follow_up.follows, self.last_follow_ups[line] = self.last_follow_ups.get(line), follow_up
+
+    def return_other_than_json(self, job: Job, follow_ups: list[tuple["Queue", Job]]) -> None:
+        """A library's handler fails only if the sender has asked for its result. A batch does not ask."""
+        if job.keep_result and not job.batch:
+            self.fail(job, "not JSON", True, is_rejected=True)
+        else:
+            self.acknowledge(job, None, follow_ups)
 
     def fail(self, job: Job, error: str | None, has_backoff: bool, is_rejected: bool = False) -> None:
         """A nack uses an attempt. So does the end of a lease, after which the job is due at once."""
@@ -219,13 +234,15 @@ class Queue:
 
     def expire(self, job: Job) -> None:
         """No attempt is delivered after the expiry, but a running one may finish."""
-        job.is_overdue = True
+        job.is_overdue, job.copies = True, range(1)
         if job.state in WAITING:
             job.state = "expired"
 
     # An operator's commands. Those for single jobs return a result of drmq_jobs(3).
 
     def cancel(self, job: Job) -> str:
+        """It holds for all groups, also if it is too late for this one. Of a retried job, it names the retry."""
+        job.copies = range(job.copies.stop if job.earlier_positions else 1)
         if job.state == "running":
             job.is_cancelled = True
             return "running"
@@ -244,7 +261,7 @@ class Queue:
         return job.id is not None and self.ids.get((job.user, job.id), job).state in UNFINISHED
 
     def retry(self, job: Job) -> str:
-        """`dlq retry` and `dlq redrive`: it is the same job, at a new position, and its attempts start again."""
+        """It is the same job, at a new position, for this group only. Its attempts and its expiry start again."""
         if not job.has_letter:
             return "not-dead"
         if self.id_is_in_use(job):
@@ -255,6 +272,12 @@ class Queue:
         job.has_letter, job.is_in_line, job.is_overdue = False, True, False
         self.take_id(job)
         return "retried"
+
+    def redrive(self, job: Job) -> str:
+        """Like a retry, but every group receives the job."""
+        if (result := self.retry(job)) == "retried":
+            job.copies = range(job.copies.start + 1, job.copies.stop + 1)
+        return result
 
     def letters(self) -> list[Job]:
         """In the order in which a command for all dead letters treats them."""
@@ -269,14 +292,19 @@ class Queue:
         """The queue keeps its ids, results and dead letters."""
         for job in self.having(*UNFINISHED):
             job.state = "purged"
+        for job in self.jobs:
+            job.copies = range(1)
 
     def add_partition(self) -> None:
         """Keys can move. A pause holds for the new partition too."""
         self.partitions += 1
         self.partition_of_key.clear()
 
-    def recreated(self) -> "Queue":
-        """A queue that is created with the name of a deleted one inherits nothing."""
+    def recreate(self) -> "Queue":
+        """Deleting a queue fails its running batches. A new queue with its name inherits nothing."""
+        self.purge()
+        for batch in self.batches:
+            batch.advance()
         return Queue(self.name, self.group, self.partitions, self.tries, self.per_key)
 
     # What a user sees
@@ -284,6 +312,17 @@ class Queue:
     def listing(self) -> dict[str, tuple[str, int]]:
         """`jobs list`, for all states."""
         return {job.name: (job.state, job.attempts) for job in self.jobs if job.state in UNFINISHED or job.has_letter}
+
+    def counts(self) -> tuple[int, int, int]:
+        """The lag, and the numbers of leased and delayed jobs, in `groups list`."""
+        return len(self.having(*UNFINISHED)), len(self.having("running")), len(self.having("delayed", "retrying"))
+
+    def explanations(self, job: Job) -> set[str]:
+        """`groups why`. A group stores only totals, so it may not know how a job has ended."""
+        unfinished = {"ready": {"new", "waiting"}, "delayed": {"delayed"}, "retrying": {"backing-off"},
+                      "running": {"leased"}}
+        own = {"done": "acknowledged", "purged": "gone"}.get(job.state, job.state)
+        return {"dead"} if job.has_letter else unfinished.get(job.state, {own, "done", "gone"})
 
     def shown_states(self, job: Job) -> set[str]:
         """`jobs show`. A job is gone if its end is unknown."""
