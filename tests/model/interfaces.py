@@ -267,7 +267,8 @@ class Sqs(Interface):
 
 class Tools(Interface):
     name = "tools"
-    ERRORS = {"is full": 507, "large": 413, "max-message-bytes": 413, "has ended": 409, "no job": 404, "No job": 404}
+    ERRORS = {"is full": 507, "too large": 413, "max-message-bytes": 413, "size limit": 413,
+              "has ended": 409, "no job": 404, "No job": 404}
 
     def call(self, user: str, *command: object, statuses: tuple[int, ...] = (0,)) -> str:
         done = self.cluster.tool(user, *command)

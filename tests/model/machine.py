@@ -36,7 +36,7 @@ seldom = st.sampled_from([False, False, False, True])
 ids = st.sampled_from(["x", "x", "x", "1", "2", "0:1", "id:x"])
 options = st.fixed_dictionaries(dict(
     user=st.sampled_from([ADMIN, *USERS]), id=st.none() | ids, until_finished=st.sampled_from([False, True, True]),
-    key=st.sampled_from([None, "a", "a", "b", "c"]), priority=st.sampled_from([0, 0, 0, 1, 3]), delay=seldom,
+    key=st.sampled_from([None, "a", "a", "d", "f"]), priority=st.sampled_from([0, 0, 0, 1, 3]), delay=seldom,
     keep_result=st.booleans()))
 forms = st.sampled_from(["position", "id", "old position", "number"])
 
@@ -266,8 +266,8 @@ class Machine(RuleBasedStateMachine):
 
     def new_job(self, name: str, options: dict[str, Any], suffix: str = "") -> Job:
         job = Job(next(self.names) + suffix, **{k: v for k, v in options.items() if (k, name) not in gaps.GAPS})
-        if is_fifo(self.queues[0]):  # a message needs a group, and has no delay of its own
-            job.key, job.delay = job.key or ("a" if name == "sqs" else None), False
+        if is_fifo(self.queues[0]):  # a message needs a group, and has no delay or priority
+            job.key, job.delay, job.priority = job.key or ("a" if name == "sqs" else None), False, 0
         job.until_finished &= bool(job.id) and "ids" not in PENDING
         return job
 
@@ -538,7 +538,8 @@ class Machine(RuleBasedStateMachine):
         queue, target, plan = self.queues[q], f"output{next(self.serials)}", Plan("ack")
         if not queue.available():
             return
-        self.tools.call(ADMIN, "drmqctl", "topics", "create", target, "--with", queue)
+        self.tools.call(ADMIN, "drmqctl", "topics", "create", target, "--with", queue,
+                        "--partitions", queue.partitions)
         for partition in range(queue.partitions):
             self.http.call(ADMIN, "POST", f"/topics/{target}/produce", {"value": "first", "partition": partition})
         with contextlib.ExitStack() as stack:
@@ -576,6 +577,8 @@ class Machine(RuleBasedStateMachine):
             return same("The response", reply, "a job" if job else "not-found")
         if operation == "result":
             state, value = reply
+            if state == "done" and job.batch and isinstance(value, dict):  # the libraries' mark for "not JSON"
+                state, value = "none", None
             if state == "dead" and job.state == "dead" and (not job.error or job.error in str(value)):
                 value = job.error
             return same(f"The outcome of {job}", (state, value), *queue.outcomes(job))

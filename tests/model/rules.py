@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 
 WAITING = "delayed", "ready", "retrying"
 UNFINISHED = *WAITING, "running"
+MURMUR2 = {"a": 584102524, "d": 284602193, "f": 55990575}  # Kafka's hashes of the keys in use
 Position = tuple[int, int]
 
 
@@ -65,6 +66,10 @@ class Job:
     def attempts(self) -> int:
         return self.failures + (self.state in ("running", "done"))
 
+    def precedes(self, other: "Job") -> bool:
+        """The highest priority goes first, and within it the oldest job."""
+        return (-self.priority, self.position) < (-other.priority, other.position)
+
     def wait(self, state: str) -> None:
         """The job goes back into its queue, unless it must not run again."""
         self.state = "cancelled" if self.is_cancelled else "expired" if self.is_overdue else state
@@ -101,7 +106,7 @@ class Queue:
     is_paused: bool = False
     jobs: list[Job] = field(default_factory=list)
     ids: dict[tuple[str, str], Job] = field(default_factory=dict)  # by sender and id, the newest last
-    partition_of_key: dict[str, int] = field(default_factory=dict)
+    earlier_sizes: list[int] = field(default_factory=list)  # its numbers of partitions
     batches: list[Batch] = field(default_factory=list)
     deaths: list[Job] = field(default_factory=list)
     last_follow_ups: dict[tuple["Queue", int, str | None], Job] = field(default_factory=dict)
@@ -152,8 +157,8 @@ class Queue:
         if job.batch and not job.earlier_positions:
             require(partition == 0, f"{job} belongs to a batch, whose jobs go to partition 0")
         elif job.key and not job.earlier_positions:
-            usual = self.partition_of_key.setdefault(job.key, partition)
-            require(partition == usual, f"{job} is in partition {partition}, but its key belongs in {usual}")
+            allowed = {MURMUR2[job.key] % n for n in (self.partitions, *self.earlier_sizes)}
+            require(partition in allowed, f"{job} is in partition {partition}, but its key belongs in {allowed}")
         if job.follows and not job.earlier_positions:
             before = (*job.follows.earlier_positions, job.follows.position)[0]
             require(not before or before[0] != partition or before < position, f"{job} has overtaken {job.follows}")
@@ -183,9 +188,10 @@ class Queue:
                 and other.partition == job.partition)
 
     def is_blocked(self, job: Job) -> bool:
-        """With a limit per key, a job that is running or has failed holds up its key."""
-        return self.per_key and job.key is not None and not job.failures and any(
-            other.key == job.key and (other.state == "running" or other.failures) for other in self.rivals(job))
+        """With a limit per key, a job waits while one with its key runs, or is due or retrying and comes first."""
+        return self.per_key and job.key is not None and any(
+            other.key == job.key and (other.state == "running" or other.state != "delayed" and other.precedes(job))
+            for other in self.rivals(job))
 
     def available(self) -> list[Job]:
         return [] if self.is_paused else [job for job in self.having("ready") if not self.is_blocked(job)]
@@ -195,13 +201,11 @@ class Queue:
         require(not self.is_paused, f"{job} was delivered while its group is paused")
         require(job.state == "ready", f"{job} was delivered, but is {job.state}")
         require(not self.is_blocked(job), f"{job} was delivered while another job holds its key")
-        for other in set(self.rivals(job)) & set(self.available()):
-            if self.per_key and (has_prefetched and other.key != job.key or job.key and not job.is_in_line):
-                continue
-            require(other.priority <= job.priority, f"{job} was delivered before {other}, whose priority is higher")
-            if other.priority == job.priority and other.is_in_line and job.is_in_line:
-                assert job.position and other.position
-                require(job.position < other.position, f"{job} was delivered before {other}, which is older")
+        for other in self.rivals(job):
+            # A worker may have fetched this job before the other's key was free.
+            if other in self.available() and not (has_prefetched and self.per_key) and other.precedes(job):
+                is_ordered = other.priority > job.priority or other.is_in_line and job.is_in_line
+                require(not is_ordered, f"{job} was delivered before {other}")
         job.state, job.is_in_line = "running", False
         return job.attempts
 
@@ -221,9 +225,9 @@ class Queue:
             self.acknowledge(job, None, follow_ups)
 
     def fail(self, job: Job, error: str | None, has_backoff: bool, is_rejected: bool = False) -> None:
-        """A nack uses an attempt. So does the end of a lease, after which the job is due at once."""
+        """A nack uses an attempt. So does the end of a lease. The last one makes a dead letter, even if cancelled."""
         job.failures, job.error = job.failures + 1, error
-        if self.tries and (is_rejected or job.failures >= self.tries) and not job.is_cancelled:
+        if self.tries and (is_rejected or job.failures >= self.tries):
             job.state, job.has_letter = "dead", True
             self.deaths.append(job)
         else:
@@ -269,7 +273,7 @@ class Queue:
         assert job.position
         job.earlier_positions.append(job.position)
         job.state, job.position, job.failures, job.error = "ready", None, 0, None
-        job.has_letter, job.is_in_line, job.is_overdue = False, True, False
+        job.has_letter, job.is_in_line, job.is_overdue, job.is_cancelled = False, True, False, False
         self.take_id(job)
         return "retried"
 
@@ -296,9 +300,9 @@ class Queue:
             job.copies = range(1)
 
     def add_partition(self) -> None:
-        """Keys can move. A pause holds for the new partition too."""
+        """Keys move once their sender has noticed. A pause holds for the new partition too."""
+        self.earlier_sizes.append(self.partitions)
         self.partitions += 1
-        self.partition_of_key.clear()
 
     def recreate(self) -> "Queue":
         """Deleting a queue fails its running batches. A new queue with its name inherits nothing."""
