@@ -105,7 +105,7 @@ class Http(Interface):
 
     def send(self, queue: Queue, job: Job, patience: float = LIMIT) -> tuple[Position | None, bool | None]:
         path = f"/topics/{queue}/produce" + "?dedup_until=finished" * job.until_finished
-        key = uuid.uuid4().hex if job.until_finished or not job.id else None
+        key = uuid.uuid4().hex if job.until_finished and self.proxy.on_loss or not job.id else None
         reply = self.call(job.user, "POST", path, self.message(job), key)
         return (reply["partition"], reply["offset"]), "duplicate" in reply
 

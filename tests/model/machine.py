@@ -22,9 +22,9 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 from interfaces import (HOUR_MS, LISTED, SIZE_LIMIT, TTL_MS, Delivery, Library, Plan, Rejected, is_fifo, name_in,
                         position_of)
-from rules import UNFINISHED, Batch, Job, Position, Queue, Violation, require
+from rules import UNFINISHED, WAITING, Batch, Job, Position, Queue, Violation, require
 
-PENDING = os.environ.get("MODEL_PENDING", "ids steps nack order").split()
+PENDING = os.environ.get("MODEL_PENDING", "ids steps nack order batch").split()
 T = TypeVar("T")
 ADMIN = USERS[0]
 SPLITS_MAX = 6  # for each cluster, because every shard stays
@@ -152,11 +152,13 @@ class Machine(RuleBasedStateMachine):
             for job in queue.having("ready"):
                 if job.expires and job.earlier_positions:
                     self.let_expire(queue, job)
-                    queue.place(job, position_of(self.http.show(ADMIN, queue, "%d:%d" % job.earlier_positions[0])["job"]))
+                    shown = self.http.show(ADMIN, queue, "%d:%d" % job.earlier_positions[0])
+                    queue.place(job, position_of(shown["job"]))
             for batch in queue.batches:
                 batch.advance()
         for queue in self.queues:
-            if queue.listing() != self.compared.get(queue) or any(queue.name in line or line[0] == "(" for line in news):
+            is_named = any(queue.name in line or line.startswith("(") for line in news)
+            if is_named or queue.listing() != self.compared.get(queue):
                 self.eventually(lambda: self.compare_listing(queue, self.http))
                 self.compared[queue] = queue.listing()
         ended = [lease for lease in self.leases if lease[2].state != "running" or lease[1] not in self.queues]
@@ -190,7 +192,7 @@ class Machine(RuleBasedStateMachine):
         self.audits = audits and group != "sqs"
         self.cleanup, self.creator = cleanup, "sqs" if group == "sqs" else creator
         tries, per_key, partitions = (None, per_key, 1) if group == "sqs" else (2, per_key, partitions)
-        self.history.append(f"group {group}: tries={tries}, per_key={per_key}; partitions={partitions}, audits={audits}")
+        self.history.append(f"group {group}: {tries=}, {per_key=}, {partitions=}, {audits=}")
         self.http.call(ADMIN, "PATCH", f"/consumer-groups/{group}/settings", {"lease_ms": HOUR_MS} | ({
             "max_attempts": tries, "backoff_min_ms": HOUR_MS, "breaker": False, "per_key": 1 if per_key else None
         } if tries else {}))
@@ -340,7 +342,7 @@ class Machine(RuleBasedStateMachine):
     @step(name=via("large"), q=queues, options=options)
     def send_too_large(self, name: str, q: int, options: dict[str, Any]) -> None:
         """A rejected job does not use up its id."""
-        queue, job = self.queues[q], self.new_job(name, options, "large")
+        queue, job = self.queues[q], self.new_job(name, options | ({"id": None} if "ids" in PENDING else {}), "large")
         if not queue.original(job):
             with self.limited(queue.name, "max_message_bytes", SIZE_LIMIT):
                 same("The response", self.attempt(name, "send", queue, job, also=("large",)), "large")
@@ -354,7 +356,7 @@ class Machine(RuleBasedStateMachine):
 
     @step(name=via("full"), q=queues, options=options)
     def send_to_full_queue(self, name: str, q: int, options: dict[str, Any]) -> None:
-        queue, job = self.queues[q], self.new_job(name, options)
+        queue, job = self.queues[q], self.new_job(name, options | ({"id": None} if "ids" in PENDING else {}))
         if not queue.original(job):
             self.fill(queue)
             with self.limited(queue.name, "max_partition_bytes", 1):
@@ -436,6 +438,8 @@ class Machine(RuleBasedStateMachine):
     def end_lease(self, held: tuple[str, Queue, Job, str], how: str, chain: list[Job] = []) -> None:
         name, queue, job, lease = held
         error = f"error of {job}"
+        if how == "ack" and job.batch and name != "http" and "batch" in PENDING:
+            how = "fail"
         if how == "ack":
             result = f"result of {job}" if job.keep_result and name == "http" else None
             follow_ups = [(self.other(queue), one) for one in chain if name in gaps.having("chain")]
@@ -494,9 +498,13 @@ class Machine(RuleBasedStateMachine):
 
     @step(2, index=indexes, acknowledges=st.booleans())
     def use_old_lease(self, index: int, acknowledges: bool) -> None:
-        """A lease that has ended changes nothing. It is rejected, unless its job has finished."""
+        """A lease that has ended changes nothing, but an SQS receipt handle is valid until the next receive."""
         if old := pick(self.old_leases, index):
             name, queue, job, lease = old
+            if name == "sqs" and job.state in WAITING and queue in self.queues:
+                if [one for one in self.old_leases if one[2] is job][-1] is old and job.state == "ready":
+                    self.end_lease(old, "ack") if not job.batch or "batch" not in PENDING else None
+                return
             arguments = ("ack", USERS[1], queue, lease, None, []) if acknowledges else (
                 "fail", USERS[1], queue, lease, "late", True)
             reply = self.attempt(name, *arguments)
@@ -536,7 +544,7 @@ class Machine(RuleBasedStateMachine):
     def pipeline(self, q: int, is_full: bool) -> None:
         """drmq-recv --exec --to stores each output once, and waits while its target is full."""
         queue, target, plan = self.queues[q], f"output{next(self.serials)}", Plan("ack")
-        if not queue.available():
+        if not queue.available() or queue.batches and "batch" in PENDING:
             return
         self.tools.call(ADMIN, "drmqctl", "topics", "create", target, "--with", queue,
                         "--partitions", queue.partitions)

@@ -325,14 +325,18 @@ class Queue:
         """`groups why`. A group stores only totals, so it may not know how a job has ended."""
         unfinished = {"ready": {"new", "waiting"}, "delayed": {"delayed"}, "retrying": {"backing-off"},
                       "running": {"leased"}}
-        own = {"done": "acknowledged", "purged": "gone"}.get(job.state, job.state)
-        return {"dead"} if job.has_letter else unfinished.get(job.state, {own, "done", "gone"})
+        ends = self.possible_ends(job) | {"done", *["acknowledged"] * (job.state == "done")}
+        return {"dead"} if job.has_letter else unfinished.get(job.state, ends)
 
     def shown_states(self, job: Job) -> set[str]:
         """`jobs show`. A job is gone if its end is unknown."""
         if job.state in UNFINISHED or job.has_letter or job.result is not None:
             return {job.state}
-        return {job.state, "gone"} - {"purged"}
+        return self.possible_ends(job)
+
+    def possible_ends(self, job: Job) -> set[str]:
+        """A cancellation or an expiry that came while the job was running can hide its end."""
+        return {job.state, "gone", *["cancelled"] * job.is_cancelled, *["expired"] * job.is_overdue} - {"purged"}
 
     def outcomes(self, job: Job) -> set[tuple[str, str | None]]:
         """The wait for a result, with the result or the error."""
