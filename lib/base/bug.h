@@ -76,7 +76,7 @@
         X(SLOTS_OVERGRANT, "slots-overgrant")   /* a grant omits slots that are still leased */    \
         X(SLOTS_REFILL, "slots-refill")         /* slots of the rate arrive full */                \
         X(CATALOG_MISCOUNT, "catalog-miscount") /* a catalog counts as full too early */           \
-        X(BALANCE_NO_LEADERS, "balance-no-leaders") /* no single leadership is moved */            \
+        X(BALANCE_NO_LEADERS, "balance-no-leaders") /* the balancer moves no leaders */            \
         X(IDLE_CHECKER,                                                                            \
           "idle-checker")           /* the simulator's checker of synced data skips every case */  \
         X(FIRE_APART, "fire-apart") /* an occurrence and its progress are two entries */           \

@@ -165,8 +165,7 @@ static bool take(struct planner *p, const struct choice *c) {
         struct balance_shard *s;
         struct tally *from, *to;
 
-        if (!c->is_found || p->n_moves == p->n_moves_max ||
-            (BUG(BALANCE_NO_LEADERS) && c->move.is_leadership))
+        if (!c->is_found || p->n_moves == p->n_moves_max)
                 return false;
 
         s = p->shards + c->move.shard;
@@ -788,7 +787,7 @@ int balance_plan(const struct balance_input *in, struct balance_move **ret, size
                 while (even_counts(&p) || even_sizes(&p) ||
                        (in->disks_are_current && even_disks(&p)))
                         ;
-                if (plan_leaders(&p) < 0)
+                if (!BUG(BALANCE_NO_LEADERS) && plan_leaders(&p) < 0)
                         return -ENOMEM;
         }
 
