@@ -6,6 +6,7 @@
 
 #include "base/alloc.h"
 #include "base/messages.h"
+#include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/pauses.h"
 #include "drmqd/core/groups/queue-sync.h"
@@ -42,7 +43,7 @@ struct settings_sync {
         struct shard_read barrier;
         bool is_reading;
         /* A report of topics is in flight to another node, or to shard 0 on this one. */
-        struct peer_call calls[REPORT_CALLS_MAX];
+        struct node_call calls[REPORT_CALLS_MAX];
         struct waiter waiter;
         bool is_proposing;
 };
@@ -267,14 +268,15 @@ static void report_flush(struct report *x) {
                 (void) pauses_write(&x->operations, s->state, q);
         } else if (s->raft && raft_leader(s->raft) != 0 && !shard_is_leader(s) &&
                    x->n_requests < REPORT_CALLS_MAX)
-                (void) peers_call(b->peers,
-                                  raft_leader(s->raft),
-                                  x->sync->calls + x->n_requests,
-                                  FRAME_GROUP_ALTER,
-                                  q,
-                                  /* table= */ NULL,
-                                  0,
-                                  CALL_USEC);
+                /* The next round sees whether it has arrived. */
+                node_call_start(b,
+                                x->sync->calls + x->n_requests,
+                                &(struct node_request){
+                                        .shard = SHARD_METADATA,
+                                        .type = FRAME_GROUP_ALTER,
+                                        .message = q,
+                                        .timeout_usec = CALL_USEC,
+                                });
         x->n_requests++;
         q->n_add_topic = q->n_remove_topic = 0;
         q->n_paused_topic = q->n_running_topic = q->n_left_topic = 0;
@@ -338,10 +340,6 @@ static void find_topic_changes(const struct settings_sync *y, struct report *x) 
         }
 }
 
-/* The next round sees whether a report has arrived. */
-static void
-on_called(_unused_ struct peer_call *c, _unused_ int error, _unused_ const struct frame *answer) {}
-
 static void on_proposed(struct waiter *w, _unused_ int error) {
         CONTAINER_OF(w, struct settings_sync, waiter)->is_proposing = false;
 }
@@ -371,7 +369,7 @@ static bool report_topics(struct settings_sync *y) {
                 left[SETTINGS_TOPICS_MAX];
 
         for (size_t i = 0; i < REPORT_CALLS_MAX; i++)
-                if (y->is_proposing || peer_call_is_pending(y->calls + i))
+                if (y->is_proposing || node_call_is_pending(y->calls + i))
                         return true;
         x.request.add_topic = added;
         x.request.remove_topic = removed;
@@ -468,8 +466,6 @@ int settings_sync_new(struct broker *b, struct shard *s, struct settings_sync **
         y->shard = s;
         y->timer = (struct io_timer){ .on_timer = on_timer, .userdata = y };
         y->timer_usec = USEC_INFINITY;
-        for (size_t i = 0; i < REPORT_CALLS_MAX; i++)
-                y->calls[i].on_done = on_called;
         *ret = y;
         return 0;
 }
@@ -480,7 +476,7 @@ struct settings_sync *settings_sync_free(struct settings_sync *y) {
         io_timer_cancel(y->broker->io, &y->timer);
         shard_read_cancel(&y->barrier);
         for (size_t i = 0; i < REPORT_CALLS_MAX; i++)
-                peers_call_cancel(y->calls + i);
+                node_call_cancel(y->calls + i);
         if (y->is_proposing)
                 list_remove(&y->waiter.link);
         return mem_free(y);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/settings.h"
 #include "drmqd/core/node/hooks.h"
@@ -38,7 +39,7 @@ struct slots {
         usec_t round_usec; /* the earliest start of the next round */
         struct list deferred;
         /* Requests are in flight to another node, or to shard 0 on this one. */
-        struct peer_call call;
+        struct node_call call;
         struct waiter waiter;
         bool is_proposing;
 };
@@ -248,7 +249,7 @@ static void pool_request(struct round *x,
         const int64_t now_ms = shard_timer_ms(x->slots->shard);
 
         if (x->n_requests == SLOT_REQUESTS_MAX || x->slots->is_proposing ||
-            peer_call_is_pending(&x->slots->call) ||
+            node_call_is_pending(&x->slots->call) ||
             (l->kind == SLOT_CONCURRENCY && is_dividing(x)))
                 return;
         x->n_requests++;
@@ -381,8 +382,7 @@ static void start_round_at(struct slots *x, usec_t usec) {
 }
 
 /* If shard 0 has changed here already, the round that saw it could not send the next request. */
-static void
-on_called(struct peer_call *c, _unused_ int error, _unused_ const struct frame *answer) {
+static void on_called(struct node_call *c, _unused_ struct node_response *response) {
         struct slots *x = CONTAINER_OF(c, struct slots, call);
 
         start_round_at(x, usec_add(io_now(x->broker->io), 2 * ROUND_USEC));
@@ -404,14 +404,14 @@ static void round_send(struct round *x) {
         q.group = x->requests[0].group;
         if (!shard_is_writable(s)) {
                 if (s->raft && raft_leader(s->raft) != 0 && !shard_is_leader(s))
-                        (void) peers_call(x->slots->broker->peers,
-                                          raft_leader(s->raft),
-                                          &x->slots->call,
-                                          FRAME_GROUP_ALTER,
-                                          &q,
-                                          /* table= */ NULL,
-                                          0,
-                                          CALL_USEC);
+                        node_call_start(x->slots->broker,
+                                        &x->slots->call,
+                                        &(struct node_request){
+                                                .shard = SHARD_METADATA,
+                                                .type = FRAME_GROUP_ALTER,
+                                                .message = &q,
+                                                .timeout_usec = CALL_USEC,
+                                        });
                 return;
         }
         slots_write_requests(&w, &q);
@@ -563,7 +563,7 @@ struct slots *slots_free(struct slots *x) {
                 mem_free(d);
         }
         io_timer_cancel(x->broker->io, &x->timer);
-        peers_call_cancel(&x->call);
+        node_call_cancel(&x->call);
         if (x->is_proposing)
                 list_remove(&x->waiter.link);
         return mem_free(x);
