@@ -12,6 +12,8 @@
 /* A request waits this long for the new shard's first leader, and looks for it at this interval. */
 #define HOLD_USEC (2 * USEC_PER_SEC)
 #define HOLD_POLL_USEC (5 * USEC_PER_MSEC)
+/* A leader that is replaced after this much silence has failed, and has not handed its shard over. */
+#define SILENT_USEC (500 * USEC_PER_MSEC)
 #define NOTICE_INTERVAL_USEC USEC_PER_SEC
 #define NOTICE_POLL_USEC (100 * USEC_PER_MSEC)
 /* Of a fetch's part. Its response shares a link with log entries. */
@@ -332,14 +334,44 @@ static void relay_hurry(struct relay *x) {
                              p->number);
 }
 
+static bool has_failed_as_leader(const struct broker *b, uint64_t node_id, uint64_t shard) {
+        const char *address;
+        const uint64_t leader = broker_leader(b, shard, &address);
+        struct peer_status status;
+
+        for (size_t i = 0; leader != 0 && leader != node_id && i < peers_n(b->peers); i++) {
+                peers_status(b->peers, i, &status);
+                if (status.node_id == node_id)
+                        return usec_sub(io_now(b->io), status.heard_usec) > SILENT_USEC;
+        }
+        return false;
+}
+
+/* Other parts may have leased messages, which would otherwise wait until the link to a failed leader times out. */
+static void watch_remote_parts(struct relay *x) {
+        for (struct relay_part *p = x->parts; p < x->parts + x->n_parts; p++) {
+                if (!peer_call_is_pending(&p->call.peer))
+                        continue;
+                if (has_failed_as_leader(x->request->broker, p->call.node_id, p->shard)) {
+                        node_call_cancel(&p->call);
+                        part_end(p);
+                        return;
+                }
+                relay_wake(x, HOLD_POLL_USEC);
+        }
+}
+
 static void on_timer(_unused_ struct io_timer *t, void *userdata) {
         struct relay *x = userdata;
         struct broker *b = x->request->broker;
 
         if (x->n_pending == 0)
                 x->on_done(x);
-        else if (x->type->flags & RELAY_POLLS && !x->is_hurried)
-                relay_hurry(x);
+        else {
+                watch_remote_parts(x);
+                if (x->type->flags & RELAY_POLLS && !x->is_hurried)
+                        relay_hurry(x);
+        }
         broker_settle(b);
 }
 

@@ -285,6 +285,32 @@ TEST(partitions_move_after_a_short_pause) {
         split_plainly();
 }
 
+TEST(a_relayed_request_does_not_wait_for_a_leader_that_has_failed_and_was_replaced) {
+        struct broker_produce parts[2];
+        struct sim_server *victim;
+        struct broker_client c;
+        uint64_t correlation;
+        struct scene x;
+
+        begin(&x);
+        begin_split(&x);
+        await_end(&x);
+        if (leader(&x, CHILD) == leader(&x, PARENT))
+                ASSERT_OK(shard_transfer(replica(leader(&x, CHILD), CHILD),
+                                         follower(&x, PARENT)->number));
+        run(&x, 1);
+        victim = leader(&x, CHILD);
+        connect_to(&x, PARENT, &c);
+        sim_server_pause(victim, 60 * USEC_PER_SEC);
+        for (unsigned i = 0; i < 2; i++)
+                parts[i] = (struct broker_produce){ x.id + 3 * i, batch_at(x.next[3 * i]) };
+        correlation = broker_client_send_produce(&c, parts, 2, /* atomic= */ false);
+        broker_reply_free(broker_client_wait(&c, correlation));
+        ASSERT_TRUE(peers_is_up(leader(&x, PARENT)->broker->peers, victim->number));
+        broker_client_end(&c);
+        cluster_fixture_done(&x.f);
+}
+
 TEST(a_backup_of_the_cluster_holds_back_the_division) {
         struct scene x;
 
