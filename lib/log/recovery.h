@@ -152,7 +152,8 @@ int recovery_align_end(struct segment *s, const char *dir, uint64_t commit_index
  * and synced. A closed file, or one with other links, is replaced by a copy of its good front, of
  * the next generation, open again. Where there is no room for a copy, and no other link, it becomes
  * one of the next generation itself, and is cut like an open one: who still reads it finds zeroes
- * behind the cut, where nothing was committed.
+ * behind the cut, where nothing was committed. Without that room, an open file is cut in place even if
+ * it has other links.
  *
  * On a device with sectors above 512 bytes, an open file is also replaced by a copy if the cut is
  * inside a group write or inside a sector. The copy is padded to end on a sector boundary.

@@ -363,7 +363,8 @@ int recovery_truncate(
                 if (r <= 0)
                         return r;
         }
-        if (st.n_links > 1)
+        /* A backup that links an open file uses only its committed entries. */
+        if (st.n_links > 1 && cut.segment->is_closed)
                 return -ENOSPC; /* it is somebody else's too */
         if (cut.segment->is_closed) {
                 r = reopen_file(&cut);

@@ -404,7 +404,7 @@ TEST(a_crash_at_any_step_ends_at_the_cut_or_before_it_began, .timeout_sec = 120)
 
 /* There is no room for a copy of a closed file: it is cut where it is. */
 TEST(on_a_full_disk_too, .timeout_sec = 120) {
-        static const enum shape shapes[] = { OPEN_FILE, CLOSED_FILE, MANY_FILES };
+        static const enum shape shapes[] = { OPEN_FILE, LINKED, CLOSED_FILE, MANY_FILES };
         unsigned n_carried_out = 0;
 
         for (size_t i = 0; i < ELEMENTSOF(shapes); i++)
