@@ -165,7 +165,8 @@ static int merge(struct cluster_source *c, const char *name) {
 static int create_parts(struct cluster_source *c) {
         const struct snapshot_place *places;
         size_t n;
-        int r = client_backup_create(c->client, &places, &n);
+        bool is_one_moment;
+        int r = client_backup_create(c->client, &places, &n, &is_one_moment);
 
         if (r == -ECANCELED)
                 return log_error_errno(
@@ -177,6 +178,10 @@ static int create_parts(struct cluster_source *c) {
                         FEATURE_LEVEL_BACKUP);
         if (r < 0)
                 return connect_error(c->client, r, "Cannot back up the cluster");
+        if (!is_one_moment)
+                log_warning(
+                        "Below feature level %u, the shards are saved at slightly different times, so the backup can have a write and lack an earlier one",
+                        FEATURE_LEVEL_BACKUP_MOMENT);
 
         c->parts = new0(struct part, n);
         if (!c->parts)

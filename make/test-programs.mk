@@ -19,7 +19,7 @@ $(B)/tests/unit/%: $(B)/obj/tests/unit/%.o $(test_lib) $(core_lib) $(private_lib
 
 # With the bugs that it must find.
 $(B)/tests/unit/raft/test-raft-random $(B)/tests/unit/log/test-commit-journal $(B)/tests/unit/cluster/test-split \
-		$(B)/tests/unit/state/test-group-limits: $(B)/%: $(B)/obj/%.o $(planted_lib)
+		$(B)/tests/unit/cluster/test-backup-moment $(B)/tests/unit/state/test-group-limits: $(B)/%: $(B)/obj/%.o $(planted_lib)
 	@mkdir -p $(@D)
 	$(call say,LINK)$(link)
 

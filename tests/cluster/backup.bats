@@ -174,6 +174,36 @@ transact() { # NAME
         drmq-snapshot drill --cluster backups --json | jq -e '.missing_shards | length == 1'
 }
 
+@test "with a node of feature level 11, create warns that the backup is not one moment" {
+        cluster_start 3 --set log.segment_size=1M --set cluster.feature_level=11
+        drmq-send t a
+        run_timeout drmq-snapshot create --cluster --to old.tar
+        expect 0
+        says 'saved at slightly different times'
+        drmq-snapshot verify old.tar
+}
+
+@test "an archive has a writer's messages to two shards up to one moment, and no segment is closed for it" {
+        count() { drmq-recv "$@" -e | wc -l; }
+        segments() { find "$cluster" -name '*.log' -path '*/shard-*' -not -path '*/snapshots/*' -not -path '*/incoming/*' | sort; }
+
+        cluster_start 3
+        drmqctl topics create first --partitions 1
+        drmqctl topics create second --partitions 1 --replicas 1
+        segments >before
+        until [ -e stop ]; do drmq-send second x && drmq-send first x; done 3>&- &
+        pids=($!)
+        for n in 1 2 3; do
+                on "$n" run_timeout drmq-snapshot create --cluster --to "$n.tar"
+                expect 0
+                [[ $output$stderr != *'different times'* ]]
+                drmq-snapshot restore "$n.tar" --data-dir "data-$n"
+                lead=$(($(count second --dir "data-$n") - $(count first --dir "data-$n")))
+                [[ $lead = [01] ]]
+        done
+        prints_nothing comm -13 <(xargs -n 1 basename <before | sort -u) <(segments | xargs -n 1 basename | sort -u)
+}
+
 @test "Kafka's idempotent producers continue after a restore, whether the backup knows them or not" {
         has() { [ "$(drmq-recv t -e | sort | xargs)" = "$1" ]; }
         start_producer() { # NAME

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "drmqd/core/backup/backup.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -16,7 +17,9 @@ struct pause {
         struct list link;
         struct broker *broker;
         uint64_t attempt;
-        struct io_timer timer;
+        struct io_timer timer; /* always set, so that moving it cannot fail */
+        usec_t end_usec;
+        enum { HOLD_NOT_BEGUN, HOLD_ACTIVE, HOLD_RELEASED } hold;
         /* The shards that this node has reported as led, then shard 0. */
         uint64_t shards[DATADIR_SHARDS_MAX + 1], terms[DATADIR_SHARDS_MAX];
         size_t n_led;
@@ -33,6 +36,18 @@ void backup_step_answer(struct request *r) {
         request_answer(r, &m, NULL, 0, NULL, 0);
 }
 
+/* A shard resumes only if no other attempt holds it. */
+static void update_holds(struct broker *b) {
+        for (size_t i = 0; i < b->n_shards && !b->snapshots->is_closing; i++) {
+                bool is_held = false;
+
+                LIST_FOREACH(&b->snapshots->pauses, p, struct pause, link)
+                        for (size_t k = 0; p->hold == HOLD_ACTIVE && k < p->n_led; k++)
+                                is_held |= p->shards[k] == b->shards[i]->number;
+                shard_hold(b->shards[i], is_held && !BUG(BACKUP_NO_HOLD));
+        }
+}
+
 /* Takes NULL. */
 static void pause_end(struct pause *p) {
         if (!p)
@@ -40,6 +55,7 @@ static void pause_end(struct pause *p) {
         io_timer_cancel(p->broker->io, &p->timer);
         list_remove(&p->link);
         p->broker->is_paused_for_backup = !list_is_empty(&p->broker->snapshots->pauses);
+        update_holds(p->broker);
         mem_free(p);
 }
 
@@ -75,6 +91,7 @@ static struct pause *pause_begin(struct broker *b, const Drmq__Proto__BackupStep
                 return NULL;
         p->broker = b;
         p->attempt = q->attempt;
+        p->end_usec = end_usec;
         p->timer = (struct io_timer){ .on_timer = on_lapse, .userdata = p };
         if (io_timer_set(b->io, &p->timer, end_usec) < 0)
                 return mem_free(p);
@@ -112,8 +129,36 @@ static void report(struct request *r, struct pause *p) {
         request_answer(r, &m, NULL, 0, NULL, 0);
 }
 
+/* I5. The coordinator repeats this step until all appended entries are applied, because with a weak `acks` they may have
+ * been acknowledged. */
+static void hold(struct request *r, struct pause *p, usec_t hold_usec) {
+        Drmq__Proto__BackupStepResponse m = DRMQ__PROTO__BACKUP_STEP_RESPONSE__INIT;
+        struct broker *b = r->broker;
+
+        if (p->hold == HOLD_NOT_BEGUN) {
+                const usec_t end_usec =
+                        usec_add(io_now(b->io), MIN(hold_usec, BACKUP_HOLD_USEC_MAX));
+
+                (void) io_timer_set(b->io, &p->timer, MIN(end_usec, p->end_usec));
+                p->hold = HOLD_ACTIVE;
+                update_holds(b);
+        }
+        for (size_t i = 0; i < p->n_led; i++) {
+                const struct shard *s = broker_find_shard(b, p->shards[i]);
+
+                m.is_ending |=
+                        s && shard_is_leader(s) && s->state->index < shard_log_last_index(s->log);
+        }
+        request_answer(r, &m, NULL, 0, NULL, 0);
+}
+
 /* I2. A deposed leader may not know it, so it first asks its quorums. The coordinator needs shard 0 for I4. */
 static void finish(struct request *r, struct pause *p, const char *part) {
+        if (p->hold == HOLD_ACTIVE) {
+                (void) io_timer_set(r->broker->io, &p->timer, p->end_usec);
+                p->hold = HOLD_RELEASED;
+                update_holds(r->broker);
+        }
         if (request_await(r, AWAITED_SHARDS, p->shards, p->n_led + 1, handle_backup_step))
                 return;
         for (size_t i = 0; i < p->n_led; i++) {
@@ -138,7 +183,7 @@ static bool is_valid(const Drmq__Proto__BackupStepRequest *q) {
         for (size_t i = 1; i < q->n_shard; i++)
                 if (q->shard[i - 1] >= q->shard[i])
                         return false;
-        return (unsigned) q->step <= BACKUP_STEP(CANCEL) &&
+        return (unsigned) q->step <= BACKUP_STEP(HOLD) &&
                (q->step != BACKUP_STEP(TAKE) || q->n_shard > 0);
 }
 
@@ -172,9 +217,12 @@ void handle_backup_step(struct request *r) {
                 else
                         request_fail(r, DRMQ_ERROR_BUSY, "Too many backups are in progress");
         } else if (!p)
-                request_fail(r, DRMQ_ERROR_BUSY, "Closing the logs has taken too long");
+                request_fail(r, DRMQ_ERROR_BUSY, "The pause has lapsed");
+        else if (q->step == BACKUP_STEP(HOLD))
+                hold(r, p, q->hold_usec);
         else if (q->step == BACKUP_STEP(FINISH))
                 finish(r, p, q->n_shard > 0 ? name : NULL);
         else if (!request_await_metadata(r, handle_backup_step)) /* to know which shards are made */
-                snapshot_part_take(r, name, q->shard, q->n_shard);
+                snapshot_part_take(
+                        r, name, q->shard, q->n_shard, q->hold_usec > 0, handle_backup_step);
 }

@@ -12,13 +12,15 @@
 #include "drmqd/core/node/route.h"
 
 #define PAUSE_USEC_MIN (2 * USEC_PER_SEC)
+/* Writers wait this long if the coordinator fails, unless earlier attempts have needed more. */
+#define HOLD_USEC_MIN (200 * USEC_PER_MSEC)
 #define POLL_USEC (5 * USEC_PER_MSEC)
 /* A node that leads no shard is left out if it has not responded after this time. */
 #define STRAGGLER_USEC (250 * USEC_PER_MSEC)
 /* The response to FINISH waits for a background job. */
 #define CALL_USEC (5 * USEC_PER_MINUTE)
 
-enum phase { PAUSING, TAKING, TAKING_LAST, FINISHING };
+enum phase { PAUSING, HOLDING, TAKING, TAKING_LAST, FINISHING };
 
 struct backup_node {
         struct backup *backup;
@@ -41,6 +43,8 @@ struct backup {
         uint64_t attempt;
         enum phase phase;
         usec_t begun_usec, pause_usec;
+        usec_t held_usec;      /* when the hold began */
+        usec_t hold_usec;      /* its limit; 0: the feature level allows none */
         struct io_timer timer; /* always set, so that moving it cannot fail */
         enum drmq_error error; /* the first one */
         char text[400];
@@ -122,17 +126,22 @@ static bool need_made_shards(struct backup *x) {
 
 /* ---- Steps ---- */
 
+static void note_failure(const struct backup_node *m) {
+        struct snapshots *s = m->backup->broker->snapshots;
+
+        s->failed_nodes[s->n_failed_nodes++ % ELEMENTSOF(s->failed_nodes)] = m->node_id;
+}
+
 /* Another replica gets its turn before an error ends the client's retries. */
 static void note_error(struct backup_node *m, const Drmq__Proto__Error *e) {
         struct backup *x = m->backup;
-        struct snapshots *s = x->broker->snapshots;
         const bool is_final = e && !e->retriable && e->code > 0 && e->code < _DRMQ_ERROR_MAX &&
                               count_failures(m) > 0;
 
         m->is_ending = false;
         if (x->phase == PAUSING || x->error != DRMQ_ERROR_NONE)
                 return;
-        s->failed_nodes[s->n_failed_nodes++ % ELEMENTSOF(s->failed_nodes)] = m->node_id;
+        note_failure(m);
         fail(x,
              is_final ? e->code : DRMQ_ERROR_BUSY,
              "Node %" PRIu64 ": %s",
@@ -149,6 +158,9 @@ static void on_response(struct node_call *call, struct node_response *response) 
                 note_error(m, response->details);
         else if (x->phase == PAUSING)
                 note_report(m, response->message);
+        else if (x->phase == HOLDING)
+                m->is_ending =
+                        ((const Drmq__Proto__BackupStepResponse *) response->message)->is_ending;
         if (!m->is_ending)
                 (void) io_timer_set(x->broker->io, &x->timer, 0);
 }
@@ -168,6 +180,7 @@ static void ask(struct backup_node *m, Drmq__Proto__BackupStep step) {
         q.attempt = x->attempt;
         q.step = step;
         q.pause_usec = x->pause_usec;
+        q.hold_usec = x->hold_usec;
         q.shard = shards;
         for (uint64_t i = 0; m->has_part && i <= SHARD_NUMBER_MAX; i++)
                 if (x->shards[i].source == m && q.n_shard < ELEMENTSOF(shards))
@@ -199,6 +212,7 @@ static void backup_end(struct backup *x) {
         }
         response.name = (char *) backup_part_name(x->attempt, name);
         response.node_id = nodes;
+        response.is_one_moment = x->hold_usec > 0;
         if (x->error != DRMQ_ERROR_NONE)
                 request_fail(x->request, x->error, "%s", x->text);
         else
@@ -256,58 +270,84 @@ static void assign_parts(struct backup *x) {
         }
 }
 
+static bool takes_part(const struct backup_node *m) {
+        return m->has_part || m->is_leader || is_local(m);
+}
+
 static void enter(struct backup *x, enum phase phase) {
-        const struct backup_node *last = x->shards[SHARD_METADATA].source;
+        /* Without a hold, shard 0 must be newer than the others. */
+        const struct backup_node *last = x->hold_usec > 0 ? NULL : x->shards[SHARD_METADATA].source;
 
         x->phase = phase;
+        if (phase == HOLDING)
+                x->held_usec = io_now(x->broker->io);
         BACKUP_FOREACH(x, m)
-                if (phase != FINISHING) {
-                        if (m->has_part && (m == last) == (phase == TAKING_LAST))
-                                ask(m, BACKUP_STEP(TAKE));
-                } else if (m->has_part || m->is_leader || is_local(m))
-                        ask(m, BACKUP_STEP(FINISH));
-                else
-                        ask(m, BACKUP_STEP(CANCEL));
+                if (phase == FINISHING)
+                        ask(m, takes_part(m) ? BACKUP_STEP(FINISH) : BACKUP_STEP(CANCEL));
+                else if (phase == HOLDING && takes_part(m))
+                        ask(m, BACKUP_STEP(HOLD));
+                else if (phase != HOLDING && m->has_part && (m == last) == (phase == TAKING_LAST))
+                        ask(m, BACKUP_STEP(TAKE));
 }
 
 static bool is_waiting(struct backup *x) {
         BACKUP_FOREACH(x, m)
-                if (node_call_is_pending(&m->call))
+                if (node_call_is_pending(&m->call) || m->is_ending)
                         return true;
         return false;
 }
 
+/* The next attempt gets twice as long, and prefers replicas other than those that have not caught up. */
+static void time_out_hold(struct backup *x) {
+        x->broker->snapshots->hold_usec = MIN(2 * x->hold_usec, BACKUP_HOLD_USEC_MAX);
+        BACKUP_FOREACH(x, m)
+                if (x->phase == TAKING && node_call_is_pending(&m->call))
+                        note_failure(m);
+        fail(x, DRMQ_ERROR_BUSY, "Stopping the writes on all shards has taken too long");
+}
+
 /* Returns true when the attempt has ended. */
 static bool advance(struct backup *x) {
-        const usec_t age_usec = io_now(x->broker->io) - x->begun_usec;
+        struct snapshots *s = x->broker->snapshots;
+        const usec_t now = io_now(x->broker->io), age_usec = now - x->begun_usec;
 
         if (!request_is_wanted(x->request))
                 fail(x, DRMQ_ERROR_BUSY, "The client has disconnected");
+        if (x->phase == HOLDING)
+                BACKUP_FOREACH(x, m)
+                        if (m->is_ending && !node_call_is_pending(&m->call))
+                                ask(m, BACKUP_STEP(HOLD));
         if (x->phase == PAUSING && is_paused(x, age_usec) && x->error == DRMQ_ERROR_NONE) {
                 assign_parts(x);
-                enter(x, TAKING);
+                enter(x, x->hold_usec > 0 ? HOLDING : TAKING);
         }
-        if (x->phase != PAUSING && age_usec >= x->pause_usec &&
-            (x->phase != FINISHING || x->error != DRMQ_ERROR_NONE))
-                time_out(x, "Closing the logs");
+        if (x->phase != PAUSING && (x->phase != FINISHING || x->error != DRMQ_ERROR_NONE)) {
+                if (x->hold_usec > 0 && usec_sub(now, x->held_usec) >= x->hold_usec)
+                        time_out_hold(x);
+                if (age_usec >= x->pause_usec)
+                        time_out(x, "Saving the logs");
+        }
 
-        while (x->phase != PAUSING && x->error == DRMQ_ERROR_NONE && !is_waiting(x)) {
+        while (x->phase != PAUSING && x->error == DRMQ_ERROR_NONE && !is_waiting(x))
                 if (x->phase == FINISHING) {
                         if (!need_made_shards(x)) /* I4 */
                                 fail(x, DRMQ_ERROR_BUSY, "A shard was added during the backup");
                         return true;
-                }
-                if (x->phase == TAKING_LAST)
-                        x->broker->snapshots->pause_usec = MIN(2 * age_usec, BACKUP_PAUSE_USEC_MAX);
-                enter(x, x->phase == TAKING ? TAKING_LAST : FINISHING);
-        }
+                } else if (x->phase == TAKING_LAST) {
+                        s->pause_usec = MIN(2 * age_usec, BACKUP_PAUSE_USEC_MAX);
+                        s->hold_usec = x->hold_usec > 0 ? MIN(2 * usec_sub(now, x->held_usec),
+                                                              BACKUP_HOLD_USEC_MAX)
+                                                        : 0;
+                        enter(x, FINISHING);
+                } else
+                        enter(x, x->phase == HOLDING ? TAKING : TAKING_LAST);
         return x->error != DRMQ_ERROR_NONE;
 }
 
 static void on_timer(_unused_ struct io_timer *t, void *userdata) {
         struct backup *x = userdata;
         struct broker *b = x->broker;
-        const usec_t usec = x->phase == PAUSING ? POLL_USEC : STRAGGLER_USEC;
+        const usec_t usec = x->phase != FINISHING ? POLL_USEC : STRAGGLER_USEC;
 
         if (io_timer_set(b->io, &x->timer, usec_add(io_now(b->io), usec)) < 0)
                 fail(x, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
@@ -331,7 +371,9 @@ static int backup_begin(struct request *r, const struct cluster *c) {
         x->request = r;
         x->attempt = io_random_u64(b->io);
         x->begun_usec = io_now(b->io);
-        x->pause_usec = MAX(b->snapshots->pause_usec, PAUSE_USEC_MIN);
+        if (c->feature_level >= FEATURE_LEVEL_BACKUP_MOMENT)
+                x->hold_usec = MAX(b->snapshots->hold_usec, HOLD_USEC_MIN);
+        x->pause_usec = MAX(MAX(b->snapshots->pause_usec, PAUSE_USEC_MIN), 4 * x->hold_usec);
         x->shards[SHARD_METADATA].is_needed = true;
         (void) need_made_shards(x);
         b->snapshots->backup = x;

@@ -6,22 +6,30 @@
  * client has asked coordinates an *attempt*, and relays the client's reads. After a failure, the client asks again.
  *
  *     PAUSE   every node stops the work that spans shards, and reports which shards it leads
- *     TAKE    the chosen nodes close their logs; the one with shard 0 is last
- *     FINISH  every leader confirms that it has been paused and in office all the time, and resumes
+ *     HOLD    those leaders stop appending, and respond when their logs are committed
+ *     TAKE    the chosen nodes catch up, and note where their logs end
+ *     FINISH  every leader resumes, and confirms that it has been paused, held and in office all the time
  *
  * While broker.is_paused_for_backup is set, a node ends no transaction, forwards no step of a chain, and divides no
- * shard. All other writes continue.
+ * shard. Other writes wait only from HOLD to FINISH, during which the backup itself does no disk I/O.
  *
- *  I1  No log is closed until each shard has a paused leader whose decided transactions and divisions are complete.
- *  I2  An attempt succeeds only if those leaders have kept their terms and their pauses until all logs were closed.
+ * Below FEATURE_LEVEL_BACKUP_MOMENT there is no HOLD, so I5 does not apply. TAKE then closes the logs' open segments,
+ * and the node with shard 0 is last.
+ *
+ *  I1  No log is taken until each shard has a paused leader whose decided transactions and divisions are complete.
+ *  I2  An attempt succeeds only if those leaders have kept their terms and their pauses until all logs were taken.
  *      The coordinator's clock plays no part in that.
  *  I3  A pause lapses by itself, so the loss of the coordinator or its client cannot prolong it.
  *  I4  Every shard that shard 0's part knows as made is in a part.
+ *  I5  No log is taken until all leaders hold, and none resumes until all logs are taken. So if the backup has a write,
+ *      it has every write that was acknowledged or readable before that one was sent. A hold that lapses ends its pause,
+ *      so I2 and I3 apply to it.
  */
 
 #include "drmqd/core/backup/snapshot.h"
 
 #define BACKUP_PAUSE_USEC_MAX (16 * USEC_PER_SEC)
+#define BACKUP_HOLD_USEC_MAX (BACKUP_PAUSE_USEC_MAX / 4)
 #define BACKUP_STEP(name) DRMQ__PROTO__BACKUP_STEP__BACKUP_##name
 
 /* backup.c: the coordinator */

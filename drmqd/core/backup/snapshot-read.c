@@ -14,6 +14,7 @@
 #include "drmqd/core/backup/snapshot.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/service/service.h"
+#include "log/format.h"
 
 #define READS_MAX 2u
 #define WAITING_MAX 64u
@@ -27,6 +28,7 @@ struct snapshot_read {
         char *path;
         uint64_t pos;
         uint64_t end_pos; /* of what belongs to the snapshot: the file may be longer for a moment */
+        bool is_segment;
         uint32_t n_max;
         struct buf *buf;
         size_t n_bytes;
@@ -47,20 +49,50 @@ static struct snapshot_read *read_free(struct snapshot_read *d) {
 }
 DEFINE_CLEANUP(struct snapshot_read *, read_free)
 
-static int read_run(struct io_job *job) {
-        struct snapshot_read *d = CONTAINER_OF(job, struct snapshot_read, job);
+/* Returns 1 if the read reaches a footer that is in a file of its own, and 0 if not. */
+static int read_footer(const struct snapshot_read *d, uint8_t footer[static SEGMENT_FOOTER_BYTES]) {
         _cleanup_(io_file_unrefp) struct io_file *file = NULL;
+        _cleanup_(mem_freep) char *path = NULL;
         ssize_t n;
         int r;
 
-        r = io_open(d->io, d->path, IO_OPEN_READ, &file);
+        if (!d->is_segment || d->end_pos < SEGMENT_FOOTER_BYTES || d->pos >= d->end_pos ||
+            d->pos + d->n_max <= d->end_pos - SEGMENT_FOOTER_BYTES)
+                return 0;
+        path = mem_asprintf("%s" SNAPSHOT_FOOTER_SUFFIX, d->path);
+        r = path ? io_open(d->io, path, IO_OPEN_READ, &file) : -ENOMEM;
+        if (r < 0)
+                return r == -ENOENT ? 0 : r;
+        n = io_pread(file, footer, SEGMENT_FOOTER_BYTES, /* pos= */ 0, /* flags= */ 0);
+        return n < 0 ? (int) n : n == SEGMENT_FOOTER_BYTES ? 1 : -EBADMSG;
+}
+
+static int read_run(struct io_job *job) {
+        struct snapshot_read *d = CONTAINER_OF(job, struct snapshot_read, job);
+        _cleanup_(io_file_unrefp) struct io_file *file = NULL;
+        const size_t n_wanted =
+                (size_t) MIN((uint64_t) d->n_max, d->end_pos - MIN(d->pos, d->end_pos));
+        const uint64_t footer_pos = d->end_pos - SEGMENT_FOOTER_BYTES;
+        uint8_t footer[SEGMENT_FOOTER_BYTES];
+        /* The footer comes first, so that a deletion in between fails the read. */
+        const int has_footer = read_footer(d, footer);
+        ssize_t n;
+        int r;
+
+        r = has_footer < 0 ? has_footer : io_open(d->io, d->path, IO_OPEN_READ, &file);
         if (r < 0)
                 return r;
         n = io_pread(file, d->buf->data, d->n_max, d->pos, /* flags= */ 0);
         if (n < 0)
                 return (int) n;
 
-        d->n_bytes = (size_t) MIN((uint64_t) n, d->end_pos - MIN(d->pos, d->end_pos));
+        d->n_bytes = MIN((size_t) n, n_wanted);
+        if (has_footer && d->pos + d->n_bytes >= footer_pos) {
+                const size_t at = (size_t) (MAX(footer_pos, d->pos) - d->pos);
+
+                memcpy(d->buf->data + at, footer + (d->pos + at - footer_pos), n_wanted - at);
+                d->n_bytes = n_wanted;
+        }
         d->crc = crc32c(0, d->buf->data, d->n_bytes);
         return 0;
 }
@@ -232,6 +264,8 @@ void handle_snapshot_read(struct request *r) {
         d->request = r;
         d->pos = q->position;
         d->end_pos = q->file == 0 ? UINT64_MAX : snapshot->contents->files[q->file - 1].n_bytes;
+        d->is_segment =
+                q->file > 0 && snapshot->contents->files[q->file - 1].kind == MANIFEST_SEGMENT;
         d->n_max =
                 q->max_bytes == 0 ? SNAPSHOT_CHUNK_BYTES : MIN(q->max_bytes, SNAPSHOT_CHUNK_BYTES);
         d->job.run = read_run;

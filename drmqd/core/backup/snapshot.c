@@ -19,6 +19,8 @@
  *  I7  While shards are being closed, the transactions that this node coordinates do not end, unless that
  *      takes long. Those of other nodes can be split, which a restore detects (offline/transactions.h).
  *      A part of a backup of the cluster relies on that backup's pause instead (backup.h).
+ *  I8  If the leaders hold, no segment is closed, and I1 and I5 apply only to the entries so far: an open segment is
+ *      linked as it is, and its later entries are not part of the snapshot.
  */
 #include "drmqd/core/backup/snapshot.h"
 
@@ -222,7 +224,9 @@ struct linked_shard {
         struct linked_segment *segments; /* ascending */
         size_t n_segments;               /* may be 0 if there is a store */
         uint64_t first_index, last_index;
-        struct store *store; /* I6; NULL: the shard has none */
+        struct store *store;          /* I6; NULL: the shard has none */
+        bool ends_open;               /* I8 */
+        struct segment_footer footer; /* for the open segment */
 };
 
 struct snapshot_making {
@@ -244,6 +248,7 @@ struct snapshot_making {
         char *to;                     /* "ROOT/snapshots/NAME" */
         bool has_home;
         bool is_part;     /* of a backup of the cluster */
+        bool is_held;     /* I8 */
         bool is_unwanted; /* it is deleted as soon as it is made */
         /* ascending by number, and closed from the last on (I1); then as their files are listed */
         struct linked_shard *shards;
@@ -316,6 +321,8 @@ static int link_segments(struct snapshot_making *m, const struct linked_shard *s
                 r = link_indexed(m, shard, first_index, ".log");
                 if (r <= 0)
                         return r < 0 ? r : -ENODATA;
+                if (shard->ends_open && i == shard->n_segments)
+                        continue; /* its index would have later entries */
                 r = link_indexed(m, shard, first_index, ".idx");
                 if (r < 0)
                         return r;
@@ -462,24 +469,42 @@ static int sync_all(const struct snapshot_making *m) {
         return r < 0 ? r : io_sync_dir(m->io, m->making_dir);
 }
 
-static int write_contents(struct snapshot_making *m) {
-        _cleanup_(mem_freep) char *path = mem_asprintf("%s/" MANIFEST_CONTENTS_NAME, m->making_dir);
+static int write_synced(struct io *io, const char *path, const void *data, size_t n) {
         _cleanup_(io_file_unrefp) struct io_file *file = NULL;
-        struct byte_writer w;
         int r;
 
-        if (!path)
-                return -ENOMEM;
-        byte_writer_init(&w, CONTENTS_BYTES_MAX);
-        r = manifest_format(m->contents, &w);
+        r = io_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
         if (r >= 0)
-                r = io_open(m->io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
-        if (r >= 0)
-                r = io_pwrite(file, w.data, w.size, /* pos= */ 0);
+                r = io_pwrite(file, data, n, /* pos= */ 0);
+        return r < 0 ? r : io_fdatasync(file);
+}
+
+/* I8. With a relaxed log.sync, the entries may not be on disk yet. */
+static int write_footer(struct snapshot_making *m, const struct linked_shard *shard) {
+        const struct linked_segment *last = shard->segments + shard->n_segments - 1;
+        _cleanup_(mem_freep) char *dir =
+                mem_asprintf("%s/shard-%" PRIu64, m->making_dir, shard->number);
+        _cleanup_(mem_freep) char *segment =
+                dir ? segment_path(dir, last->first_index, ".log") : NULL;
+        _cleanup_(mem_freep) char *path =
+                segment ? mem_asprintf("%s" SNAPSHOT_FOOTER_SUFFIX, segment) : NULL;
+        _cleanup_(io_file_unrefp) struct io_file *file = NULL;
+        uint8_t footer[SEGMENT_FOOTER_BYTES];
+        int r;
+
+        segment_footer_encode(&shard->footer, last->salt, footer);
+        r = path ? io_open(m->io, segment, IO_OPEN_WRITE, &file) : -ENOMEM;
         if (r >= 0)
                 r = io_fdatasync(file);
-        byte_writer_done(&w);
-        return r;
+        return r < 0 ? r : write_synced(m->io, path, footer, sizeof(footer));
+}
+
+static int write_contents(struct snapshot_making *m) {
+        _cleanup_(mem_freep) char *path = mem_asprintf("%s/" MANIFEST_CONTENTS_NAME, m->making_dir);
+        _cleanup_(byte_writer_done) struct byte_writer w = { .limit = CONTENTS_BYTES_MAX };
+        const int r = path ? manifest_format(m->contents, &w) : -ENOMEM;
+
+        return r < 0 ? r : write_synced(m->io, path, w.data, w.size);
 }
 
 static int remove_step(struct io *io, const char *path);
@@ -526,8 +551,11 @@ static int making_run(struct io_job *job) {
                 r = manifest_add_shard(m->contents, &s);
         }
         qsort(m->shards, m->n_shards, sizeof(m->shards[0]), compare_shards);
-        for (size_t i = 0; r >= 0 && i < m->n_shards; i++)
+        for (size_t i = 0; r >= 0 && i < m->n_shards; i++) {
                 r = list_files(m, m->shards + i);
+                if (r >= 0 && m->shards[i].ends_open)
+                        r = write_footer(m, m->shards + i);
+        }
         if (r >= 0)
                 r = write_contents(m);
         if (r >= 0)
@@ -652,7 +680,26 @@ static void making_done(struct io_job *job, int r) {
         broker_settle(b);
 }
 
-/* Notes which closed segments a shard has now. */
+/* I8. Returns -EAGAIN if an entry is in flight, which can only be one of Raft's own. */
+static int
+take_open_segment(struct linked_shard *s, const struct shard *shard, struct shard_log_segment *g) {
+        if (shard->install || g->last_index != shard_log_last_index(shard->log) ||
+            (g->last_index != shard->state->index && !s->is_being_made))
+                return -EAGAIN;
+        s->ends_open = g->last_index >= g->first_index;
+        s->footer = (struct segment_footer){
+                .last_index = g->last_index,
+                .last_term = shard_log_last_term(shard->log),
+                .commit_index = MIN(shard_log_commit_index(shard->log), g->last_index),
+                .n_entries = g->last_index + 1 - g->first_index,
+                .pos = g->used_bytes,
+                .last_time_ms = g->last_time_ms,
+        };
+        g->n_bytes = g->used_bytes + SEGMENT_FOOTER_BYTES;
+        return 0;
+}
+
+/* Notes which segments a shard has now. */
 static int making_take_segments(struct snapshot_making *m, const struct shard *shard) {
         struct linked_shard *s = m->shards + m->n_left - 1;
         struct store *store = shard_log_store(shard->log);
@@ -673,7 +720,9 @@ static int making_take_segments(struct snapshot_making *m, const struct shard *s
                 if (!g.is_closed && s->n_segments > 0 &&
                     g.first_index != s->segments[s->n_segments - 1].last_index + 1)
                         return -EBADMSG; /* a file between them is missing, or cannot be read */
-                if (g.is_closed)
+                if (!g.is_closed && m->is_held && take_open_segment(s, shard, &g) < 0)
+                        return -EAGAIN;
+                if (g.is_closed || s->ends_open)
                         s->segments[s->n_segments++] = (struct linked_segment){
                                 .first_index = g.first_index,
                                 .last_index = g.last_index,
@@ -790,14 +839,14 @@ static void making_go_on(struct snapshot_making *m) {
                 }
                 /* It has nothing yet, and where a founder is away nobody leads it. */
                 m->shards[m->n_left - 1].is_being_made = is_being_made(b, shard->number);
-                if (!m->has_all && !m->shards[m->n_left - 1].is_being_made) {
+                if (!m->has_all && !m->is_held && !m->shards[m->n_left - 1].is_being_made) {
                         m->is_reading = true;
                         shard_read_barrier(shard, &m->read, on_read);
                         return;
                 }
                 if (broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_ZEROES)
                         shard_log_leave_zeroes(shard->log);
-                r = shard_log_roll(shard->log);
+                r = m->is_held ? 1 : shard_log_roll(shard->log);
                 if (r == 0) {
                         making_await_roll(m);
                         return;
@@ -932,16 +981,38 @@ static struct snapshot_making *making_admit(struct request *r,
         return NULL;
 }
 
-void snapshot_part_take(struct request *r, const char *name, const uint64_t *shards, size_t n) {
+/* All replicas catch up at once, because writers are waiting. */
+static bool await_made_shards(struct request *r,
+                              const uint64_t *shards,
+                              size_t n,
+                              void (*handler)(struct request *r)) {
+        uint64_t made[DATADIR_SHARDS_MAX];
+        size_t n_made = 0;
+
+        for (size_t i = 0; i < MIN(n, ELEMENTSOF(made)); i++)
+                if (!is_being_made(r->broker, shards[i]))
+                        made[n_made++] = shards[i];
+        return request_await(r, AWAITED_SHARDS, made, n_made, handler);
+}
+
+void snapshot_part_take(struct request *r,
+                        const char *name,
+                        const uint64_t *shards,
+                        size_t n,
+                        bool is_held,
+                        void (*handler)(struct request *r)) {
         Drmq__Proto__SnapshotCreateRequest q = DRMQ__PROTO__SNAPSHOT_CREATE_REQUEST__INIT;
         struct snapshot_making *m;
 
+        if (is_held && await_made_shards(r, shards, n, handler))
+                return;
         q.name = (char *) name;
         q.is_temporary = true;
         m = making_admit(r, &q);
         if (!m)
                 return;
         m->is_part = true;
+        m->is_held = is_held;
         if (n > m->n_shards) {
                 making_end(m, -ENODATA);
                 return;
@@ -1320,6 +1391,7 @@ struct snapshots *snapshots_free(struct snapshots *s) {
                 return NULL;
 
         io_timer_cancel(s->broker->io, &s->expiry);
+        s->is_closing = true;
         backup_stop(s);
         snapshot_reads_free_all(s);
         if (s->making) {

@@ -7,6 +7,9 @@
  *
  *     DIR/snapshots/NAME/drmq-snapshot
  *     DIR/snapshots/NAME/shard-1/00000000000000000001.log …
+ *
+ * A part of a backup of the cluster can also link a segment that is still open. The table of contents then has its size
+ * as if it had been closed, and the footer is in a file of its own, which reads insert.
  */
 
 #include "base/buf.h"
@@ -15,6 +18,7 @@
 #include "snapshot/manifest.h"
 
 #define SNAPSHOT_CHUNK_BYTES (UINT32_C(2) << 20)
+#define SNAPSHOT_FOOTER_SUFFIX ".footer"
 
 struct snapshot {
         struct list link; /* by name */
@@ -44,8 +48,9 @@ struct snapshots {
         struct backup *backup; /* the attempt that this node coordinates */
         struct list pauses;
         unsigned n_relays;
-        usec_t pause_usec;     /* for the next attempt; 0: the shortest */
-        uint64_t backup_token; /* of the client whose attempts failed on these nodes: */
+        bool is_closing;              /* the broker is being freed */
+        usec_t pause_usec, hold_usec; /* for the next attempt; 0: the shortest */
+        uint64_t backup_token;        /* of the client whose attempts failed on these nodes: */
         uint64_t failed_nodes[8];
         size_t n_failed_nodes; /* it wraps around */
 };
@@ -56,8 +61,14 @@ struct snapshot *snapshot_find(struct snapshots *s, const char *name);
 void snapshot_reads_free_all(struct snapshots *s);
 
 /* A node's part of a backup of the cluster. The first two end @r, a FRAME_BACKUP_STEP: when the logs of @shards, which
- * ascend, are closed, and when the snapshot is complete. */
-void snapshot_part_take(struct request *r, const char *name, const uint64_t *shards, size_t n);
+ * ascend, are taken, and when the snapshot is complete. If @is_held, their leaders are not appending, and
+ * @handler may be called to repeat the request after the replicas have caught up. */
+void snapshot_part_take(struct request *r,
+                        const char *name,
+                        const uint64_t *shards,
+                        size_t n,
+                        bool is_held,
+                        void (*handler)(struct request *r));
 void snapshot_part_await(struct request *r, const char *name);
 void snapshot_part_discard(struct snapshots *s, const char *name);
 

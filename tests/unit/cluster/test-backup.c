@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Faults while the logs are being closed for a backup of the cluster. */
+/* Faults during the pause of a backup of the cluster. test-backup-moment.c has those during its hold. */
 
 #include "drmqd/core/backup/backup.h"
 #include "drmqd/core/node/hooks.h"
@@ -47,14 +47,12 @@ static void begin(struct trial *t) {
         connect_to(t, t->coordinator, &t->client);
 }
 
-static void ask_until_closing(struct trial *t) {
+static void ask_until_paused(struct trial *t) {
         const usec_t until = sim_world_now(t->f.world) + SECONDS(1);
 
         ask(t);
-        while (!t->coordinator->broker->snapshots->making)
+        while (!t->leader->broker->is_paused_for_backup || !t->third->broker->is_paused_for_backup)
                 ASSERT_TRUE(sim_world_step(t->f.world, until));
-        ASSERT_TRUE(t->leader->broker->is_paused_for_backup);
-        ASSERT_TRUE(t->third->broker->is_paused_for_backup);
 }
 
 /* No node is paused, and @n_parts snapshots are left. */
@@ -85,7 +83,7 @@ TEST(a_change_of_leader_fails_the_attempt) {
         struct trial t;
 
         begin(&t);
-        ask_until_closing(&t);
+        ask_until_paused(&t);
         sim_server_pause(t.coordinator, 300 * USEC_PER_MSEC);
         ASSERT_OK(
                 shard_transfer(broker_find_shard(t.leader->broker, SHARD_FIRST), t.third->number));
@@ -110,7 +108,7 @@ await_change(struct broker_client *c, Drmq__Proto__TransactionRequest *q, uint64
         q->epoch = m->epoch;
 }
 
-TEST(a_commit_waits_until_the_logs_are_closed) {
+TEST(a_commit_waits_until_the_logs_are_taken) {
         Drmq__Proto__TransactionRequest q = DRMQ__PROTO__TRANSACTION_REQUEST__INIT;
         uint64_t partition_id, commit;
         struct broker_client c;
@@ -131,7 +129,7 @@ TEST(a_commit_waits_until_the_logs_are_closed) {
         await_change(&c, &q, send_change(&c, &q, OP(ADD)));
         q.n_partition_id = 0;
 
-        ask_until_closing(&t);
+        ask_until_paused(&t);
         sim_server_pause(t.coordinator, 300 * USEC_PER_MSEC);
         commit = send_change(&c, &q, OP(COMMIT));
         cluster_fixture_run(&t.f, 250 * USEC_PER_MSEC);
@@ -146,7 +144,7 @@ TEST(a_pause_lapses_and_that_fails_the_attempt) {
         struct trial t;
 
         begin(&t);
-        ask_until_closing(&t);
+        ask_until_paused(&t);
         sim_server_pause(t.coordinator, SECONDS(3));
         cluster_fixture_run(&t.f, SECONDS(2) + 100 * USEC_PER_MSEC);
         ASSERT_FALSE(t.leader->broker->is_paused_for_backup);
@@ -157,7 +155,7 @@ TEST(a_leader_that_restarts_has_lost_its_pause) {
         struct trial t;
 
         begin(&t);
-        ask_until_closing(&t);
+        ask_until_paused(&t);
         sim_server_end(t.leader, /* power_cut= */ false, 10 * USEC_PER_MSEC);
         fails_once(&t);
 }
@@ -166,7 +164,7 @@ TEST(the_cluster_resumes_without_the_coordinator) {
         struct trial t;
 
         begin(&t);
-        ask_until_closing(&t);
+        ask_until_paused(&t);
         sim_server_end(t.coordinator, /* power_cut= */ true, SECONDS(3600));
         cluster_fixture_run(&t.f, SECONDS(2));
         end(&t, 0);
