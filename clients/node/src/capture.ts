@@ -21,7 +21,7 @@ export interface CapturedJob {
 }
 
 type Message = NewMessage & { topic?: string };
-type NewBatch = { topic: string; parts?: number[]; jobs?: Message[]; then?: Message; on_failure?: Message };
+type NewBatch = { topic: string; parts?: number[]; jobs?: Message[]; then?: Message; on_failure?: Message; keep_ms?: number };
 
 class Capture {
   /** What would have been sent. A task that throws chains nothing. */
@@ -61,8 +61,9 @@ class Capture {
     }
   }
 
-  #recordBatch({ topic, parts = [], jobs = [], then, on_failure }: NewBatch): void {
-    this.#record("batch", topic, [...parts.flatMap((part) => this.#parts[part]), ...jobs]);
+  #recordBatch({ topic, parts = [], jobs = [], then, on_failure, keep_ms }: NewBatch): void {
+    const withKeep = (job: Message) => (JSON.parse(job.value).keep ? { ...job, keep_ms } : job);
+    this.#record("batch", topic, [...parts.flatMap((part) => this.#parts[part]), ...jobs].map(withKeep));
     this.#record("then", topic, then ? [then] : []);
     this.#record("onFailure", topic, on_failure ? [on_failure] : []);
   }

@@ -45,7 +45,8 @@ export class Queue<Data = unknown, Result = unknown> {
   }
 
   /** Adds a recurring job, or changes this queue's of that name. The same definition changes nothing. */
-  schedule(name: string, data: Data, options: ScheduleOptions): Promise<void> {
+  async schedule(name: string, data: Data, options: ScheduleOptions): Promise<void> {
+    for (const option of ["id", "untilFinished", "delay", "startAt"]) if (Object(options)[option]) throw new TypeError(`A schedule takes no option "${option}"`);
     return this.#client.schedule(this.name, name, data, options);
   }
 

@@ -85,7 +85,8 @@ class Capture:
 
     def _record_batch(self, queue: str, batch: dict[str, Any]) -> int:
         jobs = [job for part in batch.get("parts", []) for job in self._parts[part]] + batch.get("jobs", [])
-        self.record("batch", queue, jobs)
+        keep = {"keep_ms": batch["keep_ms"]} if "keep_ms" in batch else {}
+        self.record("batch", queue, (job | keep for job in jobs))
         for role in "then", "on_failure":
             self.record(role, queue, [batch[role]] if role in batch else [])
         return len(jobs)

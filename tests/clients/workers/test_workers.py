@@ -288,6 +288,18 @@ def test_output_without_a_reader_costs_no_attempt(w):
         printing.result(60)
 
 
+@case(ALL)
+def test_a_worker_says_which_options_the_group_overrides(w, capfd):
+    alter = f"drmqctl -b {w.node.brokers} groups alter workers".split()
+    subprocess.run([*alter, "--tries=2", "--lease=7min"], check=True)
+    try:
+        log = []
+        w.start(ATTEMPTS="3")
+        until(lambda: log.append(capfd.readouterr().err) or "".join(log).count("groups alter has set it to") == 2)
+    finally:
+        w.queue._request("PATCH", "/consumer-groups/workers/settings", '{"max_attempts":null,"lease_ms":null}')
+
+
 def is_cancelled(job):
     with pytest.raises(drmq.NoResult, match="it was cancelled"):
         job.result(60)
