@@ -1,8 +1,7 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# The release's own tests of the Python and Node libraries are programs that were written against it. They run against
-# the current daemon and gateway, with the current libraries and with the released ones.
+# The Python and Node libraries with a gateway of another version. The files libraries-*.bats run the release's own suites.
 
 load ../clients/clients
 
@@ -12,25 +11,6 @@ setup() {
         app=$BATS_TEST_TMPDIR
         PYTHONPATH=$app/site
         cd "$app" || return
-}
-
-python_tests_pass() { # [PYTEST OPTION]...
-        cp -r "$released/python/tests" .
-        run_pytest tests "$@"
-}
-
-tsc() { "$built/node/node_modules/.bin/tsc" --typeRoots "$built/node/node_modules/@types" --types node "$@"; }
-
-node_tests_pass() {
-        cp "$released"/node/test/*.mts .
-        tsc --strict --module nodenext --target es2022 --lib es2022 --skipLibCheck jobs.test.mts
-        run_node_test jobs.test.mjs
-}
-
-@test "Python programs work with the current library" {
-        install_python "$built"/drmq-*.whl
-        # This one expects that the failures of one task pause all others, which was a fault.
-        python_tests_pass -k 'not test_the_log_says_when_the_breaker_pauses_a_queue'
 }
 
 # bats test_tags=not:c129406b,not:a4424656
@@ -66,11 +46,6 @@ END
                 --ignore site -k 'test_old or options_of_a_job or test_failures or asyncio or sigterm or schedules or lost_response'
 }
 
-@test "the released Python library works with the current gateway" {
-        install_python "$released/python"
-        python_tests_pass
-}
-
 @test "the released Python library gets the results of its group beside an older group" {
         install_python "$released/python"
         cat >test_group.py <<'END'
@@ -82,11 +57,6 @@ def test_older_group(drmq_node):
         assert queue.send(21, keep_result="1h").result(timeout=60) == 42
 END
         run_pytest test_group.py
-}
-
-@test "TypeScript programs compile and work with the current library" {
-        install_node
-        node_tests_pass
 }
 
 # bats test_tags=not:c129406b,not:a4424656
@@ -117,13 +87,6 @@ END
         PATH=$DRMQ_RELEASE/build/bin:$PATH timeout 300 node old.mjs 3>&-
 }
 
-@test "the released Node library works with the current gateway" {
-        mkdir node_modules
-        cp -r "$released/node" node_modules/drmq
-        tsc --project node_modules/drmq
-        node_tests_pass
-}
-
 # bats test_tags=not:d81e1626
 @test "the current libraries pass the release's tests of jobs with the released gateway" {
         install_python "$built"/drmq-*.whl
@@ -131,5 +94,8 @@ END
         PATH=$DRMQ_RELEASE/build/bin:$PATH
         cp -r "$released/python/tests" .
         run_pytest tests/test_jobs.py
-        node_tests_pass
+        cp "$released"/node/test/*.mts .
+        "$built/node/node_modules/.bin/tsc" --typeRoots "$built/node/node_modules/@types" --types node --strict --module nodenext \
+                --target es2022 --lib es2022 --skipLibCheck jobs.test.mts
+        run_node_test jobs.test.mjs
 }

@@ -69,8 +69,8 @@ def server():
 
 @pytest.fixture(scope="module", params=[[sys.executable, "calls.py"], ["node", "calls.mjs"]], ids=["python", "node"])
 def library(request, server):
-    environment = os.environ | {"DRMQ_URL": server.url}
-    with subprocess.Popen(request.param, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment) as p:
+    env = os.environ | {"DRMQ_URL": server.url}
+    with subprocess.Popen(request.param, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=env) as p:
         def call(*arguments):
             print(json.dumps(arguments), file=p.stdin, flush=True)
             return json.loads(p.stdout.readline())

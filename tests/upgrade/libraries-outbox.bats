@@ -1,0 +1,6 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+
+load libraries
+
+@test "the release's outboxes work with the current libraries" { suites_pass current outbox.bats; }
