@@ -34,6 +34,7 @@
 #include "drmqd/core/front/relay.h"
 #include "drmqd/core/front/request-table.h"
 #include "drmqd/core/groups/idle.h"
+#include "drmqd/core/groups/outputs.h"
 #include "drmqd/core/groups/ordered-coordinator.h"
 #include "drmqd/core/kafka/groups/classic.h"
 #include "drmqd/core/kafka/groups/share-drain.h"
@@ -361,6 +362,8 @@ static void schedule_background_work(struct broker *b) {
                 tiering_settle(b->shards[i]->tiering);
         for (size_t i = 0; i < b->n_shards; i++)
                 idle_sweeper_settle(coordinator_idle_sweeper(b->shards[i]->coordinator));
+        for (size_t i = 0; i < b->n_shards; i++)
+                output_watch_settle(coordinator_output_watch(b->shards[i]->coordinator));
         for (size_t i = 0; i < b->n_shards; i++)
                 step_runner_settle(b->shards[i]->steps);
         transaction_service_settle(b->transactions);

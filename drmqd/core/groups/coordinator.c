@@ -14,6 +14,7 @@
 #include "drmqd/core/groups/ages.h"
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/groups/idle.h"
+#include "drmqd/core/groups/outputs.h"
 #include "drmqd/core/groups/removed.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
@@ -81,6 +82,7 @@ struct coordinator {
         struct admission *admission;
         struct ages *ages;
         struct idle_sweeper *idle_sweeper;
+        struct output_watch *output_watch;
         struct claim {
                 uint64_t group_id;
                 struct offsets offsets;
@@ -110,10 +112,13 @@ int coordinator_new(struct broker *b, struct shard *s, struct coordinator **ret)
         c->deadline = (struct io_timer){ .on_timer = coordinator_on_deadline, .userdata = c };
         c->ages = ages_new(b, s);
         c->idle_sweeper = idle_sweeper_new(b, s);
-        if (!c->ages || !c->idle_sweeper || dead_letters_new(b, s, c, &c->dead_letters) < 0 ||
+        c->output_watch = output_watch_new(b, s);
+        if (!c->ages || !c->idle_sweeper || !c->output_watch ||
+            dead_letters_new(b, s, c, &c->dead_letters) < 0 ||
             admission_new(b, s, c, &c->admission) < 0) {
                 ages_free(c->ages);
                 idle_sweeper_free(c->idle_sweeper);
+                output_watch_free(c->output_watch);
                 dead_letters_free(c->dead_letters);
                 mem_free(c);
                 return -ENOMEM;
@@ -647,7 +652,12 @@ static void coordinator_expire(struct coordinator *c, struct lease *l) {
                 end = MIN(end, l->recalled_offset);
         if (first >= end)
                 return;
-        write_outcome(c, l, lease_awaits_start(l) ? OUTCOME_RELEASE : OUTCOME_NACK, first, first);
+        write_outcome(c,
+                      l,
+                      lease_awaits_start(l) || lease_awaits_room(l) ? OUTCOME_RELEASE
+                                                                    : OUTCOME_NACK,
+                      first,
+                      first);
         if (first + 1 < end)
                 write_outcome(c, l, OUTCOME_RELEASE, first + 1, end - 1);
 }
@@ -690,7 +700,11 @@ static bool coordinator_check_group(struct coordinator *c, struct group *g, usec
                 /* A million may end together, and an entry has a limit. */
                 coordinator_begin_more(c);
                 if (l->until_ms > 0)
-                        write_outcome(c, l, OUTCOME_LAPSE, l->first, l->last);
+                        write_outcome(c,
+                                      l,
+                                      lease_awaits_room(l) ? OUTCOME_RELEASE : OUTCOME_LAPSE,
+                                      l->first,
+                                      l->last);
                 else if (lease_is_at_work(l))
                         coordinator_expire(c, l);
                 else
@@ -998,6 +1012,10 @@ struct ages *coordinator_ages(const struct coordinator *c) {
         return c->ages;
 }
 
+struct output_watch *coordinator_output_watch(const struct coordinator *c) {
+        return c->output_watch;
+}
+
 struct idle_sweeper *coordinator_idle_sweeper(const struct coordinator *c) {
         return c->idle_sweeper;
 }
@@ -1023,6 +1041,7 @@ struct coordinator *coordinator_free(struct coordinator *c) {
         coordinator_refuse(c, -ECANCELED);
         ages_free(c->ages);
         idle_sweeper_free(c->idle_sweeper);
+        output_watch_free(c->output_watch);
         dead_letters_free(c->dead_letters);
         admission_free(c->admission);
         claims_clear(c);

@@ -23,6 +23,7 @@
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/envelopes.h"
 #include "drmqd/core/groups/letter.h"
+#include "drmqd/core/groups/outputs.h"
 #include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
@@ -492,6 +493,9 @@ static void end_round(struct dead_letters *d) {
                                            d->outcomes + i);
                 write_places(d, &w);
                 p = letters_proposal(d->shard, d->letters, d->n_letters, &w, time_ms);
+                if (p)
+                        p->room = outputs_room_of_letters(
+                                d->shard, dying_group(d, d->outcomes[0])->partition->id);
         }
         forget_letters(d);
         if (p)

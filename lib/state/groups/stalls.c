@@ -10,6 +10,9 @@ static const char *const reasons[_STALL_MAX] = {
                 "until its follow-up jobs are sent: they have reached a queue's max-partition-bytes",
         [STALL_STEP_COUNT] =
                 "until its follow-up jobs are sent: the shard has too many unfinished steps",
+        [STALL_DISK] = "until its outputs can be stored: the disk is full",
+        [STALL_LARGE_OUTPUTS] =
+                "until its outputs can be stored: the disk is full, and the outputs are larger than the space that their jobs free",
 };
 
 const char *group_why_stalled(const struct group *g) {

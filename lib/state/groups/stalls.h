@@ -20,6 +20,8 @@ struct operation;
 enum group_stall {
         STALL_STEP_BYTES, /* these two: drmqd/core/service/steps/backlog.c */
         STALL_STEP_COUNT,
+        STALL_DISK, /* these two: drmqd/core/groups/outputs.h */
+        STALL_LARGE_OUTPUTS,
         _STALL_MAX,
 };
 

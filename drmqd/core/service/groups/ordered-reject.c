@@ -15,6 +15,7 @@
 #include "drmqd/core/cold/read.h"
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/groups/letter.h"
+#include "drmqd/core/groups/outputs.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
@@ -269,6 +270,7 @@ static void propose(struct reject *owned, int result) {
                 fail_memory(j->request);
                 return;
         }
+        p->room = outputs_room_of_letters(j->shard, q->partition_id);
         j->read = log_read_free(j->read);
         list_append(&j->request->broker->rejects, &j->link);
         j = NULL; /* on_applied() frees it */
