@@ -338,8 +338,12 @@ int text_of_outcome(struct operation_text *t, struct operation *op) {
                 [OUTCOME_DELETE] = "deleted",
                 [OUTCOME_DECLINE] = "declined",
         };
+        const unsigned kind = op->kind & ~OUTCOME_FOR_BATCHES;
 
-        put(t, "%s", op->kind < _OUTCOME_MAX && outcomes[op->kind] ? outcomes[op->kind] : "?");
+        put(t,
+            "%s%s",
+            kind < _OUTCOME_MAX && outcomes[kind] ? outcomes[kind] : "?",
+            kind != op->kind ? " and counted for batches" : "");
         return op->delivery > 0 ? put(t, ", delivery %" PRIu64, op->delivery) : 0;
 }
 

@@ -860,7 +860,8 @@ static int group_delete_waiting(struct group *g, const struct group_settle *q) {
         if (!w || q->first != q->last || w->state == WAITING_DYING || q->delivery == 0 ||
             w->n_deliveries < q->delivery || group_n_held(g, q->first, q->last) == 0)
                 return 0;
-        if (waiting_cut(g, w, q->first, q->last) < 0 || group_finish(g, q->first, q->last) < 0)
+        if ((q->counts_for_batches && steps_on_acked(g, q->first, q->last) < 0) ||
+            waiting_cut(g, w, q->first, q->last) < 0 || group_finish(g, q->first, q->last) < 0)
                 return -ENOMEM;
         g->n_acked++;
         expiring_on_ended(&g->partition->policy.expiring, q->first, q->last);
@@ -927,7 +928,9 @@ group_settle(struct group *g, struct group_settle q, int64_t time_ms, enum group
                         is_stale = true;
                         continue;
                 }
-                r = lease_settle(l, &q, n_held, time_ms);
+                r = q.counts_for_batches ? steps_on_acked(g, q.first, q.last) : 0;
+                if (r >= 0)
+                        r = lease_settle(l, &q, n_held, time_ms);
                 if (r < 0)
                         return r;
                 is_new = true;
@@ -1136,7 +1139,8 @@ int group_apply_decide(struct state *s, struct operation *op) {
 
 void group_write_settle(struct byte_writer *w, const struct group_settle *q) {
         write_op(w, GROUP_OP_SETTLE);
-        byte_writer_u8(w, (uint8_t) q->outcome);
+        byte_writer_u8(w,
+                       (uint8_t) (q->outcome | (q->counts_for_batches ? OUTCOME_FOR_BATCHES : 0)));
         byte_writer_uleb(w, q->group_id);
         byte_writer_uleb(w, q->n_resets);
         byte_writer_uleb(w, q->first);
@@ -1147,7 +1151,8 @@ void group_write_settle(struct byte_writer *w, const struct group_settle *q) {
 
 int group_apply_settle(struct state *s, struct operation *op) {
         const struct group_settle q = {
-                .outcome = op->kind,
+                .outcome = op->kind & ~OUTCOME_FOR_BATCHES,
+                .counts_for_batches = op->kind & OUTCOME_FOR_BATCHES,
                 .group_id = op->group_id,
                 .n_resets = (uint32_t) op->n_resets,
                 .first = op->offset,
@@ -1160,7 +1165,8 @@ int group_apply_settle(struct state *s, struct operation *op) {
         int r;
 
         if (q.first > OFFSET_MAX || op->n_more > OFFSET_MAX || q.outcome == 0 ||
-            q.outcome >= _OUTCOME_MAX)
+            q.outcome >= _OUTCOME_MAX ||
+            (q.counts_for_batches && q.outcome != OUTCOME_ACK && q.outcome != OUTCOME_DELETE))
                 return -EBADMSG;
 
         g = groups_find_id(&s->groups, q.group_id);

@@ -190,6 +190,9 @@ enum group_outcome {
         OUTCOME_DECLINE = 14, /* like NACK, but uses no attempt (state/groups/attempts.h) */
         _OUTCOME_MAX,
 };
+/* Added to OUTCOME_ACK or OUTCOME_DELETE in the log, if group_settle.counts_for_batches is set. */
+#define OUTCOME_FOR_BATCHES 64u
+#define FEATURE_LEVEL_BATCH_ACKS 12u
 
 enum group_change {
         GROUP_CHANGE_PAUSE = 0,
@@ -466,6 +469,7 @@ struct group_settle {
         uint64_t first, last;
         uint32_t delivery;
         uint64_t delay_ms;
+        bool counts_for_batches; /* the jobs that it acknowledges have succeeded, even without a result */
 };
 void group_write_settle(struct byte_writer *w, const struct group_settle *q);
 /* As @due_ms of group_write_pass(): the offsets are finished as with OUTCOME_SKIP. */

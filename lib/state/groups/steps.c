@@ -519,6 +519,28 @@ void tally_write_retry(struct byte_writer *w,
                 WRITE_OP(w, GROUP_OP_BATCH_RETRY, g->partition->id, offset, new_offset);
 }
 
+bool tallies_have_partition(const struct state *s, uint64_t partition_id) {
+        const struct tally_run *run = (void *) map_find_ge(&s->steps.runs, KEY(partition_id));
+
+        return run && run->by_place.key[0] == partition_id;
+}
+
+int steps_on_acked(struct group *g, uint64_t first, uint64_t last) {
+        struct state *s = CONTAINER_OF(g->groups, struct state, groups);
+
+        for (uint64_t at = offsets_next_gap(&g->done, first); at <= last;
+             at = offsets_next_gap(&g->done, at + 1)) {
+                struct batch_tally *t = tally_of(s, g->partition->id, at);
+
+                if (!t || !streq(t->group, g->name))
+                        continue;
+                tally_touch(s, t);
+                if (offsets_remove(&t->open, at, at) < 0)
+                        return -ENOMEM;
+        }
+        return 0;
+}
+
 int steps_apply_member(struct state *s, struct operation *op) {
         struct batch_tally *t = tally_of(s, op->partition_id, op->offset);
 

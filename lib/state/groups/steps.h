@@ -124,6 +124,10 @@ void steps_write_forget(struct byte_writer *w,
                         uint64_t first,
                         uint64_t end,
                         int64_t time_ms);
+/* Whether any job of the partition belongs to a batch. */
+bool tallies_have_partition(const struct state *s, uint64_t partition_id);
+/* Counts the unfinished jobs of a range as succeeded, before @g acknowledges them. Return: 0; -ENOMEM. */
+int steps_on_acked(struct group *g, uint64_t first, uint64_t last);
 /* These two write nothing unless the job at @offset belongs to a batch of @g. */
 void tally_write_success(struct byte_writer *w,
                          const struct group *g,

@@ -701,7 +701,21 @@ static enum group_outcome outcome_of(enum settle_kind kind) {
                                        : (enum group_outcome) kind;
 }
 
+static bool
+counts_for_batches(const struct broker *b, const struct shard *s, const struct settle_row *row) {
+        return s && (row->kind == SETTLE_ACK || row->kind == SETTLE_DELETE) &&
+               tallies_have_partition(s->state, le64_get(row->partition_id)) &&
+               broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_BATCH_ACKS;
+}
+
 void settle_row_write(struct byte_writer *w, const struct settle_row *row) {
+        settle_row_log(NULL, NULL, w, row);
+}
+
+void settle_row_log(const struct broker *b,
+                    const struct shard *s,
+                    struct byte_writer *w,
+                    const struct settle_row *row) {
         group_write_settle(w,
                            &(struct group_settle){
                                    .outcome = outcome_of(row->kind),
@@ -711,6 +725,7 @@ void settle_row_write(struct byte_writer *w, const struct settle_row *row) {
                                    .last = le64_get(row->last_offset),
                                    .delivery = le32_get(row->delivery),
                                    .delay_ms = le32_get(row->delay_ms),
+                                   .counts_for_batches = counts_for_batches(b, s, row),
                            });
 }
 
@@ -826,7 +841,7 @@ void handle_group_settle(struct request *r) {
                         continue;
                 }
                 call->results[i].error = le32_of(_DRMQ_ERROR_MAX); /* its result follows */
-                settle_reports_write_row(&reports, coordinator_write(c), rows + i);
+                settle_reports_write_row(&reports, r->broker, s, rows + i);
         }
 }
 

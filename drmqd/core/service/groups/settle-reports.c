@@ -181,8 +181,10 @@ bool settle_reports_write_start(const struct settle_reports *sr,
 }
 
 void settle_reports_write_row(struct settle_reports *sr,
-                              struct byte_writer *w,
+                              const struct broker *b,
+                              struct shard *s,
                               const struct settle_row *row) {
+        struct byte_writer *w = coordinator_write(s->coordinator);
         const bool may_report =
                 sr->message && (row->kind == SETTLE_NACK || row->kind == SETTLE_REJECT);
         size_t n = 0;
@@ -204,5 +206,5 @@ void settle_reports_write_row(struct settle_reports *sr,
                 q.outcome = OUTCOME_DECLINE;
                 group_write_settle(w, &q);
         } else
-                settle_row_write(w, row);
+                settle_row_log(b, s, w, row);
 }

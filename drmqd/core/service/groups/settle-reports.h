@@ -31,5 +31,6 @@ bool settle_reports_write_start(const struct settle_reports *sr,
                                 const struct settle_row *row);
 /* Like settle_row_write(), with the reports about the messages of @row. */
 void settle_reports_write_row(struct settle_reports *sr,
-                              struct byte_writer *w,
+                              const struct broker *b,
+                              struct shard *s,
                               const struct settle_row *row);
