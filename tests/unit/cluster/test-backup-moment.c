@@ -445,3 +445,42 @@ TEST(a_part_survives_later_writes_and_a_power_cut) {
         broker_reply_free(r);
         end_with_a_good_backup(&x);
 }
+
+TEST(the_end_of_another_attempt_does_not_release_a_hold) {
+        const Drmq__Proto__BackupRequest q = DRMQ__PROTO__BACKUP_REQUEST__INIT;
+        struct broker_client *c;
+        struct scene x;
+
+        begin(&x, /* feature_level= */ 0);
+        c = client_of(&x, SHARD_FIRST);
+        ask_until_held(&x);
+        sim_server_pause(x.coordinator, MSEC(150));
+        /* It has to wait for the stopped node, so it is cancelled when its client leaves. */
+        broker_client_send(c, FRAME_BACKUP, &q, NULL, 0, NULL, 0);
+        cluster_fixture_run(&x.f, MSEC(20));
+        ASSERT_TRUE(leader(&x, SHARD_FIRST)->broker->snapshots->backup);
+        broker_client_end(c);
+        cluster_fixture_run(&x.f, MSEC(20));
+        ASSERT_NULL(leader(&x, SHARD_FIRST)->broker->snapshots->backup);
+        ASSERT_TRUE(is_held(&x, SHARD_FIRST));
+        ASSERT_EQ(result(&x), DRMQ_ERROR_NONE);
+        end_with_a_good_backup(&x);
+}
+
+TEST(a_backup_needs_no_room_for_new_segments) {
+        struct broker_reply *r;
+        struct scene x;
+
+        begin(&x, /* feature_level= */ 0);
+        for (struct sim_server *s = x.f.servers; s < x.f.servers + x.f.n_servers; s++) {
+                s->has_disk_faults = s->had_disk_faults = true;
+                sim_disk_set_capacity(s->disk,
+                                      sim_disk_used_bytes(s->disk) + (UINT64_C(256) << 10));
+        }
+        ask(&x, x.f.servers);
+        r = broker_client_wait(&x.admin, x.correlation);
+        check(&x, r);
+        broker_reply_free(r);
+        ASSERT_EQ(x.n_torn, 0);
+        end(&x);
+}
