@@ -17,6 +17,7 @@
 #include "cli/where.h"
 #include "drmqctl/groups/groups-alter.h"
 #include "drmqctl/groups/groups-ordered.h"
+#include "drmqctl/groups/jobs.h"
 #include "dlq/job-text.h"
 #include "drmqctl/groups/dlq.h"
 #include "drmqctl/topics/transactions.h"
@@ -534,6 +535,7 @@ parse_job(const struct view *v, char **args, uint32_t *ret_partition, uint64_t *
                 (void) connect_error(v->client, r ?: -ENOENT, "Cannot find the job");
                 return r == -EINVAL ? EXIT_USAGE : r ?: EXIT_FAILED;
         }
+        (void) jobs_warn_of_ambiguity(v, args[1], args + 2, 1);
         if (id.partition == DRMQ_PARTITION_ANY)
                 return parse_offset(args[2], ret_offset)
                                ?: find_partition(v, args[1], ret_partition);

@@ -2,6 +2,8 @@
 
 /* drmqctl jobs list, show, cancel and run, and dlq retry and delete. */
 
+#include <unistd.h>
+
 #include "api/jobs/job-lookup.h"
 #include "base/alloc.h"
 #include "base/logging.h"
@@ -12,6 +14,7 @@
 #include "cli/writer.h"
 #include "dlq/job-text.h"
 #include "drmqctl/groups/dlq.h"
+#include "drmqctl/groups/jobs.h"
 #include "drmqctl/view.h"
 
 #define JOBS_LIMIT_DEFAULT 100u
@@ -175,6 +178,20 @@ static int jobs_list(char **args, _unused_ size_t n_args, void *userdata) {
 
 /* ---- Show ---- */
 
+size_t jobs_warn_of_ambiguity(const struct view *v, const char *topic, char **jobs, size_t n) {
+        char warning[JOB_WARNING_SIZE];
+        size_t n_ambiguous = 0;
+        int r = 0;
+
+        for (size_t i = 0; r >= 0 && i < n; i++) {
+                r = job_check_ambiguity(v->client, topic, jobs[i], warning);
+                if (r > 0)
+                        log_warning("%s", warning);
+                n_ambiguous += r > 0;
+        }
+        return n_ambiguous;
+}
+
 static int jobs_show(char **args, _unused_ size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "Job", "job", OUTPUT_TEXT },
@@ -201,6 +218,7 @@ static int jobs_show(char **args, _unused_ size_t n_args, void *userdata) {
         struct drmq_job_id id;
         int r;
 
+        (void) jobs_warn_of_ambiguity(v, args[0], args + 1, 1);
         r = job_resolve(v->client, args[0], args[1], &id) ?: -ENOENT;
         if (r > 0)
                 r = client_describe_job(v->client, args[0], arg_group, id, &d);
@@ -255,6 +273,9 @@ change_init(struct change *x, const struct view *v, const char *verb, char **arg
         *x = (struct change){ .view = v, .verb = verb };
         if (n_args == 1)
                 return 0;
+        if (jobs_warn_of_ambiguity(v, args[0], args + 1, n_args - 1) > 0 && isatty(STDIN_FILENO) &&
+            view_confirm("Do you want to %s by position?", verb) != 0)
+                return EXIT_FAILED;
         x->ids = new (struct drmq_job_id, n_args);
         if (!x->ids)
                 return log_oom();
@@ -413,26 +434,29 @@ const struct verb jobs_verbs[] = {
           "keep jobs from being delivered to any lease group",
           jobs_cancel,
           .example = "jobs cancel mail 17",
-          .details =
-                  JOB_HELP " A job that is already running is not stopped, but is not retried." },
+          .details = JOB_HELP " A job that is already running is not stopped, but is not retried.",
+          .options = yes_options },
         { "jobs run",
           "GROUP TOPIC JOB...",
           "make delayed or retrying jobs due now",
           jobs_run,
           .example = "jobs run send mail 17",
-          .details = JOB_HELP " Other groups keep their own times." },
+          .details = JOB_HELP " Other groups keep their own times.",
+          .options = yes_options },
         { "dlq retry",
           "GROUP TOPIC [JOB...]",
           "queue dead letters again, for this group only",
           dlq_retry,
           .example = "dlq retry billing orders 17",
           .details = JOB_HELP
-          " Without a JOB, all dead letters are retried. Each gets a new offset, which no other reader receives." },
+          " Without a JOB, all dead letters are retried. Each gets a new offset, which no other reader receives.",
+          .options = yes_options },
         { "dlq delete",
           "GROUP TOPIC JOB...",
           "delete single dead letters",
           dlq_delete,
           .example = "dlq delete billing orders 17",
-          .details = JOB_HELP },
+          .details = JOB_HELP,
+          .options = yes_options },
         {},
 };

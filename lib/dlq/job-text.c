@@ -63,6 +63,34 @@ int job_resolve(drmq_client *c, const char *topic, const char *text, struct drmq
         return -EINVAL;
 }
 
+int job_check_ambiguity(drmq_client *c,
+                        const char *topic,
+                        const char *text,
+                        char ret_warning[static JOB_WARNING_SIZE]) {
+        struct drmq_job_id position, named;
+        char other[JOB_ID_SIZE];
+        struct job_description d;
+        int r;
+
+        if (job_id_parse(text, &position) < 0)
+                return 0;
+        r = client_find_job(c, topic, text, &named);
+        if (r <= 0)
+                return r;
+        if (client_describe_job(c, topic, /* group= */ NULL, position, &d) >= 0 &&
+            d.first_position.partition == named.partition &&
+            d.first_position.offset == named.offset)
+                return 0;
+        (void) snprintf(
+                ret_warning,
+                JOB_WARNING_SIZE,
+                "%.41s is taken as a position, but it is also the id of job %s. For that job, write id:%.41s",
+                text,
+                job_id_format(named, other),
+                text);
+        return 1;
+}
+
 int job_cursor_parse(const char *text, struct drmq_job_cursor *ret) {
         uint64_t partition, due_ms, offset;
 
@@ -104,6 +132,8 @@ const char *job_outcome_text(const char *outcome) {
                 { "unaffected", "this group reads by offset, and receives cancelled messages too" },
                 { "not-found", "there is no such job, or its message was deleted" },
                 { "not-dead", "the group has no dead letter of this job" },
+                { "id-in-use",
+                  "its id names another unfinished job; the dead letter is kept, so retry it later" },
                 { "unreadable",
                   "the dead letter is corrupt, or holds a batch that cannot be decoded" },
                 { "no-partition",

@@ -31,6 +31,7 @@ export function FoundJob({ topic, job }: { topic: string; job: string }) {
           ...times.map(([name, time]) => time !== null && `${name} ${dateTime(time)}`),
           data.exit_status !== null && `exit status ${data.exit_status}`,
           data.has_result && "has a result",
+          ...(data.warnings ?? []),
         ]}
         problem={data.error}
         actions={list && <a href={list}>Open the list</a>}
