@@ -7,6 +7,7 @@
 #include "drmq-gateway/backend/produce.h"
 #include "drmq-gateway/server/server.h"
 #include "input/id-queue.h"
+#include "proto/id-list.h"
 
 static void on_sent(void *userdata) {
         struct produce *p = userdata;
@@ -33,16 +34,20 @@ static void on_sent(void *userdata) {
         produce_reply(p);
 }
 
+static int check_key(struct http_request *q, const char *key) {
+        if (*key && strlen(key) <= DRMQ_IDEMPOTENCY_KEY_MAX)
+                return 0;
+        return http_fail(
+                q, 400, "Idempotency-Key must have 1 to %u bytes.", DRMQ_IDEMPOTENCY_KEY_MAX);
+}
+
 int produce_once(struct produce *p, const char *key) {
         struct http_request *q = p->request;
         drmq_client *c = backend_of(q)->send_client;
         int r;
 
-        if (!*key || strlen(key) > DRMQ_IDEMPOTENCY_KEY_MAX)
-                return http_fail(q,
-                                 400,
-                                 "Idempotency-Key must have 1 to %u bytes.",
-                                 DRMQ_IDEMPOTENCY_KEY_MAX);
+        if (check_key(q, key) < 0)
+                return -EINVAL;
         /* The operation keeps a copy of the messages. */
         if (!server_charge(q, q->body_size))
                 return http_fail(q, 503, "The gateway is at its memory limit (--max-memory).");
@@ -87,9 +92,11 @@ static void pump_ids(void *userdata) {
                 produce_reply(p);
 }
 
-int produce_with_ids(struct produce *p) {
+int produce_with_ids(struct produce *p, const char *key) {
         struct http_request *q = p->request;
 
+        if (key && check_key(q, key) < 0)
+                return -EINVAL;
         /* The operations keep copies of the messages. */
         p->queue = server_charge(q, q->body_size + sizeof(*p->queue)) ? new (struct id_queue, 1)
                                                                       : NULL;
@@ -100,6 +107,8 @@ int produce_with_ids(struct produce *p) {
                 .options = { .partitioner = p->partitioner,
                              .window_ms = p->id_window_ms,
                              .until_finished = p->until_finished,
+                             .token = key ? fingerprint_bytes(FINGERPRINT_START, key, strlen(key))
+                                          : 0,
                              .needs_topic = p->needs_topic },
                 .on_ready = pump_ids,
                 .userdata = p,

@@ -153,13 +153,13 @@ static int start(struct http_request *q, bool is_ingest) {
                 return 0;
         }
         /* The sender of a webhook, who sets the header, is not the author of its URL. */
-        if (key && p->ids && !is_ingest)
+        if (key && p->ids && !is_ingest && !p->until_finished)
                 return http_fail(
                         q, 400, "\"dedup_id\" and Idempotency-Key cannot be used together.");
         if (p->until_finished && !p->ids)
                 return http_fail(q, 400, "\"dedup_until\" needs a \"dedup_id\".");
         if (p->ids)
-                return produce_with_ids(p);
+                return produce_with_ids(p, p->until_finished ? key : NULL);
         if (key)
                 return produce_once(p, key);
         sender_submit(backend_of(q)->sender, p);

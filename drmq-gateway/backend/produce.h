@@ -63,8 +63,8 @@ struct produce {
 int produce_parse(struct produce *p);
 /* Sends the messages under an idempotency key, and replies. */
 int produce_once(struct produce *p, const char *key);
-/* Sends the messages under their ids, and replies. */
-int produce_with_ids(struct produce *p);
+/* Sends the messages under their ids, and replies. @key is optional, and identifies a repeated request. */
+int produce_with_ids(struct produce *p, const char *key);
 /* Records the error, unless there is one already. */
 void produce_set_error(struct produce *p, int error, const char *text);
 /* Replies with the results or the error. */

@@ -5,14 +5,16 @@
  * steps in the thread pool and with the caller's credential. The task's record is a line of the dead-letter queue,
  * so any gateway can list or cancel it. A task whose gateway stops updating the record is shown as failed.
  *
- * A message is sent and deleted in one entry if both queues are on one shard. That holds for its source queue.
- * Otherwise it is sent first, so a failure can duplicate it.
+ * A message is sent and deleted in one entry if both queues are on one shard. Otherwise it is sent
+ * first, with a de-duplication id. A job that returns to its source takes its id back. If
+ * that is in use, the message stays, and the task fails when it has moved the others.
  */
 
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "api/denial.h"
+#include "api/jobs/results.h"
 #include "base/alloc.h"
 #include "dlq/redrive.h"
 
@@ -136,13 +138,14 @@ static int task_report(struct task *t, drmq_client *c, uint64_t version) {
 /* ---- Moving ---- */
 
 struct step {
-        struct redrive redrive; /* only its client, its member and its buffers for headers */
-        drmq_producer *producer;
+        struct redrive
+                redrive; /* only its client, its member, its buffers and what it has skipped */
+        uint64_t origin,
+                origin_partition_id; /* of the current message; the id is 0 if it goes elsewhere */
         char checked[TOPIC_NAME_MAX + 1]; /* the last destination that was looked up */
 };
 
 static void step_done(struct step *s) {
-        drmq_producer_free(s->producer);
         redrive_done(&s->redrive);
 }
 
@@ -173,17 +176,15 @@ static int send_and_delete(struct step *s, const struct drmq_outgoing *out, unsi
 
         drmq_member_lease(d->member, 0, &d->lease);
         (void) drmq_member_set_priority(d->member, priority);
-        r = drmq_member_ack_with(d->member, &d->lease, out, 1);
-        if (r != -EXDEV)
-                return r;
-        r = s->producer ? 0 : drmq_producer_new(d->client, &s->producer);
-        if (r >= 0)
-                r = drmq_producer_set_priority(s->producer, priority);
-        if (r >= 0)
-                r = drmq_producer_send_sync(s->producer, out, NULL);
-        if (r >= 0)
-                r = drmq_member_ack(d->member, &d->lease, 1);
-        return r < 0 ? r : drmq_member_flush(d->member);
+        r = member_ack_run_with(d->member,
+                                &d->lease,
+                                1,
+                                out,
+                                1,
+                                s->origin_partition_id > 0 ? &s->origin : NULL,
+                                s->origin_partition_id);
+        return r == -EXDEV ? redrive_send_apart(d, out, priority, s->origin_partition_id, s->origin)
+                           : r;
 }
 
 static int move_message(struct task *t, struct step *s) {
@@ -197,9 +198,14 @@ static int move_message(struct task *t, struct step *s) {
         r = check_destination(t, s, out.topic);
         if (r < 0)
                 return r;
+        s->origin_partition_id = 0;
         if (origin && out.topic && streq(origin, out.topic) &&
-            dead_header_number(m, DEAD_HEADER_PARTITION, &partition) && partition < UINT32_MAX)
+            dead_header_number(m, DEAD_HEADER_PARTITION, &partition) && partition < UINT32_MAX) {
                 out.partition = (uint32_t) partition;
+                if (dead_header_number(m, DEAD_HEADER_OFFSET, &s->origin))
+                        (void) dead_header_number(
+                                m, DEAD_HEADER_PARTITION_ID, &s->origin_partition_id);
+        }
         if (!dead_header_number(m, DEAD_HEADER_PRIORITY, &priority) || priority > DRMQ_PRIORITY_MAX)
                 priority = 0;
         out.key = drmq_message_key(m, &out.key_size);
@@ -210,6 +216,11 @@ static int move_message(struct task *t, struct step *s) {
         if (r >= 0)
                 r = send_and_delete(s, &out, (unsigned) priority);
         t->record.n_moved += r >= 0;
+        if (r == -EINVAL) { /* it stays leased until the step ends */
+                (void) redrive_skip(&s->redrive, drmq_client_error(s->redrive.client));
+                return drmq_member_set_window(s->redrive.member,
+                                              WINDOW + (uint32_t) s->redrive.n_skipped);
+        }
         return r == -ESTALE ? 0 : r;
 }
 
@@ -218,6 +229,7 @@ static int move_some(struct task *t, drmq_client *c) {
         _cleanup_(step_done) struct step s = { .redrive.client = c };
         struct record *x = &t->record;
         const json_int_t n_end = x->rate > 0 ? MIN(x->n_total, x->n_moved + x->rate) : x->n_total;
+        const json_int_t n_before = x->n_moved;
         int r;
 
         r = drmq_member_new(c, SQS_GROUP, &s.redrive.member);
@@ -235,6 +247,8 @@ static int move_some(struct task *t, drmq_client *c) {
         }
         if (r < 0 && x->status == RUNNING && http_status_of_errno(r) < 500)
                 record_fail(x, drmq_client_error(c));
+        else if (s.redrive.n_skipped > 0 && x->n_moved == n_before)
+                record_fail(x, s.redrive.why_skipped);
         return r;
 }
 

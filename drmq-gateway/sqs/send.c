@@ -86,7 +86,7 @@ static int send_fifo(struct send *s, const struct sqs_queue *queue) {
         }
         s->produce.ids = s->ids;
         s->produce.id_window_ms = DEDUPLICATION_MS;
-        return produce_with_ids(&s->produce);
+        return produce_with_ids(&s->produce, /* key= */ NULL);
 }
 
 static int

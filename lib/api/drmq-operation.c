@@ -421,6 +421,10 @@ int operation_send_with_id(drmq_client *c,
                                             .is_id = true,
                                             .needs_topic = options->needs_topic,
                                             .until_finished = options->until_finished,
+                                            .tokens = options->token != 0 ? &options->token : NULL,
+                                            .origin = { options->origin_partition_id,
+                                                        options->origin_offset,
+                                                        options->letter_partition_id },
                                             .max_age_ms = options->window_ms };
 
         return once_start(c, config, options, options->partitioner, message, &priority, 1, ret);

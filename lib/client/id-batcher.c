@@ -36,6 +36,7 @@ struct id_send {
         struct id_outcome outcome;
 
         const char *id;
+        uint64_t token;
         size_t n_bytes;
         struct producer_message message;
         struct record_header headers[]; /* followed by the bytes of all fields */
@@ -196,9 +197,10 @@ static int send_batch(struct queue *q, const struct id_send *oldest) {
         const size_t n = count_batch(q, is_split);
         _cleanup_(mem_freep) struct producer_message *messages = new (struct producer_message, n);
         _cleanup_(mem_freep) const char **ids = new (const char *, n);
+        _cleanup_(mem_freep) uint64_t *tokens = new (uint64_t, n);
         struct once_config config = q->options;
 
-        if (!messages || !ids)
+        if (!messages || !ids || !tokens)
                 return -ENOMEM;
         q->n_sent = 0;
         LIST_FOREACH(&q->sends, s, struct id_send, link) {
@@ -207,6 +209,7 @@ static int send_batch(struct queue *q, const struct id_send *oldest) {
                 s->index = q->n_sent++;
                 messages[s->index] = s->message;
                 ids[s->index] = s->id;
+                tokens[s->index] = s->token;
         }
         config.n_messages = is_split ? 1 : n;
         config.deadline_usec = deadline_of(q, oldest);
@@ -215,6 +218,7 @@ static int send_batch(struct queue *q, const struct id_send *oldest) {
         for (size_t i = 0; i < q->n_sent; i += config.n_messages) {
                 config.key = ids[i];
                 config.ids = ids + i;
+                config.tokens = tokens + i;
                 config.messages = messages + i;
                 if (once_new(q->roster, &config, q->requests + i) < 0)
                         return -ENOMEM;
@@ -291,7 +295,8 @@ static struct id_send *send_copy(const struct producer_message *m, const char *i
 }
 
 bool id_send_is_possible(const struct once_config *config) {
-        return config->is_id && config->key[0] && strlen(config->key) <= PRODUCE_KEY_BYTES_MAX &&
+        return config->is_id && config->origin.partition_id == 0 && config->key[0] &&
+               strlen(config->key) <= PRODUCE_KEY_BYTES_MAX &&
                once_message_bytes(config->messages) != SIZE_MAX;
 }
 
@@ -308,6 +313,7 @@ int id_send_new(struct id_batcher *b,
         s->queue = q;
         s->message.topic = q->topic;
         s->chain = chain;
+        s->token = config->until_finished ? once_token(roster, config, 0) : 0;
         s->on_done = config->on_done;
         s->userdata = config->userdata;
         s->begun_usec = io_now(roster_io(roster));

@@ -22,7 +22,7 @@ void id_batcher_init(struct id_batcher *b);
 /* All sends must have been freed. */
 void id_batcher_done(struct id_batcher *b);
 
-/* Whether @config has an id and a message of valid sizes. Otherwise once_new() reports the error. */
+/* Whether @config has an id and a message of valid sizes. Otherwise, or for a redrive, use once_new(). */
 bool id_send_is_possible(const struct once_config *config);
 /* Queues a copy of the only message of @config. If a message fails, so do the later ones of its queue that have
  * the same @chain, unless that is NULL. on_done() must not start or free a send. Return: 0; -ENOMEM. */

@@ -25,7 +25,7 @@ struct item {
 
         /* With ids. */
         const char *id;
-        uint64_t fingerprint, stored_fingerprint;
+        uint64_t fingerprint, stored_fingerprint, token;
         const struct item *original; /* an earlier item with the same id; this one is not sent */
         bool is_pinned;              /* the home has recorded its partition */
         bool is_stored, is_duplicate;
@@ -44,6 +44,7 @@ struct once {
         enum partitioner partitioner;
         bool is_id, ignores_keys, has_priority, needs_topic, until_finished;
         uint32_t max_age_ms;
+        struct once_origin origin;
         struct item *items;
         struct item **sorted;     /* by partition, then in the caller's order */
         size_t n_items, n_sorted; /* an item with an id leaves @sorted when it is stored */
@@ -431,6 +432,8 @@ static void once_list_ids(struct once *o, struct byte_writer *w) {
 
 static void once_send(struct once *o, uint64_t shard) {
         _cleanup_(byte_writer_done) struct byte_writer ids = {};
+        _cleanup_(mem_freep) uint64_t *tokens =
+                o->until_finished ? new (uint64_t, o->n_sorted) : NULL;
         Drmq__Proto__ProduceRequest m = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
         Drmq__Proto__ProduceKey key = DRMQ__PROTO__PRODUCE_KEY__INIT;
         int r;
@@ -446,13 +449,19 @@ static void once_send(struct once *o, uint64_t shard) {
         key.is_placed = shard != o->places[0].shard;
         m.atomic = true;
         m.once = &key;
+        m.origin = &o->origin.offset;
+        m.n_origin = o->origin.partition_id > 0;
+        m.origin_partition_id = o->origin.partition_id;
+        m.letter_partition_id = o->origin.letter_partition_id;
         o->shard = shard;
         if (o->is_id && o->n_items > 1) {
                 once_list_ids(o, &ids);
                 key.key = (ProtobufCBinaryData){};
                 key.ids = (ProtobufCBinaryData){ .data = ids.data, .len = ids.size };
         }
-        r = ids.failed ? -ENOMEM : once_pack(o);
+        for (key.token = tokens; tokens && key.n_token < o->n_sorted; key.n_token++)
+                tokens[key.n_token] = o->sorted[key.n_token]->token;
+        r = ids.failed || (o->until_finished && !tokens) ? -ENOMEM : once_pack(o);
         o->call.sent_body = o->body;
         if (r >= 0)
                 r = call_start_with(&o->call,
@@ -620,6 +629,10 @@ static void on_call_done(
 
 /* ---- Life cycle ---- */
 
+uint64_t once_token(struct roster *c, const struct once_config *config, size_t i) {
+        return config->tokens ? config->tokens[i] : io_random_u64(roster_io(c));
+}
+
 static void once_start(struct once *o, const struct once_config *config) {
         const size_t n_key = strlen(o->key);
         int r;
@@ -649,6 +662,8 @@ static void once_start(struct once *o, const struct once_config *config) {
                         return;
                 }
         r = once_copy(o, config->messages, config->ids, config->n_messages);
+        for (size_t i = 0; o->until_finished && i < o->n_items; i++)
+                o->items[i].token = once_token(o->roster, config, i);
         if (r < 0)
                 once_fail_locally(o, r);
         else
@@ -670,6 +685,7 @@ int once_new(struct roster *c, const struct once_config *config, struct once **r
         o->needs_topic = config->needs_topic;
         o->max_age_ms = config->max_age_ms;
         o->until_finished = config->until_finished;
+        o->origin = config->origin;
         o->on_done = config->on_done;
         o->userdata = config->userdata;
         o->is_duplicate = true;

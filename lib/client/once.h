@@ -13,7 +13,8 @@
  *
  * A de-duplication id is a key for one message, and a repetition may have other content. The fingerprint
  * therefore includes the partition of the first attempt, and every repetition goes there. From feature level 9
- * on, one request can carry many messages with an id each.
+ * on, one request can carry many messages with an id each. An id that lasts until its job has finished cannot
+ * identify a repetition, so each send of it has a token, which the shards store like an ordinary id.
  *
  *  I1  The placement of messages depends only on the key, the messages and the partition count.
  *  I2  Nothing is sent to another shard until the home has confirmed the partition count.
@@ -26,6 +27,12 @@
 #define ONCE_LEVEL_UNTIL_FINISHED 11u
 
 struct once;
+
+/* Where a redriven message died, and the partition of its dead letter. */
+struct once_origin {
+        uint64_t partition_id; /* 0: the message is not redriven */
+        uint64_t offset, letter_partition_id;
+};
 
 struct once_config {
         const char *key; /* 1 to PRODUCE_KEY_BYTES_MAX bytes */
@@ -40,6 +47,9 @@ struct once_config {
         bool until_finished; /* an id is a duplicate only while its job is unfinished */
         /* With is_id and several messages: a valid id for each, at most PRODUCE_IDS_MAX. @key is the first. */
         const char *const *ids;
+        /* With until_finished: a number for each message, which is the same when its send is repeated. Optional. */
+        const uint64_t *tokens;
+        struct once_origin origin; /* of the only message */
         usec_t deadline_usec;
         /* Optional. It is not called within once_new(), and must not free the request. */
         void (*on_done)(void *userdata);
@@ -70,5 +80,7 @@ struct id_outcome {
 /* With ids, even after an error: whether message @i is known to be stored. */
 bool once_id_outcome(const struct once *o, size_t i, struct id_outcome *ret);
 
+/* Returns the token of message @i, or a random one if @config has none. */
+uint64_t once_token(struct roster *c, const struct once_config *config, size_t i);
 /* Returns the size of the message's fields, or SIZE_MAX if the message is too large. */
 size_t once_message_bytes(const struct producer_message *m);

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "api/jobs/results.h"
+#include "api/send-id.h"
 #include "base/alloc.h"
 
 /* Letters are prefetched while the current one is sent. */
@@ -170,9 +171,15 @@ ack_with_reference(struct redrive *d, const struct drmq_lease *lease, struct drm
         return drmq_member_ack_with(d->member, lease, &out, 1);
 }
 
-/* In a mirror, or in a topic that was created again, the partition may be on another shard than the letter. One
- * entry cannot hold both changes then, so a de-duplication id keeps the message from being sent twice. */
-static int send_then_ack(struct redrive *d, const struct drmq_outgoing *out, unsigned priority) {
+int redrive_send_apart(struct redrive *d,
+                       const struct drmq_outgoing *out,
+                       unsigned priority,
+                       uint64_t origin_partition_id,
+                       uint64_t origin) {
+        const struct id_options options = { .partitioner = DRMQ_PARTITIONER_MURMUR2,
+                                            .origin_partition_id = origin_partition_id,
+                                            .origin_offset = origin,
+                                            .letter_partition_id = d->lease.partition_id };
         drmq_operation *op = NULL;
         char id[80];
         int r;
@@ -183,7 +190,7 @@ static int send_then_ack(struct redrive *d, const struct drmq_outgoing *out, uns
                         d->lease.partition_id,
                         d->lease.offset,
                         d->lease.n_resets);
-        r = drmq_send_with_id(d->client, id, DRMQ_PARTITIONER_MURMUR2, out, priority, &op);
+        r = operation_send_with_id(d->client, &options, id, out, (uint8_t) priority, &op);
         if (r >= 0)
                 r = drmq_operation_wait(op);
         drmq_operation_free(op);
@@ -198,7 +205,7 @@ static bool is_unsendable(int r) {
         return r == -EMSGSIZE || r == -EINVAL || r == -ENXIO || r == -EXDEV;
 }
 
-static int skip(struct redrive *d, const char *why) {
+int redrive_skip(struct redrive *d, const char *why) {
         (void) snprintf(d->why_skipped, sizeof(d->why_skipped), "%s", why);
         d->n_skipped++;
         return 1;
@@ -289,7 +296,8 @@ int redrive_send(struct redrive *d) {
         r = read_letter(d, first, 0, &t, out, origins);
         d->destination = out->topic;
         if (r < 0)
-                return r == -EILSEQ ? skip(d, "the name of a header contains a NUL byte") : r;
+                return r == -EILSEQ ? redrive_skip(d, "the name of a header contains a NUL byte")
+                                    : r;
         n = extend_run(d, first, &t, out, origins);
         (void) drmq_member_set_priority(d->member, (unsigned) t.priority);
         r = member_ack_run_with(d->member,
@@ -306,11 +314,11 @@ int redrive_send(struct redrive *d) {
         }
         d->at = first + n;
         if (r == -EXDEV)
-                r = send_then_ack(d, out, (unsigned) t.priority);
+                r = redrive_send_apart(d, out, (unsigned) t.priority, t.partition_id, origins[0]);
         if (r == -EMSGSIZE && t.is_kept)
                 r = ack_with_reference(d, &d->lease, *out);
         if (is_unsendable(r))
-                return skip(d, drmq_client_error(d->client));
+                return redrive_skip(d, drmq_client_error(d->client));
         if (r < 0)
                 return r == -ESTALE ? 0 : r;
         *(t.is_kept ? &d->n_kept : &d->n_sent) += n;

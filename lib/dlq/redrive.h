@@ -52,6 +52,16 @@ int redrive_next(struct redrive *d, uint64_t n_max, usec_t deadline_usec);
 /* Sends the current letter back with those that can share its commit, unless another redrive has taken them over.
  * Return: 0; 1 the letter was skipped, and why_skipped has the reason; an error. */
 int redrive_send(struct redrive *d);
+/* Sends @out and then acknowledges d->lease, for a letter that is on another shard than its destination. One entry cannot
+ * hold both changes, so a de-duplication id keeps the message from being sent twice. The last two arguments say where it
+ * died; the id is 0 if that is unknown. */
+int redrive_send_apart(struct redrive *d,
+                       const struct drmq_outgoing *out,
+                       unsigned priority,
+                       uint64_t origin_partition_id,
+                       uint64_t origin);
+/* Counts the current letter as skipped, and returns 1. */
+int redrive_skip(struct redrive *d, const char *why);
 /* Gives @out the message's own headers, or with @is_kept all. They are valid until the next call.
  * Return: 0; -EILSEQ a name contains NUL; -ENOMEM. */
 int redrive_copy_headers(struct redrive *d,

@@ -1171,8 +1171,13 @@ static int salvage_moved(struct writer_log *l, const struct state *messages) {
 }
 
 static int salvage_job_records(struct writer_log *l, const struct state *messages) {
+        struct byte_writer rules = {};
         int r = 0;
 
+        if (messages->groups.ids.has_rules) {
+                job_write_rules(&rules, &(struct job_ids){}, FEATURE_LEVEL_JOB_RULES);
+                r = append_operations(l, &rules);
+        }
         MAP_FOREACH(&messages->partitions, n) {
                 struct job_listing listing = {
                         .partition_id = CONTAINER_OF(n, struct partition, by_id)->id,

@@ -338,6 +338,8 @@ static const struct operation_type group_rows[] = {
         [GROUP_OP_JOB_KEPT] = { FEATURE_LEVEL_JOB_IDS, job_kept_apply,
                 { ULEB(group_id), ULEB(offset), ULEB(time_ms), ULEB(id), ULEB(number) },
                 .text = "group {group_id}: {offset} has a result or a dead letter" },
+        [GROUP_OP_JOB_RULES] = { FEATURE_LEVEL_JOB_RULES, job_rules_apply,
+                .text = "earlier jobs keep their ids, and the oldest are forgotten first" },
         [GROUP_OP_QUEUE] = { FEATURE_LEVEL_QUEUES, queue_apply_rules, { ULEB(partition_id) }, .has_result = true,
                 .text = "rules of the SQS queue on partition {partition_id}: ", .describe = text_of_queue },
         [GROUP_OP_MIRROR] = { FEATURE_LEVEL_MIRRORS, apply_mirrored, .describe = text_of_mirrored },

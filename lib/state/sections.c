@@ -84,6 +84,7 @@ static const struct section sections[] = {
         { 87, last_uses_are_used, last_uses_encode, last_uses_decode },
         { 88, extra_ranges_are_used, extra_ranges_encode, extra_ranges_decode },
         { 95, job_horizons_are_used, job_horizons_encode, job_horizons_decode },
+        { 96, job_rules_are_used, job_rules_encode, job_rules_decode },
         { 0 },
 };
 

@@ -120,6 +120,27 @@ def job_ids(app):
               ' echo "$n $DRMQ_DELIVERY" >report')
 
 
+@bystander(period=3)
+def reused_ids(app):
+    """Jobs share one id, each with another key. A send is a duplicate while the last job is unfinished."""
+    topic = app.topic()
+
+    def run(numbers, report):
+        for n in map(int, numbers):
+            while True:
+                done = app.cluster.run("drmq-send", topic, "--id", "shared", "--until-finished", "-k", n, n,
+                                       check=False, environment=app.cluster.variables("drmq.env"))
+                if done.returncode or "duplicate" not in done.stderr:
+                    break
+                time.sleep(0.1)
+            if done.returncode:
+                report(f"error {n}: drmq-send exits with {done.returncode}: {done.stderr}")
+                report(f"unsure {n}")
+
+    app.start_thread(run)
+    app.start("drmq-recv", topic, "-g", app.group, "-P", 4, "--exec", 'read -r n; echo "$n $DRMQ_DELIVERY" >report')
+
+
 def send_atomically(app, topic, *options):
     def run(numbers, report):
         while lines := [line.decode() for _, line in zip(range(3), numbers)]:

@@ -85,6 +85,29 @@ has_dead() {
         problem 404
 }
 
+@test "a position that is also an id gets a warning" {
+        drmq-send numbers --id 1 a
+        drmq-send numbers --id 7 b
+        http GET '/topics/numbers/jobs/find?job=1'
+        replies 200 '.job == "0:1" and (.warnings[0] | test("id of job 0:0"))'
+        http GET '/topics/numbers/jobs/find?job=7'
+        replies 404 '.warnings[0] | test("id:7")'
+        http POST /topics/numbers/jobs/cancel -d '{"jobs":[1,"7",0,"id:1"]}'
+        replies 200 '.warnings | length == 2'
+        http POST /topics/numbers/jobs/cancel -d '{"jobs":[0]}'
+        replies 200 'has("warnings") | not'
+}
+
+@test "an Idempotency-Key tells a repeated request from a reused id" {
+        send() { http POST '/topics/reused/produce?dedup_until=finished' -H "Idempotency-Key: $1" -d '[{"value":1,"dedup_id":"a"},{"value":2,"dedup_id":"b"}]'; }
+        drmqctl topics create reused --partitions 1
+        for key in one:0 one:0 two:2 one:0 two:2; do
+                send "${key%:*}"
+                replies 200 "[.results[].offset] == [${key#*:}, ${key#*:} + 1]"
+                drmq-recv reused -g g -e
+        done
+}
+
 @test "an unknown id comes with the time for which the ids are complete, also from the golden fixture" {
         mkdir "$(drmqd_dir golden)"
         tar -C "$(drmqd_dir golden)" -xzf "$BATS_TEST_DIRNAME/../golden/job-horizons/stopped.tar.gz"

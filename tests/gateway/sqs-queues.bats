@@ -263,6 +263,30 @@ EOF
         counts_are "$q-dead" "0 0 0"
 }
 
+@test "a move task keeps a job whose id is in use, and moves the others" {
+        create "$q-dead"
+        for place in = !=; do
+                for i in 1 2 3 4 5 6; do
+                        source=$q-${#place}-$i
+                        create "$source" "$(policy "$q-dead" 1)"
+                        ! test "$(shard_of "$source")" "$place" "$(shard_of "$q-dead")" || break
+                done
+                unique() { drmq-send "$source" --id "$1" --until-finished "$2"; }
+                unique a old
+                unique b other
+                timeout 60 drmq-recv "$source" -g sqs -n 2 --exec false || true
+                wait_until counts_are "$q-dead" "2 0 0"
+                unique a new
+                sqs StartMessageMoveTask "{SourceArn: \"$arn:$q-dead\"}"
+                wait_until task_is "$q-dead" '.Status == "FAILED" and .ApproximateNumberOfMessagesMoved == 1 and (.FailureReason | test("another unfinished job"))'
+                [ "$(drmq-recv "$source" -g sqs -e | xargs)" = "new other" ]
+                sqs StartMessageMoveTask "{SourceArn: \"$arn:$q-dead\"}"
+                wait_until task_is "$q-dead" '.Status == "COMPLETED"'
+                unique a third
+                [ "$(drmq-recv "$source" -g sqs -e)" = old ]
+        done
+}
+
 @test "another gateway lists and cancels a move task, and no message is lost" {
         create "$q-dead"
         create "$q" "$(policy "$q-dead" 1)"

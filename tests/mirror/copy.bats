@@ -303,6 +303,34 @@ fail_job() { # PARTITION VALUE
         wait_until eval "a drmqctl dlq show workers $topic | grep -q $2"
 }
 
+@test "a promoted mirror keeps a dead letter whose id is in use, also on another shard than its job" {
+        unique() { "$1" drmq-send "$topic" --id a --until-finished --partition "$2" "$3"; }
+        a drmqctl topics create "$topic"
+        fail_job 0 near
+        a drmqctl dlq delete workers "$topic" 0
+        a drmqctl topics alter "$topic" --partitions 2
+        unique a 1 old
+        a drmq-recv "$topic" -g workers -n 1 --exec 'exit 100'
+        is_dead() { a drmqctl dlq show workers "$topic" | grep old; }
+        wait_until is_dead
+        unique a 1 new
+        start_drmqd_as sharded-ids
+        B=unix:$(drmqd_dir sharded-ids)/socket
+        b drmqctl shards add
+        mirror -e
+        expect 0
+        mirror --promote
+        expect 0
+
+        unique b 0 duplicate
+        run -7 b drmqctl dlq redrive workers "$topic"
+        [ "$(b drmq-recv "$topic" -g workers -e)" = new ]
+        b drmqctl dlq redrive workers "$topic"
+        unique b 0 duplicate
+        [ "$(b drmq-recv "$topic" -g workers -e)" = old ]
+        stop_drmqd sharded-ids
+}
+
 # The source keeps all dead letters in one partition, because the topic grew later on the same shard.
 @test "dead letters are retried and redriven although the target has their partition on another shard" {
         a drmqctl topics create "$topic"

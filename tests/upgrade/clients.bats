@@ -179,3 +179,13 @@ status_of() {
         prints_nothing drmq-recv urgent -g keyed --peek -e
         drmqctl topics delete urgent --yes
 }
+
+@test "the release's drmq-send stores a job with --until-finished once, although its response is lost" {
+        old drmq-send --help | grep -q until-finished || skip "the release has no such ids"
+        use_node new
+        old "$BATS_TEST_DIRNAME/../lib/lose-response.py" "$(cat "$(drmqd_dir new)/address")" payload \
+                'drmq-recv lossy -g g -n 1 >ran' drmq-send lossy --id a --until-finished payload
+        [ "$(cat ran)$(drmq-recv lossy -g g -e)" = payload ]
+        old drmq-send lossy --id a --until-finished payload
+        [ "$(drmq-recv lossy -g g -e)" = payload ]
+}

@@ -79,6 +79,7 @@ export class Client {
   readonly group: string;
   longPolls = 0;
   readonly #resultGroup?: string;
+  #hasOldGateway = false;
   readonly timeout: number;
   readonly #own: ReturnType<typeof connect>;
   readonly #madeInTest?: string;
@@ -135,7 +136,7 @@ export class Client {
   }
 
   async send(topic: string, jobs: readonly NewJob<unknown>[]): Promise<{ id: string; duplicate: boolean }[]> {
-    // Either ids or an idempotency key make a request safe to repeat, and it cannot have both.
+    // Ordinary ids make a request safe to repeat. Any other request needs an idempotency key.
     const hasIds = jobs.some((job) => job.id !== undefined);
     const trace = traceHeaders();
     const messages = jobs.map((job) => {
@@ -152,11 +153,15 @@ export class Client {
         for (const message of messages.splice(0, end < 0 ? Infinity : end - sent.length)) run.push(message);
       }
       await this.#create(topic);
-      const { results } = await this.request<{ results: { partition: number; offset: number; duplicate?: true }[] }>({
-        method: "POST",
-        path: `${topicPath(topic)}/produce${untilFinished ? "?dedup_until=finished" : ""}`,
-        body: `[${takeBatch(run, REQUEST_BYTES, String).join()}]`,
-        headers: hasIds ? undefined : { "Idempotency-Key": randomUUID() },
+      const path = `${topicPath(topic)}/produce${untilFinished ? "?dedup_until=finished" : ""}`;
+      const body = `[${takeBatch(run, REQUEST_BYTES, String).join()}]`;
+      const post = (headers?: Record<string, string>) =>
+        this.request<{ results: { partition: number; offset: number; duplicate?: true }[] }>({ method: "POST", path, body, headers });
+      const { results } = await post(hasIds && !untilFinished ? undefined : { "Idempotency-Key": randomUUID() }).catch((error: unknown) => {
+        if (!(untilFinished && error instanceof GatewayError && error.status === 400 && error.message.includes("Idempotency-Key"))) throw error;
+        if (!this.#hasOldGateway) process.emitWarning("Until the gateway is upgraded, a job with untilFinished can be stored twice");
+        this.#hasOldGateway = true;
+        return post();
       });
       for (const { partition, offset, duplicate = false } of results) sent.push({ id: `${partition}:${offset}`, duplicate });
     }

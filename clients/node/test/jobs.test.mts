@@ -59,6 +59,7 @@ await test("a lost response stores the job once", async () => {
   let count = 0;
   const proxy = http.createServer((request, response) => {
     request.pipe(http.request(node.url + request.url, { method: request.method, headers: request.headers }, (reply) => {
+      if (request.url?.includes("dedup_until")) tool("drmqctl", "jobs cancel lossy y"); // it finishes before the repetition
       if (count++ % 2) return reply.pipe(response.writeHead(reply.statusCode ?? 0));
       reply.resume();
       return response.destroy();
@@ -68,9 +69,10 @@ await test("a lost response stores the job once", async () => {
   const queue = new Queue("lossy", { url: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}` });
   await queue.send(0);
   await queue.sendMany([{ data: 1 }, { data: 2, id: "x" }]);
+  for (const n of [3, 4]) assert.equal((await queue.send(n, { id: "y", untilFinished: true })).id, `0:${n}`);
   proxy.close();
   proxy.closeAllConnections();
-  assert.equal(tool("drmq-recv", "lossy -e"), "0\n1\n2\n");
+  assert.equal(tool("drmq-recv", "lossy -e"), "0\n1\n2\n3\n4\n");
 });
 
 await test("failures", async () => {

@@ -295,7 +295,7 @@ class Queue:
         # The fixture redirects every queue, except those that its test makes for a server on this machine.
         test = os.environ.get(TEST_URL)
         self._exempt_in = test if test and self._own_gateway.is_local() and not is_importing() else None
-        self._is_exempt = self._has_tasks = self._has_warned = False
+        self._is_exempt = self._has_tasks = self._has_warned = self._has_old_gateway = False
         self._path = f"/topics/{quote(name, safe='')}"
         self._seconds = milliseconds("timeout", timeout) / 1000
         self._created_on: Gateway | None = None
@@ -338,7 +338,7 @@ class Queue:
         return self._send(self.name, [job if isinstance(job, NewJob) else NewJob(job) for job in jobs])
 
     def _send(self, name: str, new: list[NewJob]) -> list[SentJob]:
-        # Either ids or an idempotency key make a request safe to repeat, and it cannot have both.
+        # Ordinary ids make a request safe to repeat. Any other request needs an idempotency key.
         has_ids = any(job.id is not None for job in new)
         sent = []
         with _trace.sending(name, self.name) as trace:
@@ -350,8 +350,16 @@ class Queue:
             ]
             for query, batch in requests:
                 self._create()
-                key = None if has_ids else uuid.uuid4().hex
-                reply = self._request("POST", f"{self._path}/produce{query}", f"[{','.join(batch)}]", key)
+                path, body = f"{self._path}/produce{query}", f"[{','.join(batch)}]"
+                try:
+                    reply = self._request("POST", path, body, None if has_ids and not query else uuid.uuid4().hex)
+                except GatewayError as error:
+                    if not query or error.status != 400 or "Idempotency-Key" not in str(error):
+                        raise
+                    if not self._has_old_gateway:
+                        self._has_old_gateway = True
+                        log.warning("Until the gateway is upgraded, a job with until_finished can be stored twice")
+                    reply = self._request("POST", path, body)
                 sent += [SentJob(self, f"{r['partition']}:{r['offset']}", "duplicate" in r) for r in reply["results"]]
         return sent
 

@@ -119,6 +119,8 @@ def test_a_lost_response_stores_the_job_once(queue: drmq.Queue, drmq_node: Tempo
             gateway.request(self.command, self.path, body, dict(self.headers))
             response = gateway.getresponse()
             posts.append(self.path)
+            if "dedup_until" in self.path:
+                queue.job("y").cancel()  # the job has finished before the request is repeated
             if len(posts) % 2 == 0:
                 self.wfile.write(b"HTTP/1.0 %d -\r\n\r\n%s" % (response.status, response.read()))
             gateway.close()
@@ -129,8 +131,9 @@ def test_a_lost_response_stores_the_job_once(queue: drmq.Queue, drmq_node: Tempo
         threading.Thread(target=proxy.serve_forever, args=(0.01,), daemon=True).start()
         lossy = drmq.Queue("q", url=f"http://127.0.0.1:{proxy.server_port}")
         jobs = [lossy.send(0, delay=1), *lossy.send_many([1, drmq.NewJob(2, id="x")]), queue.send(3)]
+        jobs += [lossy.send(n, id="y", until_finished=True) for n in (4, 5)]
         proxy.shutdown()
-    assert [job.id for job in jobs] == ["0:0", "0:1", "0:2", "0:3"]
+    assert [job.id for job in jobs] == [f"0:{n}" for n in range(6)]
     assert posts.count("/topics/q/produce") >= 4
 
 

@@ -28,6 +28,7 @@
 #include "drmqd/core/service/mirrors/mirrors.h"
 #include "drmqd/core/service/groups/ordered.h"
 #include "drmqd/core/service/schedules/scheduler.h"
+#include "drmqd/core/service/jobs/id-guard.h"
 #include "drmqd/core/service/jobs/job-find.h"
 #include "drmqd/core/service/steps/runner.h"
 #include "drmqd/core/service/produce-step.h"
@@ -197,6 +198,7 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .name = "job_list", .client = handle_job_list,
                 .what = "list jobs", .role = ROLE_USER,
                 .descriptor = MESSAGE(job_list), .check = check_job_list },
+        [FRAME_JOB_IDS] = { .name = "job_ids", .peer = handle_job_ids },
         [FRAME_JOB_FIND] = {
                 .name = "job_find", .client = handle_job_find,
                 .what = "find jobs", .role = ROLE_USER,

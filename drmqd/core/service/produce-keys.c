@@ -18,6 +18,8 @@
 /* How the job libraries begin the job of a task. */
 #define TASK_PREFIX "{\"task\":\""
 
+#define REPEAT_MS_MAX (INT64_C(10) * 60 * 1000)
+
 /* Owned keys are hashed with the topic's name, and its id is added afterwards, so that a mirror can exchange it.
  * Earlier ones are hashed with the id. */
 struct hasher {
@@ -28,7 +30,9 @@ struct hasher {
         bool tries_both;
         bool separates_requests;
         const char *user;
-        bool records_jobs;
+        const uint64_t *tokens;
+        int64_t *times; /* of the messages, if the request has no tokens */
+        size_t n_tokens, n_times, next_time;
 };
 
 static bool has_prefix(const void *text, size_t n, const char *prefix) {
@@ -60,30 +64,22 @@ produce_keys_find(const struct produce_keys *ks, size_t i, const struct shard *s
         return k && (ks->max_age_ms == 0 || now_ms - k->time_ms <= ks->max_age_ms) ? k : NULL;
 }
 
-/* An unfinished job is in the partition of the id's last send, or else in the one that this request has chosen. */
-static bool find_unfinished(const struct produce_keys *ks,
-                            const struct produce_key *x,
-                            const struct key *k,
-                            const struct shard *s,
-                            struct known_id *ret) {
+/* Whether the request is at the key's home, and @k places the message on another shard. */
+static bool
+is_elsewhere(const struct produce_keys *ks, const struct key *k, const struct shard *s) {
         const struct topic_partition *home =
                 state_topic_partition(broker_metadata_state(ks->broker), ks->topic_id);
+        const uint64_t number = k->fingerprint & ID_PARTITION_BITS;
 
-        for (int is_last = k != NULL; home && is_last >= 0; is_last--) {
-                const uint64_t fingerprint = is_last ? k->fingerprint : x->fingerprint;
-                const uint64_t number = fingerprint & ID_PARTITION_BITS;
-                const struct topic_partition *tp =
-                        number < home->topic->n_partitions ? home->topic->partitions[number] : NULL;
-                const struct job_record *job = tp ? job_find_unfinished(s, tp->id, &x->job) : NULL;
-                const bool is_elsewhere = is_last && !ks->is_placed &&
-                                          (!tp || broker_shard_of(ks->broker, tp) != s->number);
+        return home && !ks->is_placed &&
+               (number >= home->topic->n_partitions ||
+                broker_shard_of(ks->broker, home->topic->partitions[number]) != s->number);
+}
 
-                ret->fingerprint = le64_of(fingerprint);
-                ret->end_offset = le64_of(job ? job->offset + 1 : 0);
-                if (job || is_elsewhere)
-                        return true;
-        }
-        return false;
+static bool report_key(const struct key *k, struct known_id *ret) {
+        ret->fingerprint = le64_of(k->fingerprint);
+        ret->end_offset = le64_of(k->n_results > 0 ? k->results->offset + 1 : 0);
+        return true;
 }
 
 bool produce_keys_is_known(const struct produce_keys *ks,
@@ -91,15 +87,28 @@ bool produce_keys_is_known(const struct produce_keys *ks,
                            const struct shard *s,
                            int64_t now_ms,
                            struct known_id *ret) {
+        const struct produce_key *x = ks->keys + i;
+        const struct id_claim *claim = ks->claims + i;
         const struct key *k = produce_keys_find(ks, i, s, now_ms);
+        const struct key *sent =
+                x->has_token ? keys_find(&s->state->keys, &x->token, now_ms) : NULL;
 
-        if (ks->until_finished && ks->keys[i].job.hash != 0)
-                return find_unfinished(ks, ks->keys + i, k, s, ret);
-        if (!k)
-                return false;
+        if (sent && (sent->n_results > 0 || is_elsewhere(ks, sent, s)))
+                return report_key(sent, ret);
+        if (claim->is_held) {
+                const uint64_t fingerprint = k ? k->fingerprint : x->fingerprint;
+
+                ret->fingerprint = le64_of((fingerprint & ~ID_PARTITION_BITS) | claim->partition);
+                ret->end_offset = le64_of(claim->offset + 1);
+                return true;
+        }
+        if (!k || !ks->until_finished || claim->key.hash == 0)
+                return k && report_key(k, ret);
+        /* While shards cannot ask each other, an id returns to the shard of its last job. */
         ret->fingerprint = le64_of(k->fingerprint);
-        ret->end_offset = le64_of(k->n_results > 0 ? k->results->offset + 1 : 0);
-        return true;
+        ret->end_offset = le64_of(0);
+        return broker_metadata_state(ks->broker)->cluster.feature_level < FEATURE_LEVEL_JOB_RULES &&
+               is_elsewhere(ks, k, s);
 }
 
 /* Returns the length of the task's name, which follows TASK_PREFIX, or 0. */
@@ -171,11 +180,43 @@ static bool try_hash(struct produce_keys *ks,
         return ticket > 0 || produce_keys_is_known(ks, ks->n, h->shard, h->now_ms, &known);
 }
 
-static void add_key(struct produce_keys *ks, const struct hasher *h, const void *text, size_t n) {
+/* Clients of 0.7 send no tokens, but they give a message the time of the first attempt, and repeat it unchanged. A time
+ * that is old or round may be the application's own, and so be that of another send. Returns 0 if there is no token. */
+static uint64_t token_of_message(const struct hasher *h, uint64_t fingerprint, size_t i) {
+        const int64_t time_ms = i < h->n_times ? h->times[i] : 0;
+
+        return time_ms % 1000 != 0 && time_ms > h->now_ms - REPEAT_MS_MAX &&
+                               time_ms < h->now_ms + REPEAT_MS_MAX
+                       ? fingerprint_number(fingerprint, (uint64_t) time_ms)
+                       : 0;
+}
+
+/* No id of a client begins with a NUL. */
+static void add_token(struct produce_keys *ks, struct hasher *h, const void *id, size_t n) {
+        uint8_t text[1 + sizeof(uint64_t) + PRODUCE_KEY_BYTES_MAX] = {}, digest[AUTH_PROOF_BYTES];
+        struct produce_key *x = ks->keys + ks->n;
+        const uint64_t token = ks->n < h->n_tokens ? h->tokens[ks->n]
+                               : !ks->is_list || x->has_message
+                                       ? token_of_message(h, x->fingerprint, h->next_time++)
+                                       : 0;
+
+        if (token == 0)
+                return;
+        le64_store(text + 1, token);
+        memcpy(text + 1 + sizeof(uint64_t), id, n);
+        hmac_compute(&h->by_name, text, 1 + sizeof(uint64_t) + n, digest);
+        x->token = key_hash_bind(digest, h->topic_id);
+        x->has_token = true;
+        ks->owner_flags = KEY_OWNER_REQUESTS;
+}
+
+static void add_key(struct produce_keys *ks, struct hasher *h, const void *text, size_t n) {
         const bool is_named = ks->owner != KEY_OWNER_UNKNOWN;
 
-        if (h->records_jobs && !has_prefix(text, n, INTERNAL_ID_PREFIX))
-                ks->keys[ks->n].job = job_key_of(h->user, text, n);
+        if (ks->records_jobs && !has_prefix(text, n, INTERNAL_ID_PREFIX))
+                ks->keys[ks->n].job = ks->claims[ks->n].key = job_key_of(h->user, text, n);
+        if (ks->until_finished)
+                add_token(ks, h, text, n);
         if ((h->tries_both && !ks->until_finished && try_hash(ks, h, !is_named, text, n)) ||
             try_hash(ks, h, is_named, text, n))
                 ks->has_duplicate = true;
@@ -184,8 +225,17 @@ static void add_key(struct produce_keys *ks, const struct hasher *h, const void 
         ks->n++;
 }
 
-/* Returns -1 if a batch is malformed. */
-static int64_t count_messages(const struct request *r) {
+static void read_times(struct hasher *h, const struct batch_view *v) {
+        _cleanup_(batch_iterator_done) struct batch_iterator it = {};
+        struct record record;
+
+        if (batch_codec(v) == CODEC_NONE && batch_iterator_init(&it, v, NULL, BATCH_BYTES_MAX) >= 0)
+                while (h->n_times < PRODUCE_IDS_MAX && batch_iterator_next(&it, &record) > 0)
+                        h->times[h->n_times++] = record.timestamp_ms;
+}
+
+/* Returns the number of messages, or -1 if a batch is malformed. It fills in h->times, unless that is NULL. */
+static int64_t scan_messages(const struct request *r, struct hasher *h) {
         const struct produce_slice *rows = (const void *) r->frame.table.data;
         size_t at = 0;
         int64_t n = 0;
@@ -197,16 +247,16 @@ static int64_t count_messages(const struct request *r) {
                 if (size == 0 || size > r->frame.body.size - at ||
                     batch_view_init(r->frame.body.data + at, size, &v) != 0 || v.n_records <= 0)
                         return -1;
+                if (h->times)
+                        read_times(h, &v);
                 n += v.n_records;
                 at += size;
         }
         return n;
 }
 
-static int add_list(struct produce_keys *ks,
-                    const struct hasher *h,
-                    ProtobufCBinaryData ids,
-                    int64_t n_messages) {
+static int
+add_list(struct produce_keys *ks, struct hasher *h, ProtobufCBinaryData ids, int64_t n_messages) {
         struct byte_reader b;
 
         byte_reader_init(&b, ids.data, ids.len);
@@ -246,7 +296,7 @@ int produce_keys_new(const struct request *r,
                      struct produce_keys **ret) {
         const size_t n_max = MIN(q->ids.len / LISTED_ID_BYTES_MIN + 1, (size_t) PRODUCE_IDS_MAX);
         _cleanup_(mem_freep) struct produce_keys *ks =
-                mem_alloc0(sizeof(*ks) + n_max * sizeof(ks->keys[0]));
+                mem_alloc0(sizeof(*ks) + n_max * (sizeof(ks->keys[0]) + sizeof(ks->claims[0])));
         const struct state *metadata = broker_metadata_state(r->broker);
         const char *topic = state_topic_partition(metadata, q->topic_id)->topic->name;
         const bool is_of_step = metadata->cluster.feature_level >= FEATURE_LEVEL_STEPS &&
@@ -264,10 +314,15 @@ int produce_keys_new(const struct request *r,
                 .tries_both = stored->n_owned == 0 || stored->n_owned < stored->n_keys,
                 .separates_requests = metadata->cluster.feature_level >= FEATURE_LEVEL_REQUEST_KEYS,
                 .user = user,
+                .tokens = q->token,
+                .n_tokens = q->n_token,
         };
+        _cleanup_(mem_freep) int64_t *times = NULL;
+        int64_t n_messages;
 
         if (!ks)
                 return -ENOMEM;
+        ks->claims = (void *) (ks->keys + n_max);
         /* An earlier leader may have known of the level before this node does. */
         if (metadata->cluster.feature_level >= FEATURE_LEVEL_KEY_OWNERS || stored->n_owned > 0)
                 ks->owner = KEY_OWNER_SHARED + (uint64_t) crc32c(0, user, strlen(user));
@@ -281,19 +336,63 @@ int produce_keys_new(const struct request *r,
         ks->broker = r->broker;
         ks->topic_id = q->topic_id;
         /* An id with a time limit is one of SQS, whose messages have ids of their own. */
-        h.records_jobs = q->is_id && (q->max_age_ms == 0 || q->until_finished) &&
-                         metadata->cluster.feature_level >= FEATURE_LEVEL_JOB_IDS;
+        ks->records_jobs = q->is_id && (q->max_age_ms == 0 || q->until_finished) &&
+                           metadata->cluster.feature_level >= FEATURE_LEVEL_JOB_IDS;
         scope_init(&h.by_name, topic, strlen(topic) + 1, user, q->is_id);
         scope_init(&h.by_id, &id, sizeof(id), user, q->is_id);
+        if (ks->until_finished && q->n_token == 0 &&
+            !(h.times = times = new (int64_t, PRODUCE_IDS_MAX)))
+                return -ENOMEM;
+        n_messages = ks->is_list || times ? scan_messages(r, &h) : 0;
         if (!ks->is_list) {
                 ks->keys->fingerprint = q->fingerprint;
                 add_key(ks, &h, q->key.data, q->key.len);
-        } else if (add_list(ks, &h, q->ids, count_messages(r)) < 0)
+        } else if (add_list(ks, &h, q->ids, n_messages) < 0)
                 return -EBADMSG;
 
-        ks->lacks_room = h.records_jobs && !ks->has_duplicate && !has_room_for_jobs(r, s, q, ks->n);
-        for (size_t i = 0; ks->lacks_room && i < ks->n; i++)
-                ks->keys[i].job = (struct job_key){};
         *ret = TAKE_PTR(ks);
         return 0;
+}
+
+/* The home keeps a new placement only if the id is free, so that ordinary ids are led to the job that has it. */
+static bool
+must_ask_others(const struct produce_keys *ks, size_t i, const struct request *r, struct shard *s) {
+        const struct produce_key *x = ks->keys + i;
+        const struct key *k = produce_keys_find(ks, i, s, shard_append_time_ms(s));
+
+        if (!ks->until_finished)
+                return !k && !ks->is_placed;
+        return (ks->is_list ? x->has_message : r->frame.table.size > 0) || !k ||
+               ((k->fingerprint ^ x->fingerprint) & ID_PARTITION_BITS) != 0;
+}
+
+bool produce_keys_check_jobs(struct produce_keys *ks,
+                             struct request *r,
+                             struct shard *s,
+                             const Drmq__Proto__ProduceKey *q,
+                             void (*handler)(struct request *r)) {
+        const struct id_guard guard = { s, ks->topic_id, .is_ordinary = !ks->until_finished };
+
+        if (!ks->records_jobs || ks->ticket > 0)
+                return true;
+        if (ks->until_finished ||
+            broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_JOB_RULES) {
+                /* A request with a known id stores nothing, and the client repeats the rest. */
+                for (size_t i = 0; !ks->has_duplicate && i < ks->n; i++)
+                        ks->claims[i].asks_others = must_ask_others(ks, i, r, s);
+                if (!id_guard_check(r, &guard, ks->claims, ks->n, handler))
+                        return false;
+        }
+        for (size_t i = 0; i < ks->n; i++)
+                ks->has_holder |= ks->claims[i].is_held;
+        /* If this leader has been replaced, the job may have finished. */
+        if (ks->has_holder && ks->until_finished &&
+            request_await(r, AWAITED_SHARDS, &s->number, 1, handler))
+                return false;
+        ks->has_duplicate |= ks->has_holder;
+
+        ks->lacks_room = !ks->has_duplicate && !has_room_for_jobs(r, s, q, ks->n);
+        for (size_t i = 0; ks->lacks_room && i < ks->n; i++)
+                ks->keys[i].job = (struct job_key){};
+        return true;
 }

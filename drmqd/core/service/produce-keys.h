@@ -4,6 +4,7 @@
 /* The idempotency key or the de-duplication ids of one produce request, hashed and looked up in its shard. */
 
 #include "drmqd/core/conn/request.h"
+#include "drmqd/core/service/jobs/id-guard.h"
 #include "drmqd/core/shard/shard.h"
 #include "proto/id-list.h"
 
@@ -15,6 +16,9 @@ struct produce_key {
         uint64_t owner_flag; /* KEY_OWNER_REQUESTS or 0 */
         bool has_message;    /* in a list of ids */
         struct job_key job;  /* its hash is 0 if the id is not recorded (state/groups/job-ids.h) */
+        /* The key of this send of an id that lasts until its job has finished. It recognizes a repeated request. */
+        bool has_token;
+        struct key_hash token;
 };
 
 struct produce_keys {
@@ -23,11 +27,15 @@ struct produce_keys {
         uint64_t owner_flags; /* of all keys */
         bool is_id, is_list;
         bool until_finished, is_placed; /* as in the request */
-        bool lacks_room;                /* for the records of its jobs */
+        bool records_jobs;
+        bool lacks_room; /* for the records of its jobs */
         struct broker *broker;
         uint64_t topic_id;
         const Drmq__Proto__ProduceKey *of_step; /* of a FRAME_STEP_FORWARD; otherwise NULL */
-        bool has_duplicate;
+        const struct request *request;
+        const Drmq__Proto__ProduceRequest *redrive; /* its message, if that has an origin */
+        struct id_claim *claims;                    /* one for each key; part of this allocation */
+        bool has_duplicate, has_holder;
         uint64_t ticket; /* of the last duplicate that is in flight; 0: none is */
         size_t n;
         struct produce_key keys[];
@@ -39,10 +47,16 @@ int produce_keys_new(const struct request *r,
                      struct shard *s,
                      const Drmq__Proto__ProduceKey *q,
                      struct produce_keys **ret);
+/* Looks for unfinished jobs with the ids. Returns false if the request has failed, or was deferred to @handler. */
+bool produce_keys_check_jobs(struct produce_keys *ks,
+                             struct request *r,
+                             struct shard *s,
+                             const Drmq__Proto__ProduceKey *q,
+                             void (*handler)(struct request *r));
 /* Returns the applied key that makes key @i a duplicate at @now_ms, or NULL. */
 const struct key *
 produce_keys_find(const struct produce_keys *ks, size_t i, const struct shard *s, int64_t now_ms);
-/* Like produce_keys_find(), also for ids that last until their jobs have finished. It sets @ret except for its index. */
+/* Like produce_keys_find(), also for tokens and unfinished jobs. It sets @ret except for its index. */
 bool produce_keys_is_known(const struct produce_keys *ks,
                            size_t i,
                            const struct shard *s,

@@ -9,6 +9,7 @@
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/job-find.h"
 #include "drmqd/core/service/produce-step.h"
 #include "drmqd/core/service/service.h"
 
@@ -88,6 +89,7 @@ static void answer_list(const struct key_wait *w) {
         Drmq__Proto__ProduceOnceResponse answer = DRMQ__PROTO__PRODUCE_ONCE_RESPONSE__INIT;
         _cleanup_(mem_freep) struct known_id *rows = new (struct known_id, w->keys->n);
         const int64_t now_ms = shard_append_time_ms(w->shard);
+        uint64_t offset;
         size_t n = 0;
 
         if (!rows) {
@@ -103,7 +105,13 @@ static void answer_list(const struct key_wait *w) {
         answer.is_duplicate = w->keys->has_duplicate;
         answer.known_ids =
                 (ProtobufCBinaryData){ .data = (uint8_t *) rows, .len = n * sizeof(*rows) };
-        if (answer.is_duplicate && n == 0) /* they were evicted, or finished, during the wait */
+        if (!w->keys->is_list && n > 0) { /* for steps, and for clients that send no lists */
+                offset = le64_get(rows->end_offset) - 1;
+                answer.fingerprint = le64_get(rows->fingerprint);
+                answer.offset = &offset;
+                answer.n_offset = offset != UINT64_MAX;
+        }
+        if (answer.is_duplicate && n == 0) /* they were evicted during the wait */
                 fail_on_shard(w->request, w->shard->number, DRMQ_ERROR_BUSY);
         else
                 request_answer(w->request, &answer, NULL, 0, NULL, 0);
@@ -116,7 +124,11 @@ static void on_key_applied(struct waiter *waiter, int error) {
         const struct key *k =
                 error < 0 ? NULL : keys_find(&state->keys, &ks->keys->hash, state->time_ms);
 
-        if (error >= 0 && (ks->is_list || (ks->until_finished && ks->has_duplicate)))
+        if (error >= 0 && ks->until_finished && ks->ticket > 0)
+                produce_judge(
+                        w->request); /* the job that was in flight may have finished already */
+        else if (error >= 0 &&
+                 (ks->is_list || ks->has_holder || (ks->until_finished && ks->has_duplicate)))
                 answer_list(w);
         else if (!k)
                 fail_on_shard(w->request,
@@ -148,7 +160,8 @@ static int keys_propose(struct proposal *p,
         struct batch_view v = {};
         int32_t record = 0;
 
-        p->keys = new (struct key_hash, ks->n);
+        /* Each key may be a job's id, and a redrive adds that of its job. */
+        p->keys = new (struct key_hash, 2 * ks->n + 1);
         if (!k || !p->keys)
                 return -ENOMEM;
         k->n_partitions = ks->n_partitions;
@@ -171,9 +184,19 @@ static int keys_propose(struct proposal *p,
                         }
                 }
                 key_write(w, k);
-                if (head_add_key(&s->head, shard_next_ticket(s), &k->hash) < 0)
+                if (head_add_key(&s->head, shard_next_ticket(s), &k->hash) < 0 ||
+                    (k->n_results > 0 && id_guard_note(p, s, ks->topic_id, &x->job) < 0))
                         return -ENOMEM;
+                if (x->has_token) {
+                        k->hash = x->token;
+                        k->owner = ks->owner | KEY_OWNER_REQUESTS;
+                        key_write(w, k);
+                }
         }
+        if (ks->records_jobs)
+                job_write_rules(w,
+                                &s->state->groups.ids,
+                                broker_metadata_state(ks->broker)->cluster.feature_level);
         produce_keys_write_jobs(ks, p->slices, n_slices, w);
         return 0;
 }
@@ -303,6 +326,8 @@ bool once_admit(struct request *r,
                              "The list of ids is malformed, or does not match the messages");
                 return false;
         }
+        if (ks && !produce_keys_check_jobs(ks, r, s, q->once, produce_judge))
+                return false;
         if (ks && ks->lacks_room && ks->until_finished) {
                 request_fail(r,
                              DRMQ_ERROR_TOO_MANY,
@@ -321,6 +346,8 @@ bool once_admit(struct request *r,
                 return false;
         }
         if (ks && !ks->has_duplicate && r->frame.table.size > 0) {
+                ks->request = r;
+                ks->redrive = q->n_origin > 0 ? q : NULL;
                 *ret_keys = TAKE_PTR(ks);
                 return true;
         }
@@ -345,7 +372,8 @@ int once_add(struct proposal *p,
              int64_t time_ms) {
         _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
 
-        if (keys_propose(p, n_slices, s, ks, &w) < 0)
+        if (keys_propose(p, n_slices, s, ks, &w) < 0 ||
+            (ks->redrive && job_link_redriven(ks->request, s, p, &w, ks->redrive, n_slices) < 0))
                 return -ENOMEM;
         if (ks->of_step)
                 step_forward_write(&w, ks->of_step, p->slices, n_slices);

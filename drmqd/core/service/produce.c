@@ -559,8 +559,7 @@ static int produce_add_settles(const struct produce *p,
         byte_writer_init(&w, 0);
         for (size_t i = 0; i < p->n_settles; i++)
                 settle_row_write(&w, p->settles + i);
-        if (((const Drmq__Proto__ProduceRequest *) p->message)->n_origin > 0 &&
-            job_link_redriven(p->request->broker, s, &w, p->message, proposal->slices, k) < 0) {
+        if (job_link_redriven(p->request, s, proposal, &w, p->message, k) < 0) {
                 byte_writer_done(&w);
                 return -ENOMEM;
         }
@@ -1130,8 +1129,12 @@ void produce_judge(struct request *r) {
                         "shards; use drmqctl topics create --with to put topics on the same shard");
                 return;
         }
-        if (!produce_is_refused(p, judged, q->atomic) && !produce_exceeds_limits(p, rows, judged) &&
-            !produce_exceeds_reserve(p, rows, judged) && !produce_exceeds_producers(p, judged) &&
+        if (produce_is_refused(p, judged, q->atomic) ||
+            (q->n_origin > 0 && (p->n_settles > 0 || is_once) && p->n_parts == 1 &&
+             !job_redrive_admit(r, p->parts->shard, q, judged->partition_id, produce_judge)))
+                return;
+        if (!produce_exceeds_limits(p, rows, judged) && !produce_exceeds_reserve(p, rows, judged) &&
+            !produce_exceeds_producers(p, judged) &&
             (!q->transaction || transaction_admit_produce(r, q->transaction, produce_judge))) {
                 const bool is_atomic = q->atomic;
 

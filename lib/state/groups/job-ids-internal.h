@@ -9,16 +9,21 @@ struct job_table {
         struct map_node by_id;
         uint64_t partition_id;
         struct packed_map records; /* struct job_record, by offset */
-        struct packed_map index;   /* the hash and the offset of each record with an id */
+        struct packed_map index;   /* index_key() of each record with an id */
         uint64_t mark;             /* job_records_mark(); not stored */
 };
 
 struct job_table *job_table_find(const struct job_ids *x, uint64_t partition_id);
 /* Returns the first record from @offset on, or NULL. @t may be NULL. */
 struct job_record *job_record_from(const struct job_table *t, uint64_t offset);
-/* Adds a record without a task or runs, in the place of any other at its offset. Returns NULL without memory. */
-struct job_record *
-job_record_put(struct job_ids *x, uint64_t partition_id, uint64_t offset, struct job_key key);
+/* Adds a record without a task or runs, in the place of any other at its offset. Returns NULL without memory.
+ * With @is_exclusive, only the newest record of the id and its sender keeps the id. */
+struct job_record *job_record_put(struct job_ids *x,
+                                  uint64_t partition_id,
+                                  uint64_t offset,
+                                  struct job_key key,
+                                  bool is_exclusive);
+uint64_t job_record_changed_ms(const struct job_record *r);
 /* Finds or adds the run. Returns NULL without memory. */
 struct job_run *job_run_get(struct job_ids *x, struct job_record *r, const char *group);
 /* Replaces a shared name. An empty @text, or NULL, makes it NULL. Return: 0; -ENOMEM. */

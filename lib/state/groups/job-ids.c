@@ -110,9 +110,14 @@ static void record_clear(struct job_ids *x, struct job_record *r) {
         x->n_records--;
 }
 
+/* The records of an id are adjacent in the index, and those of each sender begin with the newest. */
+static struct packed_key index_key(const struct job_key *key, uint64_t offset) {
+        return (struct packed_key){ key->hash << 32 | key->sender, ~offset };
+}
+
 static void record_remove(struct job_ids *x, struct job_table *t, struct job_record *r) {
         if (r->key.hash != 0)
-                packed_map_remove(&t->index, (struct packed_key){ r->key.hash, r->offset });
+                packed_map_remove(&t->index, index_key(&r->key, r->offset));
         record_clear(x, r);
         packed_map_remove(&t->records, (struct packed_key){ r->offset, r->key.hash });
 }
@@ -141,35 +146,74 @@ void job_ids_done(struct job_ids *x) {
 }
 
 static struct job_record *
-record_find(const struct job_table *t, const struct job_key *key, bool any_sender) {
-        struct packed_key at = { key->hash, 0 };
-        struct job_record *newest = NULL;
+record_before(const struct job_table *t, const struct job_key *key, uint64_t end) {
+        for (const struct packed_key *k; t && end > 0; end = ~k->minor) {
+                const struct packed_key at = index_key(key, end - 1);
+                struct job_record *r;
 
-        for (const struct packed_key *k;
-             t && (k = packed_map_from(&t->index, at)) && k->major == key->hash;
-             at.minor = k->minor + 1) {
-                struct job_record *r = record_at(t, k->minor);
-
-                if (r->key.more_hash != key->more_hash)
-                        continue;
-                if (r->key.sender == key->sender)
+                k = packed_map_from(&t->index, at);
+                if (!k || k->major != at.major)
+                        break;
+                r = record_at(t, ~k->minor);
+                if (r->key.hash == key->hash && r->key.more_hash == key->more_hash)
                         return r;
-                newest = r;
         }
-        return any_sender ? newest : NULL;
+        return NULL;
+}
+
+const struct job_record *job_record_before(const struct job_ids *x,
+                                           uint64_t partition_id,
+                                           const struct job_key *key,
+                                           uint64_t end) {
+        return record_before(job_table_find(x, partition_id), key, end);
 }
 
 const struct job_record *job_record_find(const struct job_ids *x,
                                          uint64_t partition_id,
                                          const struct job_key *key,
                                          bool any_sender) {
-        return record_find(job_table_find(x, partition_id), key, any_sender);
+        const struct job_table *t = job_table_find(x, partition_id);
+        const struct job_record *newest = record_before(t, key, UINT64_MAX);
+        struct job_key other = { key->hash, key->more_hash, 0 };
+
+        if (!t || newest || !any_sender)
+                return newest;
+        do {
+                const struct packed_key at = index_key(&other, UINT64_MAX);
+                const struct packed_key *k = packed_map_from(&t->index, at);
+                const struct job_record *r;
+
+                if (!k || k->major >> 32 != at.major >> 32)
+                        break;
+                other.sender = (uint32_t) k->major;
+                r = record_before(t, &other, UINT64_MAX);
+                if (r && (!newest || r->offset > newest->offset))
+                        newest = r;
+        } while (++other.sender != 0);
+        return newest;
 }
 
-struct job_record *
-job_record_put(struct job_ids *x, uint64_t partition_id, uint64_t offset, struct job_key key) {
+const struct job_record *
+job_record_first(const struct job_ids *x, uint64_t partition_id, const struct job_record *r) {
+        /* A redrive appends a job for all groups, so the retry of one group can be the first offset for another. */
+        for (const struct job_run *run = r->runs; run;) {
+                const struct job_record *first =
+                        run->first < r->offset ? job_record_at(x, partition_id, run->first) : NULL;
+
+                r = first ?: r;
+                run = first ? first->runs : run->next;
+        }
+        return r;
+}
+
+struct job_record *job_record_put(struct job_ids *x,
+                                  uint64_t partition_id,
+                                  uint64_t offset,
+                                  struct job_key key,
+                                  bool is_exclusive) {
         struct job_table *t = job_table_find(x, partition_id);
         struct job_record *r = record_at(t, offset);
+        struct packed_key entry;
 
         if (!t) {
                 t = new0(struct job_table, 1);
@@ -183,15 +227,15 @@ job_record_put(struct job_ids *x, uint64_t partition_id, uint64_t offset, struct
         if (r)
                 record_remove(x, t, r);
 
-        r = record_find(t, &key, /* any_sender= */ false); /* I1 */
+        r = is_exclusive ? record_before(t, &key, UINT64_MAX) : NULL; /* I1 */
         if (r && r->offset > offset)
                 key = (struct job_key){};
         else if (r) {
-                packed_map_remove(&t->index, (struct packed_key){ key.hash, r->offset });
+                packed_map_remove(&t->index, index_key(&key, r->offset));
                 r->key = (struct job_key){}; /* the offset alone keeps the records in order */
         }
-        if (key.hash != 0 &&
-            !packed_map_insert(&t->index, &(struct packed_key){ key.hash, offset }))
+        entry = index_key(&key, offset);
+        if (key.hash != 0 && !packed_map_insert(&t->index, &entry))
                 return NULL;
         r = packed_map_insert(&t->records, &(struct job_record){ .offset = offset, .key = key });
         x->n_records += r != NULL;
@@ -322,6 +366,18 @@ void job_ids_on_settled(const struct lease *l, uint64_t first, uint64_t last, un
 
 /* ---- Operations ---- */
 
+void job_write_rules(struct byte_writer *w, const struct job_ids *x, uint32_t feature_level) {
+        if (feature_level < FEATURE_LEVEL_JOB_RULES || x->has_rules)
+                return;
+        byte_writer_uleb(w, 0);
+        byte_writer_u8(w, GROUP_OP_JOB_RULES);
+}
+
+int job_rules_apply(struct state *s, _unused_ struct operation *op) {
+        s->groups.ids.has_rules = true;
+        return 0;
+}
+
 void job_write_link(struct byte_writer *w,
                     uint64_t partition_id,
                     uint64_t offset,
@@ -336,11 +392,28 @@ void job_write_link(struct byte_writer *w,
 
 static struct job_run *
 run_make(struct job_ids *x, uint64_t partition_id, uint64_t offset, const char *group) {
-        struct job_record *r =
-                job_record_at(x, partition_id, offset)
-                        ?: job_record_put(x, partition_id, offset, (struct job_key){});
+        struct job_record *r = job_record_at(x, partition_id, offset)
+                                       ?: job_record_put(x,
+                                                         partition_id,
+                                                         offset,
+                                                         (struct job_key){},
+                                                         /* is_exclusive= */ false);
 
         return r ? job_run_get(x, r, group) : NULL;
+}
+
+/* I1. Return: 0; -ENOMEM. */
+static int pass_id_on(struct job_ids *x, uint64_t partition_id, uint64_t from, uint64_t to) {
+        const struct job_record *job = job_record_at(x, partition_id, from);
+        struct job_record *retry;
+
+        if (!x->has_rules || !job || job->key.hash == 0 || job_record_at(x, partition_id, to))
+                return 0;
+        retry = job_record_put(x, partition_id, to, job->key, /* is_exclusive= */ false);
+        if (!retry)
+                return -ENOMEM;
+        retry->sent_ms = x->now_ms;
+        return 0;
 }
 
 int job_link_apply(struct state *s, struct operation *op) {
@@ -353,6 +426,8 @@ int job_link_apply(struct state *s, struct operation *op) {
                 return -EBADMSG;
         if (!p || op->offset >= op->number || op->number >= p->next_offset)
                 return 0;
+        if (pass_id_on(x, p->id, first, op->number) < 0)
+                return -ENOMEM;
         run = run_make(x, p->id, first, op->group);
         retry = run_make(x, p->id, op->number, op->group);
         if (!run || !retry)
@@ -463,23 +538,64 @@ static enum need need_of(struct state *s, const struct job_table *t, const struc
         return need;
 }
 
-/* I2, I3. Beyond a limit, each partition keeps the records of an equal number of its last offsets. */
+/* Notes the time whenever a tenth of the window has been added. */
+static void count_additions(struct job_ids *x, uint64_t window) {
+        const uint64_t n = x->n_records + x->n_runs;
+        const uint64_t last = x->n_milestones > 0 ? x->milestones[x->n_milestones - 1].n_added : 0;
+
+        x->n_added += n - MIN(n, x->n_swept);
+        if (x->n_added - last <= window / 10)
+                return;
+        if (x->n_milestones == JOB_MILESTONES_MAX)
+                memmove(x->milestones,
+                        x->milestones + 1,
+                        --x->n_milestones * sizeof(*x->milestones));
+        x->milestones[x->n_milestones++] = (struct job_milestone){ x->n_added, x->now_ms };
+}
+
+/* Returns the last known time after which at least @n records and runs were added, or 0. */
+static uint64_t time_before_newest(const struct job_ids *x, uint64_t n) {
+        for (size_t i = x->n_milestones; i > 0; i--)
+                if (x->n_added - x->milestones[i - 1].n_added >= n)
+                        return x->milestones[i - 1].time_ms;
+        return 0;
+}
+
+uint64_t job_record_changed_ms(const struct job_record *r) {
+        uint64_t ms = r->sent_ms;
+
+        for (const struct job_run *run = r->runs; run; run = run->next)
+                ms = MAX(ms, run->changed_ms);
+        return ms;
+}
+
+/* I2, I3 */
 static bool is_kept(struct state *s, const struct job_table *t, const struct job_record *r) {
         const struct job_ids *x = &s->groups.ids;
+        const struct partition *p = state_partition(s, t->partition_id);
         const enum need need = need_of(s, t, r);
         const uint64_t limit = s->keys.window.n_max * (need == NEED_SPARE ? JOB_SPARE_FACTOR : 1);
         const uint64_t n = x->n_records + x->n_runs;
+        uint64_t distance;
+        int order;
 
-        if (need == NEED_NONE || need == NEED_ALWAYS)
-                return need == NEED_ALWAYS;
-        return n <= limit || state_partition(s, t->partition_id)->next_offset - r->offset <=
-                                     limit * x->n_records / n / x->tables.n_nodes;
+        if (need == NEED_NONE || need == NEED_ALWAYS || n <= limit)
+                return need != NEED_NONE;
+        distance = p->next_offset - r->offset;
+        /* The jobs of a partition without a group may still be waiting for their first worker. */
+        if ((!x->has_rules || (need == NEED_SPARE && !groups_first_of(&s->groups, p))) &&
+            distance <= limit * x->n_records / n / x->tables.n_nodes)
+                return true;
+        order = CMP(job_record_changed_ms(r), time_before_newest(x, limit));
+        return x->has_rules && (order > 0 || (order == 0 && distance <= limit));
 }
 
 void job_ids_sweep(struct state *s) {
         struct job_ids *x = &s->groups.ids;
         uint64_t n = MIN(SWEEP_MIN + SWEEP_PER_CHANGE * x->n_changes, x->n_records + 1);
 
+        if (x->has_rules)
+                count_additions(x, s->keys.window.n_max);
         /* The leader starts to ration the records among users before they reach the limit. */
         if (x->n_records + x->n_runs > job_ids_limit(s) / 2)
                 x->crowded_ms = MAX(x->crowded_ms, x->now_ms);
@@ -501,4 +617,5 @@ void job_ids_sweep(struct state *s) {
                 if (t->records.n_items == 0)
                         table_free(x, t);
         }
+        x->n_swept = x->has_rules ? x->n_records + x->n_runs : 0;
 }

@@ -8,10 +8,13 @@
  *
  * An id is stored as 96 bits of a cryptographic hash, so it is not in the message, and is the same for all users.
  *
- *  I1  In a partition, an id and its sender name at most one record: the newest.
+ *  I1  Until GROUP_OP_JOB_RULES, an id and its sender name at most one record in a partition: the newest. After it,
+ *      earlier records keep their ids, and the record of a retry has the id of its job.
  *  I2  A record is kept while a group has not finished the job, or its result or its dead letter exists.
  *  I3  Other records are spare. They are removed, oldest first, if the shard has more than JOB_SPARE_FACTOR times
  *      the ids of its window (state/topics/keys.h). Without a message, they are kept only within that window.
+ *      Until GROUP_OP_JOB_RULES, each partition has an equal share of both limits. After it, only a partition without
+ *      groups is sure of that share.
  *  I4  The leader adds no id while the shard has job_ids_limit() records and runs.
  *  I5  A job that was sent with an id after job_ids_horizon_ms() has a record. A sender that has lost a response can
  *      therefore tell whether its job was stored, also after the de-duplication window has passed.
@@ -23,9 +26,12 @@
 #include "base/packed-map.h"
 
 #define FEATURE_LEVEL_JOB_IDS 11u
+#define FEATURE_LEVEL_JOB_RULES 12u
 #define GROUP_OP_JOB_RECORDS 69
 #define GROUP_OP_JOB_LINK 70
 #define GROUP_OP_JOB_KEPT 71
+#define GROUP_OP_JOB_RULES 73
+#define JOB_MILESTONES_MAX 128u
 #define JOB_SPARE_FACTOR 10u
 #define JOB_TASK_MAX 255u
 
@@ -69,6 +75,11 @@ struct job_record {
         struct job_run *runs;
 };
 
+/* The value of job_ids.n_added at the end of an entry. */
+struct job_milestone {
+        uint64_t n_added, time_ms;
+};
+
 /* Part of struct groups. */
 struct job_ids {
         struct map tables; /* by partition id; none is empty */
@@ -77,6 +88,12 @@ struct job_ids {
         uint64_t swept_id, swept_offset; /* where the search for records to remove goes on */
         uint64_t crowded_ms;             /* the last time at which I4 may have applied */
         uint64_t now_ms, n_changes;      /* of the entry that is being applied; not stored */
+
+        bool has_rules;   /* GROUP_OP_JOB_RULES was applied; the rest is zero before that */
+        uint64_t n_added; /* records and runs since then */
+        uint64_t n_swept; /* how many of them the last sweep has left */
+        struct job_milestone milestones[JOB_MILESTONES_MAX]; /* oldest first */
+        size_t n_milestones;
 };
 
 void job_ids_init(struct job_ids *x);
@@ -88,11 +105,19 @@ bool job_links_are_full(const struct state *s);
 
 /* ---- Lookups. A pointer is valid until the next entry is applied. ---- */
 
-/* Returns the record of @key->sender, or else with @any_sender the newest one of the id. NULL: there is none. */
+/* Returns the newest record of @key->sender, or else with @any_sender that of the id. NULL: there is none. */
 const struct job_record *job_record_find(const struct job_ids *x,
                                          uint64_t partition_id,
                                          const struct job_key *key,
                                          bool any_sender);
+/* Returns the newest record of the id and its sender that is below @end, or NULL. */
+const struct job_record *job_record_before(const struct job_ids *x,
+                                           uint64_t partition_id,
+                                           const struct job_key *key,
+                                           uint64_t end);
+/* Returns the record of the job that @r is a retry of, or else @r. */
+const struct job_record *
+job_record_first(const struct job_ids *x, uint64_t partition_id, const struct job_record *r);
 struct job_record *job_record_at(const struct job_ids *x, uint64_t partition_id, uint64_t offset);
 /* Returns the run, at the first offset, of the job that @group has or had at @offset, or NULL.
  * If @group is NULL, it is the run that decides. */
@@ -108,6 +133,8 @@ job_last_offset(const struct groups *gs, uint64_t partition_id, uint64_t offset,
 
 /* ---- Operations ---- */
 
+/* Writes GROUP_OP_JOB_RULES, if the cluster's @feature_level allows it and @x lacks it. It precedes new records. */
+void job_write_rules(struct byte_writer *w, const struct job_ids *x, uint32_t feature_level);
 /* Writes GROUP_OP_JOB_RECORDS for a job that the same entry appends. @task is not terminated. */
 void job_write_id(struct byte_writer *w,
                   uint64_t partition_id,
@@ -169,3 +196,6 @@ int job_ids_decode(struct state *s, struct byte_reader *b);
 bool job_horizons_are_used(const struct state *s);
 void job_horizons_encode(const struct state *s, struct byte_writer *w);
 int job_horizons_decode(struct state *s, struct byte_reader *b);
+bool job_rules_are_used(const struct state *s);
+void job_rules_encode(const struct state *s, struct byte_writer *w);
+int job_rules_decode(struct state *s, struct byte_reader *b);

@@ -92,7 +92,8 @@ static int read_run(struct job_ids *x, struct job_run *run, struct byte_reader *
         return 0;
 }
 
-static int read_record(struct job_ids *x, uint64_t partition_id, struct byte_reader *b) {
+static int
+read_record(struct job_ids *x, uint64_t partition_id, bool is_exclusive, struct byte_reader *b) {
         const uint64_t offset = read_number(b, OFFSET_MAX);
         char name[JOB_TASK_MAX + 1];
         struct job_record *r;
@@ -103,7 +104,7 @@ static int read_record(struct job_ids *x, uint64_t partition_id, struct byte_rea
         key.sender = byte_reader_le32(b);
         if (b->failed)
                 return -EBADMSG;
-        r = job_record_put(x, partition_id, offset, key);
+        r = job_record_put(x, partition_id, offset, key, is_exclusive);
         if (!r)
                 return -ENOMEM;
         r->sent_ms = byte_reader_uleb(b) ?: (key.hash != 0 ? x->now_ms : 0);
@@ -119,7 +120,7 @@ static int read_records(struct job_ids *x, uint64_t partition_id, struct byte_re
         int r = 0;
 
         while (r >= 0 && byte_reader_left(b) > 0)
-                r = read_record(x, partition_id, b);
+                r = read_record(x, partition_id, !x->has_rules, b);
         return r;
 }
 
@@ -168,12 +169,11 @@ void job_records_list(const struct job_ids *x, struct job_listing *l, struct byt
 
         for (unsigned n = 0; r && n < LISTED_RECORDS && w->size < LISTED_BYTES;
              n++, r = job_record_from(t, r->offset + 1)) {
-                uint64_t changed_ms = r->sent_ms, last = r->offset;
+                const uint64_t changed_ms = job_record_changed_ms(r);
+                uint64_t last = r->offset;
 
-                for (const struct job_run *run = r->runs; run; run = run->next) {
-                        changed_ms = MAX(changed_ms, run->changed_ms);
+                for (const struct job_run *run = r->runs; run; run = run->next)
                         last = MAX(last, run->last);
-                }
                 if (changed_ms < l->since_ms)
                         continue;
                 if (last < l->end)
@@ -224,7 +224,7 @@ int job_ids_decode(struct state *s, struct byte_reader *b) {
                 if (!state_partition(s, id))
                         return -EBADMSG;
                 for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
-                        r = read_record(x, id, b);
+                        r = read_record(x, id, /* is_exclusive= */ false, b);
         }
         return r;
 }
@@ -256,6 +256,35 @@ int job_horizons_decode(struct state *s, struct byte_reader *b) {
                 if (!p)
                         return -EBADMSG;
                 p->forgotten_job_ms = byte_reader_uleb(b);
+        }
+        return 0;
+}
+
+bool job_rules_are_used(const struct state *s) {
+        return s->groups.ids.has_rules;
+}
+
+void job_rules_encode(const struct state *s, struct byte_writer *w) {
+        const struct job_ids *x = &s->groups.ids;
+
+        byte_writer_uleb(w, x->n_added);
+        byte_writer_uleb(w, x->n_swept);
+        byte_writer_uleb(w, x->n_milestones);
+        for (size_t i = 0; i < x->n_milestones; i++) {
+                byte_writer_uleb(w, x->milestones[i].n_added);
+                byte_writer_uleb(w, x->milestones[i].time_ms);
+        }
+}
+
+int job_rules_decode(struct state *s, struct byte_reader *b) {
+        struct job_ids *x = &s->groups.ids;
+
+        x->has_rules = true;
+        x->n_added = byte_reader_uleb(b);
+        x->n_swept = byte_reader_uleb(b);
+        for (uint64_t n = read_number(b, JOB_MILESTONES_MAX); !b->failed && n > 0; n--) {
+                x->milestones[x->n_milestones].n_added = read_number(b, x->n_added);
+                x->milestones[x->n_milestones++].time_ms = byte_reader_uleb(b);
         }
         return 0;
 }

@@ -516,6 +516,17 @@ serves_store() { # NODE
         jq -e '.job == "0:1" and .state == "done" and .task == "charge" and .worker != null' <<<"$output"
 }
 
+@test "a directory remembers the id of a dead letter that a newer job has taken" {
+        mkdir "$(drmqd_dir job-rules)"
+        tar -C "$(drmqd_dir job-rules)" -xzf "$golden/job-rules/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir job-rules)/data" | grep 'earlier jobs keep their ids'
+        drmqctl log verify "$(drmqd_dir job-rules)/data"
+        start_drmqd_as job-rules
+        run_timeout drmqctl -b "unix:$(drmqd_dir job-rules)/socket" dlq retry g jobs --json
+        stop_drmqd job-rules
+        jq -e '.result == "id-in-use"' <<<"$output"
+}
+
 @test "a directory in the middle of a split is read, and the split continues" {
         local dir socket
 

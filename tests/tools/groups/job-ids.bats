@@ -128,6 +128,121 @@ with_ids() { seq "$@" | sed 's/.*/{"dedup_id":"job-&","value":"&"}/'; }
         says 'cannot have a time to live'
 }
 
+shard_of() { drmqctl topics describe "$topic" --json | jq ".partitions[$1].shard"; }
+# Partitions 0 and 2 are on one shard, and partition 1 is on another.
+two_shards() {
+        own_daemon "$@"
+        drmqctl shards add
+        drmqctl topics create "$topic" --partitions 3
+        [ "$(shard_of 0)" != "$(shard_of 1)" ]
+        [ "$(shard_of 0)" = "$(shard_of 2)" ]
+        take
+}
+unique() { drmq-send "$topic" --id a --until-finished --offsets --partition "$@" | cut -f 2,3 | tr '\t' :; }
+forget_ids() { with_ids "${1}01" "${1}20" | drmq-send "$topic" --json --partition "$1" && take >/dev/null; }
+
+@test "a dead letter is kept while its id names another job, and then takes the id back" {
+        two_shards
+        for verb in retry redrive; do
+                for pair in '0 0' '0 2' '0 1' '1 0'; do
+                        read -r old new <<<"$pair"
+                        first=$(unique "$old" old)
+                        kill_job a
+                        [[ $(unique "$new" new) == $new:* ]]
+                        run_timeout drmqctl dlq $verb g "$topic"
+                        expect "$([ $verb = retry ] && echo 1 || echo 7)"
+                        [[ $output$stderr == *'names another unfinished job'* ]]
+                        [ "$(take)" = new ]
+                        drmqctl dlq $verb g "$topic"
+                        [ "$(unique "$new" third)" = "$first" ]
+                        shows a ".first_job == \"$first\" and .state == \"ready\""
+                        [ "$(take)" = old ]
+                done
+        done
+}
+
+@test "of several dead letters with one id, one returns at a time, also after a restart" {
+        two_shards
+        for verb in retry redrive; do
+                for partition in 0 0 1; do
+                        unique $partition dead
+                        kill_job a
+                done
+                stop_drmqd "$topic"
+                own_daemon
+                for wanted in 7 7 0; do
+                        run_timeout drmqctl dlq $verb g "$topic"
+                        expect $wanted
+                        [ "$(take)" = dead ]
+                done
+        done
+}
+
+@test "a reused id goes to its own partition, and of simultaneous sends one is stored" {
+        two_shards
+        for round in 1 2 3 4 5; do
+                pids=()
+                for partition in 0 1 2 1; do
+                        unique $partition x >>"positions$round" &
+                        pids+=($!)
+                done
+                for pid in "${pids[@]}"; do wait "$pid"; done
+                [ "$(sort -u "positions$round" | wc -l) $(wc -l <"positions$round")" = "1 4" ]
+                [ "$(take)" = x ]
+        done
+        for partition in 1 0 1 2; do
+                [[ $(unique $partition x) == $partition:* ]]
+                [ "$(take)" = x ]
+        done
+}
+
+@test "an unfinished job keeps its id beyond the window, after added partitions and a split" {
+        two_shards --set limits.dedup_ids=10
+        drmq-send "$topic" --id a --partition 1 --delay 1h first
+        drmq-send "$topic" --id b --partition 2 --delay 1h first
+        forget_ids 0
+        forget_ids 1
+        drmqctl topics alter "$topic" --partitions 5
+        drmqctl shards split "$(shard_of 2)" "$topic:2"
+        has_split() { [ "$(shard_of 2)" != "$(shard_of 0)" ]; }
+        wait_until has_split
+        for partition in 0 1 2 3 4; do
+                [ "$(unique $partition again)" = 1:0 ]
+                drmq-send "$topic" --id a --partition $partition again
+                drmq-send "$topic" --id b --partition $partition again
+        done
+        [ "$(take)" = "" ]
+        drmqctl jobs cancel "$topic" b
+        drmq-send "$topic" --id b new
+        [ "$(take)" = new ]
+}
+
+@test "a send whose response is lost stores its job once, although that has finished meanwhile" {
+        own_daemon
+        "$BATS_TEST_DIRNAME/../../lib/lose-response.py" "$TCP" payload "drmq-recv $topic -g g -n 1 >ran" \
+                drmq-send "$topic" --id a --until-finished payload
+        [ "$(cat ran)$(take)" = payload ]
+}
+
+@test "a position that is also an id is confirmed on a terminal, and otherwise reported" {
+        for id in 2 0:0 1 3; do drmq-send "$topic" --id $id --delay 1h "$id"; done
+        take
+        for command in "jobs show $topic 1" "groups why g $topic 0:0" "jobs run g $topic 2" "dlq retry g $topic 1" \
+                "dlq delete g $topic 1"; do
+                # shellcheck disable=SC2086
+                run_timeout drmqctl $command </dev/null
+                says 'is also the id of job'
+        done
+        run_timeout drmqctl jobs cancel "$topic" 3 </dev/null
+        expect 0
+        [ "$stderr" = "" ]
+        cancel() { printf '%s\n' 'see write id:1' 'see by position' "$@" | perl "$BATS_TEST_DIRNAME/../../lib/terminal.pl" drmqctl jobs cancel "$topic" 1; }
+        cancel 'type n\r' 'end 1'
+        shows 0:1 '.state == "delayed"'
+        cancel 'type y\r' 'end 0'
+        shows 0:1 '.state == "cancelled"'
+}
+
 @test "any reader finds a job, a sender finds its own first, and a full shard says so" {
         own_daemon --set limits.dedup_ids=10
         drmqctl topics create "$topic" --cleanup acked

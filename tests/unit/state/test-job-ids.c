@@ -192,6 +192,39 @@ TEST(a_stream_keeps_only_its_newest_ids) {
         ASSERT_TRUE(!is_found(&w, 0) && is_found(&w, 1900) && is_found(&w, 1999));
 }
 
+TEST(idle_queues_lend_their_share_and_the_oldest_ids_go_first) {
+        _cleanup_(world_done) struct world w = world_new(10);
+        const struct job_key key = key_of(0);
+        const uint64_t idle = 100;
+
+        job_write_rules(&w.body, &w.state->groups.ids, FEATURE_LEVEL_JOB_RULES);
+        apply_body(&w, ENTRY_GROUP);
+        for (uint64_t id = idle; id < idle + 30; id++) {
+                job_write_id(&w.body, id, produce(&w, id, 1), &key, NULL, 0);
+                apply_body(&w, ENTRY_GROUP);
+                if (id == idle)
+                        continue;
+                group_write_join(&w.body,
+                                 &(struct group_join){ .group = "g",
+                                                       .partition_id = id,
+                                                       .offset = 1,
+                                                       .member = 7,
+                                                       .name = "m" });
+                apply_body(&w, ENTRY_GROUP);
+        }
+        for (uint64_t n = 10; n <= 400; n += 10) {
+                w.time_ms++;
+                send_jobs(&w, 10);
+                pass_time(&w, 1);
+                for (uint64_t id = n - MIN(n, UINT64_C(100)); id < n; id++)
+                        ASSERT_TRUE(is_found(&w, id));
+                ASSERT_TRUE(w.state->groups.ids.n_records <= 130);
+        }
+        /* Only the job that no worker has seen is left. */
+        ASSERT_EQ(w.state->groups.ids.tables.n_nodes, 2u);
+        ASSERT_TRUE(job_record_at(&w.state->groups.ids, idle, 0));
+}
+
 TEST(every_job_after_the_horizon_is_found) {
         _cleanup_(world_done) struct world w = world_new(10);
         uint64_t horizon_ms;

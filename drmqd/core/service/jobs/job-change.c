@@ -424,11 +424,36 @@ static bool reject_mirrored(struct request *r, uint64_t partition_id) {
         return true;
 }
 
+/* Looks up the ids of the letters that are left. Returns false if the request has failed, or will begin again. */
+static bool check_ids(struct job_call *call, struct id_claim *claims) {
+        const struct topic *t =
+                state_topic(broker_metadata_state(call->request->broker), call->topic);
+
+        for (size_t i = 0; i < call->n_read; i++) {
+                const struct job_item *item = call->items + i;
+
+                if (item->presence == JOB_PRESENT && is_of_topic(call, item) &&
+                    dead_letter_is_left(call->shard->state, call->partition_id, item->offset))
+                        claims[i] = job_retry_claim(
+                                call->shard, source_of(call, item), item->origin, call->group);
+        }
+        return !t ||
+               id_guard_check(call->request,
+                              &(struct id_guard){
+                                      call->shard, t->partitions[0]->id, .group = call->group },
+                              claims,
+                              call->n_read,
+                              handle_job_change);
+}
+
 /* Gives an outcome to each letter that cannot be retried. It stops before one that must wait, which the client
- * then asks for again. Returns the number of letters to retry, or -1 if the request has failed. */
+ * then asks for again. Returns the number of letters to retry, or -1 if the request has failed or is deferred. */
 static int check_letters(struct job_call *call) {
+        struct id_claim claims[JOB_CHANGE_MAX] = {};
         int n = 0;
 
+        if (!check_ids(call, claims))
+                return -1;
         for (size_t i = 0; i < call->n_read; i++) {
                 struct job_item *item = call->items + i;
 
@@ -440,6 +465,8 @@ static int check_letters(struct job_call *call) {
                         item->outcome = "unreadable";
                 else if (source_of(call, item) == 0)
                         item->outcome = "no-partition";
+                else if (claims[i].is_held || job_retry_has_rival(claims, i))
+                        item->outcome = "id-in-use";
                 else if (job_links_are_full(call->shard->state) ||
                          (has_original(call, item) &&
                           (call->shard->state->groups.jobs.n_marks + (unsigned) n >=
@@ -497,15 +524,17 @@ static int fill_proposal(struct job_call *call, struct proposal *p, int64_t time
                 jobs_write(&operations, GROUP_OP_RETRIED, g->id, item->new_offset);
                 if (has_original(call, item))
                         jobs_write_moved(&operations, target, item->origin, call->group);
-                if (is_of_topic(call, item))
-                        job_link(call->request->broker,
-                                 s,
-                                 &operations,
-                                 target,
-                                 item->origin,
-                                 item->new_offset,
-                                 call->group,
-                                 item->terms.group);
+                if (is_of_topic(call, item) &&
+                    job_link(call->request->broker,
+                             s,
+                             p,
+                             &operations,
+                             (struct job_retry){ target,
+                                                 item->origin,
+                                                 item->new_offset,
+                                                 call->group,
+                                                 item->terms.group }) < 0)
+                        return -ENOMEM;
         }
         return n > 0 ? outcomes_add(p, n, s, &operations, ticket, time_ms)
                      : proposal_take_body(p, &operations);

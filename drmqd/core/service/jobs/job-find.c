@@ -2,9 +2,12 @@
 /* FRAME_JOB_FIND: where the job with an id is, and what is known of the job at an offset. */
 #include "drmqd/core/service/jobs/job-find.h"
 
+#include <inttypes.h>
+
 #include "auth/access-key.h"
 #include "base/alloc.h"
 #include "base/crc32c.h"
+#include "base/queue-config.h"
 #include "drmqd/core/conn/filter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/mirrored.h"
@@ -13,6 +16,7 @@
 #include "drmqd/core/service/produce-keys.h"
 #include "proto/table.h"
 #include "state/groups/dead-letter.h"
+#include "state/groups/queues.h"
 
 struct job_key job_key_of(const char *user, const void *id, size_t size) {
         uint8_t hash[AUTH_PROOF_BYTES];
@@ -23,71 +27,137 @@ struct job_key job_key_of(const char *user, const void *id, size_t size) {
                                  crc32c(0, user, strlen(user)) };
 }
 
-const struct job_record *
-job_find_unfinished(const struct shard *s, uint64_t partition_id, const struct job_key *key) {
+/* ---- Retries ---- */
+
+struct id_claim
+job_retry_claim(const struct shard *s, uint64_t partition_id, uint64_t offset, const char *group) {
         const struct groups *gs = &s->state->groups;
-        const struct job_record *r =
-                job_record_find(&gs->ids, partition_id, key, /* any_sender= */ false);
-        struct offsets *cancelled;
-        struct group *g;
+        const struct job_record *r = job_record_at(
+                &gs->ids, partition_id, job_first_offset(gs, partition_id, offset, group));
 
         if (!r)
+                return (struct id_claim){};
+        return (struct id_claim){ .key = r->key,
+                                  .own_partition_id = partition_id,
+                                  .own_offset = job_record_first(&gs->ids, partition_id, r)->offset,
+                                  .asks_others = true };
+}
+
+bool job_retry_has_rival(const struct id_claim *claims, size_t i) {
+        const struct id_claim *x = claims + i;
+
+        for (const struct id_claim *other = claims; x->key.hash != 0 && other < x; other++)
+                if (memcmp(&other->key, &x->key, sizeof(x->key)) == 0 && !other->is_held &&
+                    (other->own_partition_id != x->own_partition_id ||
+                     other->own_offset != x->own_offset))
+                        return true;
+        return false;
+}
+
+int job_link(struct broker *b,
+             struct shard *s,
+             struct proposal *p,
+             struct byte_writer *w,
+             struct job_retry retry) {
+        const struct state *metadata = broker_metadata_state(b);
+        const struct topic *t = state_topic_partition(metadata, retry.partition_id)->topic;
+        const struct id_claim claim =
+                job_retry_claim(s, retry.partition_id, retry.offset, retry.group);
+        struct group *g = groups_find(&s->state->groups, retry.partition_id, retry.group);
+
+        if (!g)
+                return 0;
+        tally_write_retry(w, g, s->state, retry.offset, retry.new_offset);
+        if (metadata->cluster.feature_level < FEATURE_LEVEL_JOB_IDS)
+                return 0;
+        if (claim.key.hash != 0)
+                job_write_rules(w, &s->state->groups.ids, metadata->cluster.feature_level);
+        job_write_link(w,
+                       retry.partition_id,
+                       retry.offset,
+                       retry.new_offset,
+                       retry.group,
+                       g == job_deciding_group(s, retry.partition_id, retry.result_group));
+        if (claim.key.hash != 0 && !p->keys && !(p->keys = new (struct key_hash, JOB_CHANGE_MAX)))
+                return -ENOMEM;
+        return id_guard_note(p, s, t->partitions[0]->id, &claim.key);
+}
+
+/* Returns the partition of a redrive and sets its group, or returns NULL if the request's origins are not valid. */
+static const struct topic_partition *redrive_target(const struct request *r,
+                                                    const struct shard *s,
+                                                    const Drmq__Proto__ProduceRequest *q,
+                                                    uint64_t partition_id,
+                                                    char group[static TOPIC_NAME_MAX + 1]) {
+        const struct state *metadata = broker_metadata_state(r->broker);
+        const struct settle_row *row = (const void *) q->settle.data;
+        const struct topic_partition *letters = state_topic_partition(
+                metadata, q->settle.len > 0 ? le64_get(row->partition_id) : q->letter_partition_id);
+        const struct topic_partition *tp = state_topic_partition(metadata, partition_id);
+        const char *topic = letters ? dead_letter_split(letters->topic->name, group) : NULL;
+        const struct job_run *run;
+
+        if (!tp || !letters || q->n_origin > (q->once ? 1 : JOB_CHANGE_MAX) ||
+            !topic_had_partition(tp->topic, tp->number, q->origin_partition_id) ||
+            (q->settle.len == 0 && r->conn && !filter_shows_content(r->conn, letters->id)))
                 return NULL;
-        g = job_deciding_group(s, partition_id, /* group= */ 0);
-        if (g)
-                return job_state(g, job_last_offset(gs, partition_id, r->offset, g->name)) !=
-                                       JOBS_NONE
-                               ? r
-                               : NULL;
-        cancelled = jobs_cancelled(&gs->jobs, partition_id);
-        return partition_next_live(state_partition(s->state, partition_id), r->offset) ==
-                                       r->offset &&
-                               !(cancelled && offsets_has(cancelled, r->offset))
-                       ? r
+        if (topic && streq(topic, tp->topic->name))
+                return tp;
+        /* Any sender can put a letter into an SQS dead-letter queue, so the job must be known to be dead. */
+        memcpy(group, QUEUE_GROUP, sizeof(QUEUE_GROUP));
+        run = job_run_find(&s->state->groups.ids, partition_id, q->origin[0], group);
+        return queue_dead_target(metadata, tp->topic) == letters->topic && q->n_origin == 1 &&
+                               run && run->outcome == JOB_RUN_DEAD && run->last == q->origin[0]
+                       ? tp
                        : NULL;
 }
 
-/* ---- Retries ---- */
+bool job_redrive_admit(struct request *r,
+                       struct shard *s,
+                       const Drmq__Proto__ProduceRequest *q,
+                       uint64_t partition_id,
+                       void (*handler)(struct request *r)) {
+        char group[TOPIC_NAME_MAX + 1];
+        const struct topic_partition *tp = redrive_target(r, s, q, partition_id, group);
+        struct id_claim claims[JOB_CHANGE_MAX];
 
-void job_link(struct broker *b,
-              const struct shard *s,
-              struct byte_writer *w,
-              uint64_t partition_id,
-              uint64_t offset,
-              uint64_t new_offset,
-              const char *name,
-              uint64_t group) {
-        struct group *g = groups_find(&s->state->groups, partition_id, name);
-
-        if (g)
-                tally_write_retry(w, g, s->state, offset, new_offset);
-        if (g && broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_JOB_IDS)
-                job_write_link(w,
-                               partition_id,
-                               offset,
-                               new_offset,
-                               name,
-                               g == job_deciding_group(s, partition_id, group));
+        if (!tp)
+                return true;
+        for (size_t i = 0; i < q->n_origin; i++)
+                claims[i] = job_retry_claim(s, tp->id, q->origin[i], group);
+        if (!id_guard_check(r,
+                            &(struct id_guard){ s, tp->topic->partitions[0]->id, .group = group },
+                            claims,
+                            q->n_origin,
+                            handler))
+                return false;
+        for (size_t i = 0; i < q->n_origin; i++)
+                if (claims[i].is_held || job_retry_has_rival(claims, i)) {
+                        request_fail(
+                                r,
+                                DRMQ_ERROR_INVALID_ARGUMENT,
+                                "The id of job %" PRIu32 ":%" PRIu64
+                                " names another unfinished job. Try again when that has finished",
+                                tp->number,
+                                q->origin[i]);
+                        return false;
+                }
+        return true;
 }
 
-int job_link_redriven(struct broker *b,
-                      const struct shard *s,
+int job_link_redriven(const struct request *request,
+                      struct shard *s,
+                      struct proposal *p,
                       struct byte_writer *w,
                       const Drmq__Proto__ProduceRequest *q,
-                      const struct entry_slice *slices,
                       unsigned n_slices) {
-        const struct state *metadata = broker_metadata_state(b);
-        const struct settle_row *row = (const void *) q->settle.data;
-        const struct topic_partition *letters =
-                state_topic_partition(metadata, le64_get(row->partition_id));
-        const struct topic_partition *tp = state_topic_partition(metadata, slices->partition_id);
+        const struct entry_slice *slices = p->slices;
         char group[TOPIC_NAME_MAX + 1];
-        const char *topic = letters ? dead_letter_split(letters->topic->name, group) : NULL;
+        const struct topic_partition *tp =
+                q->n_origin > 0 ? redrive_target(request, s, q, slices->partition_id, group) : NULL;
         size_t i = 0;
 
-        if (!topic || !tp || !streq(topic, tp->topic->name) || q->n_origin > JOB_CHANGE_MAX ||
-            !topic_had_partition(tp->topic, tp->number, q->origin_partition_id) ||
-            job_links_are_full(s->state))
+        if (!tp || job_links_are_full(s->state))
                 return 0;
         for (const struct entry_slice *x = slices;
              x < slices + n_slices && x->partition_id == tp->id;
@@ -106,7 +176,13 @@ int job_link_redriven(struct broker *b,
                      i < q->n_origin && batch_iterator_next(&it, &record) > 0;
                      at++) {
                         job_terms_parse(&record, &terms);
-                        job_link(b, s, w, tp->id, q->origin[i++], at, group, terms.group);
+                        if (job_link(request->broker,
+                                     s,
+                                     p,
+                                     w,
+                                     (struct job_retry){
+                                             tp->id, q->origin[i++], at, group, terms.group }) < 0)
+                                return -ENOMEM;
                 }
         }
         return 0;
@@ -147,7 +223,8 @@ find_id(struct request *r, const struct shard *s, const Drmq__Proto__JobFindRequ
                         continue;
                 all[i].is_found = true;
                 all[i].is_own = record->key.sender == key.sender;
-                all[i].first_offset = all[i].offset = record->offset;
+                all[i].first_offset = all[i].offset =
+                        job_record_first(&s->state->groups.ids, q->partition_id[i], record)->offset;
                 all[i].sent_ms = record->sent_ms;
         }
         respond(r, rows, q->n_partition_id);

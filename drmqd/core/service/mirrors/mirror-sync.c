@@ -299,14 +299,15 @@ sync_keys(struct sync *x, struct byte_writer *w, const Drmq__Proto__MirrorPartit
 static void
 sync_records(struct sync *x, struct byte_writer *w, const Drmq__Proto__MirrorPartition *m) {
         const struct state *s = x->shard->state;
+        const uint32_t level = broker_metadata_state(x->request->broker)->cluster.feature_level;
         const int r = m->records ? job_records_check(m->records->data.data, m->records->data.len)
                                  : -ENOENT;
 
         w->failed |= r == -ENOMEM;
-        if (r >= 0 && !job_links_are_full(s) &&
-            broker_metadata_state(x->request->broker)->cluster.feature_level >=
-                    FEATURE_LEVEL_JOB_IDS)
-                job_write_records(w, m->partition_id, m->records->data.data, m->records->data.len);
+        if (r < 0 || job_links_are_full(s) || level < FEATURE_LEVEL_JOB_IDS)
+                return;
+        job_write_rules(w, &s->groups.ids, level);
+        job_write_records(w, m->partition_id, m->records->data.data, m->records->data.len);
 }
 
 static int64_t schedule_time(int64_t ms) {

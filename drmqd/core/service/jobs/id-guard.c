@@ -1,0 +1,425 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The invariants are those of id-guard.h. */
+#include "drmqd/core/service/jobs/id-guard.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "drmqd/core/conn/node-call.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/job-call.h"
+#include "proto/table.h"
+
+#define INQUIRY_TIMEOUT_USEC (3 * USEC_PER_SEC)
+/* An unfinished job is among the newest records of its id, after those of other groups' retries. */
+#define RECORDS_EXAMINED 16u
+
+/* ---- The shard's own jobs ---- */
+
+struct scope {
+        const struct id_guard *guard;
+        const struct topic *topic;
+        const struct topic_partition **partitions; /* those with records on this shard */
+        size_t n_partitions;
+};
+
+static void scope_done(struct scope *x) {
+        mem_free(x->partitions);
+}
+
+/* Whether the partition's messages are known to be jobs, and not a stream that nobody ever finishes. */
+static bool is_queue(const struct shard *s, const struct topic_partition *tp) {
+        return tp->topic->policy.policy.values[POLICY_CLEANUP] == CLEANUP_ACKED ||
+               job_deciding_group(s, tp->id, /* group= */ 0);
+}
+
+/* Returns false if the request has failed. */
+static bool scope_init(struct scope *x, struct request *r, const struct id_guard *guard) {
+        const struct topic_partition *home =
+                state_topic_partition(broker_metadata_state(r->broker), guard->topic_id);
+
+        *x = (struct scope){ .guard = guard, .topic = home ? home->topic : NULL };
+        x->partitions = home ? new (const struct topic_partition *, x->topic->n_partitions) : NULL;
+        if (!x->partitions) {
+                request_fail(r,
+                             home ? DRMQ_ERROR_NO_MEMORY : DRMQ_ERROR_UNKNOWN_PARTITION,
+                             home ? "The node is out of memory" : "The topic does not exist");
+                return false;
+        }
+        for (uint32_t i = 0; i < x->topic->n_partitions; i++) {
+                const struct topic_partition *tp = x->topic->partitions[i];
+
+                if (job_records_mark(&guard->shard->state->groups.ids, tp->id) != 0 &&
+                    (!guard->is_ordinary || is_queue(guard->shard, tp)))
+                        x->partitions[x->n_partitions++] = tp;
+        }
+        return true;
+}
+
+/* @g is NULL if the partition has no group. */
+static bool
+is_unfinished(const struct shard *s, uint64_t partition_id, struct group *g, uint64_t offset) {
+        const struct partition *p = state_partition(s->state, partition_id);
+        const struct groups *gs = &s->state->groups;
+        struct offsets *cancelled = jobs_cancelled(&gs->jobs, partition_id);
+        uint64_t end;
+
+        if (g)
+                offset = job_last_offset(gs, partition_id, offset, g->name);
+        if (g && job_state(g, offset) == JOBS_RUNNING)
+                return true;
+        if (offset >= p->next_offset ||
+            partition_live_run(p, offset, shard_now_ms(s), &end) != offset)
+                return false;
+        if (!g)
+                return !cancelled || !offsets_has(cancelled, offset);
+        /* Behind an open transaction, a job has no state yet. */
+        return offset < partition_stable_offset(p) ? job_state(g, offset) != JOBS_NONE
+                                                   : !job_is_finished(g, offset);
+}
+
+static void find_holder_in(const struct id_guard *guard,
+                           const struct topic_partition *tp,
+                           struct id_claim *claim) {
+        const struct shard *s = guard->shard;
+        const struct groups *gs = &s->state->groups;
+        uint64_t end = UINT64_MAX;
+
+        for (unsigned i = 0; i < RECORDS_EXAMINED && !claim->is_held; i++) {
+                const struct job_record *r = job_record_before(&gs->ids, tp->id, &claim->key, end);
+                struct group *other;
+
+                if (!r)
+                        return;
+                end = r->offset;
+                other = guard->group ? groups_find(gs, tp->id, guard->group) : NULL;
+                claim->partition = tp->number;
+                claim->offset = job_record_first(&gs->ids, tp->id, r)->offset;
+                claim->is_held =
+                        (tp->id != claim->own_partition_id || claim->offset != claim->own_offset) &&
+                        (is_unfinished(
+                                 s, tp->id, job_deciding_group(s, tp->id, /* group= */ 0), end) ||
+                         (other && is_unfinished(s, tp->id, other, end)));
+        }
+}
+
+static struct key_hash head_hash(uint64_t topic_id, const struct job_key *key) {
+        struct key_hash h;
+
+        le64_store(h.bytes, key->hash ^ topic_id);
+        le64_store(h.bytes + 8, (uint64_t) key->more_hash << 32 | key->sender);
+        return h;
+}
+
+int id_guard_note(struct proposal *p,
+                  struct shard *s,
+                  uint64_t topic_id,
+                  const struct job_key *key) {
+        if (key->hash == 0)
+                return 0;
+        p->keys[p->n_keys] = head_hash(topic_id, key);
+        return head_add_key(&s->head, shard_next_ticket(s), p->keys + p->n_keys++);
+}
+
+/* Returns false if a job with the id is in flight (I1). */
+static bool find_holder(const struct scope *x, struct id_claim *claim) {
+        const struct key_hash hash = head_hash(x->guard->topic_id, &claim->key);
+
+        claim->is_held = false;
+        for (size_t i = 0; i < x->n_partitions && !claim->is_held; i++)
+                find_holder_in(x->guard, x->partitions[i], claim);
+        return claim->is_held || head_key_ticket(&x->guard->shard->head, &hash) == 0;
+}
+
+static void fail_contended(struct request *r) {
+        request_fail(r, DRMQ_ERROR_BUSY, "Another job with the same id is being stored");
+}
+
+/* ---- Inquiries ---- */
+
+struct question {
+        struct node_call call;
+        struct inquiry *inquiry;
+};
+
+struct inquiry {
+        struct request_part part;
+        struct list link; /* broker.id_inquiries */
+        struct request *request;
+        void (*handler)(struct request *r);
+        uint64_t shard, topic_id, term, split_id;
+        uint32_t n_partitions;
+        bool is_ordinary, is_void;
+        enum drmq_error error; /* of a question, which went to failed_shard */
+        uint64_t failed_shard;
+        struct job_id_row *rows; /* sorted */
+        size_t n_rows, n_pending, n_questions;
+        struct question questions[];
+};
+
+static struct job_id_row row_of(const struct job_key *key) {
+        return (struct job_id_row){ .hash = le64_of(key->hash),
+                                    .more_hash = le32_of(key->more_hash),
+                                    .sender = le32_of(key->sender) };
+}
+
+static int row_compare(const void *a, const void *b) {
+        return memcmp(a, b, offsetof(struct job_id_row, end_offset));
+}
+
+static struct job_id_row *inquiry_find(const struct inquiry *q, const struct job_id_row *row) {
+        return bsearch(row, q->rows, q->n_rows, sizeof(*row), row_compare);
+}
+
+static void inquiry_free(struct request_part *part) {
+        struct inquiry *q = CONTAINER_OF(part, struct inquiry, part);
+
+        for (size_t i = 0; i < q->n_questions; i++)
+                node_call_cancel(&q->questions[i].call);
+        list_remove(&q->link);
+        mem_free(q->rows);
+        mem_free(q);
+}
+
+static void inquiry_advance(struct inquiry *q) {
+        struct request *r = q->request;
+
+        if (--q->n_pending > 0)
+                return;
+        r->awaited &= ~(unsigned) AWAITED_GROUPS; /* that barrier has passed */
+        if (!request_is_wanted(r))
+                request_drop(r);
+        else if (r->broker->stage != BROKER_SERVING)
+                request_fail(r, DRMQ_ERROR_STOPPING, "The node is stopping");
+        else
+                q->handler(r);
+}
+
+static void on_response(struct node_call *c, struct node_response *response) {
+        struct inquiry *q = CONTAINER_OF(c, struct question, call)->inquiry;
+        const struct job_id_row *held = (const void *) response->table.data;
+
+        if (response->error != DRMQ_ERROR_NONE) {
+                q->error = response->error;
+                q->failed_shard = c->shard;
+        }
+        for (size_t i = 0; i < response->table.size / sizeof(*held); i++) {
+                struct job_id_row *row = inquiry_find(q, held + i);
+
+                if (row)
+                        *row = held[i];
+        }
+        inquiry_advance(q);
+}
+
+/* @ids has room for the topic's partitions. */
+static void ask_shard(struct inquiry *q, const struct scope *x, uint64_t shard, uint64_t *ids) {
+        Drmq__Proto__JobIdsRequest m = DRMQ__PROTO__JOB_IDS_REQUEST__INIT;
+        struct question *question = q->questions + q->n_questions++;
+        struct broker *b = q->request->broker;
+
+        m.partition_id = ids;
+        for (uint32_t i = 0; i < x->topic->n_partitions; i++)
+                if (broker_shard_of(b, x->topic->partitions[i]) == shard)
+                        ids[m.n_partition_id++] = x->topic->partitions[i]->id;
+        m.topic_id = q->topic_id;
+        m.from_shard = q->shard;
+        m.group = (char *) (x->guard->group ?: "");
+        m.is_ordinary = q->is_ordinary;
+        *question = (struct question){ .call.on_done = on_response, .inquiry = q };
+        q->n_pending++;
+        node_call_start(b,
+                        &question->call,
+                        &(struct node_request){ .shard = shard,
+                                                .type = FRAME_JOB_IDS,
+                                                .message = &m,
+                                                .table = q->rows,
+                                                .table_bytes = q->n_rows * sizeof(*q->rows),
+                                                .timeout_usec = INQUIRY_TIMEOUT_USEC });
+}
+
+static bool is_open(const struct id_claim *claim) {
+        return claim->key.hash != 0 && claim->asks_others && !claim->is_held;
+}
+
+/* Return: 0 the topic has no other shard; 1 the request is deferred; -ENOMEM. */
+static int inquire(struct request *r,
+                   const struct scope *x,
+                   const struct id_claim *claims,
+                   size_t n,
+                   void (*handler)(struct request *r)) {
+        _cleanup_(shard_set_done) struct shard_set shards = {};
+        _cleanup_(mem_freep) struct job_id_row *rows = NULL;
+        _cleanup_(mem_freep) uint64_t *ids = NULL;
+        const struct shard *s = x->guard->shard;
+        struct inquiry *q;
+
+        for (uint32_t i = 0; i < x->topic->n_partitions; i++) {
+                const uint64_t shard = broker_shard_of(r->broker, x->topic->partitions[i]);
+
+                if (shard != s->number && shard_set_add(&shards, shard) < 0)
+                        return -ENOMEM;
+        }
+        if (shards.n == 0)
+                return 0;
+        rows = new (struct job_id_row, n);
+        ids = new (uint64_t, x->topic->n_partitions);
+        q = rows && ids ? mem_alloc(sizeof(*q) + shards.n * sizeof(q->questions[0])) : NULL;
+        if (!q)
+                return -ENOMEM;
+        *q = (struct inquiry){
+                .part.free = inquiry_free,
+                .request = r,
+                .handler = handler,
+                .shard = s->number,
+                .topic_id = x->guard->topic_id,
+                .term = raft_term(s->raft),
+                .split_id = s->state->moved.split_id,
+                .n_partitions = x->topic->n_partitions,
+                .is_ordinary = x->guard->is_ordinary,
+                .rows = TAKE_PTR(rows),
+                .n_pending = 1,
+        };
+        for (size_t i = 0; i < n; i++)
+                if (is_open(claims + i))
+                        q->rows[q->n_rows++] = row_of(&claims[i].key);
+        qsort(q->rows, q->n_rows, sizeof(*q->rows), row_compare);
+        r->id_inquiry = &q->part;
+        list_append(&r->broker->id_inquiries, &q->link);
+        for (size_t i = 0; i < shards.n; i++)
+                ask_shard(q, x, shards.numbers[i], ids);
+        inquiry_advance(q);
+        return 1;
+}
+
+/* Returns false if the request has failed. */
+static bool
+take_results(struct request *r, const struct scope *x, struct id_claim *claims, size_t n) {
+        const struct inquiry *q = CONTAINER_OF(r->id_inquiry, struct inquiry, part);
+        const struct shard *s = x->guard->shard;
+        const bool is_valid = !q->is_void && q->error == DRMQ_ERROR_NONE && q->shard == s->number &&
+                              q->term == raft_term(s->raft) &&
+                              q->split_id == s->state->moved.split_id &&
+                              q->n_partitions == x->topic->n_partitions; /* I2, I3 */
+
+        for (struct id_claim *claim = claims; claim < claims + n; claim++) {
+                const struct job_id_row wanted = row_of(&claim->key), *row;
+
+                if (!is_open(claim))
+                        continue;
+                row = inquiry_find(q, &wanted);
+                claim->is_held = row && le64_get(row->end_offset) > 0;
+                if (claim->is_held) {
+                        claim->partition = le32_get(row->partition);
+                        claim->offset = le64_get(row->end_offset) - 1;
+                } else if (!q->is_ordinary && (!row || !is_valid)) {
+                        if (q->error == DRMQ_ERROR_NONE || q->error == DRMQ_ERROR_BUSY)
+                                fail_contended(r);
+                        else
+                                request_fail(r,
+                                             DRMQ_ERROR_BUSY,
+                                             "Cannot ask shard %" PRIu64
+                                             " whether it has a job with the same id: %s",
+                                             q->failed_shard,
+                                             drmq_error_text(q->error));
+                        return false;
+                }
+        }
+        return true;
+}
+
+bool id_guard_check(struct request *r,
+                    const struct id_guard *guard,
+                    struct id_claim *claims,
+                    size_t n,
+                    void (*handler)(struct request *r)) {
+        _cleanup_(scope_done) struct scope x = {};
+        bool needs_others = false;
+        int k;
+
+        if (!scope_init(&x, r, guard))
+                return false;
+        for (size_t i = 0; i < n; i++) {
+                if (claims[i].key.hash != 0 && !find_holder(&x, claims + i)) {
+                        fail_contended(r);
+                        return false;
+                }
+                needs_others |= is_open(claims + i);
+        }
+        if (!needs_others ||
+            broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_JOB_RULES ||
+            (guard->is_ordinary && !is_queue(guard->shard, x.topic->partitions[0])))
+                return true;
+        if (r->id_inquiry)
+                return take_results(r, &x, claims, n);
+        k = inquire(r, &x, claims, n, handler);
+        if (k < 0)
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+        return k == 0;
+}
+
+/* ---- The questions of other shards ---- */
+
+/* I2. Returns whether the asking shard may go on with the id. */
+static bool gives_way(struct broker *b,
+                      const struct shard *s,
+                      const Drmq__Proto__JobIdsRequest *m,
+                      const struct job_id_row *row) {
+        LIST_FOREACH(&b->id_inquiries, q, struct inquiry, link) {
+                if (q->shard != s->number || q->topic_id != m->topic_id || q->is_ordinary ||
+                    q->is_void || !inquiry_find(q, row))
+                        continue;
+                if (q->shard < m->from_shard)
+                        return false;
+                q->is_void = true;
+        }
+        return true;
+}
+
+void handle_job_ids(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__JobIdsRequest *m = NULL;
+        Drmq__Proto__JobIdsResponse response = DRMQ__PROTO__JOB_IDS_RESPONSE__INIT;
+        _cleanup_(byte_writer_done) struct byte_writer held = {};
+        const struct job_id_row *rows = (const void *) r->frame.table.data;
+        _cleanup_(scope_done) struct scope x = {};
+        struct id_guard guard;
+        struct shard *s;
+
+        if (!request_unpack(r, &drmq__proto__job_ids_request__descriptor, (void **) &m))
+                return;
+        if (m->n_partition_id == 0 || r->frame.table.size % sizeof(*rows) != 0) {
+                request_fail(
+                        r, DRMQ_ERROR_MALFORMED, "The request for the ids of jobs is malformed");
+                return;
+        }
+        if (!group_route(r, m->partition_id, m->n_partition_id, handle_job_ids, &s) ||
+            (!m->is_ordinary && request_await(r, AWAITED_SHARDS, &s->number, 1, handle_job_ids)))
+                return;
+        guard = (struct id_guard){ s, m->topic_id, m->group[0] ? m->group : NULL, m->is_ordinary };
+        if (!scope_init(&x, r, &guard))
+                return;
+
+        for (size_t i = 0; i < r->frame.table.size / sizeof(*rows); i++) {
+                struct job_id_row row = rows[i];
+                struct id_claim claim = {
+                        .key = { le64_get(row.hash),
+                                 le32_get(row.more_hash),
+                                 le32_get(row.sender) },
+                };
+                const bool is_known = find_holder(&x, &claim);
+
+                if (claim.is_held) {
+                        row.end_offset = le64_of(claim.offset + 1);
+                        row.partition = le32_of(claim.partition);
+                        byte_writer_bytes(&held, &row, sizeof(row));
+                } else if (!m->is_ordinary && (!is_known || !gives_way(r->broker, s, m, &row))) {
+                        fail_contended(r);
+                        return;
+                }
+        }
+        if (held.failed)
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+        else
+                request_answer(r, &response, held.data, held.size, NULL, 0);
+}

@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Keeps an id from naming two unfinished jobs. Whatever appends a job with an id calls id_guard_check() first, and
+ * proposes the job within the same event. If the topic has other shards, their leaders are asked with FRAME_JOB_IDS.
+ * This *inquiry* lasts until the request ends.
+ *
+ *  I1  While a job with an id is in flight, the shard's head has the id, and other checks of it fail with BUSY.
+ *  I2  If two shards inquire about an id at once, only the one with the lower number can go on. It responds to the
+ *      other with BUSY, and its own question voids the other's inquiry.
+ *  I3  An inquiry is also void after a change of leader, a split or added partitions.
+ */
+
+#include "drmqd/core/conn/request.h"
+#include "state/groups/job-ids.h"
+
+struct proposal;
+struct shard;
+
+struct id_claim {
+        struct job_key key;                    /* if its hash is 0, the claim is ignored */
+        uint64_t own_partition_id, own_offset; /* of a retry: the job's first position */
+        bool asks_others;
+
+        /* The result: the id names an unfinished job, with this partition number and first offset. */
+        bool is_held;
+        uint32_t partition;
+        uint64_t offset;
+};
+
+struct id_guard {
+        struct shard *shard; /* led by this node */
+        uint64_t topic_id;   /* of its partition 0 */
+        const char
+                *group; /* optional: its unfinished jobs count, as well as the deciding group's */
+        /* The ids are ordinary ones. They are held only in queues, and a shard that does not respond holds none. */
+        bool is_ordinary;
+};
+
+/* Sets the results of the claims. Returns false if the request has failed, or was deferred to @handler. */
+bool id_guard_check(struct request *r,
+                    const struct id_guard *guard,
+                    struct id_claim *claims,
+                    size_t n,
+                    void (*handler)(struct request *r));
+/* I1. p->keys must have room. Return: 0; -ENOMEM. */
+int id_guard_note(struct proposal *p,
+                  struct shard *s,
+                  uint64_t topic_id,
+                  const struct job_key *key);
+
+void handle_job_ids(struct request *r);
