@@ -191,7 +191,10 @@ transact() { # NAME
         drmqctl topics create first --partitions 1
         drmqctl topics create second --partitions 1 --replicas 1
         segments >before
-        until [ -e stop ]; do drmq-send second x && drmq-send first x; done 3>&- &
+        until [ -e stop ]; do
+                drmq-send second x
+                drmq-send first x
+        done 3>&- &
         pids=($!)
         for n in 1 2 3; do
                 on "$n" run_timeout drmq-snapshot create --cluster --to "$n.tar"
