@@ -11,6 +11,8 @@ make_exceptions() {
         # RELEASES LIBRARIES FILE SCRIPT REASON
         except '*' '*' tests/clients/node.bats '/^@test "eslint/a skip' \
                 'It checks the current sources, as tests/clients/node.bats does.'
+        except '@(c129406b|a4424656)' current clients/node/test/tasks.test.mts 's/JSON.parse(request)/JSON.parse(request || "{}")/' \
+                "Its proxy expects a body in every request. A worker now also reads its group's settings."
         except a4424656 current tests/clients/outbox/test_outbox.py '/^    assert schema() == golden$/d' \
                 'A new table has the current schema. The other cases use the released one.'
         except a4424656 current tests/clients/outbox/echo.mts '/\.batch(.*take no connection/d' \
@@ -25,8 +27,8 @@ except() {
         # shellcheck disable=SC2053 # they are patterns
         [[ ${DRMQ_RELEASE##*/} == $1 && $libraries == $2 ]] || return 0
         echo "Exception for $3: $5"
-        sed -i "$4" "$tree/$3"
-        ! cmp -s "$tree/$3" "$DRMQ_RELEASE/$3"
+        sed -i.before "$4" "$tree/$3"
+        ! cmp -s "$tree/$3" "$tree/$3.before" && rm "$tree/$3.before"
 }
 
 # Makes $tree, which looks like the release's checkout after `make clients`, but has the chosen libraries.

@@ -109,7 +109,7 @@ describe("tasks", { concurrency: 4 }, () => {
     // The job at offset n is made to look as if it were in attempt n + 1.
     const delays = new Map<string, number | undefined>();
     const { url } = await proxy(t, (path, request, response) => {
-      const { leases, delay_ms, reject, max_attempts } = JSON.parse(request);
+      const { leases, delay_ms, reject, max_attempts } = JSON.parse(request || "{}");
       if (path.endsWith("/nack")) for (const lease of leases) delays.set(lease, reject ? undefined : delay_ms);
       if (!path.endsWith("/receive") || max_attempts !== 35) return response;
       const messages = JSON.parse(response).messages.filter((message: { attempt: number }) => message.attempt === 1);
