@@ -302,6 +302,22 @@ exercised() {
         found catalog-miscount cold-restarts uploaded
 }
 
+@test "planted: a retried dead letter runs beside another job of its id" {
+        found retry-ignores-id flow-restarts unique
+}
+
+@test "planted: a batch counts a delivered job as ended" {
+        found batch-skips-leased flow-restarts batch
+}
+
+@test "planted: a cancelled job in back-off stays queued" {
+        found cancel-skips-waiting flow-restarts cancel
+}
+
+@test "planted: two retries of a dead letter are in flight" {
+        found retry-rivals flow-restarts retry
+}
+
 @test "planted: an occurrence and its progress are two entries" {
         found fire-apart schedules repeated skipped
 }

@@ -3,6 +3,7 @@
 #include "state/groups/jobs.h"
 
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "state/groups/dead-letter.h"
 #include "state/groups/group-internal.h"
 #include "state/groups/jobs-moved.h"
@@ -333,7 +334,7 @@ static int apply_cancel(struct state *s, uint64_t partition_id, uint64_t offset)
         for (struct group *g = groups_first_of(&s->groups, p); r >= 0 && g; g = group_next_of(g))
                 if (is_done(g, offset) || is_dying(g, offset) || group_lease(g, offset))
                         r = mark(js, key_of(g, MARK_LATE), offset);
-                else if (offset < g->next_offset)
+                else if (offset < g->next_offset && !BUG(CANCEL_SKIPS_WAITING))
                         r = drop(g, offset);
         return r < 0 ? r : GROUP_DONE;
 }

@@ -3,6 +3,7 @@
 #include "state/groups/steps.h"
 
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "base/text/parse.h"
 #include "state/groups/group-internal.h"
 #include "state/operation.h"
@@ -184,7 +185,9 @@ static uint64_t next_pending(const struct state *s,
                         return at;
                 at = skip_expired(t->partition, g, partition_next_live(t->partition, at), now_ms);
                 if (g)
-                        at = offsets_next_gap(&g->done, MAX(at, g->first_offset));
+                        at = offsets_next_gap(
+                                &g->done,
+                                MAX(at, BUG(BATCH_SKIPS_LEASED) ? reached : g->first_offset));
                 if (cancelled && at >= reached)
                         at = offsets_next_gap(cancelled, at);
         }

@@ -297,7 +297,7 @@ static void act(struct sim_flows *f, struct flow_slot *s, struct flow_slot *othe
         if (what < 4)
                 send_job(f, s, FLOW_ORDINARY);
         else if (what < 10)
-                send_job(f, s, FLOW_ORDINARY);
+                send_job(f, s, FLOW_UNIQUE);
         else if (what < 11)
                 send_batch(f, s);
         else if (what < 14 && f->n_letters > 0) {
@@ -364,7 +364,7 @@ static void on_changed(struct sim_flows *f,
         if (s->write == DRMQ__PROTO__JOB_ACTION__JOB_CANCEL)
                 flow_on_cancel(&f->ledger, s->job, s->run, m->result[0]);
         else
-                flow_on_retry(&f->ledger, s->job, s->run, m->result[0]);
+                flow_on_retry(&f->ledger, s->job, s->run, m->result[0], s->asked_usec);
 }
 
 static void

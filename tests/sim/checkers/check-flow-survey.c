@@ -121,6 +121,20 @@ static bool have_same_id(const struct flow_job *a, const struct flow_job *b) {
         return a->kind == b->kind && a->id == b->id;
 }
 
+/* Whether another job of the id may have been unfinished during the retry of @r. */
+static bool
+has_rival(const struct comparison *c, const struct flow_job *j, const struct flow_run *r) {
+        for (unsigned n = 1; n <= c->ledger->n_jobs; n++) {
+                const struct flow_job *other = c->ledger->jobs + n;
+
+                if (other != j && have_same_id(j, other) && c->found[n].n_copies > 0 &&
+                    c->ledger->writes[other->write].sent_usec <= r->in_use_usec &&
+                    flow_job_finished_usec(other, r->in_use_usec) >= r->in_use_asked_usec)
+                        return true;
+        }
+        return false;
+}
+
 static void check_id(const struct comparison *c, unsigned n) {
         const struct flow_job *jobs = c->ledger->jobs, *j = jobs + n;
         const struct flow_finding *f = c->found + n;
@@ -135,6 +149,12 @@ static void check_id(const struct comparison *c, unsigned n) {
                                                    : f->n_open == 0 || c->found[other].n_open == 0,
                                            n,
                                            "shares its id with another job");
+        for (const struct flow_run *r = j->runs; r < j->runs + j->n_runs; r++)
+                if (r->in_use_usec > 0 && r->in_use_usec < c->cut_usec)
+                        EXPECT("unique",
+                               has_rival(c, j, r),
+                               "job %u was not retried, although its id was free",
+                               n);
         if (f->is_resent)
                 EXPECT("job-id",
                        flow_places_equal(f->resent_place, f->place),
@@ -241,6 +261,9 @@ void flow_survey_judge(const struct flow_survey *s,
                        struct sim_verdict *v) {
         struct comparison c = { l, s->jobs, v, s->backup_usec != FLOW_NEVER, s->backup_usec };
 
+        for (unsigned write = 1; write <= l->n_writes; write++)
+                if (has_write(&c, write))
+                        c.cut_usec = MAX(c.cut_usec, l->writes[write].sent_usec);
         for (unsigned write = 1; write <= l->n_writes; write++)
                 check_write(&c, write);
         for (unsigned n = 1; n <= l->n_jobs; n++)

@@ -255,10 +255,16 @@ void flow_on_cancel(struct flow_ledger *l,
 void flow_on_retry(struct flow_ledger *l,
                    unsigned job,
                    unsigned run,
-                   const Drmq__Proto__JobResult *result) {
+                   const Drmq__Proto__JobResult *result,
+                   usec_t asked_usec) {
         struct flow_run *r = l->jobs[job].runs + run;
         const bool is_retried = streq(result->outcome, "retried");
 
+        if (l->jobs[job].kind == FLOW_UNIQUE && streq(result->outcome, "id-in-use")) {
+                r->in_use_asked_usec = asked_usec;
+                r->in_use_usec = *l->now_usec;
+                return;
+        }
         r->n_retried += is_retried;
         EXPECT("retry", r->n_retried <= 1, "a dead letter of job %u was retried twice", job);
         EXPECT("retry",

@@ -60,6 +60,8 @@ struct flow_run {
         usec_t cancelled_usec; /* when it was known that none was running either */
         usec_t retry_sent_usec, retried_usec;
         unsigned n_retried; /* responses that said so */
+        usec_t in_use_asked_usec,
+                in_use_usec; /* the last retry that found its id in use; 0: none */
 };
 
 enum flow_kind {
@@ -120,7 +122,8 @@ void flow_on_cancel(struct flow_ledger *l,
 void flow_on_retry(struct flow_ledger *l,
                    unsigned job,
                    unsigned run,
-                   const Drmq__Proto__JobResult *result);
+                   const Drmq__Proto__JobResult *result,
+                   usec_t asked_usec);
 /* @write is the value of a result. */
 void flow_on_result(struct flow_ledger *l,
                     unsigned job,

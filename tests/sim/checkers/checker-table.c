@@ -66,7 +66,7 @@ static const struct sim_checker checkers[] = {
         { "hanging", "transaction-races", false },
         /* check-flows.h */
         { "job-id", "flows", false },
-        { "unique", NULL, false },
+        { "unique", "flows", false },
         { "result", "flows", false },
         { "chain", "flows", false },
         { "chain-order", NULL, false },

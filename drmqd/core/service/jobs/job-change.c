@@ -8,6 +8,7 @@
  *      partition, only one is in flight, and a letter that a redrive holds is claimed first.
  */
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "batch/envelope.h"
 #include "drmqd/core/conn/filter.h"
 #include "drmqd/core/conn/reserve.h"
@@ -465,7 +466,8 @@ static int check_letters(struct job_call *call) {
                         item->outcome = "unreadable";
                 else if (source_of(call, item) == 0)
                         item->outcome = "no-partition";
-                else if (claims[i].is_held || job_retry_has_rival(claims, i))
+                else if ((claims[i].is_held && !BUG(RETRY_IGNORES_ID)) ||
+                         job_retry_has_rival(claims, i))
                         item->outcome = "id-in-use";
                 else if (job_links_are_full(call->shard->state) ||
                          (has_original(call, item) &&
@@ -574,7 +576,7 @@ static void on_barrier(struct group_barrier *barrier, int error) {
                 fail(call, error);
                 return;
         }
-        if (has_rival(call)) { /* I2 */
+        if (has_rival(call) && !BUG(RETRY_RIVALS)) { /* I2 */
                 coordinator_wait(call->shard->coordinator, barrier, on_barrier);
                 return;
         }
