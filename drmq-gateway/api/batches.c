@@ -471,12 +471,25 @@ static int list_batches(struct http_request *q, drmq_client *c) {
                                json_pack("{sO sb}", "batches", batches, "complete", r == 0));
 }
 
+static int approve_step(struct http_request *q, drmq_client *c) {
+        struct drmq_job_id step;
+        int r;
+
+        if (http_query_allow(q, "") < 0)
+                return -EINVAL;
+        if (job_id_parse(http_param(q, "step"), &step) < 0)
+                return http_fail(q, 400, "A step has the form PARTITION:OFFSET.");
+        r = client_approve_step(c, q->topic, step);
+        return r < 0 ? r : http_reply_json(q, 200, json_object());
+}
+
 static const struct route routes[] = {
         { "POST", "/consumer-groups/{group}/topics/{topic}/batches", .handle = post_batch },
         { "POST", "/consumer-groups/{group}/topics/{topic}/batches/parts", .handle = post_part },
         { "GET", "/topics/{topic}/batches", .work = list_batches },
         { "GET", "/topics/{topic}/batches/{batch}", .handle = get_batch },
         { "GET", "/topics/{topic}/batches/{batch}/results", .work = list_results },
+        { "POST", "/topics/{topic}/steps/{step}/approve", .work = approve_step },
         {},
 };
 

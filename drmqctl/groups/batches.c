@@ -4,6 +4,7 @@
 #include "base/logging.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
+#include "dlq/job-text.h"
 #include "drmqctl/view.h"
 
 static int add_row(const struct batch_info *b, void *userdata) {
@@ -53,12 +54,41 @@ static int batches_list(char **args, size_t n_args, void *userdata) {
         return EXIT_PARTLY;
 }
 
+static int batches_approve(char **args, size_t n_args, void *userdata) {
+        const struct view *v = userdata;
+        struct drmq_job_id step;
+        int r;
+
+        for (size_t i = 1; i < n_args; i++)
+                if (job_id_parse(args[i], &step) < 0) {
+                        log_error(
+                                "\"%s\" is not a step; give PARTITION:OFFSET from drmqctl batches list",
+                                args[i]);
+                        return EXIT_USAGE;
+                }
+        for (size_t i = 1; i < n_args; i++) {
+                (void) job_id_parse(args[i], &step);
+                r = client_approve_step(v->client, args[0], step);
+                if (r < 0)
+                        return connect_error(v->client, r, "Cannot approve step %s", args[i]);
+        }
+        return 0;
+}
+
 const struct verb batches_verbs[] = {
         { "batches list",
           "[TOPIC]",
           "list the batches that have not ended, and chained jobs that are stuck",
           batches_list,
           .example = "batches list tasks",
+          .completes = "TOPIC" },
+        { "batches approve",
+          "TOPIC STEP...",
+          "let a batch or chained jobs go on that are held for lack of rights",
+          batches_approve,
+          .example = "batches approve tasks 0:17",
+          .details =
+                  "STEP is the column of that name in \"batches list\". The step then sends its jobs and callbacks whatever its author may do.",
           .completes = "TOPIC" },
         {},
 };

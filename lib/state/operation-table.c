@@ -10,6 +10,7 @@
 #include "state/groups/group-slots.h"
 #include "state/groups/jobs-moved.h"
 #include "state/groups/last-use.h"
+#include "state/groups/stalls.h"
 #include "state/groups/starts.h"
 #include "state/operation-text.h"
 #include "state/topics/topic-configs.h"
@@ -306,6 +307,11 @@ static const struct operation_type group_rows[] = {
                 .text = "job {offset} of {partition} has succeeded for its batch", .has_result = true },
         [GROUP_OP_BATCH_RETRY] = { FEATURE_LEVEL_LEADER_STEPS, steps_apply_member, { ULEB(partition_id), ULEB(offset), ULEB(index) },
                 .text = "job {offset} of {partition} is replaced by {index} in its batch", .has_result = true },
+        [GROUP_OP_STEPS_MARK] = { FEATURE_LEVEL_STEP_MARKS, steps_apply_mark,
+                { ULEB(partition_id), ULEB(offset), ULEB(n_more), STRING(text, STEP_STORER_BYTES_MAX) },
+                .text = "steps {range} of {partition} are marked", .has_result = true },
+        [GROUP_OP_STALL] = { FEATURE_LEVEL_STALLS, stall_apply, { ULEB(group_id), U8(kind), U8(flag) },
+                .text = "group {group_id}: stall {kind} {flag|begins|ends}", .has_result = true },
         [GROUP_OP_EXPIRE_READY] = { FEATURE_LEVEL_PRIORITIES, group_apply_expire_ready, { RANGE, U8(flag) },
                 .text = "group {group_id}: {range} {flag|skipped: expired|skipped}", .has_result = true },
         [GROUP_OP_CANCEL] = { FEATURE_LEVEL_JOBS, jobs_apply, { ULEB(id), ULEB(offset) },

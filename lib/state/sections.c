@@ -8,6 +8,7 @@
 #include "state/groups/job-progress.h"
 #include "state/groups/last-use.h"
 #include "state/groups/position-metadata.h"
+#include "state/groups/stalls.h"
 #include "state/groups/starts.h"
 #include "state/state.h"
 #include "state/groups/timer-clock.h"
@@ -85,6 +86,8 @@ static const struct section sections[] = {
         { 88, extra_ranges_are_used, extra_ranges_encode, extra_ranges_decode },
         { 95, job_horizons_are_used, job_horizons_encode, job_horizons_decode },
         { 96, job_rules_are_used, job_rules_encode, job_rules_decode },
+        { 110, step_marks_are_used, step_marks_encode, step_marks_decode },
+        { 111, stalls_are_used, stalls_encode, stalls_decode },
         { 0 },
 };
 

@@ -345,6 +345,17 @@ def node_tasks(app):
               "--processes", 1, "--concurrency", 4, **worker, reports=False)
 
 
+@bystander(period=0.5, exactly_once=True, in_order=True)
+def follow_ups(app):
+    options = library(app, "producer")
+    app.topics = []
+    app.topic()
+    target = app.topic("-next")
+    app.cluster.ctl("groups", "alter", app.group, "--per-key", 1)
+    app.start_python("follow_ups.py", app.group, target, **options)
+    app.start("drmq-recv", target)
+
+
 @bystander(period=2)
 def outbox(app):
     app.start_python("outbox.py", **library(app, "producer"))

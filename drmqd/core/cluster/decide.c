@@ -34,6 +34,7 @@
 #include "drmqd/core/conn/trial.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/conn/forgers.h"
 #include "state/cluster/balancing.h"
 #include "state/cluster/marks.h"
 
@@ -1160,6 +1161,7 @@ static void plan_one(struct decision *d, struct byte_writer *w) {
         if (level > c->feature_level) {
                 const bool holds_back = must_not_spread(broker_metadata_state(b), level);
 
+                forger_warn(b, level);
                 cluster_write_feature_level(w, level);
                 if (holds_back)
                         cluster_write_setting(w, SPREAD_AFTER_KEY, "off");

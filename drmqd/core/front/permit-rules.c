@@ -542,6 +542,20 @@ void check_batch_list(struct check *k, const void *message) {
                 k, RIGHT_DESCRIBE, ((const Drmq__Proto__BatchListRequest *) message)->partition_id);
 }
 
+void describe_step_approval(const struct broker *b, const void *message, char *dest, size_t n) {
+        const Drmq__Proto__StepApproveRequest *q = message;
+        const struct topic_partition *tp =
+                state_topic_partition(broker_metadata_state(b), q->partition_id);
+
+        if (tp)
+                (void) snprintf(dest,
+                                n,
+                                "approve step %" PRIu32 ":%" PRIu64 " of topic %s",
+                                tp->number,
+                                q->offset,
+                                tp->topic->name);
+}
+
 /* A listing shows the start of each message. */
 void check_job_list(struct check *k, const void *message) {
         const Drmq__Proto__JobListRequest *q = message;

@@ -72,6 +72,7 @@ static const struct relay_type types[_FRAME_TYPE_MAX] = {
         [FRAME_STEP_APPEND] = { PAIR(step, step_append), .rows = "partition_id", .flags = RELAY_ONE_BODY },
         [FRAME_RESULT_GET] = { TYPE(result_get), .rows = "partition_id" },
         [FRAME_BATCH_LIST] = { TYPE(batch_list), .rows = "partition_id" },
+        [FRAME_STEP_APPROVE] = { TYPE(step_approve), .rows = "partition_id" },
         [FRAME_JOB_LIST] = { TYPE(job_list), .rows = "partition_id" },
         [FRAME_JOB_FIND] = { TYPE(job_find), .rows = "partition_id", .results = "job" },
         [FRAME_JOB_CHANGE] = { TYPE(job_change), .rows = "partition_id" },

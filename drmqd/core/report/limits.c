@@ -9,6 +9,7 @@
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/report/watch.h"
+#include "drmqd/core/service/steps/runner.h"
 #include "drmqd/core/service/topic-size.h"
 #include "drmqd/core/transactions/transactions.h"
 
@@ -50,6 +51,14 @@ static struct limit_use topic_size(const struct broker *b, _unused_ const struct
 
         topic_size_fullest(b, &u.used, &u.max);
         return u;
+}
+
+static struct limit_use steps(const struct broker *b, const struct state *s) {
+        const struct step_runner *y = NULL;
+
+        for (size_t i = 0; i < b->n_shards; i++)
+                y = b->shards[i]->state == s ? b->shards[i]->steps : y;
+        return (struct limit_use){ step_runner_used(y), step_runner_limit(y) };
 }
 
 /* clang-format off */
@@ -139,6 +148,8 @@ static const struct limit limits[] = {
                 .remedy = "A cancellation is stored until its message is deleted. Give the queues --cleanup acked or a retention, or purge them." },
         { "job-ids", SCOPE_SHARD, job_ids, .reserves = SHARE(JOB_IDS),
                 .remedy = "Further jobs cannot be found by their ids. Delete groups that have no workers, or raise limits.dedup_ids." },
+        { "steps", SCOPE_SHARD, steps, .reserves = SHARE(STEPS),
+                .remedy = "Let batches end, and remove what holds up follow-up jobs. See \"drmqctl batches list\"." },
         { "transactions.max_ids", SCOPE_SHARD, transaction_ids, .reserves = SHARE(TRANSACTION_IDS),
                 .remedy = "Raise transactions.max_ids, or make the producers reuse their transactional ids.",
                 .problem = PROBLEM_TRANSACTION_IDS_LIMIT, .rejects = "transactional ids" },

@@ -2,11 +2,14 @@
 #include "drmqd/core/service/produce-step.h"
 
 #include "auth/access-key.h"
+#include "base/alloc.h"
 #include "base/text/job-result.h"
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/jobs/steps.h"
+#include "drmqd/core/service/produce-keys.h"
 #include "drmqd/core/service/service.h"
+#include "drmqd/core/service/steps/runner.h"
 
 void handle_step_forward(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__ProduceRequest *q = NULL;
@@ -58,6 +61,16 @@ static bool admit_client(struct request *r, const Drmq__Proto__ProduceKey *q) {
         return false;
 }
 
+/* A key that is in flight counts, because an entry commits only if the earlier ones of its partition do. */
+static bool
+has_predecessor(const struct request *r, struct shard *s, const Drmq__Proto__ProduceKey *q) {
+        _cleanup_(mem_freep) struct produce_keys *keys = NULL;
+        Drmq__Proto__ProduceKey before = *q;
+
+        before.key = (ProtobufCBinaryData){ strlen(q->step->after), (uint8_t *) q->step->after };
+        return produce_keys_new(r, s, &before, &keys) >= 0 && keys->has_duplicate;
+}
+
 bool step_forward_admit(struct request *r, struct shard *s, const Drmq__Proto__ProduceKey *q) {
         Drmq__Proto__ProduceOnceResponse answer = DRMQ__PROTO__PRODUCE_ONCE_RESPONSE__INIT;
         const struct produce_slice *rows = (const void *) r->frame.table.data;
@@ -84,8 +97,14 @@ bool step_forward_admit(struct request *r, struct shard *s, const Drmq__Proto__P
                 request_fail(r, DRMQ_ERROR_BUSY, "The step's shard has gone on since this request");
                 return false;
         }
+        if (q->step->after[0] && !has_predecessor(r, s, q)) {
+                request_fail(
+                        r, DRMQ_ERROR_BUSY, "An earlier job with the same key has not arrived");
+                return false;
+        }
         tp = state_topic_partition(broker_metadata_state(r->broker), id);
-        return !tp || !step_origin(tp->topic->name) || step_target_is_ready(r, s, id);
+        return !tp || ((!step_origin(tp->topic->name) || step_target_is_ready(r, s, id)) &&
+                       step_runner_admit_forward(s->steps, r, tp, q));
 }
 
 uint64_t produce_reserve_user(const struct request *r, const Drmq__Proto__ProduceKey *q) {

@@ -11,7 +11,7 @@
 
 void handle_step_forward(struct request *r);
 /* Call it for any request with a key. Returns false if the request has ended: it repeats a piece of a step, comes from
- * an earlier leader, or comes from a gateway that still runs steps. */
+ * an earlier leader, would overtake another step, exceeds a limit, or comes from a gateway that still runs steps. */
 bool step_forward_admit(struct request *r, struct shard *s, const Drmq__Proto__ProduceKey *q);
 /* Like reserve_user(), but the jobs of a step use the share of its author. @q may be NULL. */
 uint64_t produce_reserve_user(const struct request *r, const Drmq__Proto__ProduceKey *q);

@@ -30,6 +30,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/receivers.h"
 #include "drmqd/core/service/jobs/job-find.h"
+#include "drmqd/core/service/jobs/steps.h"
 #include "drmqd/core/service/produce-once.h"
 #include "drmqd/core/service/produce-open.h"
 #include "drmqd/core/service/produce-step.h"
@@ -321,6 +322,7 @@ struct judged {
         uint64_t shard_number;
         unsigned part;
         bool is_mirrored;
+        bool needs_mark; /* jobs/steps.h */
 };
 
 /* Clients could not forward or redrive such a message. @v is uncompressed and has been verified. */
@@ -380,6 +382,11 @@ static enum drmq_error check_settings(const struct produce *p, unsigned i, struc
                                              p->n_settles > 0 ? le64_get(p->settles->partition_id)
                                                               : 0);
 
+        /* The mark needs the slice that these requests use for other operations. */
+        j->needs_mark = steps_need_mark(r, j->partition_id);
+        if (j->needs_mark && (!steps_can_mark(r) || p->once || p->n_settles > 0 || p->transaction ||
+                              p->n_results == ENTRY_SLICES_MAX))
+                return DRMQ_ERROR_NOT_PERMITTED;
         if (error == DRMQ_ERROR_NONE && le64_get(row->expires_at_ms) != 0)
                 policy_prepare_expiry(b, j->shard);
         if (error == DRMQ_ERROR_NONE &&
@@ -578,7 +585,9 @@ static void produce_propose(struct produce *p,
         uint64_t ticket = shard_next_ticket(s), rests_on = 0;
         int64_t time_ms = shard_append_time_ms(s);
         int verdict = is_atomic ? judge_atomic(s, judged, p->n_results, p->once) : 1;
+        _cleanup_(byte_writer_done) struct byte_writer marks = {};
         struct proposal *proposal = NULL;
+        bool has_marks = false;
         unsigned n_accepted = 0, n_short = 0;
         /* What is there already was acknowledged with it. */
         const enum drmq_error refusal = verdict > 0 ? produce_claim(p, s) : DRMQ_ERROR_NONE;
@@ -602,6 +611,14 @@ static void produce_propose(struct produce *p,
                 }
                 if (j->error == DRMQ_ERROR_NONE)
                         receivers_on_send(s, j->partition_id);
+                if (j->error == DRMQ_ERROR_NONE && j->needs_mark) {
+                        steps_mark(p->request,
+                                   &marks,
+                                   j->partition_id,
+                                   j->base_offset,
+                                   head_next_offset(&s->head, j->partition_id));
+                        has_marks = true;
+                }
                 n_accepted += j->error == DRMQ_ERROR_NONE;
                 n_short += j->error == DRMQ_ERROR_NO_MEMORY;
                 fill_result(p->results + i, j, time_ms);
@@ -625,7 +642,10 @@ static void produce_propose(struct produce *p,
                                          p->n_results,
                                          part,
                                          n_accepted,
-                                         p->n_settles > 0 || p->once);
+                                         p->n_settles > 0 || p->once || has_marks);
+        if (proposal && has_marks &&
+            outcomes_add(proposal, n_accepted, s, &marks, ticket, time_ms) < 0)
+                proposal = proposal_free(proposal);
         if (proposal && p->once && once_add(proposal, n_accepted, s, p->keys, time_ms) < 0)
                 proposal = proposal_free(proposal);
         if (proposal && p->n_settles > 0 &&

@@ -5,6 +5,7 @@
 
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/record-rules.h"
+#include "drmqd/core/service/steps/runner.h"
 
 static uint64_t used_bytes(const struct shard *s, uint64_t partition_id) {
         const struct partition *p = state_partition(s->state, partition_id);
@@ -16,19 +17,38 @@ static uint64_t used_bytes(const struct shard *s, uint64_t partition_id) {
                                                 : partition_live_bytes(s->state, p);
 }
 
-bool topic_size_rejects(const struct request *r, const struct shard *s, uint64_t partition_id) {
-        const uint64_t limit = topic_policy_of(r->broker, partition_id)->values[POLICY_MAX_BYTES];
-
-        return limit > 0 &&
-               (r->type == FRAME_STEP_FORWARD || (!r->is_local && r->peer_node_id == 0)) &&
-               used_bytes(s, partition_id) >= limit;
-}
-
 static const struct topic *topic_of(const struct broker *b, uint64_t partition_id) {
         const struct topic_partition *tp =
                 state_topic_partition(broker_metadata_state(b), partition_id);
 
         return tp ? tp->topic : NULL;
+}
+
+static uint64_t
+waiting_bytes(const struct broker *b, const struct shard *s, uint64_t partition_id) {
+        const struct topic *t = topic_of(b, partition_id);
+
+        return s && t ? step_runner_waiting_bytes(s->steps, t->name) : 0;
+}
+
+bool topic_size_is_reached(const struct broker *b,
+                           const struct shard *s,
+                           uint64_t partition_id,
+                           uint64_t n_more) {
+        const uint64_t limit = topic_policy_of(b, partition_id)->values[POLICY_MAX_BYTES];
+
+        return limit > 0 && used_bytes(s, partition_id) + n_more >= limit;
+}
+
+bool topic_size_rejects(const struct request *r, const struct shard *s, uint64_t partition_id) {
+        const struct broker *b = r->broker;
+
+        if (topic_policy_of(b, partition_id)->values[POLICY_MAX_BYTES] == 0)
+                return false;
+        if (r->type == FRAME_STEP_FORWARD)
+                return topic_size_is_reached(b, s, partition_id, 0);
+        return !r->is_local && r->peer_node_id == 0 &&
+               topic_size_is_reached(b, s, partition_id, waiting_bytes(b, s, partition_id));
 }
 
 bool topic_size_is_only_error(const struct broker *b,
@@ -44,6 +64,8 @@ bool topic_size_is_only_error(const struct broker *b,
 
 void topic_size_fail(struct request *r, uint64_t partition_id) {
         const struct topic *t = topic_of(r->broker, partition_id);
+        const struct shard *s =
+                broker_find_shard(r->broker, broker_shard_number(r->broker, partition_id));
         char limit[FORMAT_MAX];
 
         request_fail(
@@ -52,7 +74,9 @@ void topic_size_fail(struct request *r, uint64_t partition_id) {
                 "Topic %s is full: a partition has reached its max-partition-bytes of %s. %s, or raise the limit with drmqctl topics alter",
                 t->name,
                 format_bytes(limit, t->policy.policy.values[POLICY_MAX_BYTES]),
-                t->policy.policy.values[POLICY_CLEANUP] == CLEANUP_ACKED
+                s && !topic_size_is_reached(r->broker, s, partition_id, 0)
+                        ? "Its batches and follow-up jobs count until they are sent. See drmqctl batches list"
+                : t->policy.policy.values[POLICY_CLEANUP] == CLEANUP_ACKED
                         ? "Let its consumers catch up"
                         : "Purge it, shorten its retention");
 }

@@ -107,3 +107,31 @@ int client_find_batch(drmq_client *c,
         r = list_partition(c, t, &l);
         return MIN(r, 0);
 }
+
+int client_approve_step(drmq_client *c, const char *queue, struct drmq_job_id step) {
+        Drmq__Proto__StepApproveRequest q = DRMQ__PROTO__STEP_APPROVE_REQUEST__INIT;
+        char name[STEP_NAME_SIZE];
+        struct drmq_topic_info *t;
+        int r;
+
+        client_forget(c);
+        r = client_find_topic(c, step_name(queue, name), &t);
+        if (r >= 0)
+                r = client_check_level(c, FEATURE_LEVEL_STEP_MARKS, "approvals of steps");
+        if (r < 0)
+                return r;
+        if (step.partition >= t->n_partitions) {
+                client_say(c, "The step does not exist");
+                return -ENOENT;
+        }
+        q.partition_id = t->partitions[step.partition].id;
+        q.offset = step.offset;
+        r = client_call_to(c,
+                           t->partitions[step.partition].shard,
+                           FRAME_STEP_APPROVE,
+                           &q,
+                           &drmq__proto__step_approve_response__descriptor,
+                           /* on_answer= */ NULL,
+                           /* userdata= */ NULL);
+        return r == -ERANGE ? -ENOENT : r;
+}

@@ -14,8 +14,6 @@
 
 #define FEATURE_LEVEL_STALLS 12u
 
-struct operation;
-
 /* These numbers are logged. group.stalls has a bit for each. */
 enum group_stall {
         STALL_STEP_BYTES, /* these two: drmqd/core/service/steps/backlog.c */
@@ -33,7 +31,6 @@ static inline bool group_has_stall(const struct group *g, enum group_stall reaso
 const char *group_why_stalled(const struct group *g);
 void stall_write(struct byte_writer *w, uint64_t group_id, enum group_stall reason, bool begins);
 
-int stall_apply(struct state *s, struct operation *op);
 bool stalls_are_used(const struct state *s);
 void stalls_encode(const struct state *s, struct byte_writer *w);
 int stalls_decode(struct state *s, struct byte_reader *b);

@@ -25,7 +25,6 @@
 #include "state/groups/offsets.h"
 
 struct group;
-struct operation;
 struct partition;
 struct state;
 
@@ -147,7 +146,6 @@ void steps_on_messages(struct state *s, struct partition *p);
 void steps_on_partition_gone(struct state *s, struct partition *p);
 /* I5. The jobs from @first up to, but not including, @end may no longer be pending. */
 void steps_on_jobs(struct state *s, const struct partition *p, uint64_t first, uint64_t end);
-int steps_apply_mark(struct state *s, struct operation *op);
 
 bool steps_are_used(const struct state *s);
 void steps_encode(const struct state *s, struct byte_writer *w);

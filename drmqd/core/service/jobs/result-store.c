@@ -27,6 +27,7 @@
 #include "drmqd/core/service/jobs/results.h"
 #include "drmqd/core/service/jobs/steps.h"
 #include "drmqd/core/service/service.h"
+#include "drmqd/core/service/steps/runner.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "proto/table.h"
 
@@ -249,6 +250,7 @@ static bool place_item(struct result_store *x,
                 if (!tp)
                         return false;
                 item->step_target = tp->id;
+                step_runner_charge(x->shard->steps, x->request->conn, source->topic->name, g->name);
         }
         if (item->result.keep_ms == 0 || !decides(x, item, source, g))
                 return true;

@@ -14,7 +14,8 @@
 #include "drmqd/core/service/produce-once.h"
 #include "drmqd/core/service/produce-step.h"
 #include "drmqd/core/service/service.h"
-#include "drmqd/core/service/topic-size.h"
+#include "drmqd/core/service/steps/runner.h"
+#include "steps/format.h"
 
 static void fail_no_memory(struct request *r) {
         request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
@@ -23,11 +24,16 @@ static void fail_no_memory(struct request *r) {
 static const char *const term_headers[_STEP_TERM_MAX] = {
         [STEP_TOPICS] = STEP_HEADER_TOPICS, [STEP_PARTITIONS] = "drmq-step-partitions",
         [STEP_OWNER] = "drmq-step-owner",   [STEP_OWNER_GROUPS] = "drmq-step-owner-groups",
-        [STEP_GROUP] = RESULT_HEADER_GROUP,
+        [STEP_GROUP] = RESULT_HEADER_GROUP, [STEP_CLIENT] = "drmq-step-client",
+        [STEP_STORER] = "drmq-step-storer", [STEP_ORDERED] = "drmq-step-ordered",
 };
 
 static bool leader_runs_steps(const struct broker *b) {
         return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_LEADER_STEPS;
+}
+
+static bool has_marks(const struct broker *b) {
+        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_STEP_MARKS;
 }
 
 const char *step_term(const char *terms, enum step_term which) {
@@ -43,24 +49,49 @@ static char *take_terms(struct byte_writer *w) {
         return terms;
 }
 
+struct term {
+        const void *text;
+        size_t size;
+};
+
+static char *join_terms(const struct term all[static _STEP_TERM_MAX]) {
+        size_t size = _STEP_TERM_MAX;
+        char *terms;
+
+        for (unsigned i = 0; i < _STEP_TERM_MAX; i++)
+                size += all[i].size;
+        terms = mem_alloc0(size);
+        for (size_t i = 0, at = 0; terms && i < _STEP_TERM_MAX; at += all[i++].size + 1)
+                if (all[i].size > 0)
+                        memcpy(terms + at, all[i].text, all[i].size);
+        return terms;
+}
+
 char *step_terms_parse(const struct record *record) {
-        struct byte_writer w = {};
+        struct term all[_STEP_TERM_MAX] = {};
+        struct header_iterator it;
+        struct record_header h;
+
+        header_iterator_init(&it, record);
+        while (header_iterator_next(&it, &h))
+                for (unsigned i = 0; h.value && i < _STEP_TERM_MAX; i++)
+                        if (!all[i].text && h.key_size == strlen(term_headers[i]) &&
+                            memcmp(h.key, term_headers[i], h.key_size) == 0)
+                                all[i] = (struct term){
+                                        h.value, strnlen((const char *) h.value, h.value_size)
+                                };
+        return join_terms(all);
+}
+
+char *step_terms_with(const char *terms, enum step_term which, const char *value) {
+        struct term all[_STEP_TERM_MAX];
 
         for (unsigned i = 0; i < _STEP_TERM_MAX; i++) {
-                struct header_iterator it;
-                struct record_header h;
+                const char *text = i == which ? value : step_term(terms, i);
 
-                header_iterator_init(&it, record);
-                while (header_iterator_next(&it, &h))
-                        if (h.value && h.key_size == strlen(term_headers[i]) &&
-                            memcmp(h.key, term_headers[i], h.key_size) == 0) {
-                                byte_writer_bytes(
-                                        &w, h.value, strnlen((const char *) h.value, h.value_size));
-                                break;
-                        }
-                byte_writer_u8(&w, 0);
+                all[i] = (struct term){ text, strlen(text) };
         }
-        return take_terms(&w);
+        return join_terms(all);
 }
 
 /* The owner is written as its kind, '+' if it is vouched for or else ':', and its name. */
@@ -70,15 +101,22 @@ bool step_terms_owner(const char *terms, struct owner *ret, bool *ret_is_vouched
 
         if (strlen(text) < 2 || strlen(text) > 2 + USER_NAME_MAX)
                 return false;
-        *ret = (struct owner){ (enum schedule_owner)(text[0] - '0'),
-                               text + 2,
-                               groups[0] ? groups : NULL };
+        *ret = (struct owner){ .kind = (enum schedule_owner)(text[0] - '0'),
+                               .name = text + 2,
+                               .groups = groups[0] ? groups : NULL };
         *ret_is_vouched = text[1] == '+';
         return true;
 }
 
 static void write_text(struct byte_writer *w, const char *text) {
         byte_writer_bytes(w, text, strlen(text));
+}
+
+static void write_client(struct byte_writer *w, const struct conn *c) {
+        _cleanup_(mem_freep) char *text = owner_format(c);
+
+        write_text(w, text ?: "");
+        w->failed |= !text;
 }
 
 static char *make_terms(const struct request *r, const Drmq__Proto__StepRequest *q) {
@@ -107,7 +145,42 @@ static char *make_terms(const struct request *r, const Drmq__Proto__StepRequest 
         byte_writer_u8(&w, 0);
         write_text(&w, has_owner && o.groups ? o.groups : "");
         byte_writer_u8(&w, 0);
+        if (is_vouched && has_marks(r->broker))
+                write_client(&w, r->conn);
+        byte_writer_u8(&w, 0);
+        byte_writer_u8(&w, 0); /* STEP_STORER */
+        write_text(&w, has_marks(r->broker) ? "1" : "");
+        byte_writer_u8(&w, 0);
         return take_terms(&w);
+}
+
+bool steps_need_mark(const struct request *r, uint64_t partition_id) {
+        const struct topic_partition *tp =
+                state_topic_partition(broker_metadata_state(r->broker), partition_id);
+        struct grants g;
+
+        if (!r->conn || !tp || !step_origin(tp->topic->name))
+                return false;
+        g = conn_grants(r->conn);
+        return !grants_vouch_for_steps(&g);
+}
+
+/* A mark names a user, so it would lose the limit of a token. */
+bool steps_can_mark(const struct request *r) {
+        return has_marks(r->broker) && !conn_grants(r->conn).limit;
+}
+
+void steps_mark(const struct request *r,
+                struct byte_writer *w,
+                uint64_t partition_id,
+                uint64_t first,
+                uint64_t end) {
+        _cleanup_(mem_freep) char *text = owner_format(r->conn);
+
+        if (!text || strlen(text) > STEP_STORER_BYTES_MAX)
+                w->failed = true;
+        else if (first < end)
+                steps_write_mark(w, partition_id, first, end, text);
 }
 
 bool step_request_unpack(struct request *r,
@@ -319,10 +392,12 @@ void handle_step_append(struct request *r) {
         x->shard = s;
         if (x->keys->has_duplicate)
                 shard_wait(s, &x->waiter, x->keys->ticket, on_appended);
-        else if (topic_size_rejects(r, s, q->partition_id)) {
+        else if (!step_runner_admit_batch(s->steps,
+                                          r,
+                                          q->partition_id,
+                                          body.data[0] == STEP_PART_MARK ? body.size : 0)) {
                 mem_free(x->keys);
                 mem_free(x);
-                topic_size_fail(r, q->partition_id);
         } else
                 append(x, &(struct step_message){ tp->id, q->group, terms, body.data, body.size });
 }

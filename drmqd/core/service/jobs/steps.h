@@ -17,15 +17,23 @@ enum step_term {
         STEP_PARTITIONS, /* the partition count of each topic, so that every attempt places the jobs alike */
         STEP_OWNER, /* empty if the step is from before FEATURE_LEVEL_LEADER_STEPS */
         STEP_OWNER_GROUPS,
+        /* The next three are empty below FEATURE_LEVEL_STEP_MARKS. */
+        STEP_CLIENT, /* owner_format() of an owner who has a right through its host or its certificate */
+        STEP_STORER, /* inherited from a step with a mark: owner_format() of its storer, or STEP_APPROVED */
+        STEP_ORDERED, /* not empty: its jobs without ids may be sent in several pieces, to keep their order */
         STEP_GROUP, /* the name of the step's group; only in terms from step_terms_parse() */
         _STEP_TERM_MAX,
 };
 
+#define STEP_APPROVED "approved"
+
 const char *step_term(const char *terms, enum step_term which);
 /* Returns terms for mem_free(), or NULL. An I/O job can call it. */
 char *step_terms_parse(const struct record *record);
+/* Returns a copy for mem_free() in which one term is @value, or NULL. */
+char *step_terms_with(const char *terms, enum step_term which, const char *value);
 /* Returns false if the terms name no owner. *@ret_is_vouched is true if the owner had its rights through its
- * connection, such as by an ACL for a host. These cannot be checked again. */
+ * connection, such as by an ACL for a host. Only STEP_CLIENT lets them be checked again. */
 bool step_terms_owner(const char *terms, struct owner *ret, bool *ret_is_vouched);
 
 struct step_message {
@@ -52,6 +60,17 @@ const struct topic_partition *step_find_target(struct request *r,
                                                const char *group);
 /* Whether the partition is ready for new steps. If the leader has yet to claim it, this fails the request. */
 bool step_target_is_ready(struct request *r, struct shard *s, uint64_t partition_id);
+/* Whether the client writes to a topic of steps without the right to vouch for their authors. Such steps need a mark,
+ * in the same entry. */
+bool steps_need_mark(const struct request *r, uint64_t partition_id);
+/* Whether that mark can be logged. If not, the write must be rejected. */
+bool steps_can_mark(const struct request *r);
+/* Marks the steps from @first up to, but not including, @end as stored by the client. */
+void steps_mark(const struct request *r,
+                struct byte_writer *w,
+                uint64_t partition_id,
+                uint64_t first,
+                uint64_t end);
 /* Packs the step as a batch. Return: 0; -ENOMEM. */
 int step_pack(const struct step_message *m, int64_t time_ms, struct slice *ret);
 /* Builds a slice of the next proposal, which points into @ret_batch, and adds it to the head. Return: 0; -ENOMEM. */

@@ -17,6 +17,7 @@
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/steps.h"
 #include "drmqd/core/service/mirrors/mirrors.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
@@ -317,13 +318,18 @@ static void append_rows(struct append *a, const struct mirror_slice *rows, bool 
                 const uint64_t id = le64_get(rows[i].partition_id);
                 const uint64_t next = BUG(MIRROR_APPLIED) ? broker_stable_offset(d.broker, id)
                                                           : head_next_offset(&s->head, id);
+                const bool needs_mark = steps_need_mark(a->request, id);
 
                 if (!may_write(a->request, s, rows + i))
                         r = DRMQ_ERROR_NOT_MIRRORING;
                 else if (le64_get(rows[i].expected_offset) != next) /* I1 */
                         r = DRMQ_ERROR_WRONG_OFFSET;
+                else if (needs_mark && !steps_can_mark(a->request))
+                        r = DRMQ_ERROR_NOT_PERMITTED;
                 else
                         r = draft_add_row(&d, rows + i, batch, next);
+                if (r == 0 && needs_mark)
+                        steps_mark(a->request, &d.starts, id, next, head_next_offset(&s->head, id));
                 if (r == 0 && le32_get(rows[i].batch_bytes) > 0)
                         draft_add_time(&d, rows + i, i + 1 < a->n_rows ? rows + i + 1 : NULL);
                 if (r == 0 && is_start)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* FRAME_BATCH_LIST: the batches that have not ended, and the steps that are stuck. */
 #include "base/alloc.h"
+#include "drmqd/core/conn/filter.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/steps/internal.h"
 
@@ -57,6 +58,9 @@ static void add_rows(const struct request *r,
                 if (!step->id && !step->problem)
                         continue;
                 fill_row(s, step, shows_problem, rows + answer->n_row);
+                if (step->group && r->conn &&
+                    !filter_shows_group(r->conn, step->group, from.partition_id))
+                        rows[answer->n_row].group = (char *) "";
                 answer->row[answer->n_row] = rows + answer->n_row;
                 answer->n_row++;
         }

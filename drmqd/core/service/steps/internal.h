@@ -8,6 +8,29 @@
 #include "drmqd/core/service/steps/runner.h"
 #include "steps/format.h"
 
+/* New batches are rejected at this many unfinished steps of a shard. At twice as many, further ones stay in the log. */
+#define STEPS_MAX 1000000u
+#define STEP_KEY_SIZE (sizeof(STEP_KEY_PREFIX) + STEP_ID_SIZE + 32)
+#define PLACE_FORMAT "%" PRIu32 ":%" PRIu64
+
+/* I7. A step's place among those that have yet to send to one queue with one key. */
+struct step_turn {
+        struct map_node node;
+        struct step *step; /* NULL: it is not in step_runner.turns */
+        uint64_t lane;     /* a hash of the queue and the key */
+        uint8_t unit;
+        bool is_waiting; /* for the turn before it */
+};
+
+/* I8. A step's part in the backlog of its queue and group. */
+struct step_weight {
+        struct step_backlog *backlog; /* NULL: the step does not wait */
+        size_t n_bytes;
+        bool is_chain;  /* an acknowledgement has stored it */
+        bool is_full;   /* its target is full */
+        bool is_cyclic; /* and waits for the step's own queue */
+};
+
 /* The leader's state for an unfinished step, which it keeps between attempts. */
 struct step {
         struct map_node by_key, by_due;
@@ -19,12 +42,21 @@ struct step {
         enum {
                 STEP_RUNNING,
                 STEP_DEFERRED, /* until due_usec */
-                STEP_IDLE,     /* until its tally has ended */
+                STEP_IDLE,     /* until its tally has ended, or its turn has come */
         } state;
         usec_t due_usec;
         usec_t stalled_usec; /* since when it has made no progress; 0: it has */
         char *problem;       /* NULL unless it is stuck */
         int64_t time_ms;
+        struct run *run; /* while it is running */
+        bool is_held;    /* its last attempt lacked rights */
+        struct step_weight weight;
+
+        bool has_turns;
+        struct step_turn *turns,
+                unread; /* the latter stands for all keys until the step has been read */
+        size_t n_turns;
+        uint64_t repeats; /* a bit for each unit that has a key twice */
 
         /* Of a batch. */
         char *group, *id;
@@ -34,6 +66,16 @@ struct step {
         struct memo counted;
         uint64_t n_succeeded; /* by the first of two counts */
         bool is_recounting;
+};
+
+/* An attempt at one queue or one batch of follow-ups. */
+struct run_unit {
+        size_t n_items, first_unsent; /* of its jobs; the latter among those without an id */
+        unsigned n_pending;
+        bool is_checked, is_admitted, is_started, has_failed, has_left;
+        bool has_ids, has_unsent_key;
+        const struct step_turn *blocked;
+        char key[STEP_KEY_SIZE]; /* not empty: all its jobs are in flight under this key */
 };
 
 /* One attempt at a step. */
@@ -57,19 +99,21 @@ struct run {
         struct group_ask ask;
         unsigned n_pending; /* calls, the job and the finish */
         struct list answered;
+        bool is_woken; /* its turn has come */
         bool has_begun, is_finished;
         enum step_trouble {
                 TROUBLE_NONE,
-                TROUBLE_IDLE,    /* its tally has not ended */
+                TROUBLE_IDLE,    /* as STEP_IDLE */
                 TROUBLE_WAITING, /* for jobs that have to be looked up again */
                 TROUBLE_PASSING, /* it is stuck only if this lasts */
                 TROUBLE_LASTING,
         } trouble;
         char *problem;
+        char *full_queue; /* that has rejected its jobs, or NULL */
 
         /* Where work.c goes on. */
-        size_t n_units, n_items;
-        void *unit; /* an iterator of "sends" */
+        size_t n_items;
+        struct run_unit *units, *unit; /* failures and new calls belong to the latter */
         struct byte_writer neighbors;
         uint32_t neighbors_partition;
 };
@@ -78,6 +122,7 @@ struct run {
 struct step_call {
         struct list link;
         struct run *run;
+        struct run_unit *unit; /* may be NULL */
         void (*on_done)(struct step_call *c);
         const json_t *job; /* with an id */
         char topic[TOPIC_NAME_MAX + 1];
@@ -102,13 +147,20 @@ struct step_runner {
         struct broker *broker;
         struct shard *shard;
         uint64_t term; /* 0: this node does not lead */
-        struct map steps, due;
+        struct map steps, due, turns, backlogs;
         struct list runs, ready, calls; /* runs and calls are ordered by age */
-        size_t n_runs, n_calls, n_jobs, n_bytes, n_stuck;
+        size_t n_runs, n_calls, n_jobs, n_bytes, n_stuck, n_turns;
+        size_t steps_max;
         struct io_timer timer;
-        usec_t timer_usec, survey_usec, review_usec, warned_usec;
-        uint64_t surveyed_index, reviewed_index;
-        bool awaits_expiry; /* a tally may end without a new entry */
+        usec_t timer_usec, term_usec, survey_usec, review_usec, stall_usec, warned_usec;
+        uint64_t surveyed_index;
+        bool has_caught_up;
+        /* A log entry can have a thousand steps, so one read serves several: new ones, and those whose turn has come. */
+        struct step_window {
+                uint64_t partition_id;
+                struct log_read *read;
+        } windows[2];
+        struct step_waiters *waiters; /* backlog.c */
 };
 
 /* ---- runner.c ---- */
@@ -117,6 +169,8 @@ struct step_runner {
 _printf_(3, 4) void run_fail(struct run *x, enum step_trouble trouble, const char *format, ...);
 /* Makes the runner call run_work() again. */
 void run_wake(struct run *x);
+/* Lets a step that is not running go on at once, and one that is running look at its units again. */
+void step_wake(struct step_runner *y, struct step *step);
 /* Parses x->part_text into x->part, in a job. */
 void run_parse_part(struct run *x);
 /* I2. @result and @next may be NULL. */
@@ -126,6 +180,47 @@ void step_mark_as_watch(struct step_runner *y, struct step *step);
 void steps_finished_range(const struct run *x, uint64_t *ret_first, uint64_t *ret_end);
 /* I6. Returns false, after run_fail(), if the step may not send or finish now. */
 bool run_may_write(struct run *x);
+
+/* ---- order.c (I7) ---- */
+
+void order_init(struct step_runner *y);
+/* Until order_enter(), the step holds up all later jobs of its partition that have a key. */
+void order_reserve(struct step_runner *y, struct step *step);
+/* Takes the turns of the jobs in @sends, which may be NULL. Only the first call counts. Return: 0; -ENOMEM. */
+int order_enter(struct step_runner *y, struct step *step, json_t *sends);
+/* Whether x->unit may be sent now. If *@ret_after is not NULL, its jobs must follow those with that idempotency key. */
+bool order_admit(struct run *x, const char **ret_after);
+/* Lets the next steps follow x->unit, whose jobs are in flight. */
+void order_on_sending(struct run *x);
+/* Gives up the turns of a unit, or of the whole step. */
+void order_leave_unit(struct step_runner *y, struct step *step, size_t unit);
+void order_leave(struct step_runner *y, struct step *step);
+
+/* ---- backlog.c (I8) ---- */
+
+#define STEP_WAITERS_MAX 16u
+
+void backlogs_init(struct step_runner *y);
+void backlogs_clear(struct step_runner *y);
+/* Counts the step of an attempt that has ended without finishing it. Returns the number of steps in its backlog. */
+size_t backlog_enter(struct run *x);
+void backlog_leave(struct step *step);
+/* A part of this size has been sent to the queue of @x. */
+void backlog_on_part_sent(struct run *x, size_t n_bytes);
+/* Lists the queue of @x and those that wait for it, as StepOrigin.waiting. Returns their number. */
+size_t backlog_list_waiters(const struct run *x, uint32_t ret[static STEP_WAITERS_MAX]);
+/* Begins and ends stalls. */
+void backlogs_review(struct step_runner *y, bool has_read_all);
+
+/* ---- rights.c (I3). These report errors with run_fail(). ---- */
+
+/* Adds the marks of the step to its terms. Returns false if it is held. */
+bool rights_begin(struct run *x);
+/* @group may be NULL. */
+bool rights_allow_send(struct run *x, const char *topic, const char *group);
+bool rights_allow_creation(const struct run *x, const char *topic);
+/* Copies the next word of a list in the terms, and advances *@list. Returns false at its end. */
+bool terms_next_word(const char **list, char word[static TOPIC_NAME_MAX + 1]);
 
 /* ---- work.c ---- */
 
@@ -139,6 +234,8 @@ struct step_jobs {
         uint32_t n_partitions;
         const char *key;
         const json_t *jobs; /* checked; those with an id are left out */
+        size_t first, end;  /* the range of them to send */
+        const char *after;  /* from order_admit() */
         json_t *headers;    /* for all of them; may be NULL */
         const char *group;  /* not NULL: they belong to a batch, and all go to @partition */
         uint32_t partition;
@@ -182,6 +279,13 @@ static inline const char *run_group(const struct run *x) {
         const char *name = step_term(x->terms, STEP_GROUP);
 
         return step_origin(name) && group_name_is_valid(name) ? step_origin(name) : "";
+}
+
+/* Returns "" if the topic of steps was deleted. */
+static inline const char *run_queue(const struct run *x) {
+        const struct topic_partition *tp = run_source(x);
+
+        return tp ? step_origin(tp->topic->name) ?: "" : "";
 }
 
 /* Jobs that have expired by this time count as failed. It leaves a second for a lease that is not applied yet. */

@@ -7,6 +7,7 @@
 #include "base/alloc.h"
 #include "base/messages.h"
 #include "drmqd/core/cold/read.h"
+#include "drmqd/core/conn/forgers.h"
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/mirrored.h"
@@ -17,14 +18,16 @@
 #include "drmqd/core/transactions/transactions.h"
 
 /* An attempt that takes longer than SLOW_USEC no longer counts against RUNS_MAX (I4). */
-#define RUNS_MAX 128u
-#define SLOW_RUNS_MAX 1024u
+#define RUNS_MAX 512u
+#define SLOW_RUNS_MAX 2048u
 #define SLOW_USEC USEC_PER_SEC
 #define RUN_BYTES_MAX ((size_t) 32 << 20)
 #define JOBS_MAX 2u
 #define WAKES_PER_TURN 256u
-/* Further steps stay in the log until some of these are finished. */
-#define STEPS_MAX 1000000u
+#define STARTS_PER_TURN 128u
+/* A window has the steps up to the next multiple of this. A source takes a turn of as many. */
+#define WINDOW_STEPS 128u
+#define WINDOW_BYTES ((size_t) 128 << 10)
 /* A larger step is parsed in a job. */
 #define INLINE_BYTES ((size_t) 32 << 10)
 #define RETRY_USEC_MIN (25 * USEC_PER_MSEC)
@@ -34,10 +37,10 @@
 #define PASSING_USEC USEC_PER_MINUTE
 #define WARNING_USEC (10 * USEC_PER_SEC)
 #define SURVEY_USEC (250 * USEC_PER_MSEC)
-/* Tallies are reviewed after entries have been applied, but at most this often. */
-#define REVIEW_USEC (10 * USEC_PER_MSEC)
-#define REVIEW_USEC_PER_TALLY 100u
-#define EXPIRY_REVIEW_USEC USEC_PER_SEC
+#define STALL_USEC (50 * USEC_PER_MSEC)
+#define TALLIES_PER_TURN 1024u
+/* How often a batch looks whether a job that has expired is still running. */
+#define EXPIRY_USEC USEC_PER_SEC
 
 static void set_timer(struct step_runner *y, usec_t usec) {
         if (usec < y->timer_usec && io_timer_set(y->broker->io, &y->timer, usec) >= 0)
@@ -65,6 +68,37 @@ static void step_defer(struct step_runner *y, struct step *step, usec_t due_usec
         (void) map_insert(&y->due, step, &step->by_due, NULL);
 }
 
+void step_wake(struct step_runner *y, struct step *step) {
+        if (step->run)
+                run_wake(step->run);
+        if (step->state == STEP_RUNNING)
+                return;
+        if (step->state == STEP_DEFERRED)
+                map_remove(&y->due, &step->by_due);
+        step_defer(y, step, 0);
+}
+
+/* I5. Lets a step wait until it is woken, or until a job of its batch expires. */
+static void step_sleep(struct step_runner *y, struct step *step) {
+        const struct batch_tally *t =
+                step->key.is_watch
+                        ? tally_find(y->shard->state, step->key.partition_id, step->key.offset)
+                        : NULL;
+        const int64_t expiry_ms = t ? tally_expiry_ms(t) : 0;
+
+        if (step->state == STEP_DEFERRED)
+                map_remove(&y->due, &step->by_due);
+        step->state = STEP_IDLE;
+        if (expiry_ms > 0)
+                step_defer(y,
+                           step,
+                           io_now(y->broker->io) +
+                                   MAX((usec_t) MAX(expiry_ms - steps_expiry_ms(y->shard),
+                                                    INT64_C(0)) *
+                                               USEC_PER_MSEC,
+                                       EXPIRY_USEC));
+}
+
 /* Takes @problem, which may be NULL. */
 static void step_set_problem(struct step_runner *y, struct step *step, char *problem) {
         y->n_stuck += (size_t) (problem != NULL) - (step->problem != NULL);
@@ -75,6 +109,8 @@ static void step_set_problem(struct step_runner *y, struct step *step, char *pro
 static void step_free(struct step_runner *y, struct step *step) {
         if (step->state == STEP_DEFERRED)
                 map_remove(&y->due, &step->by_due);
+        order_leave(y, step);
+        backlog_leave(step);
         map_remove(&y->steps, &step->by_key);
         step_set_problem(y, step, NULL);
         json_decref(step->ranges);
@@ -102,9 +138,15 @@ void steps_finished_range(const struct run *x, uint64_t *ret_first, uint64_t *re
         const struct map_node *n;
         const struct step *before;
 
-        LIST_FOREACH(&x->runner->runs, other, struct run, link)
-                if (other->step->key.partition_id == key.partition_id && !other->step->key.is_watch)
-                        key.offset = MIN(key.offset, other->step->key.offset);
+        /* Without deferred steps, the partition's first step is the first running one. */
+        n = map_find_ge(&x->runner->steps, &(struct step_key){ .partition_id = key.partition_id });
+        if (CONTAINER_OF(n, struct step, by_key)->run)
+                key = CONTAINER_OF(n, struct step, by_key)->key;
+        else
+                LIST_FOREACH(&x->runner->runs, other, struct run, link)
+                        if (other->step->key.partition_id == key.partition_id &&
+                            !other->step->key.is_watch)
+                                key.offset = MIN(key.offset, other->step->key.offset);
         n = map_prev(map_find(&x->runner->steps, &key));
         before = n ? CONTAINER_OF(n, struct step, by_key) : NULL;
         *ret_first =
@@ -118,6 +160,8 @@ void run_fail(struct run *x, enum step_trouble trouble, const char *format, ...)
         char text[512];
         va_list ap;
 
+        if (x->unit)
+                x->unit->has_failed = true;
         if (trouble <= x->trouble)
                 return;
         va_start(ap, format);
@@ -170,6 +214,8 @@ static void run_free(struct run *x) {
         byte_writer_done(&x->part_text);
         byte_writer_done(&x->neighbors);
         mem_free(x->terms);
+        mem_free(x->units);
+        mem_free(x->full_queue);
         mem_free(x->text);
         mem_free(x->problem);
         mem_free(x);
@@ -195,14 +241,15 @@ static void warn(const struct run *x) {
               x->problem);
 }
 
-/* I4. The delay grows with the time without progress. With many deferred steps, its limit keeps the attempts below
- * about a thousand a second. */
+/* I4. The delay grows with the time without progress. With many deferred steps, its limit keeps the attempts of a
+ * backlog below about a thousand, or 4 MB, a second. */
 static void run_end(struct run *x) {
         struct step_runner *y = x->runner;
         const usec_t now = io_now(y->broker->io);
         struct step *step = x->step;
         usec_t usec;
 
+        step->run = NULL;
         step->stalled_usec = x->trouble == TROUBLE_IDLE ? 0 : step->stalled_usec ?: now;
         usec = usec_sub(now, step->stalled_usec);
         if (x->trouble < TROUBLE_PASSING)
@@ -216,29 +263,33 @@ static void run_end(struct run *x) {
 
         if (x->is_finished || !source_of(y, step->key.partition_id))
                 step_free(y, step);
-        else if (x->trouble == TROUBLE_IDLE)
-                step->state = STEP_IDLE;
-        else
-                step_defer(y,
-                           step,
-                           now + RETRY_USEC_MIN + x->n_bytes / 10 +
-                                   MIN(usec / 4, RETRY_USEC_MAX + y->due.n_nodes * USEC_PER_MSEC));
+        else {
+                const size_t n_retrying = MIN(backlog_enter(x), y->due.n_nodes);
+
+                if (x->trouble == TROUBLE_IDLE)
+                        step_sleep(y, step);
+                else
+                        step_defer(y,
+                                   step,
+                                   now + RETRY_USEC_MIN + x->n_bytes / 10 +
+                                           MIN(usec / 4,
+                                               RETRY_USEC_MAX + n_retrying * (USEC_PER_MSEC +
+                                                                              x->n_bytes / 4)));
+        }
         run_free(x);
 }
 
 /* ---- Reading ---- */
 
 /* Leaves x->text NULL if the offset has no message. Return: 0; -EBADMSG; -ENOMEM. */
-static int decode(struct run *x) {
+static int decode(struct run *x, const struct log_read_slice *slice) {
         _cleanup_(batch_iterator_done) struct batch_iterator it = {};
         const int64_t offset = (int64_t) x->step->key.offset;
         struct record record = { .offset = -1 };
         struct batch_view v;
-        size_t n;
-        const struct log_read_slice *slice = log_read_slices(x->read, &n);
         int r;
 
-        if (n == 0 || batch_view_init(slice->batch.data, slice->batch.size, &v) < 0)
+        if (batch_view_init(slice->batch.data, slice->batch.size, &v) < 0)
                 return -EBADMSG;
         if (batch_is_control(&v) || batch_is_transactional(&v)) /* a leader stores no such step */
                 return 0;
@@ -262,6 +313,7 @@ static int decode(struct run *x) {
 
 static int job_run(struct io_job *job) {
         struct run *x = CONTAINER_OF(job, struct run, job);
+        size_t n;
         int r;
 
         if (!x->read) {
@@ -270,18 +322,59 @@ static int job_run(struct io_job *job) {
                 return x->part ? 0 : -ENOMEM;
         }
         r = log_read_run(x->read, /* may_block= */ true);
-        return r > 0 ? decode(x) : r ?: -EBADMSG;
+        return r > 0 ? decode(x, log_read_slices(x->read, &n)) : r ?: -EBADMSG;
 }
 
+static struct step_window *window_of(const struct run *x) {
+        return x->runner->windows + x->is_woken;
+}
+
+static void windows_clear(struct step_runner *y) {
+        for (size_t i = 0; i < ELEMENTSOF(y->windows); i++)
+                y->windows[i].read = log_read_free(y->windows[i].read);
+}
+
+/* Returns the batch that begins with the step, if a window has it and it is small. */
+static const struct log_read_slice *window_find(const struct run *x) {
+        for (size_t i = 0; i < ELEMENTSOF(x->runner->windows); i++) {
+                const struct step_window *w = x->runner->windows + i;
+                size_t n = 0;
+                const struct log_read_slice *all =
+                        w->read && w->partition_id == x->step->key.partition_id
+                                ? log_read_slices(w->read, &n)
+                                : NULL;
+                const uint64_t at = all ? x->step->key.offset - all->base_offset : 0;
+
+                if (all && at < n && all[at].base_offset == x->step->key.offset &&
+                    all[at].batch.size <= INLINE_BYTES)
+                        return all + at;
+        }
+        return NULL;
+}
+
+/* A step that is corrupt has no keys to keep in order. */
 static void on_read(struct run *x, int r) {
-        if (r == -EBADMSG && x->read &&
-            broker_unreadable(x->runner->broker, x->step->key.partition_id, x->read) ==
-                    DRMQ_ERROR_DAMAGED)
+        const bool is_corrupt =
+                r == -EBADMSG && x->read &&
+                broker_unreadable(x->runner->broker, x->step->key.partition_id, x->read) ==
+                        DRMQ_ERROR_DAMAGED;
+        size_t n = 0;
+
+        if (r >= 0 || is_corrupt)
+                r = order_enter(x->runner, x->step, json_object_get(x->json, "sends"));
+        if (is_corrupt)
                 run_fail(x, TROUBLE_LASTING, "the step is corrupt");
         else if (r < 0)
                 run_fail(x, TROUBLE_PASSING, "the step cannot be read at the moment");
-        if (x->read && x->text)
+        else if (x->read)
+                (void) log_read_slices(x->read, &n);
+        if (x->text && x->n_bytes == 0)
                 run_charge(x, strlen(x->text));
+        if (n > 1) {
+                log_read_free(window_of(x)->read);
+                *window_of(x) =
+                        (struct step_window){ x->step->key.partition_id, TAKE_PTR(x->read) };
+        }
         x->read = log_read_free(x->read);
         run_wake(x);
 }
@@ -307,15 +400,24 @@ void run_parse_part(struct run *x) {
 
 static void read_step(struct run *x) {
         const struct step_key *key = &x->step->key;
+        const struct log_read_slice *slice = window_find(x);
+        const bool reads_ahead = x->is_woken || !x->step->has_turns;
         struct shard *s = x->runner->shard;
         size_t n;
         int r;
 
+        if (slice) {
+                on_read(x, decode(x, slice));
+                return;
+        }
         r = shard_log_read(s->log,
                            key->partition_id,
                            key->offset,
-                           key->offset + 1,
-                           /* max_bytes= */ 1,
+                           reads_ahead
+                                   ? MIN((key->offset / WINDOW_STEPS + 1) * WINDOW_STEPS,
+                                         state_partition(s->state, key->partition_id)->next_offset)
+                                   : key->offset + 1,
+                           reads_ahead ? WINDOW_BYTES : 1,
                            /* hint= */ NULL,
                            &x->read);
         if (r >= 0 && cold_is_unavailable(cold_fill(x->runner->broker, s, x->read)))
@@ -326,7 +428,7 @@ static void read_step(struct run *x) {
         }
         if (log_read_run(x->read, /* may_block= */ false) > 0 &&
             log_read_slices(x->read, &n)->batch.size <= INLINE_BYTES)
-                on_read(x, decode(x));
+                on_read(x, decode(x, log_read_slices(x->read, &n)));
         else
                 submit(x);
 }
@@ -453,6 +555,8 @@ static void run_start(struct step_runner *y, struct step *step) {
         }
         x->runner = y;
         x->step = step;
+        x->is_woken = step->due_usec == 0 && step->n_turns > 0;
+        step->run = x;
         x->begun_usec = io_now(y->broker->io);
         x->job = (struct io_job){ .run = job_run, .done = job_done };
         list_init(&x->ready);
@@ -484,13 +588,16 @@ static bool has_room(const struct step_runner *y) {
                y->n_bytes < RUN_BYTES_MAX;
 }
 
+static bool may_read_more(const struct step_runner *y) {
+        return step_runner_used(y) < 2 * y->steps_max;
+}
+
 /* The sources take turns. Returns false if none has a new step. */
 static bool start_new(struct step_runner *y) {
         struct list *active = &y->shard->state->steps.active;
         struct step_source *source;
 
-        while (y->steps.n_nodes < STEPS_MAX &&
-               (source = list_pop(active, struct step_source, active))) {
+        while (may_read_more(y) && (source = list_pop(active, struct step_source, active))) {
                 const struct partition *p = source->partition;
                 const uint64_t offset = offsets_next_gap(
                         &source->finished, source->term == y->term ? source->next_offset : 0);
@@ -503,13 +610,18 @@ static bool start_new(struct step_runner *y) {
                         y->surveyed_index = 0; /* the survey activates the source again */
                         continue;
                 }
-                list_append(active, &source->active);
+                if ((offset + 1) % WINDOW_STEPS == 0)
+                        list_append(active, &source->active);
+                else
+                        list_prepend(active, &source->active);
                 source->term = y->term;
                 source->next_offset =
                         MAX(offset + 1, MIN(partition_next_live(p, offset), p->next_offset));
                 step->key = (struct step_key){ .partition_id = p->id, .offset = offset };
                 (void) map_insert(&y->steps, &step->key, &step->by_key, NULL);
                 run_start(y, step);
+                if (!step->has_turns)
+                        order_reserve(y, step);
                 return true;
         }
         return false;
@@ -525,23 +637,13 @@ static bool start_due(struct step_runner *y) {
         return true;
 }
 
-/* Returns the first topic of steps, or the next one after @t. */
-static const struct topic *next_topic(const struct step_runner *y, const struct topic *t) {
-        const struct map_node *n =
-                t ? map_next(&t->by_name)
-                  : map_find_ge(&broker_metadata_state(y->broker)->topics, STEP_PREFIX);
-
-        t = n ? CONTAINER_OF(n, struct topic, by_name) : NULL;
-        return t && strncmp(t->name, STEP_PREFIX, strlen(STEP_PREFIX)) == 0 ? t : NULL;
-}
-
 /* Claims the partitions of steps, and drops the receipts of those that were deleted. */
 static void survey(struct step_runner *y) {
         const struct state *metadata = broker_metadata_state(y->broker);
         struct shard *s = y->shard;
 
         y->surveyed_index = metadata->index;
-        for (const struct topic *t = NULL; (t = next_topic(y, t));)
+        for (const struct topic *t = NULL; (t = steps_next_topic(metadata, t));)
                 for (uint32_t i = 0; i < t->n_partitions && step_origin(t->name); i++) {
                         const uint64_t id = t->partitions[i]->id;
                         struct partition *p = state_partition(s->state, id);
@@ -575,24 +677,46 @@ int64_t steps_expiry_ms(const struct shard *s) {
         return shard_expiry_ms(s) - 1000;
 }
 
-/* I5. Resumes the steps whose tally has ended, or has gone with a split. */
-static void review(struct step_runner *y) {
-        const struct state *state = y->shard->state;
+/* I5. Resumes the batches whose tally has ended. */
+static void review_tallies(struct step_runner *y) {
+        struct state *state = y->shard->state;
+        struct batch_tally *t;
 
-        y->reviewed_index = state->index;
-        y->awaits_expiry = false;
-        for (struct map_node *n = map_first(&y->steps); n;) {
+        for (unsigned i = 0; i < TALLIES_PER_TURN &&
+                             (t = list_pop(&state->steps.changed, struct batch_tally, changed));
+             i++) {
+                struct map_node *n =
+                        map_find(&y->steps,
+                                 &(struct step_key){ t->by_step.key[0], true, t->by_step.key[1] });
+                struct step *step = n ? CONTAINER_OF(n, struct step, by_key) : NULL;
+
+                /* Other steps look at their tally in their next attempt. */
+                if (!step || step->state == STEP_RUNNING || step->stalled_usec != 0 ||
+                    t->total != step->total)
+                        continue;
+                if (tally_has_ended(state, t, steps_expiry_ms(y->shard)))
+                        step_wake(y, step);
+                else
+                        step_sleep(y, step);
+        }
+}
+
+/* Resumes the batches whose tally has gone with a split, and the follow-ups that are cancelled or have left the shard. */
+static void review_steps(struct step_runner *y) {
+        struct state *state = y->shard->state;
+
+        state->steps.needs_review = false;
+        MAP_FOREACH(&y->steps, n) {
                 struct step *step = CONTAINER_OF(n, struct step, by_key);
-                struct batch_tally *t = tally_find(state, step->key.partition_id, step->key.offset);
+                const struct step_key *key = &step->key;
 
-                y->awaits_expiry |= t && t->partition->policy.expiring.n > 0;
-                if (step->state == STEP_IDLE &&
-                    (!t || tally_has_ended(state, t, steps_expiry_ms(y->shard))))
-                        step_defer(y, step, 0);
-                n = step->key.is_watch
-                            ? map_next(n)
-                            : map_find_ge(&y->steps,
-                                          &(struct step_key){ step->key.partition_id, true, 0 });
+                if (step->state != STEP_RUNNING && step->stalled_usec == 0 &&
+                    (key->is_watch ? !tally_find(state, key->partition_id, key->offset)
+                                   : !source_of(y, key->partition_id) ||
+                                             job_was_cancelled(&state->groups.jobs,
+                                                               key->partition_id,
+                                                               key->offset)))
+                        step_wake(y, step);
         }
 }
 
@@ -604,15 +728,19 @@ static bool is_working(const struct step_runner *y) {
 
 static bool needs_survey(const struct step_runner *y) {
         return y->surveyed_index != broker_metadata_state(y->broker)->index &&
-               (steps_are_used(y->shard->state) || next_topic(y, NULL));
+               (steps_are_used(y->shard->state) ||
+                steps_next_topic(broker_metadata_state(y->broker), NULL));
 }
 
-static usec_t review_due_usec(const struct step_runner *y) {
-        if (y->steps.n_nodes <= y->due.n_nodes + y->n_runs)
-                return USEC_INFINITY;
-        if (y->reviewed_index != y->shard->state->index)
-                return y->review_usec;
-        return y->awaits_expiry ? y->review_usec + EXPIRY_REVIEW_USEC : USEC_INFINITY;
+static bool has_backlogs(const struct step_runner *y) {
+        return y->backlogs.n_nodes > 0 || !list_is_empty(&y->shard->state->groups.stalled);
+}
+
+/* Until then, a new leader does not know the backlogs behind the stalls that it has found. */
+static bool has_read_all(struct step_runner *y) {
+        y->has_caught_up |= list_is_empty(&y->shard->state->steps.active) &&
+                            y->surveyed_index != 0 && y->n_jobs == 0 && list_is_empty(&y->ready);
+        return y->has_caught_up || io_now(y->broker->io) >= y->term_usec + PASSING_USEC;
 }
 
 static void run_ready(struct step_runner *y) {
@@ -638,12 +766,18 @@ static void follow_term(struct step_runner *y, uint64_t term) {
                 return;
         LIST_FOREACH(&y->calls, c, struct step_call, link)
                 step_call_free(c);
-        LIST_FOREACH(&y->runs, x, struct run, link)
+        LIST_FOREACH(&y->runs, x, struct run, link) {
+                x->step->run = NULL;
                 run_free(x);
+        }
         MAP_FOREACH(&y->steps, n)
                 step_free(y, CONTAINER_OF(n, struct step, by_key));
+        backlogs_clear(y);
+        windows_clear(y);
         y->term = term;
+        y->term_usec = io_now(y->broker->io);
         y->surveyed_index = 0;
+        y->has_caught_up = false;
 }
 
 static void on_timer(_unused_ struct io_timer *t, void *userdata) {
@@ -658,17 +792,26 @@ static void on_timer(_unused_ struct io_timer *t, void *userdata) {
                 y->survey_usec = now + SURVEY_USEC;
                 survey(y);
         }
-        if (is_working(y) && now >= review_due_usec(y)) {
-                y->review_usec = now + REVIEW_USEC +
-                                 y->shard->state->steps.tallies.n_nodes * REVIEW_USEC_PER_TALLY;
-                review(y);
+        if (is_working(y) && now >= y->review_usec && y->shard->state->steps.needs_review) {
+                y->review_usec = now + SURVEY_USEC;
+                review_steps(y);
         }
+        if (is_working(y))
+                review_tallies(y);
         /* New steps and deferred ones take turns. */
-        for (bool has_more = is_working(y); has_more && n < RUNS_MAX && has_room(y); n++) {
+        for (bool has_more = is_working(y); has_more && n < STARTS_PER_TURN && has_room(y); n++) {
                 has_more = start_due(y);
-                has_more |= start_new(y);
+                if (has_more)
+                        run_ready(y); /* which may let the next step of a key follow */
+                has_more = is_working(y) && (start_new(y) || has_more);
         }
         run_ready(y);
+        if (is_working(y) && now >= y->stall_usec && has_backlogs(y)) {
+                y->stall_usec = now + STALL_USEC + y->backlogs.n_nodes * USEC_PER_MSEC / 10;
+                backlogs_review(y, has_read_all(y));
+        }
+        if (y->n_runs == 0 && list_is_empty(&y->shard->state->steps.active))
+                windows_clear(y);
         broker_settle(y->broker);
 }
 
@@ -682,18 +825,23 @@ void step_runner_settle(struct step_runner *y) {
                 return;
         if (needs_survey(y))
                 set_timer(y, y->survey_usec);
-        set_timer(y, review_due_usec(y));
+        if (y->shard->state->steps.needs_review)
+                set_timer(y, y->review_usec);
+        if (!list_is_empty(&y->shard->state->steps.changed))
+                set_timer(y, 0);
+        if (has_backlogs(y))
+                set_timer(y, y->stall_usec);
         due = map_first(&y->due);
         if (!has_room(y))
                 set_timer(y, io_now(y->broker->io) + SLOW_USEC);
-        else if (!list_is_empty(&y->shard->state->steps.active) && y->steps.n_nodes < STEPS_MAX)
+        else if (!list_is_empty(&y->shard->state->steps.active) && may_read_more(y))
                 set_timer(y, 0);
         else if (due)
                 set_timer(y, CONTAINER_OF(due, struct step, by_due)->due_usec);
 }
 
 bool step_runner_is_stuck(const struct step_runner *y) {
-        return y && (y->n_stuck > 0 || y->steps.n_nodes >= STEPS_MAX);
+        return y && (y->n_stuck > 0 || !may_read_more(y));
 }
 
 int step_runner_new(struct broker *b, struct shard *s, struct step_runner **ret) {
@@ -707,6 +855,9 @@ int step_runner_new(struct broker *b, struct shard *s, struct step_runner **ret)
         y->timer_usec = USEC_INFINITY;
         map_init(&y->steps, key_compare);
         map_init(&y->due, due_compare);
+        order_init(y);
+        backlogs_init(y);
+        y->steps_max = STEPS_MAX;
         list_init(&y->runs);
         list_init(&y->ready);
         list_init(&y->calls);

@@ -9,12 +9,18 @@
  *  I2  A step has one attempt at a time. Its finish, its result and the step that continues it are one entry, so a
  *      batch ends once, and has one callback.
  *  I3  A step sends only to the topics in its terms, and only while its owner may do so (jobs/steps.h).
- *  I4  A step that cannot go on is kept, and is tried again without limit. It holds up no other step.
- *  I5  A batch that has a tally costs no I/O while it waits. Other batches look up their jobs one by one.
+ *  I4  A step that cannot go on is kept, and is tried again without limit. It holds up no other step,
+ *      except by I7.
+ *  I5  A batch that has a tally costs nothing while it waits. Other batches look up their jobs one by one.
  *  I6  While transactions are paused for a backup, no step sends anything or is finished.
+ *  I7  The follow-up jobs of one partition of steps that have the same queue and key are appended in the order of their
+ *      steps, and within a step in the order of its list (order.c).
+ *  I8  Steps that wait count towards their queue's size limit, and stall the group that adds to them (backlog.c).
  */
 
 #include "drmqd/core/conn/request.h"
+
+struct topic_partition;
 
 int step_runner_new(struct broker *b, struct shard *s, struct step_runner **ret);
 /* These accept NULL. */
@@ -22,5 +28,26 @@ struct step_runner *step_runner_free(struct step_runner *y);
 /* Call it after every event. */
 void step_runner_settle(struct step_runner *y);
 bool step_runner_is_stuck(const struct step_runner *y);
+/* I8. Returns the size of the steps of @queue that wait. */
+uint64_t step_runner_waiting_bytes(const struct step_runner *y, const char *queue);
+
+/* The use of the shard's limit on unfinished steps, and that limit. */
+uint64_t step_runner_used(const struct step_runner *y);
+uint64_t step_runner_limit(const struct step_runner *y);
+/* I8. These two return false if they have rejected the request. @part_bytes is 0 unless the step is a part. */
+bool step_runner_admit_batch(struct step_runner *y,
+                             struct request *r,
+                             uint64_t partition_id,
+                             size_t part_bytes);
+bool step_runner_admit_forward(struct step_runner *y,
+                               struct request *r,
+                               const struct topic_partition *tp,
+                               const Drmq__Proto__ProduceKey *q);
+/* I8. An acknowledgement with a step is never rejected, but it can stall its group. */
+void step_runner_charge(struct step_runner *y,
+                        struct conn *c,
+                        const char *queue,
+                        const char *group);
 
 void handle_batch_list(struct request *r);
+void handle_step_approve(struct request *r);

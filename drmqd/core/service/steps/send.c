@@ -24,6 +24,8 @@ void step_call_free(struct step_call *c) {
         node_call_cancel(&c->call);
         list_remove(&c->link);
         c->run->n_pending--;
+        if (c->unit)
+                c->unit->n_pending--;
         c->run->runner->n_calls--;
         byte_writer_done(&c->table);
         byte_writer_done(&c->body);
@@ -107,6 +109,9 @@ static void call(const struct step_call *like,
         list_append(&y->calls, &c->link);
         y->n_calls++;
         c->run->n_pending++;
+        c->unit = c->run->unit;
+        if (c->unit)
+                c->unit->n_pending++;
         if (is_silent(y, shard))
                 on_answer(c, DRMQ_ERROR_NOT_LEADER, "The leader of the shard does not respond");
         else
@@ -119,6 +124,9 @@ void step_call_end(struct step_call *c) {
         struct owner o;
         bool is_vouched;
 
+        x->unit = c->unit;
+        if (e == DRMQ_ERROR_TOPIC_FULL && !x->full_queue)
+                x->full_queue = mem_strdup(step_origin(c->topic) ?: c->topic);
         if (e == DRMQ_ERROR_NONE && !c->is_duplicate && c->n_bytes > 0 &&
             step_terms_owner(x->terms, &o, &is_vouched))
                 quota_charge_write(x->runner->broker, owner_user(x->runner->broker, o), c->n_bytes);
@@ -133,6 +141,7 @@ void step_call_end(struct step_call *c) {
                          c->text ?: drmq_error_text(e));
         else if (c->on_done)
                 c->on_done(c);
+        x->unit = NULL;
         step_call_free(c);
 }
 
@@ -206,6 +215,7 @@ struct parcel {
         struct builder builder;
         struct produce_slice row; /* of the open batch */
         const char *group;        /* of a batch */
+        const char *after;
         int error;
 };
 
@@ -316,9 +326,13 @@ static void parcel_send(struct parcel *p,
                         Drmq__Proto__ProduceKey *key) {
         Drmq__Proto__ProduceRequest q = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
         Drmq__Proto__StepOrigin origin = DRMQ__PROTO__STEP_ORIGIN__INIT;
+        uint32_t waiters[STEP_WAITERS_MAX];
         struct run *x = c->run;
 
         parcel_seal(p);
+        origin.after = (char *) (p->after ?: "");
+        origin.waiting = waiters;
+        origin.n_waiting = backlog_list_waiters(x, waiters);
         origin.partition_id = x->step->key.partition_id;
         origin.offset = x->step->key.offset;
         origin.n_rows = (uint32_t) (p->rows.size / sizeof(p->row));
@@ -371,7 +385,7 @@ static int placed_compare(const void *a, const void *b) {
 }
 
 void send_jobs(struct run *x, const struct step_jobs *j) {
-        _cleanup_(mem_freep) struct placed *all = new (struct placed, json_array_size(j->jobs) + 1);
+        _cleanup_(mem_freep) struct placed *all = new (struct placed, j->end - j->first + 1);
         struct topic_partition *const *partitions = j->topic->partitions;
         Drmq__Proto__ProduceKey key = key_of(j->key);
         size_t n = 0;
@@ -380,7 +394,7 @@ void send_jobs(struct run *x, const struct step_jobs *j) {
                 run_fail(x, TROUBLE_PASSING, "the leader is out of memory");
                 return;
         }
-        for (size_t i = 0; i < json_array_size(j->jobs); i++) {
+        for (size_t i = j->first; i < j->end; i++) {
                 const json_t *job = json_array_get(j->jobs, i);
                 const uint32_t number =
                         j->group ? j->partition : place(job, j->key, j->n_partitions);
@@ -397,12 +411,13 @@ void send_jobs(struct run *x, const struct step_jobs *j) {
 
                 parcel_init(&p, x);
                 p.group = j->group;
-                for (; i < n && all[i].shard == all[first].shard; i++)
-                        (void) parcel_add(&p,
-                                          x,
-                                          partitions[all[i].partition]->id,
-                                          json_array_get(j->jobs, all[i].index),
-                                          j->headers);
+                for (; i < n && all[i].shard == all[first].shard; i++) {
+                        const json_t *job = json_array_get(j->jobs, all[i].index);
+
+                        (void) parcel_add(&p, x, partitions[all[i].partition]->id, job, j->headers);
+                        if (j->after && text_of(job, "key"))
+                                p.after = j->after;
+                }
                 c.partition = all[first].partition;
                 c.n_jobs = i - first;
                 parcel_send(&p, &c, partitions[c.partition], &key);

@@ -7,17 +7,14 @@
 #include "auth/access-key.h"
 #include "base/alloc.h"
 #include "batch/partitioner.h"
-#include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/quota.h"
 #include "drmqd/core/service/jobs/job-terms.h"
 #include "drmqd/core/service/jobs/results.h"
 #include "drmqd/core/service/steps/internal.h"
 
-#define KEY_SIZE (sizeof(STEP_KEY_PREFIX) + STEP_ID_SIZE + 32)
-#define PLACE_FORMAT "%" PRIu32 ":%" PRIu64
 /* Beyond these, an attempt makes one call at a time. */
 #define RUN_CALLS_MAX 32u
-#define CALLS_IN_FLIGHT_MAX 256u
+#define CALLS_IN_FLIGHT_MAX 768u
 
 static void fail_malformed(struct run *x, const char *problem) {
         run_fail(x, TROUBLE_LASTING, "the step is malformed: %s", problem);
@@ -29,86 +26,17 @@ static void fail_no_memory(struct run *x) {
 
 /* Gateways make the same keys. */
 static char *
-key_of(const struct run *x, const char *kind, size_t number, char key[static KEY_SIZE]) {
-        (void) snprintf(
-                key, KEY_SIZE, STEP_KEY_PREFIX "%.32s:%s%zu", text_of(x->json, "id"), kind, number);
+key_of(const struct run *x, const char *kind, size_t number, char key[static STEP_KEY_SIZE]) {
+        (void) snprintf(key,
+                        STEP_KEY_SIZE,
+                        STEP_KEY_PREFIX "%.32s:%s%zu",
+                        text_of(x->json, "id"),
+                        kind,
+                        number);
         return key;
 }
 
-/* ---- Rights (I3) ---- */
-
-/* Copies the next word of a list in the terms, and advances *@list. Returns false at its end. */
-static bool next_word(const char **list, char word[static TOPIC_NAME_MAX + 1]) {
-        const size_t n = strcspn(*list, " ");
-
-        (void) snprintf(
-                word, TOPIC_NAME_MAX + 1, "%.*s", (int) MIN(n, (size_t) TOPIC_NAME_MAX), *list);
-        *list += n + ((*list)[n] == ' ');
-        return n > 0;
-}
-
-static bool is_possible_forger(struct run *x, struct owner o) {
-        const struct grants g = owner_grants(x->runner->broker, o);
-        const char *list = step_term(x->terms, STEP_TOPICS);
-        char topic[TOPIC_NAME_MAX + 1];
-
-        if (!grants_could_forge_steps(&g, run_source(x)->topic->name))
-                return false;
-        for (unsigned n = 0; next_word(&list, topic); n++)
-                if (n == STEP_TOPICS_MAX ||
-                    !(grants_rights(&g, RESOURCE_TOPIC, topic) & RIGHT_WRITE)) {
-                        run_fail(
-                                x,
-                                TROUBLE_LASTING,
-                                "the step is from an earlier release, so user %s could have forged it, who may not write to topic %s",
-                                o.name,
-                                topic);
-                        return true;
-                }
-        return false;
-}
-
-/* Earlier releases let clients write to the topics of steps, so nothing proves who has stored a step from before the claim. */
-static bool may_be_forged(struct run *x) {
-        MAP_FOREACH(&auth_state(x->runner->broker)->users, n)
-                if (is_possible_forger(
-                            x,
-                            (struct owner){ SCHEDULE_OWNER_USER,
-                                            CONTAINER_OF(n, struct access_user, by_name)->name,
-                                            NULL }))
-                        return true;
-        return is_possible_forger(x, (struct owner){ SCHEDULE_OWNER_ANONYMOUS, "anonymous", NULL });
-}
-
-/* @group may be NULL. */
-static bool owner_may_send(struct run *x, const char *topic, const char *group) {
-        struct grants g;
-        struct owner o;
-        bool is_vouched;
-
-        if (!step_terms_owner(x->terms, &o, &is_vouched))
-                return true;
-        g = owner_grants(x->runner->broker, o);
-        /* A certificate that only ACLs name is admitted by its connection. */
-        if (!g.is_admitted &&
-            !(is_vouched && o.kind == SCHEDULE_OWNER_ANONYMOUS && strchr(o.name, '=')))
-                run_fail(x,
-                         TROUBLE_LASTING,
-                         "its author %s no longer exists, or may not log in",
-                         o.name);
-        else if (is_vouched ? grants_denied(&g, ACL_TOPIC, topic) & RIGHT_WRITE
-                            : !(grants_rights(&g, RESOURCE_TOPIC, topic) & RIGHT_WRITE))
-                run_fail(x,
-                         TROUBLE_LASTING,
-                         "its author %s may not write to topic %s",
-                         o.name,
-                         topic);
-        else if (group && grants_denied(&g, ACL_GROUP, group) & RIGHT_READ)
-                run_fail(x, TROUBLE_LASTING, "its author %s is denied group %s", o.name, group);
-        else
-                return true;
-        return false;
-}
+/* ---- Admission (I3) ---- */
 
 static bool is_within_quota(struct run *x) {
         struct broker *b = x->runner->broker;
@@ -121,24 +49,9 @@ static bool is_within_quota(struct run *x) {
         return false;
 }
 
-/* As for a client's request to create a queue. A step of an earlier release has no author. */
-static bool owner_may_create(const struct run *x, const char *topic) {
-        const struct broker *b = x->runner->broker;
-        struct grants g;
-        struct owner o;
-        bool is_vouched;
-
-        if (!step_terms_owner(x->terms, &o, &is_vouched))
-                return b->auto_create;
-        g = owner_grants(b, o);
-        return grants_cluster_right(&g, ROLE_ADMIN, RIGHT_CREATE) ||
-               grants_rights(&g, RESOURCE_TOPIC, topic) &
-                       (RIGHT_CREATE | (b->auto_create ? RIGHT_AUTO_CREATE : 0));
-}
-
 /* The queue has been deleted since the step was stored. */
 static void create_queue(struct run *x, const char *name) {
-        if (!owner_may_create(x, name)) {
+        if (!rights_allow_creation(x, name)) {
                 run_fail(x, TROUBLE_LASTING, "topic %s does not exist", name);
                 return;
         }
@@ -156,19 +69,19 @@ admit(struct run *x, const char *name, const char *group, uint32_t *ret_n) {
         uint64_t n;
 
         do {
-                if (!next_word(&topics, word)) {
+                if (!terms_next_word(&topics, word)) {
                         fail_malformed(
                                 x,
                                 "it names a topic for which its author's rights were not checked");
                         return NULL;
                 }
-                (void) next_word(&counts, count);
+                (void) terms_next_word(&counts, count);
         } while (!streq(word, name));
         if (step_origin(name)) {
                 fail_malformed(x, "it sends jobs to a topic of steps");
                 return NULL;
         }
-        if (!owner_may_send(x, name, group))
+        if (!rights_allow_send(x, name, group))
                 return NULL;
         if (!t) {
                 create_queue(x, name);
@@ -181,30 +94,78 @@ admit(struct run *x, const char *name, const char *group, uint32_t *ret_n) {
 
 /* ---- Follow-ups ---- */
 
-/* Sends the next job with an id, or at last all others. Returns true when the unit is done. */
-static bool send_unit(struct run *x, const char *topic, const json_t *jobs) {
-        const bool is_callback = json_is_true(json_object_get(x->json, "callback"));
-        struct step_jobs j = { .jobs = jobs };
+static bool may_call(const struct run *x) {
+        return x->n_pending == 0 ||
+               (x->n_pending < RUN_CALLS_MAX && x->runner->n_calls < CALLS_IN_FLIGHT_MAX);
+}
+
+/* Sends the jobs without an id from the first unsent one up to @end. How a step is cut never changes between attempts. */
+static void send_plain(struct run *x, struct step_jobs j, size_t end) {
+        const bool is_whole = x->unit->first_unsent == 0 && end == json_array_size(j.jobs);
+        const size_t number = (size_t) (x->unit - x->units);
+        char key[STEP_KEY_SIZE];
+
+        if (is_whole)
+                j.key = key_of(x,
+                               json_is_true(json_object_get(x->json, "callback")) ? "c" : "u",
+                               number,
+                               key);
+        else
+                j.key = key_of(x, "s", number * STEP_JOBS_MAX + x->unit->first_unsent, key);
+        j.first = x->unit->first_unsent;
+        j.end = x->unit->first_unsent = end;
+        x->unit->has_unsent_key = false;
+        send_jobs(x, &j);
+        if (x->unit->has_ids || x->unit->has_failed)
+                return;
+        memcpy(x->unit->key, key, sizeof(key));
+        order_on_sending(x);
+}
+
+static void check_unit(struct run *x, const json_t *jobs) {
         struct step_check k = {};
-        char key[KEY_SIZE];
 
-        if (x->n_items == 0 && step_check_jobs(&k, jobs, JOB_MAY_HAVE_ID) < 0) {
+        x->unit->is_checked = true;
+        if (step_check_jobs(&k, jobs, JOB_MAY_HAVE_ID) < 0)
                 fail_malformed(x, k.problem);
-                return true;
-        }
-        j.topic = admit(x, topic, /* group= */ NULL, &j.n_partitions);
-        while (j.topic && x->n_items < json_array_size(jobs)) {
-                const json_t *job = json_array_get(jobs, x->n_items++);
+        for (size_t i = 0; i < json_array_size(jobs); i++)
+                x->unit->has_ids |= text_of(json_array_get(jobs, i), "dedup_id") != NULL;
+}
 
-                if (text_of(job, "dedup_id")) {
+/* Each job with an id needs a call of its own, and the others share one. If a key occurs twice, those calls wait for
+ * each other (I7). */
+static void send_unit(struct run *x, const char *topic, const json_t *jobs) {
+        const bool is_serial = x->step->repeats >> (x->unit - x->units) & 1;
+        struct step_jobs j = { .jobs = jobs };
+        struct run_unit *u = x->unit;
+
+        if (!u->is_checked)
+                check_unit(x, jobs);
+        if (!u->is_admitted && (u->has_failed || !order_admit(x, &j.after)))
+                return;
+        u->is_admitted = true;
+        j.topic = admit(x, topic, /* group= */ NULL, &j.n_partitions);
+        while (j.topic && !u->is_started && may_call(x) && !(is_serial && u->has_failed)) {
+                const json_t *job = json_array_get(jobs, u->n_items);
+                const bool has_key = text_of(job, "key");
+
+                if (job && !text_of(job, "dedup_id")) {
+                        u->has_unsent_key |= has_key;
+                        u->n_items++;
+                } else if (is_serial && (has_key || !job) && u->n_pending > 0)
+                        return;
+                else if (!job) {
+                        send_plain(x, j, u->n_items);
+                        u->is_started = true;
+                } else if (is_serial && has_key && u->has_unsent_key &&
+                           step_term(x->terms, STEP_ORDERED)[0])
+                        send_plain(x, j, u->n_items);
+                else {
                         send_job_with_id(x, j.topic, j.n_partitions, job);
-                        return false;
+                        u->n_items++;
                 }
         }
-        j.key = key_of(x, is_callback ? "c" : "u", x->n_units, key);
-        if (j.topic)
-                send_jobs(x, &j);
-        return true;
+        u->is_started |= !j.topic;
 }
 
 /* Passes a batch on to the steps of its own queue. */
@@ -212,7 +173,7 @@ static void forward_batch(struct run *x, json_t *batch) {
         json_auto_t *copy = json_copy(batch), *step = NULL;
         struct step_topics topics = {};
         struct step_check k = { .topics = &topics };
-        char key[KEY_SIZE], id[KEY_HEX_LENGTH + 1];
+        char key[STEP_KEY_SIZE], id[KEY_HEX_LENGTH + 1];
         const struct topic_partition *tp;
         uint8_t hash[AUTH_PROOF_BYTES];
         const struct topic *queue;
@@ -238,7 +199,7 @@ static void forward_batch(struct run *x, json_t *batch) {
                          text_of(batch, "topic"));
                 return;
         }
-        (void) key_of(x, "u", x->n_units, key);
+        (void) key_of(x, "u", (size_t) (x->unit - x->units), key);
         key_sha256(key, strlen(key), hash);
         (void) key_format_hex(id, hash);
         if (json_object_del(copy, "topic") >= 0 && json_object_del(copy, "group") >= 0)
@@ -250,31 +211,42 @@ static void forward_batch(struct run *x, json_t *batch) {
 static void work_follow_ups(struct run *x, json_t *sends, bool is_first) {
         json_t *batches = json_object_get(x->json, "batches");
         const size_t n_sends = json_object_size(sends), n = n_sends + json_array_size(batches);
+        void *at = json_object_iter(sends);
+        size_t n_done = 0;
 
         if (is_first) {
                 if (!json_is_object(sends) || n > STEP_UNITS_MAX)
                         fail_malformed(x, "it has too many queues");
-                if (x->trouble != TROUBLE_NONE || !is_within_quota(x))
-                        return;
-                x->unit = json_object_iter(sends);
+                else if (is_within_quota(x) && !(x->units = new0(struct run_unit, n + 1)))
+                        fail_no_memory(x);
         }
-        while (x->n_units < n &&
-               (x->n_pending == 0 ||
-                (x->n_pending < RUN_CALLS_MAX && x->runner->n_calls < CALLS_IN_FLIGHT_MAX))) {
-                const bool is_sent = x->step->counted.done >> x->n_units & 1; /* by a gateway */
+        for (size_t i = 0; x->units && i < n; i++, at = json_object_iter_next(sends, at)) {
+                struct run_unit *u = x->unit = x->units + i;
+                uint64_t *done = &x->step->counted.done; /* also by a gateway */
 
-                if (!is_sent && !x->unit)
-                        forward_batch(x, json_array_get(batches, x->n_units - n_sends));
-                else if (!is_sent && !send_unit(x,
-                                                json_object_iter_key(x->unit),
-                                                json_object_iter_value(x->unit)))
+                if (!(*done >> i & 1) && !u->is_started && may_call(x)) {
+                        if (at)
+                                send_unit(x, json_object_iter_key(at), json_object_iter_value(at));
+                        else
+                                forward_batch(x, json_array_get(batches, i - n_sends));
+                        u->is_started |= !at;
+                }
+                if (u->is_started && u->n_pending == 0 && !u->has_failed)
+                        *done |= UINT64_C(1) << i;
+                if (!(*done >> i & 1))
                         continue;
-                x->unit = json_object_iter_next(sends, x->unit);
-                x->n_units++;
-                x->n_items = 0;
+                if (!u->has_left)
+                        order_leave_unit(x->runner, x->step, i);
+                u->has_left = true;
+                n_done++;
         }
-        if (x->n_pending == 0 && x->trouble == TROUBLE_NONE)
+        x->unit = NULL;
+        if (x->n_pending > 0 || x->trouble != TROUBLE_NONE)
+                return;
+        if (n_done == n)
                 run_finish(x, /* result= */ NULL, 0, /* next= */ NULL);
+        else
+                run_fail(x, TROUBLE_IDLE, "an earlier job with the same key has not been sent");
 }
 
 /* ---- Sending a batch ---- */
@@ -316,8 +288,10 @@ static void on_part_sent(struct step_call *c) {
         if (c->has_offset &&
             plan_add_range(c->run->step->ranges, c->partition, c->offset, c->n_jobs) < 0)
                 fail_no_memory(c->run);
-        else
+        else {
+                backlog_on_part_sent(c->run, c->run->part_text.size);
                 pass_part(c->run);
+        }
 }
 
 static void
@@ -328,10 +302,11 @@ send_part(struct run *x, const char *queue, const json_t *jobs, size_t number, u
                 RESULT_HEADER_KEEP, json_sprintf("%" PRIu64, keep_ms),
                 RESULT_HEADER_GROUP, run_group(x));
         /* clang-format on */
-        char key[KEY_SIZE];
+        char key[STEP_KEY_SIZE];
         struct step_jobs j = {
                 .key = key_of(x, "p", number, key),
                 .jobs = jobs,
+                .end = json_array_size(jobs),
                 .headers = headers,
                 .group = run_group(x),
                 .on_done = on_part_sent,
@@ -395,7 +370,7 @@ static void work_batch(struct run *x, const json_t *batch, bool is_first) {
                     !describe_batch(x,
                                     mem_asprintf(PLACE_FORMAT, source->number, step->key.offset),
                                     (uint64_t) total) ||
-                    !owner_may_send(x, queue, run_group(x)) || !is_within_quota(x))
+                    !rights_allow_send(x, queue, run_group(x)) || !is_within_quota(x))
                         return;
         }
         while (step->n_passed < 2 * n) {
@@ -588,7 +563,7 @@ static bool begin(struct run *x) {
         else if (!text_of(x->json, "id") || !run_group(x)[0])
                 fail_malformed(x, "it has no id or no group");
         else
-                return step->key.offset >= p->steps->claimed_end || !may_be_forged(x);
+                return rights_begin(x);
         return false;
 }
 
