@@ -3,6 +3,7 @@
 /* Produce requests with an Idempotency-Key header or with ids. The brokers keep both; see drmq_send_once(3). */
 
 #include "base/alloc.h"
+#include "base/text/senders.h"
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/backend/produce.h"
 #include "drmq-gateway/server/server.h"
@@ -94,9 +95,16 @@ static void pump_ids(void *userdata) {
 
 int produce_with_ids(struct produce *p, const char *key) {
         struct http_request *q = p->request;
+        const char *others = p->is_ingest ? NULL : http_header(q, "Drmq-Other-Senders");
 
         if (key && check_key(q, key) < 0)
                 return -EINVAL;
+        if (others && !senders_parse(others, &(struct senders){}))
+                return http_fail(
+                        q,
+                        400,
+                        "Drmq-Other-Senders must list up to %u senders, as POST /outbox/report returns them.",
+                        SENDERS_MAX);
         /* The operations keep copies of the messages. */
         p->queue = server_charge(q, q->body_size + sizeof(*p->queue)) ? new (struct id_queue, 1)
                                                                       : NULL;
@@ -109,6 +117,7 @@ int produce_with_ids(struct produce *p, const char *key) {
                              .until_finished = p->until_finished,
                              .token = key ? fingerprint_bytes(FINGERPRINT_START, key, strlen(key))
                                           : 0,
+                             .other_senders = others,
                              .needs_topic = p->needs_topic },
                 .on_ready = pump_ids,
                 .userdata = p,

@@ -20,7 +20,7 @@ struct queue {
         size_t n_requests, n_running;
         size_t n_sent, n_max; /* the sizes of this batch and the next */
         usec_t success_usec;
-        char topic[];
+        char topic[]; /* followed by options.other_senders */
 };
 
 struct id_send {
@@ -52,7 +52,8 @@ static int queue_compare(const void *key, const struct map_node *n) {
         const struct once_config *c = key;
 
         return CMP(pack_options(c), pack_options(&q->options))
-                       ?: strcmp(c->messages->topic, q->topic);
+                       ?: strcmp(c->messages->topic, q->topic)
+ ?: strcmp(c->other_senders ?: "", q->options.other_senders ?: "");
 }
 
 void id_batcher_init(struct id_batcher *b) {
@@ -246,9 +247,9 @@ static void on_timer(_unused_ struct io_timer *t, void *userdata) {
 static struct queue *
 queue_get(struct id_batcher *b, struct roster *roster, const struct once_config *config) {
         struct map_node *n = map_find(&b->queues, config);
-        const char *topic = config->messages->topic;
+        const char *topic = config->messages->topic, *others = config->other_senders ?: "";
         struct queue *q = n ? CONTAINER_OF(n, struct queue, node)
-                            : mem_alloc0(sizeof(*q) + strlen(topic) + 1);
+                            : mem_alloc0(sizeof(*q) + strlen(topic) + strlen(others) + 2);
 
         if (n || !q)
                 return q;
@@ -258,6 +259,9 @@ queue_get(struct id_batcher *b, struct roster *roster, const struct once_config 
         q->n_max = PRODUCE_IDS_MAX;
         q->timer = (struct io_timer){ .on_timer = on_timer, .userdata = q };
         memcpy(q->topic, topic, strlen(topic) + 1);
+        if (config->other_senders)
+                q->options.other_senders =
+                        memcpy(q->topic + strlen(topic) + 1, others, strlen(others) + 1);
         list_init(&q->sends);
         (void) map_insert(&b->queues, config, &q->node, NULL);
         return q;

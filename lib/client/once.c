@@ -39,7 +39,7 @@ struct once {
         struct roster *roster;
         struct call call;
         usec_t deadline_usec;
-        char *topic, *key;
+        char *topic, *key, *other_senders;
         uint64_t fingerprint;
         enum partitioner partitioner;
         bool is_id, ignores_keys, has_priority, needs_topic, until_finished;
@@ -443,6 +443,7 @@ static void once_send(struct once *o, uint64_t shard) {
         key.fingerprint = o->is_id ? (o->fingerprint & ~PARTITION_BITS) | o->items->partition
                                    : o->fingerprint;
         key.is_id = o->is_id;
+        key.other_senders = o->other_senders ?: key.other_senders;
         key.max_age_ms = o->max_age_ms;
         key.until_finished = o->until_finished;
         key.n_partitions = o->n_partitions;
@@ -693,7 +694,8 @@ int once_new(struct roster *c, const struct once_config *config, struct once **r
         call_init(&o->call, on_call_done, o);
         o->topic = mem_strdup(config->messages[0].topic);
         o->key = mem_strdup(config->key);
-        if (!o->topic || !o->key) {
+        o->other_senders = config->other_senders ? mem_strdup(config->other_senders) : NULL;
+        if (!o->topic || !o->key || (config->other_senders && !o->other_senders)) {
                 once_free(o);
                 return -ENOMEM;
         }
@@ -709,6 +711,7 @@ struct once *once_free(struct once *o) {
         call_done(&o->call);
         byte_writer_done(&o->table);
         slice_done(&o->body);
+        mem_free(o->other_senders);
         mem_free(o->places);
         mem_free(o->headers);
         mem_free(o->bytes);

@@ -50,6 +50,7 @@ struct once_config {
         /* With until_finished: a number for each message, which is the same when its send is repeated. Optional. */
         const uint64_t *tokens;
         struct once_origin origin; /* of the only message */
+        const char *other_senders; /* optional: as in ProduceKey */
         usec_t deadline_usec;
         /* Optional. It is not called within once_new(), and must not free the request. */
         void (*on_done)(void *userdata);

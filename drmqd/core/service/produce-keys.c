@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/crc32c.h"
 #include "base/text/job-result.h"
+#include "base/text/senders.h"
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
@@ -18,12 +19,15 @@
 /* How the job libraries begin the job of a task. */
 #define TASK_PREFIX "{\"task\":\""
 
+/* A batch from an outbox has a random key with this prefix, which workers with any login may repeat. */
+#define OUTBOX_KEY_PREFIX "drmq-outbox:"
+
 #define REPEAT_MS_MAX (INT64_C(10) * 60 * 1000)
 
 /* Owned keys are hashed with the topic's name, and its id is added afterwards, so that a mirror can exchange it.
  * Earlier ones are hashed with the id. */
 struct hasher {
-        struct hmac by_name, by_id;
+        struct hmac by_name, by_id, others[SENDERS_MAX];
         const struct shard *shard;
         uint64_t topic_id;
         int64_t now_ms;
@@ -34,6 +38,8 @@ struct hasher {
         int64_t *times; /* of the messages, if the request has no tokens */
         size_t n_tokens, n_times, next_time;
 };
+
+_Static_assert(SENDER_NAME_MAX == USER_NAME_MAX, "a sender is a user");
 
 static bool has_prefix(const void *text, size_t n, const char *prefix) {
         return n >= strlen(prefix) && memcmp(text, prefix, strlen(prefix)) == 0;
@@ -96,10 +102,17 @@ bool produce_keys_is_known(const struct produce_keys *ks,
         if (sent && (sent->n_results > 0 || is_elsewhere(ks, sent, s)))
                 return report_key(sent, ret);
         if (claim->is_held) {
-                const uint64_t fingerprint = k ? k->fingerprint : x->fingerprint;
+                const uint64_t fingerprint = k && !x->is_foreign ? k->fingerprint : x->fingerprint;
 
                 ret->fingerprint = le64_of((fingerprint & ~ID_PARTITION_BITS) | claim->partition);
                 ret->end_offset = le64_of(claim->offset + 1);
+                return true;
+        }
+        if (k &&
+            x->is_foreign) { /* the other's fingerprint would reveal whether its content is the same */
+                (void) report_key(k, ret);
+                ret->fingerprint = le64_of((x->fingerprint & ~ID_PARTITION_BITS) |
+                                           (k->fingerprint & ID_PARTITION_BITS));
                 return true;
         }
         if (!k || !ks->until_finished || claim->key.hash == 0)
@@ -180,6 +193,34 @@ static bool try_hash(struct produce_keys *ks,
         return ticket > 0 || produce_keys_is_known(ks, ks->n, h->shard, h->now_ms, &known);
 }
 
+/* Returns whether another sender has used the next id. Like FRAME_JOB_FIND, it reveals only the positions of jobs. */
+static bool try_others(struct produce_keys *ks, const struct hasher *h, const void *id, size_t n) {
+        struct produce_key *x = ks->keys + ks->n;
+        const struct state *state = h->shard->state;
+
+        for (size_t i = 0; i < ks->others->n && x->job.hash != 0; i++) {
+                uint8_t digest[AUTH_PROOF_BYTES];
+                struct key_hash hash;
+                const struct key *k;
+                uint64_t ticket;
+
+                hmac_compute(h->others + i, id, n, digest);
+                hash = key_hash_bind(digest, h->topic_id);
+                ticket = head_key_ticket(&h->shard->head, &hash);
+                k = keys_find(&state->keys, &hash, h->now_ms);
+                if (k && k->n_results > 0 &&
+                    !job_record_at(
+                            &state->groups.ids, k->results->partition_id, k->results->offset))
+                        k = NULL;
+                if (ticket == 0 && !k)
+                        continue;
+                ks->ticket = MAX(ks->ticket, ticket);
+                x->hash = hash;
+                return ks->has_foreign = x->is_foreign = true;
+        }
+        return false;
+}
+
 /* Clients of 0.7 send no tokens, but they give a message the time of the first attempt, and repeat it unchanged. A time
  * that is old or round may be the application's own, and so be that of another send. Returns 0 if there is no token. */
 static uint64_t token_of_message(const struct hasher *h, uint64_t fingerprint, size_t i) {
@@ -218,7 +259,8 @@ static void add_key(struct produce_keys *ks, struct hasher *h, const void *text,
         if (ks->until_finished)
                 add_token(ks, h, text, n);
         if ((h->tries_both && !ks->until_finished && try_hash(ks, h, !is_named, text, n)) ||
-            try_hash(ks, h, is_named, text, n))
+            try_hash(ks, h, is_named, text, n) ||
+            (!ks->until_finished && try_others(ks, h, text, n)))
                 ks->has_duplicate = true;
         if (h->separates_requests && (!ks->is_id || has_prefix(text, n, KEY_AUTO_PREFIX)))
                 ks->owner_flags = ks->keys[ks->n].owner_flag = KEY_OWNER_REQUESTS;
@@ -290,18 +332,55 @@ static bool has_room_for_jobs(const struct request *r,
                                                    limit);
 }
 
+/* Each key has a claim for the request's sender, and one for each other sender. */
+static struct produce_keys *keys_allocate(size_t n, const char *others) {
+        static const struct senders none = {};
+        const size_t n_claims = n * (others[0] ? 1 + SENDERS_MAX : 1);
+        struct produce_keys *ks = mem_alloc0(sizeof(*ks) + n * sizeof(ks->keys[0]) +
+                                             n_claims * sizeof(ks->claims[0]) +
+                                             (others[0] ? sizeof(struct senders) : 0));
+
+        if (!ks)
+                return NULL;
+        ks->claims = (void *) (ks->keys + n);
+        ks->others = others[0] ? (void *) (ks->claims + n_claims) : &none;
+        return ks;
+}
+
+/* Returns false if the list is malformed, or the client may not look up the topic's ids. */
+static bool read_others(struct produce_keys *ks,
+                        struct hasher *h,
+                        const struct request *r,
+                        const char *topic,
+                        const char *text) {
+        if (!text[0])
+                return true;
+        if (!r->conn || !conn_may(r->conn, RIGHT_DESCRIBE, RESOURCE_TOPIC, topic) ||
+            !senders_parse(text, (struct senders *) ks->others))
+                return false;
+        for (size_t i = 0; i < ks->others->n; i++)
+                scope_init(h->others + i,
+                           topic,
+                           strlen(topic) + 1,
+                           ks->others->names[i],
+                           /* is_id= */ true);
+        return true;
+}
+
 int produce_keys_new(const struct request *r,
                      struct shard *s,
                      const Drmq__Proto__ProduceKey *q,
                      struct produce_keys **ret) {
         const size_t n_max = MIN(q->ids.len / LISTED_ID_BYTES_MIN + 1, (size_t) PRODUCE_IDS_MAX);
-        _cleanup_(mem_freep) struct produce_keys *ks =
-                mem_alloc0(sizeof(*ks) + n_max * (sizeof(ks->keys[0]) + sizeof(ks->claims[0])));
+        _cleanup_(mem_freep) struct produce_keys *ks = keys_allocate(n_max, q->other_senders);
         const struct state *metadata = broker_metadata_state(r->broker);
         const char *topic = state_topic_partition(metadata, q->topic_id)->topic->name;
         const bool is_of_step = metadata->cluster.feature_level >= FEATURE_LEVEL_STEPS &&
                                 !q->is_id && has_prefix(q->key.data, q->key.len, STEP_KEY_PREFIX);
+        const bool is_of_outbox = r->type == FRAME_STEP_APPEND &&
+                                  has_prefix(q->key.data, q->key.len, OUTBOX_KEY_PREFIX);
         const char *user = is_of_step                      ? STEP_KEY_PREFIX
+                           : is_of_outbox                  ? OUTBOX_KEY_PREFIX
                            : r->type == FRAME_STEP_FORWARD ? q->step->user
                                                            : produce_keys_user(&r->conn->principal);
         const struct keys *stored = &s->state->keys;
@@ -322,7 +401,8 @@ int produce_keys_new(const struct request *r,
 
         if (!ks)
                 return -ENOMEM;
-        ks->claims = (void *) (ks->keys + n_max);
+        if (!read_others(ks, &h, r, topic, q->other_senders))
+                return -EBADMSG;
         /* An earlier leader may have known of the level before this node does. */
         if (metadata->cluster.feature_level >= FEATURE_LEVEL_KEY_OWNERS || stored->n_owned > 0)
                 ks->owner = KEY_OWNER_SHARED + (uint64_t) crc32c(0, user, strlen(user));
@@ -366,12 +446,25 @@ must_ask_others(const struct produce_keys *ks, size_t i, const struct request *r
                ((k->fingerprint ^ x->fingerprint) & ID_PARTITION_BITS) != 0;
 }
 
+/* Returns the number of claims. Claim i is for the id of key i % ks->n. */
+static size_t claim_for_others(struct produce_keys *ks) {
+        struct id_claim *claim = ks->claims + ks->n;
+
+        for (size_t k = 0; k < ks->others->n; k++)
+                for (size_t i = 0; i < ks->n; i++, claim++) {
+                        *claim = ks->claims[i];
+                        claim->key.sender = job_key_of(ks->others->names[k], "", 0).sender;
+                }
+        return (size_t) (claim - ks->claims);
+}
+
 bool produce_keys_check_jobs(struct produce_keys *ks,
                              struct request *r,
                              struct shard *s,
                              const Drmq__Proto__ProduceKey *q,
                              void (*handler)(struct request *r)) {
         const struct id_guard guard = { s, ks->topic_id, .is_ordinary = !ks->until_finished };
+        size_t n;
 
         if (!ks->records_jobs || ks->ticket > 0)
                 return true;
@@ -380,8 +473,12 @@ bool produce_keys_check_jobs(struct produce_keys *ks,
                 /* A request with a known id stores nothing, and the client repeats the rest. */
                 for (size_t i = 0; !ks->has_duplicate && i < ks->n; i++)
                         ks->claims[i].asks_others = must_ask_others(ks, i, r, s);
-                if (!id_guard_check(r, &guard, ks->claims, ks->n, handler))
+                n = claim_for_others(ks);
+                if (!id_guard_check(r, &guard, ks->claims, n, handler))
                         return false;
+                for (size_t i = ks->n; i < n; i++)
+                        if (ks->claims[i].is_held && !ks->claims[i % ks->n].is_held)
+                                ks->claims[i % ks->n] = ks->claims[i];
         }
         for (size_t i = 0; i < ks->n; i++)
                 ks->has_holder |= ks->claims[i].is_held;

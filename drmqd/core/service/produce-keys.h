@@ -9,12 +9,14 @@
 #include "proto/id-list.h"
 
 struct principal;
+struct senders;
 
 struct produce_key {
         struct key_hash hash;
         uint64_t fingerprint;
         uint64_t owner_flag; /* KEY_OWNER_REQUESTS or 0 */
         bool has_message;    /* in a list of ids */
+        bool is_foreign;     /* @hash is that of another sender, who has used the id */
         struct job_key job;  /* its hash is 0 if the id is not recorded (state/groups/job-ids.h) */
         /* The key of this send of an id that lasts until its job has finished. It recognizes a repeated request. */
         bool has_token;
@@ -35,14 +37,15 @@ struct produce_keys {
         const struct request *request;
         const Drmq__Proto__ProduceRequest *redrive; /* its message, if that has an origin */
         struct id_claim *claims;                    /* one for each key; part of this allocation */
-        bool has_duplicate, has_holder;
+        const struct senders *others;               /* ProduceKey.other_senders; likewise */
+        bool has_duplicate, has_holder, has_foreign;
         uint64_t ticket; /* of the last duplicate that is in flight; 0: none is */
         size_t n;
         struct produce_key keys[];
 };
 
 /* The topic of @q must exist. Free the result with mem_free().
- * Return: 0; -EBADMSG the list of ids is malformed or does not match the batches; -ENOMEM. */
+ * Return: 0; -EBADMSG a list is malformed, or the ids do not match the batches; -ENOMEM. */
 int produce_keys_new(const struct request *r,
                      struct shard *s,
                      const Drmq__Proto__ProduceKey *q,

@@ -127,8 +127,8 @@ static void on_key_applied(struct waiter *waiter, int error) {
         if (error >= 0 && ks->until_finished && ks->ticket > 0)
                 produce_judge(
                         w->request); /* the job that was in flight may have finished already */
-        else if (error >= 0 &&
-                 (ks->is_list || ks->has_holder || (ks->until_finished && ks->has_duplicate)))
+        else if (error >= 0 && (ks->is_list || ks->has_holder || ks->has_foreign ||
+                                (ks->until_finished && ks->has_duplicate)))
                 answer_list(w);
         else if (!k)
                 fail_on_shard(w->request,
