@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """What the outbox costs its database. outbox.py calls this. The forwarders run in threads."""
 import contextlib
+import logging
 import os
 import re
 import subprocess
@@ -68,6 +69,7 @@ def measure_load(postgres, node, scale):
     def tool(*words):
         return subprocess.check_output(["drmqctl", "-b", node.brokers, *words], text=True).strip()
 
+    logging.disable()
     with psycopg.connect(autocommit=True) as connection:
         sql = connection.execute
         sql("CREATE TABLE plain (LIKE drmq_outbox INCLUDING ALL EXCLUDING INDEXES, PRIMARY KEY (seq))")
