@@ -300,6 +300,13 @@ static struct offsets *claims_of(struct coordinator *c, uint64_t group_id) {
         return &c->claims[c->n_claims++].offsets;
 }
 
+bool coordinator_is_claimed(struct coordinator *c, uint64_t group_id, uint64_t offset) {
+        for (size_t i = 0; i < c->n_claims; i++)
+                if (c->claims[i].group_id == group_id)
+                        return offsets_has(&c->claims[i].offsets, offset);
+        return false;
+}
+
 int coordinator_claim(struct coordinator *c, const struct group_settle *q) {
         struct group *g = groups_find_id(&c->shard->state->groups, q->group_id);
         struct offsets *claims;

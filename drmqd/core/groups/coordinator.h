@@ -84,6 +84,8 @@ void coordinator_wait(struct coordinator *c,
  * Return: 1; 0 its lease has ended, or somebody else has claimed it; -ENOMEM.
  */
 int coordinator_claim(struct coordinator *c, const struct group_settle *q);
+/* While a barrier runs: whether an earlier one of this turn has claimed the message. */
+bool coordinator_is_claimed(struct coordinator *c, uint64_t group_id, uint64_t offset);
 
 /* Whether the last failed attempt at a message ended because its worker died. */
 bool coordinator_saw_crash(const struct group *g, uint64_t offset);

@@ -345,7 +345,7 @@ static void on_acknowledged(struct sim_flows *f, const struct flow_slot *s) {
         TRACE(f, "write %u ends with %" PRIu32, s->write, code);
         if (code == DRMQ_ERROR_NONE)
                 flow_on_written(&f->ledger, s->write);
-        else if (code == DRMQ_ERROR_STALE_LEASE && !s->call.in_doubt)
+        else if (code == DRMQ_ERROR_STALE_LEASE)
                 flow_on_refused(&f->ledger, s->write);
 }
 

@@ -16,6 +16,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "base/messages.h"
 #include "batch/builder.h"
 #include "drmqd/core/conn/principal.h"
@@ -298,8 +299,9 @@ static int claim(struct result_store *x) {
                         .last = le64_get(row->first_offset),
                         .delivery = le32_get(row->delivery),
                 };
-                const int r =
-                        x->items[i].is_acked ? coordinator_claim(x->shard->coordinator, &q) : 0;
+                const int r = x->items[i].is_acked ? coordinator_claim(x->shard->coordinator, &q)
+                                                             ?: BUG(RESULT_UNCLAIMED)
+                                                   : 0;
 
                 if (r < 0)
                         return r;
@@ -412,6 +414,16 @@ static int fill_proposal(struct result_store *x, struct proposal *p, int64_t tim
         return outcomes_add(p, n, s, &operations, ticket, time_ms);
 }
 
+/* I2. A repetition that runs at the same barrier as its original waits for the outcome of that. */
+static bool has_rival(const struct result_store *x) {
+        for (const struct settle_row *row = x->rows; row < x->rows + x->n; row++)
+                if (coordinator_is_claimed(x->shard->coordinator,
+                                           le64_get(row->group_id),
+                                           le64_get(row->first_offset)))
+                        return true;
+        return false;
+}
+
 static void on_barrier(struct group_barrier *barrier, int error) {
         struct result_store *x = CONTAINER_OF(barrier, struct result_store, barrier);
         unsigned n_results = 0;
@@ -419,6 +431,10 @@ static void on_barrier(struct group_barrier *barrier, int error) {
         int64_t time_ms;
         int n;
 
+        if (error >= 0 && has_rival(x)) {
+                coordinator_wait(x->shard->coordinator, barrier, on_barrier);
+                return;
+        }
         if (error >= 0 && !place(x)) {
                 result_store_free(x);
                 return;
