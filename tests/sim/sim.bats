@@ -306,6 +306,14 @@ exercised() {
         found retry-ignores-id flow-restarts unique
 }
 
+@test "planted: a lease that has ended stores a result" {
+        found result-unclaimed flow-restarts result
+}
+
+@test "planted: each leader has its own key for a follow-up" {
+        found step-new-key flows chain
+}
+
 @test "planted: a batch counts a delivered job as ended" {
         found batch-skips-leased flow-restarts batch
 }

@@ -178,6 +178,33 @@ static void check_id(const struct comparison *c, unsigned n) {
         }
 }
 
+/* ---- Chains ---- */
+
+static void check_order(const struct comparison *c, unsigned n) {
+        const struct flow_job *jobs = c->ledger->jobs, *j = jobs + n;
+        const struct flow_write *w = c->ledger->writes + j->write;
+
+        for (unsigned earlier = 1; j->key && earlier < n; earlier++) {
+                const struct flow_job *e = jobs + earlier;
+                const struct flow_write *ew = c->ledger->writes + e->write;
+                const struct flow_place a = c->found[earlier].place, b = c->found[n].place;
+
+                if (e->kind != FLOW_FOLLOW_UP || c->found[earlier].n_copies == 0 ||
+                    e->key != j->key || e->queue != j->queue ||
+                    jobs[ew->job].queue != jobs[w->job].queue ||
+                    c->found[ew->job].place.partition != c->found[w->job].place.partition)
+                        continue;
+                if (ew != w && ew->known_usec >= w->sent_usec)
+                        sim_skipped(c->verdict, "chain-order");
+                else
+                        EXPECT("chain-order",
+                               a.offset < b.offset,
+                               "follow-up %u has overtaken follow-up %u",
+                               n,
+                               earlier);
+        }
+}
+
 /* ---- Batches ---- */
 
 /* Whether the batch must count the member as a success. After a retry, it must if it was still waiting for another. */
@@ -254,6 +281,8 @@ static void check_job(const struct comparison *c, unsigned n) {
                                    f->n_copies == has_write(c, j->write),
                                    n,
                                    f->n_copies > 0 ? "is stored without its cause" : "is missing");
+        if (j->kind == FLOW_FOLLOW_UP && f->n_copies > 0)
+                check_order(c, n);
 }
 
 void flow_survey_judge(const struct flow_survey *s,

@@ -69,7 +69,7 @@ static const struct sim_checker checkers[] = {
         { "unique", "flows", false },
         { "result", "flows", false },
         { "chain", "flows", false },
-        { "chain-order", NULL, false },
+        { "chain-order", "flows", false },
         { "batch", "flows", false },
         { "cancel", "flows", false },
         { "retry", "flows", false },

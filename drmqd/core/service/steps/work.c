@@ -6,6 +6,7 @@
 
 #include "auth/access-key.h"
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "batch/partitioner.h"
 #include "drmqd/core/conn/quota.h"
 #include "drmqd/core/service/jobs/job-terms.h"
@@ -102,7 +103,8 @@ static bool may_call(const struct run *x) {
 /* Sends the jobs without an id from the first unsent one up to @end. How a step is cut never changes between attempts. */
 static void send_plain(struct run *x, struct step_jobs j, size_t end) {
         const bool is_whole = x->unit->first_unsent == 0 && end == json_array_size(j.jobs);
-        const size_t number = (size_t) (x->unit - x->units);
+        const size_t number = (size_t) (x->unit - x->units) +
+                              (BUG(STEP_NEW_KEY) ? STEP_UNITS_MAX * x->runner->shard->led_term : 0);
         char key[STEP_KEY_SIZE];
 
         if (is_whole)
