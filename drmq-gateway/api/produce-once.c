@@ -8,7 +8,6 @@
 #include "drmq-gateway/backend/produce.h"
 #include "drmq-gateway/server/server.h"
 #include "input/id-queue.h"
-#include "proto/id-list.h"
 
 static void on_sent(void *userdata) {
         struct produce *p = userdata;
@@ -115,8 +114,7 @@ int produce_with_ids(struct produce *p, const char *key) {
                 .options = { .partitioner = p->partitioner,
                              .window_ms = p->id_window_ms,
                              .until_finished = p->until_finished,
-                             .token = key ? fingerprint_bytes(FINGERPRINT_START, key, strlen(key))
-                                          : 0,
+                             .request_key = key,
                              .other_senders = others,
                              .needs_topic = p->needs_topic },
                 .on_ready = pump_ids,

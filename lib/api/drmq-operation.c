@@ -23,6 +23,7 @@
 #include "client/once.h"
 #include "client/result-wait.h"
 #include "client/topic-cache.h"
+#include "proto/id-list.h"
 
 #define LEASE_USEC_MAX (12 * USEC_PER_HOUR)
 #define DELAY_USEC_MAX (30 * USEC_PER_DAY)
@@ -417,12 +418,14 @@ int operation_send_with_id(drmq_client *c,
                            const struct drmq_outgoing *message,
                            uint8_t priority,
                            drmq_operation **ret) {
+        const char *key = options->request_key;
+        const uint64_t token = key ? fingerprint_bytes(FINGERPRINT_START, key, strlen(key)) : 0;
         const struct once_config config = { .key = id,
                                             .is_id = true,
                                             .needs_topic = options->needs_topic,
                                             .until_finished = options->until_finished,
                                             .other_senders = options->other_senders,
-                                            .tokens = options->token != 0 ? &options->token : NULL,
+                                            .tokens = key ? &token : NULL,
                                             .origin = { options->origin_partition_id,
                                                         options->origin_offset,
                                                         options->letter_partition_id },

@@ -7,10 +7,10 @@
 
 struct id_options {
         enum drmq_partitioner partitioner;
-        uint32_t window_ms;  /* an id counts only for this time; 0: no limit */
-        bool needs_topic;    /* never create the topic */
-        bool until_finished; /* an id counts only while its job is unfinished */
-        uint64_t token; /* with until_finished: the same for a repetition of the request; 0: none */
+        uint32_t window_ms;      /* an id counts only for this time; 0: no limit */
+        bool needs_topic;        /* never create the topic */
+        bool until_finished;     /* an id counts only while its job is unfinished */
+        const char *request_key; /* optional, with until_finished: the same in a repeated request */
         const char *other_senders; /* optional: their ids count too (base/text/senders.h) */
         /* Of a redrive: where the message died (a partition id of 0: unknown), and the partition of its letter. */
         uint64_t origin_partition_id, origin_offset, letter_partition_id;
