@@ -207,6 +207,15 @@ static const struct sim_focus focuses[] = {
                 .value_bytes_max = 100,
         },
         {
+                .name = "flow-crashes",
+                .fault_usec = 15 * USEC_PER_SEC,
+                .n_servers = 1,
+                .parts = SIM_PART_FLOWS,
+                .acts = ACT(CRASH_IN_OPERATION),
+                .pause_max_usec = 200 * USEC_PER_MSEC,
+                .value_bytes_max = 100,
+        },
+        {
                 .name = "flow-full-disks",
                 .fault_usec = 15 * USEC_PER_SEC,
                 .n_servers = 1,

@@ -311,7 +311,7 @@ exercised() {
 }
 
 @test "planted: each leader has its own key for a follow-up" {
-        found step-new-key flows chain
+        found step-new-key flow-crashes chain
 }
 
 @test "planted: a batch counts a delivered job as ended" {
