@@ -122,17 +122,17 @@ def job_ids(app):
 
 @bystander(period=3)
 def reused_ids(app):
-    """Jobs share one id, each with another key. A send is a duplicate while the last job is unfinished."""
+    """Jobs share one id, each with another key. A send returns the last job while that is unfinished."""
     topic = app.topic()
 
     def run(numbers, report):
+        last = None
         for n in map(int, numbers):
-            while True:
-                done = app.cluster.run("drmq-send", topic, "--id", "shared", "--until-finished", "-k", n, n,
-                                       check=False, environment=app.cluster.variables("drmq.env"))
-                if done.returncode or "duplicate" not in done.stderr:
-                    break
+            command = "drmq-send", topic, "--id", "shared", "--until-finished", "--offsets", "-k", n, n
+            variables = app.cluster.variables("drmq.env")
+            while (done := app.cluster.run(*command, check=False, environment=variables)).stdout == last:
                 time.sleep(0.1)
+            last = done.stdout or last
             if done.returncode:
                 report(f"error {n}: drmq-send exits with {done.returncode}: {done.stderr}")
                 report(f"unsure {n}")
