@@ -48,6 +48,7 @@ class Cluster:
                     self.admin("acl", "allow", user, "read" if user == READER else "read,write,manage", kind, "*")
                 self.tokens[user] = self.admin("tokens", "create", user).strip()
                 (self.directory / user).write_text(self.tokens[user])
+            self.await_metadata()
             yield self
         finally:
             self.stop(*self.processes, kill=True)
@@ -116,6 +117,11 @@ class Cluster:
         done = self.tool(None, "drmqctl", *arguments)
         assert done.returncode == 0, f"drmqctl {arguments}: {done.stderr}"
         return done.stdout
+
+    def await_metadata(self) -> None:
+        """Nodes learn of a change at different times. Each catches up before it lists the topics."""
+        for node in NODES:
+            self.admin("topics", "list", f"--brokers=unix:{self.directory}/{node}.socket")
 
     def request(self, method: str, path: str, body: object, headers: dict[str, str],
                 connection: http.client.HTTPConnection | None = None) -> Reply:

@@ -336,8 +336,10 @@ class Machine(RuleBasedStateMachine):
     def limited(self, topic: str, setting: str, size: int) -> Iterator[None]:
         self.history.append(f"(while {topic} has {setting}={size})")
         self.http.call(ADMIN, "PATCH", f"/topics/{topic}/settings", {setting: size})
+        self.cluster.await_metadata()
         yield
         self.http.call(ADMIN, "PATCH", f"/topics/{topic}/settings", {setting: None})
+        self.cluster.await_metadata()
 
     @step(name=via("large"), q=queues, options=options)
     def send_too_large(self, name: str, q: int, options: dict[str, Any]) -> None:
