@@ -9,6 +9,7 @@ import confluent_kafka
 
 import library
 from kinds import CODECS, Message, to_json
+from node import until
 
 WAYS_IN = {}
 TIMED = {"expiring", "expired", "due", "delayed"}
@@ -97,3 +98,17 @@ def http_bytes(node, topic, m):
     with node.request("POST", f"/topics/{topic}/produce?{urllib.parse.urlencode(query)}", m.value,
                       {"Content-Type": "application/octet-stream"}):
         pass
+
+
+@way_in(cannot=COMPRESSED | {"tombstone", "binary", "headers", "null header", "timestamp", "largest"})
+def follow_up(node, topic, m):
+    def end():
+        return node.get(f"/topics/{topic}/partitions/0")["next_offset"]
+
+    optional = {"key": None if m.key is None else m.key.decode(), "delay_ms": m.delay_ms, "ttl_ms": m.ttl_ms}
+    job = {"topic": topic, "value": m.value.decode()} | {k: v for k, v in optional.items() if v is not None}
+    before, queue = end(), "/consumer-groups/chain/topics/parents"
+    node.post("/topics/parents/produce", {"value": "parent"})
+    lease = node.post(f"{queue}/receive", {"wait_ms": 60_000})["messages"][0]["lease"]
+    node.post(f"{queue}/ack", {"lease": lease, "follow_ups": [{"jobs": [job]}]})
+    until(lambda: end() > before)

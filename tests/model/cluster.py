@@ -16,7 +16,7 @@ from typing import Any
 import waiting
 
 LIMIT = 120  # seconds, for anything that must happen
-STALL = 10  # seconds; the libraries repeat a request after 15
+STALL = 4  # seconds; a library with a short timeout gives up on a request after 5
 NODES = "1", "2", "3"
 USERS = "alice", "bob"
 READER = "eve"
@@ -137,7 +137,7 @@ class Cluster:
 
 
 class Proxy(http.server.ThreadingHTTPServer):
-    """It also shortens long polls, so that no receive of a stopped worker is left to take a later job."""
+    """It also shortens long polls and drops late ones, so that a stopped worker takes no later job."""
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__((cluster.host, 0), Forwarder)
@@ -146,6 +146,7 @@ class Proxy(http.server.ThreadingHTTPServer):
         self.error: BaseException | None = None
         self.active: set[object] = set()
         self.receives = 0
+        self.worked_queue: str | None = None
 
     @contextlib.contextmanager
     def running(self) -> Iterator["Proxy"]:
@@ -181,6 +182,8 @@ class Forwarder(http.server.BaseHTTPRequestHandler):
         headers = {name: value for name, value in self.headers.items() if name.lower() != "content-length"}
         proxy.active.add(self)
         try:
+            if is_receive and not self.path.endswith(f"/{proxy.worked_queue}/receive"):
+                raise ConnectionAbortedError
             with contextlib.closing(http.client.HTTPConnection(proxy.cluster.gateway, timeout=LIMIT)) as upstream:
                 with proxy.cluster.timing():
                     body = re.sub(rb'"wait_ms": ?\d{3,}', b'"wait_ms":50', body) if is_receive else body

@@ -103,15 +103,18 @@ class Http(Interface):
                        delay_ms=job.delay * HOUR_MS, ttl_ms=job.expires * TTL_MS,
                        headers=job.keep_result and not job.batch and {"drmq-keep-result-ms": str(HOUR_MS)})
 
+    def key(self, job: Job) -> str | None:
+        """An ordinary id makes a repetition safe by itself."""
+        return uuid.uuid4().hex if not job.id or job.until_finished and self.proxy.on_loss else None
+
     def send(self, queue: Queue, job: Job, patience: float = LIMIT) -> tuple[Position | None, bool | None]:
         path = f"/topics/{queue}/produce" + "?dedup_until=finished" * job.until_finished
-        key = uuid.uuid4().hex if job.until_finished and self.proxy.on_loss or not job.id else None
-        reply = self.call(job.user, "POST", path, self.message(job), key)
+        reply = self.call(job.user, "POST", path, self.message(job), self.key(job))
         return (reply["partition"], reply["offset"]), "duplicate" in reply
 
     def send_many(self, queue: Queue, jobs: list[Job]) -> list[tuple[Position, bool]]:
         path = f"/topics/{queue}/produce" + "?dedup_until=finished" * jobs[0].until_finished
-        rows = self.call(jobs[0].user, "POST", path, [self.message(job) for job in jobs])["results"]
+        rows = self.call(jobs[0].user, "POST", path, [self.message(job) for job in jobs], self.key(jobs[0]))["results"]
         return [((row["partition"], row["offset"]), "duplicate" in row) for row in rows]
 
     def send_batch(self, user: str, queue: Queue, batch: Batch) -> str:
@@ -398,7 +401,8 @@ class Library(Interface):
         request = dict(operation=operation, queue=queue.name, login=login, seconds=patience, **arguments)
         assert self.process.stdin and self.process.stdout
         print(json.dumps(request), file=self.process.stdin, flush=True)
-        reply = json.loads(self.process.stdout.readline() or '{"error": "The library\'s process has ended"}')
+        with self.cluster.timing():
+            reply = json.loads(self.process.stdout.readline() or '{"error": "The process has ended"}')
         if "error" in reply:
             raise Rejected(reply.get("status") or 400, reply["error"])
         return reply.get("value")
@@ -437,13 +441,14 @@ class Library(Interface):
 
     @contextlib.contextmanager
     def work(self, user: str, queue: Queue, plan: Plan) -> Iterator[Callable[[], list[Delivery]]]:
-        receives = self.proxy.receives
+        receives, self.proxy.worked_queue = self.proxy.receives, queue.name
         self.call("work", user, queue, **plan._asdict())
         try:
             waiting.until(lambda: self.call("seen", user, queue) or self.proxy.receives > receives, LIMIT)
             yield lambda: [Delivery(*row) for row in self.call("seen", user, queue)]
         finally:
             self.call("stop", user, queue)
+            self.proxy.worked_queue = None
             waiting.until(lambda: not self.proxy.active, LIMIT)
 
     def show(self, user: str, queue: Queue, text: str | int) -> dict[str, Any]:

@@ -24,7 +24,7 @@ from interfaces import (HOUR_MS, LISTED, SIZE_LIMIT, TTL_MS, Delivery, Library, 
                         position_of)
 from rules import UNFINISHED, WAITING, Batch, Job, Position, Queue, Violation, require
 
-PENDING = os.environ.get("MODEL_PENDING", "ids steps nack order batch").split()
+PENDING = os.environ.get("MODEL_PENDING", "ids steps nack order").split()
 T = TypeVar("T")
 ADMIN = USERS[0]
 SPLITS_MAX = 6  # for each cluster, because every shard stays
@@ -119,7 +119,7 @@ class Machine(RuleBasedStateMachine):
 
     def eventually(self, check: Callable[[], T]) -> T:
         """Waits for what the cluster does in the background. It is less patient while it shrinks a failure."""
-        deadline, pause = time.monotonic() + (3 if self.failures else 45), 0.002
+        deadline, pause = time.monotonic() + (3 if len(self.failures) > 1 else 45), 0.002
         for is_last in iter(lambda: time.monotonic() > deadline, None):
             try:
                 return check()
@@ -297,16 +297,18 @@ class Machine(RuleBasedStateMachine):
         else:
             queue.place(stored, position)
 
-    @step(2, name=via("send_many"), q=queues, many=st.lists(options, min_size=2, max_size=4))
-    def send_many(self, name: str, q: int, many: list[dict[str, Any]]) -> None:
+    @step(2, name=via("send_many"), q=queues, many=st.lists(options, min_size=2, max_size=4), is_lost=seldom)
+    def send_many(self, name: str, q: int, many: list[dict[str, Any]], is_lost: bool) -> None:
         """All jobs have an id, or none. A repeated id keeps its key, because partitions have no common order."""
         queue, first = self.queues[q], many[0]
         shared = {"user": first["user"], "until_finished": first["until_finished"]}
         jobs = [self.new_job(name, one | shared | {"id": first["id"] and (one["id"] or "x")}) for one in many]
         for job in jobs:
             job.key = next(other for other in jobs if other is job or job.id and other.id == job.id).key
-        for job, reply in zip(jobs, self.do(name, "send_many", queue, jobs), strict=True):
-            self.check_sent(queue, job, queue.send(job), *reply)
+        with self.losing(is_lost) as also:
+            replies = self.do(name, "send_many", queue, jobs, also=also)
+        for job, (position, is_duplicate) in zip(jobs, replies, strict=True):
+            self.check_sent(queue, job, queue.send(job), position, None if is_lost else is_duplicate)
 
     @step(6, name=via("send"), q=queues, options=options)
     def send(self, name: str, q: int, options: dict[str, Any]) -> None:
@@ -440,8 +442,6 @@ class Machine(RuleBasedStateMachine):
     def end_lease(self, held: tuple[str, Queue, Job, str], how: str, chain: list[Job] = []) -> None:
         name, queue, job, lease = held
         error = f"error of {job}"
-        if how == "ack" and job.batch and name != "http" and "batch" in PENDING:
-            how = "fail"
         if how == "ack":
             result = f"result of {job}" if job.keep_result and name == "http" else None
             follow_ups = [(self.other(queue), one) for one in chain if name in gaps.having("chain")]
@@ -505,7 +505,7 @@ class Machine(RuleBasedStateMachine):
             name, queue, job, lease = old
             if name == "sqs" and job.state in WAITING and queue in self.queues:
                 if [one for one in self.old_leases if one[2] is job][-1] is old and job.state == "ready":
-                    self.end_lease(old, "ack") if not job.batch or "batch" not in PENDING else None
+                    self.end_lease(old, "ack")
                 return
             arguments = ("ack", USERS[1], queue, lease, None, []) if acknowledges else (
                 "fail", USERS[1], queue, lease, "late", True)
@@ -539,14 +539,16 @@ class Machine(RuleBasedStateMachine):
         also = tuple(word for word in ["as_task"] * as_task + ["chain"] * chains if name in gaps.having(word))
         outcome = "ack" if outcome == "opaque" and name == "tools" else outcome  # any output is a result
         plan = Plan(outcome, "as_task" in also, self.other(queue).name if "chain" in also else None)
-        with self.do(name, "work", USERS[1], queue, plan, also=also) as deliveries:
-            self.run_worker(queue, plan, deliveries)
+        if queue.available() or name != "tools":  # drmq-recv would be stopped before it has joined
+            with self.do(name, "work", USERS[1], queue, plan, also=also) as deliveries:
+                self.run_worker(queue, plan, deliveries)
+            self.history.append("(the worker has stopped)")
 
     @step(q=queues, is_full=seldom)
     def pipeline(self, q: int, is_full: bool) -> None:
         """drmq-recv --exec --to stores each output once, and waits while its target is full."""
         queue, target, plan = self.queues[q], f"output{next(self.serials)}", Plan("ack")
-        if not queue.available() or queue.batches and "batch" in PENDING:
+        if not queue.available():
             return
         self.tools.call(ADMIN, "drmqctl", "topics", "create", target, "--with", queue,
                         "--partitions", queue.partitions)
@@ -558,6 +560,7 @@ class Machine(RuleBasedStateMachine):
                 deliveries = stack.enter_context(work)
                 self.eventually(lambda: require(not is_full or "full" in self.tools.worker_log(), "No warning"))
             jobs = self.run_worker(queue, plan, deliveries, keeps_results=False)
+        self.history.append("(the worker has stopped)")
         output = sorted(self.tools.call(ADMIN, "drmq-recv", target, "-e").splitlines())
         same("The output", output, sorted(["first"] * queue.partitions + [f'"result of {job}"' for job in jobs]))
         self.http.call(ADMIN, "DELETE", f"/topics/{target}")
@@ -753,8 +756,9 @@ class Machine(RuleBasedStateMachine):
 
         if does and Machine.splits < SPLITS_MAX:
             self.history.append(f"(split {queue}:{partition} from shard {(old := shard())})")
-            Machine.splits += 1
-            self.cluster.admin("shards", "split", old, f"{queue}:{partition}")
+            Machine.splits, command = Machine.splits + 1, ("drmqctl", "shards", "split", old, f"{queue}:{partition}")
+            # The previous split may still be ending.
+            waiting.until(lambda: not self.cluster.tool(None, *command).returncode or shard() != old, LIMIT)
             waiting.until(lambda: shard() != old, LIMIT)
             self.counts["splits", "done"] += 1
 

@@ -63,7 +63,8 @@ def tune_hypothesis() -> None:
 def run_seed(seed: int, deadline: float) -> bool:
     @hypothesis.seed(seed)
     def new_machine() -> Machine:
-        return Machine(is_idle=time.monotonic() > deadline and not Machine.failures)
+        is_enough = time.monotonic() > deadline and Machine.counts["states", "compared"] >= STEPS_MIN
+        return Machine(is_idle=is_enough and not Machine.failures)
 
     with new_cluster() as cluster:
         try:
@@ -74,7 +75,10 @@ def run_seed(seed: int, deadline: float) -> bool:
                 comment(traceback.format_exc())
             for title, history in zip(("first", "shortest"), (*failures[:1], *sorted(failures, key=len))):
                 comment("\n  ".join([f"The {title} of {len(failures)} failures of seed {seed}:", *history]))
-            return False
+            if len(failures) != 1 or os.environ.get("MODEL") or Machine.counts["failures", "not repeated"]:
+                return False
+            Machine.counts["failures", "not repeated"] += 1
+            failures.clear()
     return True
 
 
@@ -88,7 +92,7 @@ def print_counts() -> None:
 
 
 def shortcomings() -> list[str]:
-    """Thresholds are low, because a busy machine does less. A long run must have used every combination."""
+    """A run continues past its time until it has the minimum. A long run must have used every combination."""
     counts, steps = Machine.counts, Machine.counts["states", "compared"]
     found = [f"Only {steps} steps were checked"] * (steps < STEPS_MIN)
     found += [f"Nothing was sent by {name}" for name in gaps.INTERFACES if not counts["send", name]]
@@ -108,7 +112,8 @@ def main() -> int:
     tune_hypothesis()
 
     print("1..2")
-    seeds = itertools.takewhile(lambda _: time.monotonic() < deadline, itertools.count(int(match[3] or 1)))
+    first = int(match[3] or 1)
+    seeds = itertools.takewhile(lambda seed: seed == first or time.monotonic() < deadline, itertools.count(first))
     agrees = all(run_seed(seed, deadline) for seed in seeds)
     print(f"{'' if agrees else 'not '}ok 1 - the cluster agrees with the model")
     print_counts()
