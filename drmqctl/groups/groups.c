@@ -993,7 +993,11 @@ static int groups_commit(char **args, size_t n_args, void *userdata) {
 }
 
 static int parse_delay(const struct options *o, _unused_ int key, const char *value) {
-        return options_delay(o, value, &arg_delay_usec);
+        const int r = options_delay(o, value, &arg_delay_usec);
+
+        /* For libdrmq, 0 means the group's back-off. */
+        arg_delay_usec = MAX(arg_delay_usec, USEC_PER_MSEC);
+        return r;
 }
 
 static const struct verb_option why_options[] = {

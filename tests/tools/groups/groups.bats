@@ -76,6 +76,13 @@ give_up() {
         says 'does not belong to an existing group'
 }
 
+@test "nack --delay 0 replaces the back-off" {
+        drmq-send "$topic" a
+        drmqctl groups nack --delay 0 "$(drmq-recv "$topic" -g "$group" --backoff 1h --no-commit -n 1 -f %l)"
+        run_timeout drmq-recv "$topic" -g "$group" -n 1
+        prints a
+}
+
 @test "ack and nack by the lease that drmq-recv prints; one that has ended changes nothing" {
         seq 4 | drmq-send "$topic"
         hold 4
