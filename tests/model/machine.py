@@ -7,7 +7,6 @@ draws the same steps whichever choices the cluster makes.
 """
 import collections
 import contextlib
-import os
 import functools
 import itertools
 import time
@@ -24,7 +23,6 @@ from interfaces import (HOUR_MS, LISTED, SIZE_LIMIT, TTL_MS, Delivery, Library, 
                         position_of)
 from rules import UNFINISHED, WAITING, Batch, Job, Position, Queue, Violation, require
 
-PENDING = os.environ.get("MODEL_PENDING", "ids steps nack order").split()
 T = TypeVar("T")
 ADMIN = USERS[0]
 SPLITS_MAX = 6  # for each cluster, because every shard stays
@@ -174,7 +172,6 @@ class Machine(RuleBasedStateMachine):
         require(actual == expected, f"{queue} lists {sorted(actual - expected)}, not {sorted(expected - actual)}")
         require(len(rows) == len(listed), f"{queue} lists a job twice: {rows}")
         for job in queue.jobs:
-            job.follows = None if "order" in PENDING else job.follows
             if row := listed.get(job.name):
                 queue.place(job, position_of(row["job"]))
                 same(f"The key and priority of {job}", (row["key"], row["priority"]), (job.key, job.priority))
@@ -270,7 +267,7 @@ class Machine(RuleBasedStateMachine):
         job = Job(next(self.names) + suffix, **{k: v for k, v in options.items() if (k, name) not in gaps.GAPS})
         if is_fifo(self.queues[0]):  # a message needs a group, and has no delay or priority
             job.key, job.delay, job.priority = job.key or ("a" if name == "sqs" else None), False, 0
-        job.until_finished &= bool(job.id) and "ids" not in PENDING
+        job.until_finished &= bool(job.id)
         return job
 
     def send_job(self, name: str, queue: Queue, job: Job, is_lost: bool = False, then_run: bool = False) -> Job:
@@ -314,18 +311,22 @@ class Machine(RuleBasedStateMachine):
     def send(self, name: str, q: int, options: dict[str, Any]) -> None:
         self.send_job(name, self.queues[q], self.new_job(name, options))
 
-    @step(3, name=via("id"), q=queues, index=indexes, options=options)
-    def send_id_again(self, name: str, q: int, index: int, options: dict[str, Any]) -> None:
-        jobs = [job for job in self.queues[q].jobs if job.id]
-        if earlier := pick([job for job in jobs if job.state not in UNFINISHED] * 2 + jobs, index):
-            again = {"user": earlier.user, "id": earlier.id, "until_finished": earlier.until_finished}
-            self.send_job(name, self.queues[q], self.new_job(name, options | again))
+    @step(4, name=via("id"), q=queues, index=indexes, options=options,
+          then=st.sampled_from(["", "retry_all", "redrive"]))
+    def send_id_again(self, name: str, q: int, index: int, options: dict[str, Any], then: str) -> None:
+        """Prefers the id of a dead letter, which is then retried, and otherwise that of a finished job."""
+        queue = self.queues[q]
+        jobs = [job for job in queue.jobs if job.id]
+        finished = [job for job in jobs if job.state not in UNFINISHED]
+        if earlier := pick([job for job in jobs if job.has_letter] or finished or jobs, index):
+            self.send_job(name, queue, self.new_job(name, options | {"user": earlier.user, "id": earlier.id}))
+            self.compare()
+            if then and earlier.has_letter:
+                self.change_letters("http" if index % 2 else "tools", then, ADMIN, queue)
 
     @step(2, name=via("lost_response"), q=queues, options=options, then_run=st.booleans())
     def send_and_lose_response(self, name: str, q: int, options: dict[str, Any], then_run: bool) -> None:
         job = self.new_job(name, options)
-        if job.until_finished and "ids" in PENDING:
-            return
         if name != "sqs" or is_fifo(self.queues[q]):  # a standard queue stores a repetition again, as at Amazon
             self.send_job(name, self.queues[q], job, True, then_run)
 
@@ -346,7 +347,7 @@ class Machine(RuleBasedStateMachine):
     @step(name=via("large"), q=queues, options=options)
     def send_too_large(self, name: str, q: int, options: dict[str, Any]) -> None:
         """A rejected job does not use up its id."""
-        queue, job = self.queues[q], self.new_job(name, options | ({"id": None} if "ids" in PENDING else {}), "large")
+        queue, job = self.queues[q], self.new_job(name, options, "large")
         if not queue.original(job):
             with self.limited(queue.name, "max_message_bytes", SIZE_LIMIT):
                 same("The response", self.attempt(name, "send", queue, job, also=("large",)), "large")
@@ -360,7 +361,7 @@ class Machine(RuleBasedStateMachine):
 
     @step(name=via("full"), q=queues, options=options)
     def send_to_full_queue(self, name: str, q: int, options: dict[str, Any]) -> None:
-        queue, job = self.queues[q], self.new_job(name, options | ({"id": None} if "ids" in PENDING else {}))
+        queue, job = self.queues[q], self.new_job(name, options)
         if not queue.original(job):
             self.fill(queue)
             with self.limited(queue.name, "max_partition_bytes", 1):
@@ -457,7 +458,7 @@ class Machine(RuleBasedStateMachine):
             self.do(name, "extend", USERS[1], queue, lease, 1000)
             queue.fail(job, None, False)
         else:
-            has_backoff = how == "fail" and name != "sqs" or name == "tools" and "nack" in PENDING
+            has_backoff = how == "fail" and name != "sqs"
             self.do(name, "fail", USERS[1], queue, lease, error, has_backoff)
             queue.fail(job, None if name == "sqs" else error, has_backoff)
 
@@ -653,7 +654,7 @@ class Machine(RuleBasedStateMachine):
         text, job = self.target(name, user, queue, queue.having(*states), index, form)
         with self.losing(is_lost and name in gaps.having("lost_response")) as also:
             reply = self.attempt(name, operation, user, queue, text, also=also)
-        if job and text in ("1", "2") and name != "python" and name != "node" and "ids" not in PENDING:
+        if job and text in ("1", "2") and name != "python" and name != "node":
             if queue.with_id(user, text) not in (None, job):
                 require(self.interfaces[name].warning, f"{text} is also the id of another job, but there is no warning")
         if not job:
@@ -684,11 +685,14 @@ class Machine(RuleBasedStateMachine):
     @step(3, name=via("retry_all"), operation=st.sampled_from(["retry_all", "redrive"] * 2 + ["purge_letters"]),
           user=users, q=queues)
     def change_all_letters(self, name: str, operation: str, user: str, q: int) -> None:
-        queue = self.queues[q]
+        self.change_letters(name, operation, user, self.queues[q])
+
+    def change_letters(self, name: str, operation: str, user: str, queue: Queue) -> None:
         if letters := queue.letters():
             count = self.do(name if name in gaps.having(operation) else "tools", operation, user, queue)
             apply = {"retry_all": queue.retry, "redrive": queue.redrive, "purge_letters": queue.delete_letter}
             results = [apply[operation](job) for job in letters]
+            self.counts["dead letters", "kept for their id"] += results.count("id-in-use")
             same("The number of jobs", count, results.count("retried"), None)
 
     def set_paused(self, name: str, queue: Queue, is_paused: bool) -> None:
@@ -721,8 +725,6 @@ class Machine(RuleBasedStateMachine):
     @step(q=queues)
     def delete_and_create(self, q: int) -> None:
         old = self.queues[q]
-        if any(batch.state == "running" for batch in old.batches) and "steps" in PENDING:
-            return
         if old.deaths:  # they would stay, under positions that no job has
             self.do("tools", "purge_letters", ADMIN, old)
         self.do(self.creator, "delete", ADMIN, old)
