@@ -11,6 +11,7 @@
 #include "base/alloc.h"
 #include "base/text/base64.h"
 #include "base/text/format.h"
+#include "base/text/senders.h"
 #include "dlq/job-text.h"
 #include "dlq/letters.h"
 
@@ -192,9 +193,16 @@ static int find_job(struct http_request *q, drmq_client *c) {
                 return http_fail(q, 400, "\"job\" must be the id or the position of a job.");
         (void) warn_of_ambiguity(q, c, job, &warnings);
         if (strncmp(job, "id:", strlen("id:")) == 0) {
+                const char *senders = http_header(q, "Drmq-Senders") ?: "";
                 int64_t complete_ms;
 
-                r = client_search_job(c, q->topic, job + strlen("id:"), &id, &complete_ms);
+                if (!senders_parse(senders, &(struct senders){}))
+                        return http_fail(
+                                q,
+                                400,
+                                "Drmq-Senders must list up to %u senders, as POST /outbox/report returns them.",
+                                SENDERS_MAX);
+                r = client_search_job(c, q->topic, job + strlen("id:"), senders, &id, &complete_ms);
                 if (r == 0)
                         return reply_unknown_id(q, c, complete_ms);
         } else

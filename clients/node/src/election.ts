@@ -7,7 +7,7 @@ const [LEASE_MS, RENEW_MS, KEEP_MS] = [5000, 2000, 60_000];
 export const FOLLOW_MS = 250; // for each forwarder
 const FOLLOW_MS_MAX = 10_000;
 export const REGISTER_MS = 60_000;
-const [SENDER_MS, SENDERS_MAX] = [30 * 86_400_000, 16];
+const [SENDER_MS, SENDERS_MAX] = [30 * 86_400_000, 15]; // besides the forwarder's own
 const [LEADER, QUEUE] = ["leader", "queue:"];
 
 const upsert = (database: Database, name: Raw, ms: number, status: number | null = null) =>

@@ -263,9 +263,9 @@ export class Forwarder {
     }
   }
 
-  /** Records this forwarder's user before it sends. Returns the header that names the others, if it matters. */
-  async #shareIds(database: Database, rows: Row[]): Promise<Record<string, string> | undefined> {
-    if (!database.isCurrent) return undefined;
+  /** Records this forwarder's user before it sends. Returns it and the others, if they matter. */
+  async #shareIds(database: Database, rows: Row[]): Promise<string[]> {
+    if (!database.isCurrent) return [];
     if (performance.now() >= (this.#nextTimes.get("sender") ?? 0)) {
       const reply = await this.#postReport({}).catch((error: GatewayError) => {
         if (error.retriable && !this.#sender) throw error; // otherwise the cluster is older, or the user cannot send
@@ -273,18 +273,18 @@ export class Forwarder {
       if (reply) await addSender(database, (this.#sender = reply.sender));
       this.#nextTimes.set("sender", performance.now() + (this.#sender ? REGISTER_MS : 1000));
     }
-    const others = this.#sender && rows.some((row) => row.hasChosenId || row.sentMs) ? await otherSenders(database, this.#sender) : [];
-    return others.length > 0 ? { "Drmq-Other-Senders": others.join() } : undefined;
+    return this.#sender && rows.some((row) => row.hasChosenId || row.sentMs) ? [this.#sender, ...(await otherSenders(database, this.#sender))] : [];
   }
 
   async #forward(database: Database, name: Raw, rows: Row[]): Promise<void> {
     const [begin, batches] = [performance.now(), [] as Row[][]];
     try {
       if (!this.#created.has(name) || rows.some((row) => row.sentMs)) await this.#create(name); // the topic may have been deleted
-      const headers = await this.#shareIds(database, rows);
+      const senders = await this.#shareIds(database, rows);
+      const headers = senders.length > 1 ? { "Drmq-Other-Senders": senders.slice(1).join() } : undefined;
       for (const row of rows) {
         if (row.sentMs && row !== rows[0] && this.#elapsed > CLAIM_MS / 2) break;
-        if (row.sentMs && !(await this.#wasNotStored(row, row.sentMs))) continue;
+        if (row.sentMs && !(await this.#wasNotStored(row, row.sentMs, senders))) continue;
         // A request cannot be repeated in parts if its ids end with their jobs.
         if (row.untilFinished || !batches.at(-1) || batches.at(-1)?.[0].untilFinished) batches.push([]);
         batches.at(-1)?.push(row);
@@ -301,11 +301,12 @@ export class Forwarder {
     }
   }
 
-  /** Rule 3. Otherwise the row is stored or held. */
-  async #wasNotStored(row: Row, sentMs: number): Promise<boolean> {
+  /** Rule 3. Otherwise the row is stored or held. An unrelated user's job with the same id must not count. */
+  async #wasNotStored(row: Row, sentMs: number, senders: string[]): Promise<boolean> {
+    const headers = senders.length > 0 && row.hasChosenId ? { "Drmq-Senders": senders.join() } : undefined;
     const find = (id: string) => {
       const path = `${topicPath(row.queue)}/jobs/find?job=id:${encodeURIComponent(Buffer.from(id).toString())}`;
-      return this.client.connection.gateway.once<Found>({ method: "GET", path, timeout: CLAIM_MS }).catch((error: GatewayError): Found => {
+      return this.client.connection.gateway.once<Found>({ method: "GET", path, headers, timeout: CLAIM_MS }).catch((error: GatewayError): Found => {
         if (![400, 403, 404, 501].includes(error.status) || (error.status === 403 && id !== row.jobId)) throw error;
         return error.problem;
       });

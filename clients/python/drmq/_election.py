@@ -24,7 +24,7 @@ FOLLOW_SECONDS, FOLLOW_SECONDS_MAX = 0.25, 10.0  # the first is for each forward
 REGISTER_SECONDS = 60.0
 KEEP_SECONDS = 60.0
 SENDER_MS = 30 * 86_400_000
-SENDERS_MAX = 16
+SENDERS_MAX = 15  # besides the forwarder's own
 LEADER, QUEUE = b"leader", b"queue:"
 
 

@@ -313,8 +313,8 @@ class Forwarder:
                         "ids_per_task", one_line(task), one_line(owners[job]), row.job_id,
                     )
 
-    def _share_ids(self, database: Database, rows: list[Row]) -> dict[str, str]:
-        """Records this forwarder's user before it sends. Returns the header that names the others, if it matters."""
+    def _share_ids(self, database: Database, rows: list[Row]) -> list[str]:
+        """Records this forwarder's user before it sends. Returns it and the others, if they matter."""
         if database.is_current and time.monotonic() >= self._next_times.get("sender", 0):
             try:
                 self._sender = self._post_report()["sender"]
@@ -324,9 +324,8 @@ class Forwarder:
                     raise
             self._next_times["sender"] = time.monotonic() + (REGISTER_SECONDS if self._sender else 1)
         if not self._sender or not database.is_current or not any(row.has_chosen_id or row.sent_ms for row in rows):
-            return {}
-        others = other_senders(database, self._sender)
-        return {"Drmq-Other-Senders": ",".join(others)} if others else {}
+            return []
+        return [self._sender, *other_senders(database, self._sender)]
 
     def _forward(self, database: Database, name: bytes, rows: list[Row]) -> None:
         begin, ready = time.monotonic(), list[Row]()
@@ -335,11 +334,12 @@ class Forwarder:
             if any(row.sent_ms for row in rows):
                 queue._created_on = None  # the topic may have been deleted
             queue._create()
-            headers = self._share_ids(database, rows)
+            senders = self._share_ids(database, rows)
+            headers = {"Drmq-Other-Senders": ",".join(senders[1:])} if senders[1:] else {}
             for row in rows:
                 if row.sent_ms and row is not rows[0] and self._elapsed_ms() > CLAIM_MS / 2:
                     break
-                if not row.sent_ms or self._was_not_stored(queue, row):
+                if not row.sent_ms or self._was_not_stored(queue, row, senders):
                     ready.append(row)
             # A request cannot be repeated in parts if its ids end with their jobs.
             for _, batch in itertools.groupby(ready, lambda row: row.until_finished and row):
@@ -353,12 +353,14 @@ class Forwarder:
             for row in rows:
                 row.error = row.error or one_line(error)
 
-    def _was_not_stored(self, queue: Queue, row: Row) -> bool:
-        """Rule 3. Otherwise the row is stored or held."""
+    def _was_not_stored(self, queue: Queue, row: Row, senders: list[str]) -> bool:
+        """Rule 3. Otherwise the row is stored or held. An unrelated user's job with the same id must not count."""
+        headers = {"Drmq-Senders": ",".join(senders)} if senders and row.has_chosen_id else {}
 
         def find(id: str) -> dict[str, Any]:
+            path = f"{queue._path}/jobs/find?job=id:{quote(id, safe='', errors='replace')}"
             try:
-                return queue._request("GET", f"{queue._path}/jobs/find?job=id:{quote(id, safe='', errors='replace')}")
+                return queue._gateway.once("GET", path, timeout=CLAIM_MS / 1000, headers=headers)
             except GatewayError as error:
                 if error.status not in (400, 403, 404, 501):
                     raise

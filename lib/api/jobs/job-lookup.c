@@ -62,6 +62,7 @@ static int on_found(int r, const ProtobufCMessage *answer, void *userdata) {
 int client_search_job(drmq_client *c,
                       const char *topic,
                       const char *id,
+                      const char *senders,
                       struct drmq_job_id *ret,
                       int64_t *ret_complete_ms) {
         Drmq__Proto__JobFindRequest q = DRMQ__PROTO__JOB_FIND_REQUEST__INIT;
@@ -78,6 +79,7 @@ int client_search_job(drmq_client *c,
         r = client_find_topic(c, topic, &t);
         if (r < 0)
                 return r;
+        q.senders = (char *) senders;
         q.id = (ProtobufCBinaryData){ .data = (uint8_t *) id, .len = strlen(id) };
         q.partition_id = client_keep(c, t->n_partitions * sizeof(uint64_t));
         s.numbers = client_keep(c, t->n_partitions * sizeof(uint32_t));
@@ -109,7 +111,7 @@ int client_search_job(drmq_client *c,
 }
 
 int client_find_job(drmq_client *c, const char *topic, const char *id, struct drmq_job_id *ret) {
-        return client_search_job(c, topic, id, ret, &(int64_t){ 0 });
+        return client_search_job(c, topic, id, /* senders= */ "", ret, &(int64_t){ 0 });
 }
 
 static const char *keep_text(struct search *s, const void *p, size_t n) {

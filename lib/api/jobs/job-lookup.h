@@ -8,10 +8,12 @@
 /* Finds the first position of the newest job with @id. The caller's own jobs come before those of other users.
  * Return: 1; 0 there is none, which drmq_client_error() says; an error of libdrmq. */
 int client_find_job(drmq_client *c, const char *topic, const char *id, struct drmq_job_id *ret);
-/* Like client_find_job(). It would have found any job that was sent within the last *@ret_complete_ms. */
+/* Like client_find_job(), among the jobs of @senders unless that is empty (base/text/senders.h).
+ * It would have found any job that was sent within the last *@ret_complete_ms. */
 int client_search_job(drmq_client *c,
                       const char *topic,
                       const char *id,
+                      const char *senders,
                       struct drmq_job_id *ret,
                       int64_t *ret_complete_ms);
 /* Moves *@offset on to the job's last retry for @group, if it has one. */

@@ -7,6 +7,7 @@
 #include "auth/access-key.h"
 #include "base/alloc.h"
 #include "base/crc32c.h"
+#include "base/text/senders.h"
 #include "base/queue-config.h"
 #include "drmqd/core/conn/filter.h"
 #include "drmqd/core/node/core.h"
@@ -198,6 +199,28 @@ static void respond(struct request *r, Drmq__Proto__FoundJob **rows, size_t n) {
         request_answer(r, &response, NULL, 0, NULL, 0);
 }
 
+/* Returns the newest record of the senders. Without any, it prefers that of @key's sender to anyone's. */
+static const struct job_record *find_record(const struct shard *s,
+                                            uint64_t partition_id,
+                                            struct job_key key,
+                                            const struct senders *senders) {
+        const struct job_record *newest = NULL;
+
+        if (senders->n == 0)
+                return job_record_find(
+                        &s->state->groups.ids, partition_id, &key, /* any_sender= */ true);
+        for (size_t i = 0; i < senders->n; i++) {
+                const struct job_record *r;
+
+                key.sender = job_key_of(senders->names[i], "", 0).sender;
+                r = job_record_find(
+                        &s->state->groups.ids, partition_id, &key, /* any_sender= */ false);
+                if (r && (!newest || r->offset > newest->offset))
+                        newest = r;
+        }
+        return newest;
+}
+
 static void
 find_id(struct request *r, const struct shard *s, const Drmq__Proto__JobFindRequest *q) {
         _cleanup_(mem_freep) Drmq__Proto__FoundJob *all =
@@ -207,14 +230,18 @@ find_id(struct request *r, const struct shard *s, const Drmq__Proto__JobFindRequ
         const struct job_key key = job_key_of(
                 r->conn ? produce_keys_user(&r->conn->principal) : "", q->id.data, q->id.len);
         const uint64_t now_ms = (uint64_t) shard_now_ms(s);
+        struct senders senders;
 
+        if (!senders_parse(q->senders, &senders)) {
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The list of senders is malformed");
+                return;
+        }
         if (!all || !rows) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;
         }
         for (size_t i = 0; i < q->n_partition_id; i++) {
-                const struct job_record *record = job_record_find(
-                        &s->state->groups.ids, q->partition_id[i], &key, /* any_sender= */ true);
+                const struct job_record *record = find_record(s, q->partition_id[i], key, &senders);
 
                 drmq__proto__found_job__init(rows[i] = all + i);
                 all[i].complete_ms =
@@ -222,7 +249,7 @@ find_id(struct request *r, const struct shard *s, const Drmq__Proto__JobFindRequ
                 if (!record)
                         continue;
                 all[i].is_found = true;
-                all[i].is_own = record->key.sender == key.sender;
+                all[i].is_own = senders.n > 0 || record->key.sender == key.sender;
                 all[i].first_offset = all[i].offset =
                         job_record_first(&s->state->groups.ids, q->partition_id[i], record)->offset;
                 all[i].sent_ms = record->sent_ms;
