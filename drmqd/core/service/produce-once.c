@@ -124,9 +124,11 @@ static void on_key_applied(struct waiter *waiter, int error) {
         const struct key *k =
                 error < 0 ? NULL : keys_find(&state->keys, &ks->keys->hash, state->time_ms);
 
-        if (error >= 0 && ks->until_finished && ks->ticket > 0)
-                produce_judge(
-                        w->request); /* the job that was in flight may have finished already */
+        if (!request_is_wanted(w->request))
+                request_drop(w->request);
+        /* The job that was in flight may have finished already. */
+        else if (error >= 0 && ks->until_finished && ks->ticket > 0)
+                produce_judge(w->request);
         else if (error >= 0 && (ks->is_list || ks->has_holder || ks->has_foreign ||
                                 (ks->until_finished && ks->has_duplicate)))
                 answer_list(w);
