@@ -31,7 +31,12 @@ receive() { # LEASE_MS
         lease=$(jq -e '.messages[0].lease' "$reply")
 }
 
-@test "a worker that only prints works a batch off" {
+@test "a pipeline works a batch off" {
+        timeout 60 drmq-recv "$topic" -g g -n 2 --exec cat --to "out$topic"
+        ends_with joined 2
+}
+
+@test "so does a worker that only prints" {
         timeout 60 drmq-recv "$topic" -g g -n 2
         ends_with joined 2
 }

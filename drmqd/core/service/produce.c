@@ -25,6 +25,7 @@
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/delay-limits.h"
 #include "drmqd/core/groups/outcomes.h"
+#include "drmqd/core/groups/outputs.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
@@ -72,6 +73,7 @@ struct produce {
         struct produce_part *parts;       /* in the order of their first batches */
         const struct settle_row *settles; /* that it acknowledges; of the request's message */
         size_t n_settles;
+        enum room room;                      /* of the entry that has those */
         const Drmq__Proto__ProduceKey *once; /* of the message; NULL: no idempotency key */
         struct produce_keys *keys;
         const Drmq__Proto__ProducerTransaction *transaction; /* of the message; NULL: none */
@@ -268,6 +270,8 @@ static void produce_on_done(struct waiter *w, int error) {
                 error == -ENOSPC && !p->is_silent && p->n_parts == 1 && produce_is_plain(p);
         part->is_below_majority =
                 p->is_weak && error >= 0 && !shard_is_committed(part->shard, w->ticket);
+        if (error == -ENOSPC && p->room != ROOM_ORDINARY)
+                outputs_on_rejected(part->shard, p->room, p->settles, p->n_settles);
         if (error < 0)
                 produce_fail_part(part, error, /* is_all= */ true);
         else if (part->must_confirm && !shard_is_alone(part->shard)) {
@@ -565,12 +569,25 @@ static int produce_add_settles(const struct produce *p,
 
         byte_writer_init(&w, 0);
         for (size_t i = 0; i < p->n_settles; i++)
-                settle_row_write(&w, p->settles + i);
+                settle_row_write(p->request->broker, s, &w, p->settles + i);
         if (job_link_redriven(p->request, s, proposal, &w, p->message, k) < 0) {
                 byte_writer_done(&w);
                 return -ENOMEM;
         }
         return outcomes_add(proposal, k, s, &w, ticket, time_ms);
+}
+
+/* Whether the batches of a transaction are the output of a pipeline whose input is on this shard. */
+static bool
+commits_offsets(const struct shard *s, const struct judged *judged, unsigned n, unsigned part) {
+        for (const struct judged *j = judged; j < judged + n; j++)
+                if (j->part == part && j->error == DRMQ_ERROR_NONE) {
+                        const struct transaction_writer *w =
+                                transaction_find_writer(s->state, j->view.producer_id);
+
+                        return w && !list_is_empty(&w->offsets);
+                }
+        return false;
 }
 
 /* Judges what goes to one shard, and proposes what is accepted. Its outcome is told, perhaps within
@@ -656,6 +673,10 @@ static void produce_propose(struct produce *p,
                 produce_on_done(w, -ENOMEM);
                 return;
         }
+        if (p->n_settles > 0)
+                p->room = outputs_choose_room(s, proposal, p->settles, p->n_settles);
+        else if (p->transaction && commits_offsets(s, judged, p->n_results, part))
+                proposal->room = ROOM_OUTPUT;
         if (p->is_weak)
                 shard_propose_persisted(s, proposal, time_ms, w, produce_on_done);
         else

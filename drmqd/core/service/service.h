@@ -86,11 +86,10 @@ void handle_group_settle(struct request *r);
 void handle_group_leave(struct request *r);
 /* Of an untrusted table. */
 bool settle_row_is_valid(const struct settle_row *row);
-void settle_row_write(struct byte_writer *w, const struct settle_row *row);
-void settle_row_log(const struct broker *b,
-                    const struct shard *s,
-                    struct byte_writer *w,
-                    const struct settle_row *row);
+void settle_row_write(const struct broker *b,
+                      const struct shard *s,
+                      struct byte_writer *w,
+                      const struct settle_row *row);
 /* group-hold.c */
 void handle_group_hold(struct request *r);
 /* group-receive.c */

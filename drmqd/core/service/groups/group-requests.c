@@ -703,19 +703,15 @@ static enum group_outcome outcome_of(enum settle_kind kind) {
 
 static bool
 counts_for_batches(const struct broker *b, const struct shard *s, const struct settle_row *row) {
-        return s && (row->kind == SETTLE_ACK || row->kind == SETTLE_DELETE) &&
+        return (row->kind == SETTLE_ACK || row->kind == SETTLE_DELETE) &&
                tallies_have_partition(s->state, le64_get(row->partition_id)) &&
                broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_BATCH_ACKS;
 }
 
-void settle_row_write(struct byte_writer *w, const struct settle_row *row) {
-        settle_row_log(NULL, NULL, w, row);
-}
-
-void settle_row_log(const struct broker *b,
-                    const struct shard *s,
-                    struct byte_writer *w,
-                    const struct settle_row *row) {
+void settle_row_write(const struct broker *b,
+                      const struct shard *s,
+                      struct byte_writer *w,
+                      const struct settle_row *row) {
         group_write_settle(w,
                            &(struct group_settle){
                                    .outcome = outcome_of(row->kind),

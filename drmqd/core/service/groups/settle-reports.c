@@ -206,5 +206,5 @@ void settle_reports_write_row(struct settle_reports *sr,
                 q.outcome = OUTCOME_DECLINE;
                 group_write_settle(w, &q);
         } else
-                settle_row_log(b, s, w, row);
+                settle_row_write(b, s, w, row);
 }

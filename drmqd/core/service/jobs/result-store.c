@@ -22,6 +22,7 @@
 #include "drmqd/core/conn/principal.h"
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/groups/outcomes.h"
+#include "drmqd/core/groups/outputs.h"
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/jobs/job-terms.h"
@@ -44,7 +45,8 @@ struct result_store {
         const struct settle_row *rows;
         size_t n;
         struct settle_result *outcomes;
-        char *terms; /* of the steps; NULL for FRAME_RESULT_STORE */
+        enum room room; /* of its entry */
+        char *terms;    /* of the steps; NULL for FRAME_RESULT_STORE */
         struct stored {
                 struct job_result result;
                 uint64_t group; /* as in struct job_terms */
@@ -92,6 +94,8 @@ static void finish(struct waiter *w, int error) {
                 CONTAINER_OF(w, struct result_store, waiter);
         Drmq__Proto__GroupSettleResponse answer = DRMQ__PROTO__GROUP_SETTLE_RESPONSE__INIT;
 
+        if (error == -ENOSPC && x->room != ROOM_ORDINARY)
+                outputs_on_rejected(x->shard, x->room, x->rows, x->n);
         if (error >= 0)
                 request_answer(
                         x->request, &answer, x->outcomes, x->n * sizeof(x->outcomes[0]), NULL, 0);
@@ -369,7 +373,7 @@ static int fill_proposal(struct result_store *x, struct proposal *p, int64_t tim
                 struct stored *item = x->items + i;
 
                 if (item->is_acked)
-                        settle_row_write(&operations, x->rows + i);
+                        settle_row_write(x->request->broker, s, &operations, x->rows + i);
                 if (item->step_target > 0 &&
                     step_add(s,
                              &(struct step_message){
@@ -456,6 +460,7 @@ static void on_barrier(struct group_barrier *barrier, int error) {
                 return;
         }
         free_batches(x); /* the proposal has a copy */
+        x->room = outputs_choose_room(x->shard, p, x->rows, x->n);
         shard_propose(x->shard, p, time_ms, &x->waiter, finish);
 }
 

@@ -1,0 +1,132 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# A backlog of jobs fills the disk, and then a worker starts. Each node has a small file system of its own.
+
+load ../gateway/gateway
+
+setup() {
+        [ "$(id -u)" -eq 0 ] || skip 'needs root to mount'
+        cd "$BATS_TEST_TMPDIR" || return
+        cluster_setup
+}
+
+teardown() {
+        kill -KILL "${worker:-}" 2>/dev/null || true
+        tail -n 5 worker.log || true
+        stop_gateway gateway KILL
+        cluster_teardown
+        for disk in "$cluster"/*/disk; do
+                if mountpoint -q "$disk"; then umount -l "$disk"; fi
+        done
+}
+
+cluster_data() { echo "$cluster/$1/disk/data"; }
+
+# start_full NODES BYTES [OPTION]...: leaves about 16M for the topic "jobs", and sends jobs of that size until it is full.
+start_full() {
+        local node
+
+        for node in $(seq "$1"); do
+                mkdir -p "$cluster/$node/disk"
+                mount -t tmpfs -o size=96M none "$cluster/$node/disk" || skip 'cannot mount'
+                fallocate -l 66M "$cluster/$node/disk/filler"
+        done
+        cluster_start "$1" --set log.segment_size=2M --set log.reserve=10M
+        drmqctl topics create jobs next --partitions 1 --cleanup acked
+        drmq-recv jobs -g workers -e
+        start_gateway
+        # At the first rejections, a node returns the space that it had prepared.
+        for _ in 1 2 3; do
+                run ! timeout 120 drmq-send jobs --timeout 2s "${@:3}" < <(yes "\"$(printf "%0$2d" 0)\"" 3>&-)
+                [[ $output == *'are rejected'* ]]
+        done
+        n_jobs=$(field jobs messages)
+        [ "$n_jobs" -gt $((8000000 / $2)) ]
+}
+
+field() { drmqctl topics describe "$1" --json | jq -s ".[0].$2"; }
+has_messages() { [ "$(field "$1" messages)" = "$2" ]; }
+group_is() { drmqctl groups describe workers --json | jq -e "$1" >/dev/null; }
+free_disks() { rm "$cluster"/*/disk/filler; }
+
+# A Python worker, whose handler ends with that statement. It appends the attempt of each run to the file "runs".
+start_worker() {
+        DRMQ_URL=$url PYTHONPATH=$BATS_TEST_DIRNAME/../../clients/python python3 -B -c "
+import drmq
+runs, next = open('runs', 'a', buffering=1), drmq.Queue('next')
+def handle(job):
+    print(job.attempt, file=runs)
+    $1
+drmq.Queue('jobs').work(handle, lease='5s')" 2>worker.log 3>&- &
+        worker=$!
+}
+
+drains() {
+        patience=120 wait_until has_messages jobs 0
+        [ "$(sort -u runs)" = 1 ]
+        [ "$(wc -l <runs)" = "$n_jobs" ]
+        drmq-send other --timeout 60s 'there is room again'
+}
+
+@test "jobs that keep a small result are worked off" {
+        start_full 1 1000 -H drmq-keep-result-ms=3600000
+        start_worker 'return 1234'
+        drains
+        has_messages drmq-results.jobs "$n_jobs"
+}
+
+@test "so are they in a cluster whose disks are all full" {
+        start_full 3 4000 -H drmq-keep-result-ms=3600000
+        start_worker 'return 1234'
+        drains
+        has_messages drmq-results.jobs "$n_jobs"
+}
+
+@test "jobs that chain a small job are worked off" {
+        start_full 1 1000
+        start_worker 'job.chain(next, 1)'
+        drains
+        patience=120 wait_until has_messages next "$n_jobs"
+}
+
+@test "a job that becomes a dead letter does not keep those after it on the disk" {
+        start_full 1 4000
+        start_worker "if job.id.endswith('00'): raise drmq.PermanentFailure()"
+        drains
+        [ "$(field dlq.workers.jobs messages)" -ge $((n_jobs / 100)) ]
+}
+
+@test "a pipeline with small outputs works a full disk off, with leases and in order" {
+        for kind in --tries=1 --ordered; do
+                start_full 1 60000
+                [ "$kind" = --tries=1 ] || drmqctl groups delete workers --yes
+                timeout 120 drmq-recv jobs -g workers "$kind" -e --exec 'wc -c' --to next
+                has_messages next "$n_jobs"
+                drmq-send other --timeout 60s 'there is room again'
+                teardown
+                rm -r "${cluster:?}"/*
+        done
+}
+
+@test "if outputs are larger than their jobs, workers stop and say why, and no attempt is lost" {
+        start_full 1 4000 -H drmq-keep-result-ms=3600000
+        start_worker 'return job.data * 3'
+        patience=120 wait_until group_is '.paused // "" | test("outputs are larger than")'
+        patience=60 wait_until grep 'disk is full' worker.log
+        run -1 drmqctl status
+
+        # The worker dies with results that it could not store.
+        kill -KILL "$worker"
+        patience=60 wait_until group_is '.leased == 0'
+        group_is '.dead == 0'
+        drmq-recv jobs -g workers --idle 1s --exec 'echo >>in-vain' 2>second.log
+        grep 'disk is full' second.log
+        [ ! -e in-vain ]
+
+        free_disks
+        start_worker 'return 1'
+        patience=120 wait_until has_messages jobs 0
+        [ "$(sort -u runs)" = 1 ]
+        has_messages drmq-results.jobs "$n_jobs"
+}
