@@ -122,6 +122,20 @@ call() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_code}' -u 
         denied anonymous 'User CN=x,O=y may not' "${send[@]}" other one
 }
 
+@test "a step that a certificate has stored runs with the current rights of its subject" {
+        local send=(drmq-send -b "tls://$(tls_address)" --ca "$tls/ca.pem" --cert "$tls/s.pem" --cert-key "$tls/s.key")
+
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /O=y/CN=steps -CA "$tls/ca.pem" \
+                -CAkey "$tls/ca.key" -keyout "$tls/s.key" -out "$tls/s.pem"
+        drmqctl topics create stepping drmq-steps.stepping stepped --partitions 1
+        drmqctl acl add CN=steps,O=y allow all --topic drmq-steps.stepping
+        as anonymous "${send[@]}" drmq-steps.stepping -H drmq-result-group=drmq-steps.g -H 'drmq-step-topics=stepped ' \
+                '{"id":"x","sends":{"stepped":[{"value":"job"}]}}'
+        wait_until eval "drmqctl batches list | grep 'its storer CN=steps,O=y may not write'"
+        drmqctl acl add CN=steps,O=y allow write --topic stepped
+        wait_until eval 'drmq-recv stepped -e | grep job'
+}
+
 @test "an ACL names a subject as Kafka or as OpenSSL spells it" {
         local options=(-b "tls://$(tls_address)" --ca "$tls/ca.pem" --cert "$tls/k.pem" --cert-key "$tls/k.key") subject
         # From Java's X500Principal.getName().
