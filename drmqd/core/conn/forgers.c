@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/conn/forgers.h"
 
+#include "base/messages.h"
 #include "base/text/job-result.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/route.h"
@@ -77,7 +78,7 @@ void forger_warn(struct broker *b, uint64_t level) {
         if (user)
                 trace(b->tracer,
                       LOG_WARNING,
-                      /* message_id= */ NULL,
+                      DRMQ_MESSAGE_STEPS_FORGEABLE,
                       FIELDS(FIELD_USER(user)),
                       "Unfinished batches and follow-up jobs will be held if they send to a topic that user %s may not write to, because that user could have forged them. See drmqctl batches list, and drmqctl batches approve",
                       user);

@@ -9,7 +9,7 @@
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/report/watch.h"
-#include "drmqd/core/service/steps/runner.h"
+#include "drmqd/core/service/step-backlog.h"
 #include "drmqd/core/service/topic-size.h"
 #include "drmqd/core/transactions/transactions.h"
 

@@ -9,7 +9,7 @@
 #include "drmqd/core/service/jobs/steps.h"
 #include "drmqd/core/service/produce-keys.h"
 #include "drmqd/core/service/service.h"
-#include "drmqd/core/service/steps/runner.h"
+#include "drmqd/core/service/step-backlog.h"
 
 void handle_step_forward(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__ProduceRequest *q = NULL;

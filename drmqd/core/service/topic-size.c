@@ -5,7 +5,7 @@
 
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/record-rules.h"
-#include "drmqd/core/service/steps/runner.h"
+#include "drmqd/core/service/step-backlog.h"
 
 static uint64_t used_bytes(const struct shard *s, uint64_t partition_id) {
         const struct partition *p = state_partition(s->state, partition_id);

@@ -29,7 +29,7 @@
 #include "drmqd/core/service/jobs/results.h"
 #include "drmqd/core/service/jobs/steps.h"
 #include "drmqd/core/service/service.h"
-#include "drmqd/core/service/steps/runner.h"
+#include "drmqd/core/service/step-backlog.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "proto/table.h"
 
