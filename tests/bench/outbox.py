@@ -94,6 +94,7 @@ def main(stack):
     theirs = peer.configure_task("job", connection=connection)
 
     settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", "NAME": "postgres"}})
+    django.setup()
 
     @contextlib.contextmanager
     def in_django():
