@@ -55,7 +55,7 @@ groups:
       # The excluded codes have rules of their own, or are expected during maintenance. DrmqNodeUnhealthy covers the higher severities.
       - alert: DrmqProblem
         expr: |-
-          max by (cluster, code) (drmq_problems{job="drmq",severity="degraded",code!~"data-corrupt|replicas-differ|purge-overdue|node-down|node-draining|replica-behind|node-slow|placement-unmet|schedules-stuck|mirrors-failing|cold-failing|cold-unreadable|gateway-down"}) > 0
+          max by (cluster, code) (drmq_problems{job="drmq",severity="degraded",code!~"data-corrupt|replicas-differ|purge-overdue|node-down|node-draining|replica-behind|node-slow|placement-unmet|schedules-stuck|outbox-stuck|mirrors-failing|cold-failing|cold-unreadable|gateway-down"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -389,6 +389,17 @@ groups:
             Mirrored topic {{ $labels.topic }} is more than a minute behind its source.
           description: >-
             A failover now would lose the newer messages. Run "sudo drmqctl mirrors list" to see whether it is catching up.
+
+      - alert: DrmqOutboxStuck
+        expr: max by (cluster, code) (drmq_problems{job="drmq",code=~"outbox-stuck|outbox-silent"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#problem-codes
+          summary: >-
+            Jobs may be waiting in an application's database ({{ $labels.code }}).
+          description: >-
+            Check that its workers run, and run "drmq-tasks APP --outbox list". The metric drmq_outbox_rows names the database.
 
       - alert: DrmqDeadLetters
         expr: |-

@@ -33,6 +33,7 @@
         X(consumer_groups) \
         X(schedules) \
         X(mirrors) \
+        X(outbox) \
         X(group_reset) \
         X(transactions) \
         X(users) \

@@ -26,6 +26,6 @@ compile() {
 @test "the Python forwarder on SQLite" { compile && run_file test_outbox.py -k python_sqlite; }
 @test "the Node forwarder on PostgreSQL" { compile && run_file test_outbox.py -k node_postgres; }
 @test "the Node forwarder behind PgBouncer" { compile && run_file test_outbox.py -k node_pgbouncer; }
-@test "both libraries together" { compile && run_file test_outbox.py -k 'both_libraries or sqlalchemy'; }
+@test "both libraries together" { compile && run_file test_outbox.py -k 'not python_ and not node_'; }
 @test "Django on SQLite and PostgreSQL" { run_file test_django.py; }
 @test "the example of a Django shop" { run_file test_example.py; }

@@ -185,6 +185,31 @@ overwrite() {
         cluster_wait_healthy
 }
 
+@test "outboxes that are stuck or silent, and the limit on their reports" {
+        report() { http POST /outbox/report -d "$1" "${@:2}" && replies 200; }
+
+        cluster_start 1 --set auth.anonymous=admin
+        drmqctl users add eve --no-password
+        drmqctl acl allow eve write --topic other
+        token=$(drmqctl tokens create eve)
+        NOTIFY_SOCKET='' start_gateway
+        report '{"database":"shop","waiting":7,"waiting_age_ms":59000}'
+        cluster_wait_healthy
+        report '{"database":"shop","waiting":7,"waiting_age_ms":90000}'
+        # Another user can neither replace that report nor displace it.
+        for name in shop {1..40}; do report "{\"database\":\"$name\"}" -H "Authorization: Bearer $token"; done
+        [ "$(drmqctl metrics | grep -c '^drmq_outbox_report_age_seconds')" = 33 ]
+        page_has 1 /metrics 'drmq_outbox_rows\{database="shop",id="[0-9a-f]{8}",state="waiting"\} 7 '
+        page_has 1 /metrics 'drmq_outbox_oldest_row_seconds\{database="shop",id="[0-9a-f]{8}",state="waiting"\} 90'
+        page_has 1 /metrics 'drmq_outbox_report_age_seconds\{database="shop",id="[0-9a-f]{8}"\} '
+        in_tools outbox-stuck 'outboxes have 7 waiting and 0 held rows, of which the oldest is 90 s old'
+        in_node outbox-stuck 'outboxes have 7 waiting'
+        http POST /outbox/report -d '{"database":"a\nb"}'
+        replies 400
+        report '{"database":"shop","period_ms":1}'
+        in_tools outbox-silent 'no forwarder reports on 1 outbox'
+}
+
 @test "a follow-up job that its queue rejects" {
         queue=/consumer-groups/g/topics/work
         cluster_start 1

@@ -625,6 +625,24 @@ tests:
               description: >-
                 A failover now would lose the newer messages. Run "sudo drmqctl mirrors list" to see whether it is catching up.
 
+  - name: DrmqOutboxStuck
+    interval: 1m
+    input_series:
+      - {series: 'drmq_problems{job="drmq",cluster="bad",instance="bad:9092",code="outbox-stuck",severity="degraded"}', values: 1x10}
+      - {series: 'drmq_problems{job="drmq",cluster="good",instance="good:9092",code="outbox-stuck",severity="degraded"}', values: 0x10}
+    alert_rule_test:
+      - {alertname: DrmqOutboxStuck, eval_time: 4m, exp_alerts: []}
+      - alertname: DrmqOutboxStuck
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad", code: "outbox-stuck"}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#problem-codes
+              summary: >-
+                Jobs may be waiting in an application's database (outbox-stuck).
+              description: >-
+                Check that its workers run, and run "drmq-tasks APP --outbox list". The metric drmq_outbox_rows names the database.
+
   - name: DrmqDeadLetters
     interval: 1m
     input_series:

@@ -102,6 +102,7 @@ GET /topics/{topic}/jobs/find 403 200
 POST /consumer-groups/{group}/topics/{topic}/jobs/run 403 200 {"jobs":["0:0"]}
 POST /topics/{topic}/jobs/cancel 403 200 {"jobs":["0:0"]}
 POST /schedules/{schedule} 403 201 {"topic":"orders-2","every":"1h"}
+POST /outbox/report 403 200 {"database":"shop"}
 GET /mirrors 200 200
 POST /mirrors/{topic}/promote 403 400
 GET /schedules 200 200
@@ -187,7 +188,7 @@ is_sent() { call app GET "/topics/orders-2/batches/$1" && [ "$(jq -r .state "$re
                                 try -u "guess$(((n - 1) / 5)):wrong" && is_rejected 401 'wrong user name or password' &&
                                 try -u 'nobody:the secret of nobody' &&
                                 if [ "$without" = 403 ]; then
-                                        is_rejected 403 'User nobody may not .*(orders-2|g1|g2|partition|users|user .*app|connections|t1|cold storage)'
+                                        is_rejected 403 'User nobody may not .*(orders-2|g1|g2|partition|users|user .*app|connections|t1|cold storage|an outbox)'
                                 else
                                         replies "$without" && [[ ! $body =~ orders|secrets|spies ]]
                                 fi &&

@@ -644,6 +644,13 @@ void check_schedule_change(struct check *k, const void *message) {
                 need_partition(k, RIGHT_DESCRIBE, q->schedule->partition_id);
 }
 
+/* A forwarder must be able to report the rows of a queue that it is denied. */
+void check_outbox_report(struct check *k, _unused_ const void *message) {
+        if (!is_settled(k, RIGHT_WRITE) && !(k->grants.role_rights & RIGHT_WRITE) &&
+            !grants_write_any_topic(&k->grants))
+                deny_operation(k, "report an outbox without the right to write to a topic");
+}
+
 void check_mirrors(struct check *k, const void *message) {
         const Drmq__Proto__MirrorsRequest *q = message;
 

@@ -61,6 +61,7 @@ void check_groups(struct check *k, const void *message);
 void check_ordered_groups(struct check *k, const void *message);
 void check_ordered_member(struct check *k, const void *message);
 void check_schedule_change(struct check *k, const void *message);
+void check_outbox_report(struct check *k, const void *message);
 void check_mirrors(struct check *k, const void *message);
 void check_mirror_report(struct check *k, const void *message);
 void check_mirror_change(struct check *k, const void *message);

@@ -20,6 +20,7 @@
 #include "drmqd/core/repair/refill.h"
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/repair/ship.h"
+#include "drmqd/core/report/outboxes.h"
 #include "drmqd/core/report/report.h"
 #include "drmqd/core/report/users.h"
 #include "drmqd/core/report/watch.h"
@@ -282,6 +283,10 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
         [FRAME_WATCH] = {
                 .name = "watch", .client = handle_watch,
                 .what = "watch the cluster's events", .role = ROLE_USER },
+        [FRAME_OUTBOX_REPORT] = {
+                .name = "outbox_report", .client = handle_outbox_report,
+                .what = "report an outbox", .role = ROLE_USER,
+                .descriptor = MESSAGE(outbox_report), .check = check_outbox_report },
         [FRAME_METRICS] = {
                 .name = "metrics", .client = handle_metrics, .stages = SERVED_STOPPING,
                 .what = "read the cluster's metrics", .role = ROLE_USER },

@@ -21,6 +21,7 @@
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/report/failover.h"
 #include "drmqd/core/report/limits.h"
+#include "drmqd/core/report/outboxes.h"
 #include "drmqd/core/report/readiness.h"
 #include "drmqd/core/report/report-backups.h"
 #include "drmqd/core/report/report-cold.h"
@@ -499,6 +500,7 @@ static void (*const checks[])(const struct broker *b, struct problem_list *l) = 
         check_results,
         check_steps,
         check_tasks,
+        outboxes_find_problems,
         check_mirrors,
         check_dedup,
         transactions_find_problems,

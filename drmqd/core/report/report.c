@@ -22,6 +22,7 @@
 #include "drmqd/core/report/history.h"
 #include "drmqd/core/report/users.h"
 #include "drmqd/core/report/limits.h"
+#include "drmqd/core/report/outboxes.h"
 #include "drmqd/core/report/report-backups.h"
 #include "drmqd/core/report/report-balancer.h"
 #include "drmqd/core/report/report-cluster.h"
@@ -936,6 +937,7 @@ static void report_all(struct report *r, const struct group_sums *sums) {
         report_states(r);
         report_schedules(&r->e, r->broker);
         report_mirrors(&r->e, r->broker);
+        report_outboxes(&r->e, r->broker);
         report_backups(&r->e, r->broker);
         report_cold(&r->e, r->broker);
         report_transactions(&r->e, r->broker);

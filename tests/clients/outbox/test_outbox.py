@@ -647,3 +647,90 @@ def test_one_forwarder_leads_and_another_takes_the_queue_that_it_is_denied(forwa
     assert holders() == {"leader": first, "queue:b": (second := holders()["queue:b"])} and first != second
     leader.terminate()
     until(lambda: holders() == {"leader": second}, WAIT, holders)
+
+
+@anywhere
+def test_forwarders_with_different_logins_share_ids_but_other_users_do_not(forwarder, sql):
+    tool("drmqctl topics create q --partitions 1 --cleanup acked")
+    tokens = {user: writer_of("q", user=user) for user in ("ann", "bob", "eve")}
+    tool("drmq-send q --id taken eve", env=os.environ | {"DRMQ_TOKEN": tokens["eve"]})
+    for user in "ann", "bob":
+        process = forwarder(DRMQ_TOKEN=tokens[user])
+        insert(sql, "q", f"{user} 1", '{"dedup_id":"taken"}')
+        insert(sql, "q", f"{user} 2", '{"dedup_id":"open","dedup_until":"finished"}')
+        insert(sql, "q", f"{user} 3", f'{{"dedup_id":"{user}"}}')
+        drained(sql)
+        kill(process, sql)
+    for user in "eve", "ann":  # a forwarder's direct sends have its ids
+        tool(f"drmq-send q --id ann {user}", env=os.environ | {"DRMQ_TOKEN": tokens[user]})
+    assert stored("q") == ["eve", "ann 1", "ann 2", "ann 3", "bob 3", "eve"]
+
+
+@direct
+def test_logins_share_ids_on_several_shards(forwarder, sql):
+    tool("drmqctl shards add")
+    tool("drmqctl topics create q --partitions 6 --cleanup acked")
+    for user in "ann", "bob":
+        process = forwarder(DRMQ_TOKEN=writer_of("q", user=user))
+        for until_finished in "", '"dedup_until":"finished",':
+            for n in range(10):
+                insert(sql, "q", user, f'{{{until_finished}"key":"{user}{n}","dedup_id":"{n}{bool(until_finished)}"}}')
+        drained(sql)
+        kill(process, sql)
+    assert stored("q") == ["ann"] * 20
+
+
+@direct
+@pytest.mark.parametrize("when", ["before", "after"])
+def test_a_killed_send_is_looked_for_among_the_forwarders_jobs_only(forwarder, proxy, sql, when):
+    tool("drmqctl topics create q --partitions 1")
+    tokens = {user: writer_of("q", user=user) for user in ("ann", "bob", "eve")}
+    tool("drmqctl acl allow bob read --topic q")
+    insert(sql, "q", "mine", '{"dedup_id":"order"}')
+    interrupt(forwarder, proxy, sql, when, DRMQ_TOKEN=tokens["ann"])
+    tool("drmq-send q --id order eve", env=os.environ | {"DRMQ_TOKEN": tokens["eve"]})
+    forwarder(DRMQ_TOKEN=tokens["bob"])
+    drained(sql)
+    assert sorted(stored("q")) == ["eve", "mine"]
+
+
+def test_the_ids_of_other_senders_are_only_read(node):
+    def post(user, path, body, **headers):
+        return drmq.Queue("q", token=tokens[user])._gateway.once("POST", path, json.dumps(body), headers=headers)
+
+    def send(user, id, **headers):
+        return post(user, "/topics/q/produce", {"value": user, "dedup_id": id}, **headers)
+
+    tool("drmqctl topics create q --partitions 1")
+    tokens = {user: writer_of("q", user=user) for user in ("ann", "eve")}
+    as_ann = {"Drmq-Other-Senders": post("ann", "/outbox/report", {})["sender"]}
+    send("ann", "first")
+    assert send("eve", "first", **as_ann) == {"topic": "q", "partition": 0, "offset": 0, "duplicate": True}
+    send("eve", "second", **as_ann)
+    assert "duplicate" not in send("ann", "second")
+    with pytest.raises(drmq.GatewayError, match="must list up to 16"):
+        send("eve", "third", **{"Drmq-Other-Senders": "ann"})
+    keys = {"Idempotency-Key": "drmq-outbox:random"}  # a batch's, which another worker may repeat
+    batch = "/consumer-groups/workers/topics/q/batches", {"jobs": [{"value": "a"}]}
+    for user in tokens:
+        tool(f"drmqctl acl allow {user} all --topic q --group workers")
+    assert post("ann", *batch, **keys) == post("eve", *batch, **keys)
+
+
+@on("pgbouncer", "sqlite")
+def test_the_cluster_shows_a_stuck_outbox_until_it_is_repaired(forwarder, sql, command):
+    def problems():
+        return [one["text"] for one in json.loads(run("drmqctl", "status", "--json").stdout)["problems"]
+                if one["code"] == "outbox-stuck"]
+
+    tool("drmqctl topics create q denied --partitions 1")
+    sql("INSERT INTO drmq_outbox (queue, data, created_ms) VALUES ('denied', 'a', 0), ('denied', 'b', 0)")
+    insert(sql, "q", "poison", "[]")
+    process = forwarder(DRMQ_TOKEN=writer_of("q"))
+    until(lambda: "2 waiting and 1 held rows" in str(problems()), WAIT, problems)
+    metrics = tool("drmqctl metrics")
+    assert re.findall(r'^drmq_outbox_rows.*state="(\w+)"} (\d+)', metrics, re.M) == [("waiting", "2"), ("held", "1")]
+    kill(process, sql)
+    assert run(*command, "--outbox", "drop", *"123").returncode == 0
+    forwarder(DRMQ_TOKEN=writer_of("q", user="other"))
+    until(lambda: not problems(), WAIT)

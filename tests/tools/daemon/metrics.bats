@@ -101,7 +101,8 @@ raw() {
         drmqctl metrics | metric_families >"$BATS_TEST_TMPDIR/says"
         drmqctl topics delete mirrored --yes
         # A node alone has no links, and nobody who lags: cluster-three.bats looks at their labels.
-        metric_families_of_page | sed -E 's/^(drmq_(member|link)[a-z_]* [a-z]+):.*/\1/' >"$BATS_TEST_TMPDIR/page"
+        # problems.bats checks those of outboxes, which report through a gateway.
+        metric_families_of_page | sed -E 's/^(drmq_(member|link|outbox)[a-z_]* [a-z]+):.*/\1/' >"$BATS_TEST_TMPDIR/page"
         [ "$(wc -l <"$BATS_TEST_TMPDIR/page")" -gt 50 ]
         diff "$BATS_TEST_TMPDIR/says" "$BATS_TEST_TMPDIR/page"
 }

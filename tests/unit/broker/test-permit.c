@@ -191,6 +191,8 @@ static const struct operation operations[] = {
         { &native, FRAME_MIRRORS, ROLE_USER, D, 0, REQUEST(Mirrors, mirrors, NAMED(topic)) },
         { &native, FRAME_TOPIC_CREATE, ROLE_USER, M, 0, REQUEST(TopicCreate, topic_create, ONE(topic, NewTopic, new_topic,
           .name = "t", .if_missing = true, .mirror = PROTO(MirrorSource, mirror_source, .label = "x"))) },
+        /* The right to write any topic suffices, which all users here have. tests/security/http.bats has one without it. */
+        { &native, FRAME_OUTBOX_REPORT, ROLE_USER, 0, 0, REQUEST(OutboxReport, outbox_report, .database = "shop") },
         { &native, FRAME_MIRROR_REPORT, ROLE_USER, M, 0, REQUEST(MirrorReport, mirror_report, ONE(report, MirrorReport, mirror_report, .topic = "t")) },
         { &native, FRAME_MIRROR_CHANGE, ROLE_USER, M, 0, REQUEST(MirrorChange, mirror_change, ONE(change, MirrorChange, mirror_change, .topic = "t")) },
         { &native, FRAME_MIRROR_FENCE, ROLE_USER, M, 0, REQUEST(MirrorFence, mirror_fence, PARTITION) },
