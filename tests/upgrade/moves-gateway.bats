@@ -59,8 +59,8 @@ teardown() {
         advance member
         drmqctl -b "$(cluster_address 2)" connections --json | jq -s 'map(select(.protocol == "relayed").user) | unique' >guests
         jq -e '. - ["ann", "oidc:bob"] == []' guests
-        # A client of version 0.6.0 follows the partition, and may have done so before node 2 became its leader.
-        [[ $DRMQ_RELEASE == */c129406b ]] || jq -e 'length == 2' guests
+        # A client of version 0.6.0 or later follows the partition, and may have done so before node 2 became its leader.
+        [[ $DRMQ_RELEASE =~ (c129406b|a4424656)$ ]] || jq -e 'length == 2' guests
 
         touch stop
         finish sender

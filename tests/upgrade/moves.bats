@@ -36,6 +36,8 @@ teardown() { released_teardown; }
         drmqctl groups why workers jobs 0 --partition 0 --json | jq -e '.state == "acknowledged"'
 }
 
+# From 0.7.0 on, clients leave the old shard.
+# bats test_tags=not:a4424656
 @test "ok-to-stop names released clients that need the old shard of a topic, until the node is drained" {
         local node
 
