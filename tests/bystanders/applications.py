@@ -198,6 +198,17 @@ def limited_group(app):
               f'{REPORT_JOB}; flock -n running sleep 0.25 || echo "error $n: it ran beside another job" >report')
 
 
+@bystander(period=2, line=spread)
+def paused_group(app):
+    """A second group was paused before the topic existed, and must never run one of its jobs."""
+    paused, first = f"{app.group}-paused", app.topic("-first", 1)
+    app.cluster.run("drmq-recv", first, "-g", paused, "-e", environment=app.cluster.variables("drmq.env"))
+    app.cluster.ctl("groups", "pause", paused)
+    send(app, topic := app.topic())
+    app.start("drmq-recv", topic, "-g", paused, "-f", r"error %v: it ran during the pause\n")
+    app.start("drmq-recv", topic, "-g", app.group, "-f", r"%v %d\n")
+
+
 @bystander(exactly_once=True)
 def schedule(app):
     """The numbers are the seconds at which it was due. It may leave some out if it counts them as missed."""

@@ -69,15 +69,15 @@ class Run:
         self.note(f"starting {', '.join(row.name for row in rows)}")
         return self.start(rows, replicas)
 
-    def stop_exempt(self, applications=None):
+    def stop_exempt(self):
         """Lets them finish, and returns their rows."""
-        exempt = [a for a in applications or self.observer.active()
+        exempt = [a for a in self.observer.active()
                   if any(not e.faults for e in exemptions_of(self.history[-1][0], a.row.name))]
         self.finish(exempt)
         return dict.fromkeys(a.row for a in exempt)
 
-    def restart_exempt(self, applications=None):
-        self.start(self.stop_exempt(applications))
+    def restart_exempt(self):
+        self.start(self.stop_exempt())
 
     def give_up(self, applications, describe):
         statuses = [m.status().returncode for m in self.cluster.running()]

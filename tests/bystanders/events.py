@@ -117,11 +117,6 @@ def replicas(run):
     for half in filter(None, map(run.topics, (chosen[::2], chosen[1::2]))):
         run.cluster.ctl("topics", "alter", *half, "--replicas", 3, "--wait")
     run.settle()
-    for machine in run.cluster.machines:
-        done = machine.ctl("node", "ok-to-stop", check=False)
-        if "before version 0.7.0" in done.stdout + done.stderr:
-            run.restart_exempt(chosen)
-            break
 
 
 @event("docs/production.md")
