@@ -88,6 +88,8 @@ const struct problem_type problem_types[_PROBLEM_MAX] = {
                 "The metric drmq_outbox_report_age_seconds names the database. Start a worker of its application." },
         [PROBLEM_FOLLOW_UPS_STUCK] = { "follow-ups-stuck", SEVERITY_DEGRADED, LOCAL,
                 "Run \"drmqctl batches list\" for the queue and the cause; below feature level 11, read the logs of the gateways. No job is lost meanwhile." },
+        [PROBLEM_STEPS_FORGEABLE] = { "steps-forgeable", SEVERITY_NOTICE, LOCAL,
+                "Let the batches end before the last node is upgraded, or afterwards run \"drmqctl batches approve\" for those that are held." },
         [PROBLEM_RESULTS_DROPPED] = { "results-dropped", SEVERITY_NOTICE, LOCAL,
                 "The node's journal names the topic and the groups. Let the senders name the group that decides their results." },
         [PROBLEM_TRANSACTION_OVERDUE] = { "transaction-overdue", SEVERITY_DEGRADED, 0,

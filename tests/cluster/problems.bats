@@ -224,6 +224,15 @@ overwrite() {
         cluster_wait_healthy
 }
 
+@test "steps that a user could have forged, before the feature level rises" {
+        cluster_start 1 --set cluster.feature_level=10
+        drmqctl topics create drmq-steps.work billing --partitions 1
+        drmqctl users add ann --no-password
+        drmqctl acl allow ann write --topic '*'
+        drmqctl acl add ann deny write --topic billing
+        everywhere steps-forgeable 'may be held when the feature level rises'
+}
+
 @test "dead letters wait for the rights and the quota of the user who set the redrive policy" {
         sqs() { http POST / -H "X-Amz-Target: AmazonSQS.$1" -H "X-Amz-Security-Token: $token" -d "$2" && replies 200; }
         group_has() { drmqctl groups describe sqs --json | jq -se "any($1)"; }

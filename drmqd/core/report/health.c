@@ -7,6 +7,7 @@
 #include "base/alloc.h"
 #include "base/text/job-result.h"
 #include "drmqd/core/conn/auth.h"
+#include "drmqd/core/conn/forgers.h"
 #include "drmqd/core/conn/issuer.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/dead-letter.h"
@@ -336,6 +337,13 @@ static bool has_stuck_step(const struct group *g) {
 }
 
 static void check_steps(const struct broker *b, struct problem_list *l) {
+        if (forger_predict(b))
+                problem_add(
+                        l,
+                        PROBLEM_STEPS_FORGEABLE,
+                        b->shard_config.node_id,
+                        PROBLEM_NO_SHARD,
+                        "unfinished batches and follow-up jobs may be held when the feature level rises");
         for (size_t i = 0; i < b->n_shards; i++) {
                 const struct shard *s = b->shards[i];
                 bool is_stuck = step_runner_is_stuck(s->steps);
