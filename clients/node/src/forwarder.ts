@@ -244,7 +244,8 @@ export class Forwarder {
     const [stored, left] = [rows.filter((row) => row.isStored), new Map<string, Raw[]>()];
     if (stored.length > 0) await database.query(`DELETE FROM drmq_outbox WHERE id ${database.among(stored.map((row) => row.id))}`, BY_INDEX);
     for (const { id, error, sentMs, dueMs, claimedMs } of rows.filter((row) => !row.isStored)) {
-      const change = `error = coalesce(${database.literal(error)}, error), sent_ms = ${sentMs}, due_ms = ${dueMs} WHERE due_ms + 0 = ${claimedMs + CLAIM_MS}`;
+      // A plain test of due_ms would let PostgreSQL scan all of drmq_outbox_due.
+      const change = `error = coalesce(${database.literal(error)}, error), sent_ms = ${sentMs}, due_ms = ${dueMs} WHERE coalesce(due_ms, 0) = ${claimedMs + CLAIM_MS}`;
       (left.get(change) ?? left.set(change, []).get(change))?.push(id);
     }
     for (const [change, ids] of left) await database.query(`UPDATE drmq_outbox SET ${change} AND id ${database.among(ids)}`, BY_INDEX);

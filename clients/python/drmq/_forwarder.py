@@ -292,9 +292,9 @@ class Forwarder:
         left = (row for row in rows if not row.is_stored)
         for state, same in itertools.groupby(left, lambda row: (row.error, row.sent_ms, row.due_ms, row.claim)):
             error, sent_ms, due_ms, claim = map(database.literal, state)
-            database.query(
+            database.query(  # a plain test of due_ms would let PostgreSQL scan all of drmq_outbox_due
                 f"UPDATE drmq_outbox SET error = coalesce({error}, error), sent_ms = {sent_ms}, due_ms = {due_ms} "
-                f"WHERE due_ms + 0 = {claim} AND id {database.among(row.id for row in same)}", BY_INDEX,
+                f"WHERE coalesce(due_ms, 0) = {claim} AND id {database.among(row.id for row in same)}", BY_INDEX,
             )
         with contextlib.suppress(GatewayError):  # the user may only send
             self._warn_of_other_tasks([row for row in rows if row.duplicate_of])
