@@ -8,22 +8,26 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/text/job-result.h"
+#include "base/companions.h"
 #include "base/logging.h"
-#include "state/groups/dead-letter.h"
 #include "state/topics/mirrors.h"
 
 static bool selects_topic(const char *name, void *userdata) {
         const struct engine *m = userdata;
-        char group[TOPIC_NAME_MAX + 1];
+        bool is_wanted = false;
 
-        /* A topic brings its dead letters and results along. */
-        for (; name && !patterns_exclude(&m->topics_wanted, name);
-             name = m->is_native ? dead_letter_split(name, group) ?: result_topic_origin(name) ?: step_origin(name)
-                                 : NULL)
-                if (patterns_match(&m->topics_wanted, name))
-                        return true;
-        return false;
+        /* A topic brings its companions along. */
+        while (name && (is_wanted || !patterns_exclude(&m->topics_wanted, name))) {
+                const char *origin = NULL;
+                const struct companion *c =
+                        m->is_native ? companion_of(name, &origin, /* group= */ NULL) : NULL;
+
+                if (c && !c->is_copied)
+                        return false;
+                is_wanted = is_wanted || patterns_match(&m->topics_wanted, name);
+                name = origin;
+        }
+        return is_wanted;
 }
 
 static bool selects_group(const char *name, void *userdata) {

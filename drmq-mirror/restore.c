@@ -4,24 +4,11 @@
 
 #include "drmq-mirror/restore.h"
 
-#include "base/text/job-result.h"
-#include "state/groups/dead-letter.h"
+#include "base/companions.h"
 
 const char *
 restore_rename(const struct source *s, const char *name, char dest[static DEAD_LETTER_NAME_SIZE]) {
-        char group[TOPIC_NAME_MAX + 1], buffer[DEAD_LETTER_NAME_SIZE];
-        const char *letters_of, *origin;
-
-        if (!s->old_name)
-                return name;
-        if (streq(name, s->old_name))
-                return s->new_name;
-        letters_of = dead_letter_split(name, group);
-        origin = letters_of ?: result_topic_origin(name);
-        origin = origin ? restore_rename(s, origin, buffer) : NULL;
-        if (!origin || strlen(origin) > TOPIC_NAME_MAX)
-                return NULL;
-        return letters_of ? dead_letter_name(group, origin, dest) : result_topic_name(origin, dest);
+        return s->old_name ? companion_rename(name, s->old_name, s->new_name, dest) : name;
 }
 
 int restore_placement(const struct mirrored *t, Drmq__Proto__NewTopic *topic) {

@@ -7,13 +7,12 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "base/text/job-result.h"
+#include "base/companions.h"
 #include "base/text/format.h"
 #include "base/logging.h"
 #include "base/text/plural.h"
 #include "drmq-mirror/restore.h"
 #include "drmq-mirror/settings.h"
-#include "state/groups/dead-letter.h"
 #include "state/topics/mirrors.h"
 
 #define STATE(name) DRMQ__PROTO__MIRROR_STATE__MIRROR_##name
@@ -279,10 +278,9 @@ struct creation {
         struct mirrored *mirrored;
 };
 
-/* Dead letters and results are placed on the shards of their topic. */
+/* Companions are placed on the shards of their topic. */
 static const struct mirrored *placement_of(const struct mirrored *t) {
-        char group[TOPIC_NAME_MAX + 1];
-        const char *name = dead_letter_split(t->name, group) ?: result_topic_origin(t->name) ?: step_origin(t->name);
+        const char *name = companion_origin(t->name);
 
         return name ? topic_of_node(map_find(&t->mirror->topics, name)) : NULL;
 }
@@ -293,6 +291,17 @@ static bool needs_creation(struct mirrored *t) {
         return t->phase == TOPIC_NEW && !t->target && topic_is_readable(t) &&
                (!with || with->target || with->phase != TOPIC_NEW || !with->source ||
                 with->source->problem);
+}
+
+/* Steps need rights of their own. A restore goes on without them, and drmq-snapshot reports the work that is missing. */
+static void fail_creation(struct mirrored *t, const char *why) {
+        if (!t->mirror->restored || !companion_is_for_work(t->name) ||
+            streq(t->name, t->mirror->source->new_name)) {
+                topic_stop(t, "it cannot be created on the target: %s", why);
+                return;
+        }
+        log_notice("Topic %s is left out, because it cannot be created: %s", t->name, why);
+        set_phase(t, TOPIC_PROMOTED);
 }
 
 static int send_creations(struct engine *m, struct creation *all, size_t n) {
@@ -318,9 +327,7 @@ static int send_creations(struct engine *m, struct creation *all, size_t n) {
                                 return r;
                 }
                 if (n == 1)
-                        topic_stop(all->mirrored,
-                                   "it cannot be created on the target: %s",
-                                   m->target->error);
+                        fail_creation(all->mirrored, m->target->error);
                 m->target->error[0] = '\0';
                 return 0;
         }
@@ -331,7 +338,7 @@ static int send_creations(struct engine *m, struct creation *all, size_t n) {
                 t->is_created = !e || e->code == DRMQ_ERROR_NONE;
                 if (!t->is_created && e->code != DRMQ_ERROR_TOPIC_EXISTS &&
                     !drmq_error_is_retriable(e->code))
-                        topic_stop(t, "it cannot be created on the target: %s", e->text);
+                        fail_creation(t, e->text);
         }
         return r;
 }
@@ -531,8 +538,8 @@ int topics_reconcile(struct engine *m) {
         bool has_changed = false;
         int r = 1;
 
-        /* The second pass is for dead-letter topics. */
-        for (unsigned i = 0; i < 2 && r > 0; i++) {
+        /* The later passes are for companions, and for theirs. */
+        for (unsigned i = 0; i < 3 && r > 0; i++) {
                 r = create_missing(m);
                 if (r > 0)
                         r = refresh_target(m) ?: 1;

@@ -37,6 +37,7 @@ struct drill {
         struct drill_node node;
 
         bool is_complete;
+        bool lacks_work;   /* restore-topic has reported what it could not restore */
         size_t n_readable; /* topics */
         struct missing_shards missing;
         int64_t created_ms;
@@ -353,7 +354,7 @@ static int show(struct drill *d, enum output_form form) {
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o) < 0)
                 return log_oom();
         output_text(o, d->n_archives > 0 ? d->archives[0] : d->tool.from_bucket);
-        output_number(o, d->is_complete);
+        output_number(o, d->is_complete && !d->lacks_work);
         output_time(o, d->created_ms);
         output_number(o, (usec_t) MAX(now_wall_ms() - d->created_ms, INT64_C(0)) * USEC_PER_MSEC);
         output_number(o, d->total.n);
@@ -377,7 +378,7 @@ static int show(struct drill *d, enum output_form form) {
         else if (!d->is_complete)
                 log_error(
                         "The drill has failed: a restore would be incomplete. Any advice above is for a real restore, not for a running cluster");
-        return d->is_complete ? EXIT_DONE : EXIT_PARTLY;
+        return d->is_complete && !d->lacks_work ? EXIT_DONE : EXIT_PARTLY;
 }
 
 int drill_with(char **sources,
@@ -414,7 +415,8 @@ int drill_with(char **sources,
         if (r == 0 && t->topic)
                 r = d.n_readable > 0 ? use(&d.node, userdata)
                                      : log_error_errno(-EIO, "Nothing was restored");
-        return r ?: show(&d, t->form);
+        d.lacks_work = t->topic && r == EXIT_PARTLY;
+        return r == 0 || d.lacks_work ? show(&d, t->form) : r;
 }
 
 int drill_run(char **args, size_t n_args, void *userdata) {

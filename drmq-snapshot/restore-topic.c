@@ -6,11 +6,14 @@
  *  I1  The cluster is not changed until the whole topic has been read from the backup.
  *  I2  The copy is a read-only mirror until it is complete. After a failure, only the mirrors of this run's node are
  *      deleted, so no other client's messages can be.
+ *  I3  The drill's node runs no steps, so those that were unfinished run in the cluster. Any that cannot are reported.
  */
 
 #include <unistd.h>
 
+#include "api/jobs/batches.h"
 #include "base/alloc.h"
+#include "base/companions.h"
 #include "base/logging.h"
 #include "base/text/parse.h"
 #include "cli/connect.h"
@@ -102,6 +105,77 @@ static int delete_unfinished(const struct job *j, const char *source) {
         }
 }
 
+/* ---- Unfinished work (I3) ---- */
+
+struct work {
+        bool is_unfinished, is_complete;
+};
+
+/* The shards' record of the jobs that a batch has sent is not copied. */
+static int on_batch(const struct batch_info *b, void *userdata) {
+        struct work *w = userdata;
+
+        w->is_unfinished = true;
+        if (!streq(b->state, "sending"))
+                return 0;
+        log_error(
+                "Batch %s was still being sent at the time of the backup. It starts over, so some of its jobs may run twice",
+                b->id);
+        w->is_complete = false;
+        return 0;
+}
+
+static int find_work(drmq_client *backup, const char *queue, struct work *w) {
+        const struct drmq_group_info *groups;
+        char name[DEAD_LETTER_NAME_SIZE];
+        size_t n = 0;
+        int r = drmq_groups(backup, /* group= */ NULL, /* with_members= */ false, &groups, &n);
+
+        for (size_t i = 0; r >= 0 && i < n; i++)
+                w->is_unfinished |= groups[i].n_left > 0 &&
+                                    companion_is_for_work(groups[i].topic) &&
+                                    companion_rename(groups[i].topic, queue, queue, name);
+        r = r < 0 ? r : client_list_batches(backup, queue, on_batch, w);
+        return r == -EOPNOTSUPP ? 0 : r;
+}
+
+/* Return: 0; EXIT_PARTLY, logged. */
+static int check_work(const struct job *j, const struct drill_node *node) {
+        struct work w = { .is_complete = true };
+        const struct drmq_topic_info *topics = NULL;
+        const struct drmq_mirror *copies = NULL;
+        char name[DEAD_LETTER_NAME_SIZE];
+        size_t n = 0, n_copies = 0;
+        drmq_client *c = node->client;
+        int r = find_work(c, j->tool->topic, &w);
+
+        if (r >= 0 && w.is_unfinished)
+                r = drmq_topics_list(c, &topics, &n);
+        if (r >= 0 && w.is_unfinished)
+                r = drmq_mirrors_list(c = j->client, &copies, &n_copies);
+        if (r < 0) {
+                (void) connect_error(c, r, "Cannot check the restored follow-ups and batches");
+                return EXIT_PARTLY;
+        }
+        for (const struct drmq_topic_info *t = topics; n > 0; t++, n--) {
+                bool is_missing = companion_is_for_work(t->name) &&
+                                  companion_rename(t->name, j->tool->topic, j->name, name);
+
+                for (size_t i = 0; is_missing && i < n_copies; i++)
+                        is_missing = !streq(copies[i].topic, name) ||
+                                     !streq(copies[i].source, node->address);
+                if (is_missing)
+                        log_error(
+                                "Topic %s was not restored, so unfinished follow-ups or batches of %s are missing. It must not exist yet, and needs the rights of a mirror; see drmq-mirror(1), PERMISSIONS",
+                                name,
+                                j->name);
+                w.is_complete &= !is_missing;
+        }
+        return w.is_complete ? 0 : EXIT_PARTLY;
+}
+
+/* ---- Copying ---- */
+
 static int copy(const struct drill_node *node, void *userdata) {
         const struct job *j = userdata;
         const struct tool *t = j->tool;
@@ -128,7 +202,7 @@ static int copy(const struct drill_node *node, void *userdata) {
         if (status == EXIT_DONE) {
                 log_info("Restored topic %s. Later messages and commits are not in the backup",
                          j->name);
-                return 0;
+                return check_work(j, node);
         }
         r = delete_unfinished(j, node->address);
         if (r < 0)

@@ -6,11 +6,10 @@
 #include "auth/token.h"
 #include "base/alloc.h"
 #include "base/logging.h"
-#include "base/text/job-result.h"
+#include "base/companions.h"
 #include "base/text/parse.h"
 #include "cli/connect.h"
 #include "drmqctl/apply/plan.h"
-#include "state/groups/dead-letter.h"
 
 /* A request for replicas may name 100,000 partitions, and its last topic may add VIEW_PARTITIONS_MAX. */
 #define REPLICAS_PARTITIONS_MAX 50000u
@@ -23,15 +22,9 @@
 #define ADD(p, section, k, ...)                                                                    \
         items_add(&(p)->present, (section), (struct item){ .key = (k), __VA_ARGS__ })
 
-/* Returns the topic whose dead letters, results or steps a topic of this name holds, or NULL. */
-static const char *origin_of(const char *name) {
-        char group[TOPIC_NAME_MAX + 1];
-
-        return dead_letter_split(name, group) ?: result_topic_origin(name) ?: step_origin(name);
-}
-
 bool is_internal(enum kind kind, const char *name) {
-        return kind == KIND_TOPIC ? !!origin_of(name) : kind == KIND_USER && streq(name, JOIN_USER);
+        return kind == KIND_TOPIC ? !!companion_origin(name)
+                                  : kind == KIND_USER && streq(name, JOIN_USER);
 }
 
 static void add_number(struct plan *p, struct item *section, enum key key, uint64_t number) {
@@ -156,9 +149,13 @@ static int read_topics(struct plan *p) {
                                    ->name;
         for (size_t i = 0; i < n; i++) {
                 struct item *topic = SECTION(p, KIND_TOPIC, names[i]);
-                const bool is_own = !items_find(
-                        &p->present, KIND_TOPIC, origin_of(names[i]) ?: "", KEY_SECTION);
+                const char *origin = "";
+                const struct companion *c = companion_of(names[i], &origin, /* group= */ NULL);
+                const bool is_passing = c && !c->is_copied;
+                const bool is_own =
+                        !is_passing && !items_find(&p->present, KIND_TOPIC, origin, KEY_SECTION);
 
+                topic->is_implied |= is_passing;
                 shards[i] = topics[i].topic->partitions[0].shard;
                 topic->number = topics[i].version;
                 (void) ADD(p,

@@ -3,12 +3,11 @@
 #include <fnmatch.h>
 
 #include "base/alloc.h"
-#include "base/text/job-result.h"
+#include "base/companions.h"
 #include "base/logging.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/mirror-of.h"
-#include "state/groups/dead-letter.h"
 #include "drmqctl/view.h"
 
 static bool arg_force;
@@ -118,11 +117,11 @@ static int select_topics(drmq_client *client, char **args, size_t n_args, struct
                 r = strpbrk(args[i], "*?[") ? add_matches(ret, args[i], all, n)
                                             : names_add(ret, args[i]);
         for (size_t i = 0; r >= 0 && i < n; i++) {
-                char group[TOPIC_NAME_MAX + 1];
-                const char *origin =
-                        dead_letter_split(all[i].topic, group) ?: result_topic_origin(all[i].topic) ?: step_origin(all[i].topic);
+                const char *origin = companion_origin(all[i].topic);
 
-                if (origin && names_have(ret, origin) && !streq(all[i].state, "promoted"))
+                while (origin && !names_have(ret, origin))
+                        origin = companion_origin(origin);
+                if (origin && !streq(all[i].state, "promoted"))
                         r = names_add(ret, all[i].topic);
         }
         return r;

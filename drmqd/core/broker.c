@@ -1025,6 +1025,7 @@ void broker_freeze(struct broker *b) {
                 if (b->shards[i]->number != SHARD_METADATA) {
                         enforcer_freeze(b->shards[i]->enforcer);
                         scheduler_freeze(b->shards[i]->scheduler);
+                        step_runner_freeze(b->shards[i]->steps);
                 }
 }
 

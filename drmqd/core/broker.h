@@ -42,7 +42,7 @@ int broker_new(struct io *io,
 struct broker *broker_free(struct broker *b);
 DEFINE_CLEANUP(struct broker *, broker_free)
 
-/* For a drill: retention, expiry and compaction decide nothing new, and no schedule fires. Call it before
+/* For a drill: retention, expiry and compaction decide nothing new, and no schedule or step runs. Call it before
  * broker_start(). */
 void broker_freeze(struct broker *b);
 void broker_start(struct broker *b);

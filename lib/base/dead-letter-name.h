@@ -12,3 +12,5 @@
 /* Writes the name of the dead-letter topic, and returns @name. */
 char *
 dead_letter_name(const char *group, const char *topic, char name[static DEAD_LETTER_NAME_SIZE]);
+/* If @name is that of a dead-letter topic, copies the group and returns the topic. Otherwise returns NULL. */
+const char *dead_letter_split(const char *name, char group[static TOPIC_NAME_MAX + 1]);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Every operation of the log: its code, feature level, effect, fields and text. See state/operation.h. */
 #include "base/text/parse.h"
+#include "base/companions.h"
 #include "base/text/job-result.h"
 #include "state/groups/attempts.h"
 #include "state/groups/fairness.h"
@@ -142,6 +143,8 @@ static const struct operation_type admin_rows[] = {
         [ADMIN_TOPIC_EXTEND] = { FEATURE_LEVEL_MIN, state_apply_topic, { NAME(name), ULEB(number), ULEB(id) },
                 .text = "extend {name}: {number} partition(s), ids from {id}" },
         [ADMIN_TOPIC_DELETE] = { FEATURE_LEVEL_MIN, state_apply_topic_delete, { NAME(name) }, .text = "delete {name}" },
+        [ADMIN_TOPIC_RENAME] = { FEATURE_LEVEL_ORPHANS, state_apply_topic_rename, { NAME(name), STRING(text, TOPIC_NAME_MAX) },
+                .text = "rename {name} to {text}" },
         [ADMIN_PARTITION_DROP] = { FEATURE_LEVEL_MIN, state_apply_drop, { ULEB(partition_id) },
                 .text = "drop {partition}" },
         [ADMIN_LOG_START] = { FEATURE_LEVEL_MIN, state_apply_log_start, { ULEB(index), PAIRS },

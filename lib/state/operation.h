@@ -97,8 +97,8 @@ int operation_replay(struct state *s, enum entry_kind kind, struct byte_reader *
 int operation_restore(struct state *s, const struct operation_type *type, struct byte_reader *b);
 
 /* The functions of the table. Each is defined with the state that it changes. */
-operation_apply_fn state_apply_topic, state_apply_topic_delete, state_apply_drop,
-        state_apply_log_start, state_apply_call, state_apply_position;
+operation_apply_fn state_apply_topic, state_apply_topic_delete, state_apply_topic_rename,
+        state_apply_drop, state_apply_log_start, state_apply_call, state_apply_position;
 operation_apply_fn cluster_apply_node, cluster_apply_node_remove, cluster_apply_shard,
         cluster_apply_feature_level, cluster_apply_setting, placement_apply_labels,
         placement_apply_class, balancing_apply, target_apply;

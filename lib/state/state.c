@@ -704,6 +704,20 @@ int state_apply_topic_delete(struct state *s, struct operation *op) {
         return 0;
 }
 
+/* The partitions keep their ids, so their shards notice nothing. */
+int state_apply_topic_rename(struct state *s, struct operation *op) {
+        struct topic *t = state_topic(s, op->name);
+
+        if (!t || !topic_name_is_valid(op->text) || state_topic(s, op->text))
+                return -EBADMSG;
+        s->topic_deleted_ms[name_slot(op->name)] = s->entry_time_ms;
+        map_remove(&s->topics, &t->by_name);
+        mem_free(t->name);
+        t->name = TAKE_PTR(op->text);
+        (void) map_insert(&s->topics, t->name, &t->by_name, NULL);
+        return 0;
+}
+
 bool entry_is_loss(const struct entry *e, uint64_t *ret_first_index, uint64_t *ret_last_index) {
         struct byte_reader b;
         struct operation op = {};

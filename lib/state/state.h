@@ -108,6 +108,7 @@ enum admin_op {
         ADMIN_SPLIT = 29,
         ADMIN_TARGET = 33,
         ADMIN_GROUP_SLOTS = 35, /* state/groups/group-slots.h */
+        ADMIN_TOPIC_RENAME = 36,
 };
 
 struct topic {

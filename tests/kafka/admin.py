@@ -145,9 +145,10 @@ def python_client():
     assert described("broker", "3")["num.partitions"] == "2"
     assert len(client.describe_cluster()["brokers"]) == 3
     # Results are deleted with their topic, whether or not the request names them.
-    names = ["python", "drmq-results.python", "queue", "drmq-results.queue"]
+    names = ["python", "drmq-results.python", "drmq-steps.python", "queue", "drmq-results.queue",
+             "drmq-results.drmq-steps.python"]
     client.create_topics([api.NewTopic(name, 1, 1) for name in names[1:]])
-    client.delete_topics(names[:3])
+    client.delete_topics(names[:4])
     assert not set(names) & set(client.list_topics())
 
 

@@ -725,8 +725,6 @@ class Machine(RuleBasedStateMachine):
     @step(q=queues)
     def delete_and_create(self, q: int) -> None:
         old = self.queues[q]
-        if any(batch.state == "running" for batch in old.batches):  # TEMPORARY deletion
-            return
         if old.deaths:  # they would stay, under positions that no job has
             self.do("tools", "purge_letters", ADMIN, old)
         self.do(self.creator, "delete", ADMIN, old)

@@ -46,6 +46,8 @@ export async function empty(url: string): Promise<void> {
   }
   const groups = await names("/consumer-groups", "groups", "group");
   await remove("/schedules", await names("/schedules", "schedules", "name"));
+  // Steps go first, because deleting their queue would send them.
+  await remove("/topics", new Set([...topics].filter((name) => name.startsWith("drmq-steps."))));
   // A group can be deleted only without members, and those go with its topics.
   await remove("/topics", topics);
   await remove("/consumer-groups", groups);

@@ -59,7 +59,8 @@ def empty(url: str) -> None:
     for name in names("/schedules", "schedules", "name"):
         delete("/schedules", name)
     # A group can be deleted only without members, and those go with its topics.
-    for name in topics - {MARK}:
+    # Steps go first, because deleting their queue would send them.
+    for name in sorted(topics - {MARK}, key=lambda topic: not topic.startswith("drmq-steps.")):
         delete("/topics", name)
     for name in groups:
         delete("/consumer-groups", name)

@@ -8,10 +8,9 @@
 
 #include "base/alloc.h"
 #include "base/bug.h"
-#include "base/text/job-result.h"
+#include "base/companions.h"
 #include "drmqd/core/cluster/classes.h"
 #include "drmqd/core/cluster/plan.h"
-#include "state/groups/dead-letter.h"
 #include "state/groups/group-slots.h"
 #include "state/groups/group-stored.h"
 #include "state/groups/queues.h"
@@ -103,9 +102,7 @@ int split_units_find(const struct state *metadata, uint64_t shard, struct split_
                 const struct topic *t = CONTAINER_OF(i, struct topic, by_name);
                 const struct topic_partition *with =
                         state_topic_partition(metadata, t->with_id & ~TIE_WHOLE);
-                char group[TOPIC_NAME_MAX + 1];
-                const char *source =
-                        dead_letter_split(t->name, group) ?: result_topic_origin(t->name) ?: step_origin(t->name);
+                const char *source = companion_origin(t->name);
 
                 tie(&u, source ? state_topic(metadata, source) : NULL, t, /* is_exact= */ false);
                 tie(&u, t, queue_dead_target(metadata, t), /* is_exact= */ false);

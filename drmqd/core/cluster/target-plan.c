@@ -6,8 +6,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "base/dead-letter-name.h"
-#include "base/text/job-result.h"
+#include "base/companions.h"
 #include "drmqd/core/cluster/assignment.h"
 #include "drmqd/core/cluster/plan.h"
 #include "log/datadir.h"
@@ -303,8 +302,7 @@ static enum drmq_error write_units(struct draft *d,
                 if (!item)
                         continue;
                 if (named[i] ? !replica_wish_equal(&named[i]->wish, &item->wish)
-                             : strncmp(name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0 &&
-                                       !result_topic_origin(name) && !step_origin(name) &&
+                             : !companion_origin(name) &&
                                        (target_pending(d->metadata, p->id) ||
                                         !target_is_met(d->cluster, s, &item->wish)))
                         return REJECT(d,

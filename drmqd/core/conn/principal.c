@@ -10,7 +10,7 @@
 #include "auth/token.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
-#include "base/text/job-result.h"
+#include "base/companions.h"
 #include "base/text/text.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/conn.h"
@@ -521,17 +521,20 @@ bool grants_cluster_right(const struct grants *g, enum access_role role, unsigne
  * reading covers them. */
 unsigned grants_denied(const struct grants *g, enum acl_resource type, const char *name) {
         unsigned denied = 0, inherited = UINT_MAX;
-        char group[TOPIC_NAME_MAX + 1];
 
         while (name && g->acls) {
+                const struct companion *c;
+
                 denied |= acl_rights(g, ACL_DENY, type, name) & inherited;
                 if (type != ACL_TOPIC) {
                         name = type == ACL_GROUP ? step_origin(name) : NULL;
                         continue;
                 }
-                if (!result_topic_origin(name) && !step_origin(name))
+                c = companion_of(name, &name, /* group= */ NULL);
+                if (!c)
+                        break;
+                if (c->readers == READERS_OF_GROUP)
                         inherited = RIGHT_READ;
-                name = result_topic_origin(name) ?: step_origin(name) ?: dead_letter_split(name, group);
         }
         return denied;
 }
@@ -575,27 +578,44 @@ bool grants_could_forge_steps(const struct grants *g, const char *name) {
                !(grants_rights(g, RESOURCE_TOPIC, name) & RIGHT_WRITE);
 }
 
+/* The rights on a companion that follow from those on its origin. */
+static unsigned companion_rights(const struct grants *g,
+                                 const struct companion *c,
+                                 const char *origin,
+                                 const char *group) {
+        const unsigned rights = combine(g, 0, RESOURCE_TOPIC, origin);
+        const struct companion *inner;
+
+        if (c->readers == READERS_MIRRORS)
+                return rights & (RIGHT_READ | RIGHT_DESCRIBE);
+        if (c->readers == READERS_OF_GROUP)
+                return rights & RIGHT_READ
+                               ? combine(g, 0, RESOURCE_GROUP, group) & (RIGHT_READ | RIGHT_MANAGE)
+                               : 0;
+        /* The results of steps are for the readers of the queue. */
+        inner = companion_of(origin, &origin, /* group= */ NULL);
+        return (rights & RIGHT_READ) | (inner && inner->readers == READERS_MIRRORS
+                                                ? companion_rights(g, inner, origin, group)
+                                                : 0);
+}
+
 static unsigned
 rights_without_limit(const struct grants *g, enum access_resource resource, const char *name) {
         char group[TOPIC_NAME_MAX + 1];
         unsigned rights = g->role_rights;
+        const struct companion *c;
         const char *origin;
 
         if (g->role == ROLE_ADMIN)
                 return rights;
-        origin = resource == RESOURCE_TOPIC ? result_topic_origin(name) : NULL;
-        if (origin)
-                rights |= expand(combine(g, 0, resource, origin) & RIGHT_READ);
-        /* The steps of a topic or a group, and the results of those steps. Only the leader writes them. */
-        origin = resource == RESOURCE_TRANSACTION ? NULL : step_origin(origin ?: name);
-        if (origin)
-                rights |= expand(combine(g, 0, resource, origin) & (RIGHT_READ | RIGHT_DESCRIBE));
-        origin = resource == RESOURCE_TOPIC ? dead_letter_split(name, group) : NULL;
-        if (origin && combine(g, 0, RESOURCE_TOPIC, origin) & RIGHT_READ)
-                rights |=
-                        expand(combine(g, 0, RESOURCE_GROUP, group) & (RIGHT_READ | RIGHT_MANAGE));
+        c = resource == RESOURCE_TOPIC ? companion_of(name, &origin, group) : NULL;
+        if (c)
+                rights |= expand(companion_rights(g, c, origin, group));
+        if (resource == RESOURCE_GROUP && step_origin(name))
+                rights |= expand(combine(g, 0, resource, step_origin(name)) &
+                                 (RIGHT_READ | RIGHT_DESCRIBE));
         rights = combine(g, rights, resource, name);
-        if (resource == RESOURCE_TOPIC && step_origin(name))
+        if (c && c->readers == READERS_MIRRORS)
                 rights &= RIGHT_DESCRIBE | RIGHT_DESCRIBE_CONFIGS | rights_on_steps(g, name);
         return rights;
 }

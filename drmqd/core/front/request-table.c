@@ -188,7 +188,7 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .descriptor = MESSAGE(step), .check = check_step },
         [FRAME_STEP_FORWARD] = { .name = "step_forward", .peer = handle_step_forward },
         [FRAME_BATCH_LIST] = {
-                .name = "batch_list", .client = handle_batch_list,
+                .name = "batch_list", .client = handle_batch_list, .peer = handle_batch_list,
                 .what = "list batches", .role = ROLE_USER,
                 .descriptor = MESSAGE(batch_list), .check = check_batch_list },
         [FRAME_RESULT_GET] = {

@@ -15,7 +15,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "base/text/job-result.h"
+#include "base/companions.h"
 #include "base/messages.h"
 #include "base/text/parse.h"
 #include "base/text/topic-names.h"
@@ -33,8 +33,8 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/mirrors/mirrors.h"
 #include "drmqd/core/service/service.h"
+#include "drmqd/core/service/steps/runner.h"
 #include "drmqd/core/service/topic-policy.h"
-#include "state/groups/dead-letter.h"
 
 #define TOPICS_PER_REQUEST_MAX 100000u
 #define PARTITIONS_PER_REQUEST_MAX 100000u
@@ -594,10 +594,12 @@ static void write_create(struct change *c,
                          struct shard_class k,
                          uint32_t n_partitions,
                          uint64_t *next_id) {
+        const struct companion *kind =
+                companion_of(name, /* ret_origin= */ NULL, /* group= */ NULL);
+
         write_partitions(c, w, name, with, k, /* first= */ 0, n_partitions, *next_id);
-        /* The topics that take dead letters and results are tied to their sources by their names. */
-        if (with && !result_topic_origin(name) &&
-            strncmp(name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0 &&
+        /* The name of a companion ties it to some partition on each shard of its source. Work needs the same one. */
+        if (with && (!kind || kind->holds_work) &&
             broker_metadata_state(c->broker)->cluster.feature_level >= FEATURE_LEVEL_SPLITS)
                 split_write_tie(w, name, with->partitions[0]->id);
         *next_id += n_partitions;
@@ -682,8 +684,7 @@ static uint32_t change_reach(struct change *c,
         uint32_t n;
 
         if (!with || topic_is_mirrored(t) ||
-            (strncmp(t->name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0 &&
-             !result_topic_origin(t->name) && !step_origin(t->name) &&
+            (!companion_origin(t->name) &&
              queue_dead_target(broker_metadata_state(c->broker), with) != t))
                 return 0;
         n = partitions_to_reach(t, with);
@@ -700,14 +701,17 @@ static uint32_t change_reach(struct change *c,
 /* The settings were validated when the request arrived. They are in the entry that creates the topic. */
 static void
 write_settings(const struct change *c, struct byte_writer *w, const Drmq__Proto__NewTopic *t) {
+        const uint64_t level = broker_metadata_state(c->broker)->cluster.feature_level;
+        const struct companion *kind =
+                t->with[0] && t->n_setting == 0
+                        ? companion_of(t->name, /* ret_origin= */ NULL, /* group= */ NULL)
+                        : NULL;
         struct topic_draft d;
 
         topic_draft_init(&d, /* t= */ NULL);
-        if (t->with[0] && t->n_setting == 0 && result_topic_origin(t->name) &&
-            broker_metadata_state(c->broker)->cluster.feature_level >= FEATURE_LEVEL_RESULTS)
-                d.policy.values[POLICY_RETENTION_MS] = RESULT_KEEP_MS_MAX;
-        if (t->with[0] && t->n_setting == 0 && step_origin(t->name) &&
-            broker_metadata_state(c->broker)->cluster.feature_level >= FEATURE_LEVEL_STEPS)
+        if (kind && level >= FEATURE_LEVEL_RESULTS)
+                d.policy.values[POLICY_RETENTION_MS] = kind->retention_ms;
+        if (kind && kind->holds_work && level >= FEATURE_LEVEL_STEPS)
                 d.policy.values[POLICY_CLEANUP] = CLEANUP_ACKED;
         if (policy_change(c->broker, &d, t->setting, t->n_setting))
                 return;
@@ -848,34 +852,66 @@ static int dropped_compare(const void *a, const void *b) {
         return CMP(((const struct dropped *) a)->id, ((const struct dropped *) b)->id);
 }
 
-/* Deletes the results and steps of the deleted topics, unless the request names them too. Otherwise the readers of a
- * later topic of the same name could read them. */
-static void delete_results(struct change *c, struct byte_writer *w) {
-        static const char *const prefixes[] = { RESULT_PREFIX,
-                                                STEP_PREFIX,
-                                                RESULT_PREFIX STEP_PREFIX };
-        const Drmq__Proto__TopicDeleteRequest *q = c->message;
-        const struct state *state = broker_metadata_state(c->broker);
-        const size_t n = c->n_dropped;
-        char name[RESULT_NAME_SIZE + sizeof(STEP_PREFIX)];
+/* The numbers start from the partition id, so that a name is not soon used again. */
+static void write_orphan(const struct state *state,
+                         struct byte_writer *w,
+                         const struct topic *t,
+                         const char *queue) {
+        char name[TOPIC_NAME_MAX + 1];
 
-        if (n == 0 || state->cluster.feature_level < FEATURE_LEVEL_RESULTS)
-                return;
-        qsort(c->dropped, n, sizeof(*c->dropped), dropped_compare);
-        for (size_t k = 0; k < q->n_name * ELEMENTSOF(prefixes); k++) {
-                const size_t i = k % q->n_name;
-                const struct topic *t;
-                struct dropped key;
-
-                (void) snprintf(name, sizeof(name), "%s%s", prefixes[k / q->n_name], q->name[i]);
-                t = state_topic(state, name);
-                key = (struct dropped){ .id = t ? t->partitions[0]->id : 0 };
-                if (!t || c->errors[i] != DRMQ_ERROR_NONE ||
-                    bsearch(&key, c->dropped, n, sizeof(key), dropped_compare))
+        for (unsigned i = 0; i < ORPHAN_NUMBERS; i++) {
+                (void) snprintf(name,
+                                sizeof(name),
+                                ORPHAN_PREFIX "%u.%.*s",
+                                (unsigned) ((t->partitions[0]->id + i) % ORPHAN_NUMBERS),
+                                (int) STEP_ORIGIN_MAX,
+                                queue);
+                if (state_topic(state, name))
                         continue;
-                (void) note_dropped(c, t); /* topics_reconcile() drops any that are left */
-                byte_writer_u8(w, ADMIN_TOPIC_DELETE);
+                byte_writer_u8(w, ADMIN_TOPIC_RENAME);
+                byte_writer_string(w, t->name);
                 byte_writer_string(w, name);
+                return;
+        }
+        w->failed = true;
+}
+
+/* Removes the companions of a deleted topic, and theirs, so that a later topic of the same name does not inherit them.
+ * The first @n_named dropped partitions are sorted, and belong to the topics that the request deletes itself. */
+static void delete_companions(struct change *c,
+                              struct byte_writer *w,
+                              const char *origin,
+                              size_t n_named,
+                              bool is_nested) {
+        const struct state *state = broker_metadata_state(c->broker);
+        char name[2 * TOPIC_NAME_MAX];
+
+        for (const struct companion *k = companions; k < companions + _COMPANION_KIND_MAX; k++) {
+                const struct topic *t;
+
+                (void) snprintf(name, sizeof(name), "%s%s", k->prefix, origin);
+                if (k->on_delete == COMPANION_KEPT ||
+                    companion_of(name, /* ret_origin= */ NULL, /* group= */ NULL) != k)
+                        continue;
+                t = state_topic(state, name);
+                if (t && bsearch(&(struct dropped){ .id = t->partitions[0]->id },
+                                 c->dropped,
+                                 n_named,
+                                 sizeof(*c->dropped),
+                                 dropped_compare))
+                        continue;
+                /* The steps of a mirror are its source's to run. */
+                if (t && k->on_delete == COMPANION_ORPHANED && !topic_is_mirrored(t) &&
+                    strlen(origin) <= STEP_ORIGIN_MAX &&
+                    state->cluster.feature_level >= FEATURE_LEVEL_ORPHANS)
+                        write_orphan(state, w, t, origin);
+                else if (t) {
+                        (void) note_dropped(c, t); /* topics_reconcile() drops any that are left */
+                        byte_writer_u8(w, ADMIN_TOPIC_DELETE);
+                        byte_writer_string(w, name);
+                }
+                if (!is_nested)
+                        delete_companions(c, w, name, n_named, /* is_nested= */ true);
         }
 }
 
@@ -896,7 +932,12 @@ static void change_delete(struct change *c, struct byte_writer *w) {
                 }
                 write_op(c, w, ADMIN_TOPIC_DELETE, q->name[i]);
         }
-        delete_results(c, w);
+        if (c->n_dropped == 0 || state->cluster.feature_level < FEATURE_LEVEL_RESULTS)
+                return;
+        qsort(c->dropped, c->n_dropped, sizeof(*c->dropped), dropped_compare);
+        for (size_t i = 0, n_named = c->n_dropped; i < q->n_name; i++)
+                if (c->errors[i] == DRMQ_ERROR_NONE)
+                        delete_companions(c, w, q->name[i], n_named, /* is_nested= */ false);
 }
 
 /* Answers */
@@ -1107,7 +1148,8 @@ static void on_partly_dropped(struct waiter *w, int error) {
 
 /* A topic that is gone takes its partitions with it, on their shard. Where that cannot be proposed
  * now the next start does it (topics_reconcile()). */
-static int drop_partitions(struct broker *b, struct shard *s, const uint64_t *ids, size_t n) {
+static int drop_partitions(struct broker *b, struct shard *s, uint64_t *ids, size_t n_gone) {
+        const size_t n = step_runner_filter_drops(s->steps, ids, n_gone);
         const size_t n_now = count_droppable(s->state, ids, n);
         struct partial_drop *d;
         _cleanup_(proposal_freep) struct proposal *p = NULL;

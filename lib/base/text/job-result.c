@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/companions.h"
+
 char *result_topic_name(const char *topic, char name[static RESULT_NAME_SIZE]) {
         (void) snprintf(name, RESULT_NAME_SIZE, RESULT_PREFIX "%s", topic);
         return name;
@@ -27,7 +29,9 @@ const char *step_origin(const char *name) {
 }
 
 bool name_is_internal(const char *name) {
-        return result_topic_origin(name) || step_origin(name);
+        const struct companion *c = companion_of(name, /* ret_origin= */ NULL, /* group= */ NULL);
+
+        return c && !c->is_listed;
 }
 
 bool result_parse_number(const void *p, size_t n, uint64_t *ret) {

@@ -46,6 +46,3 @@
 
 #define DEAD_LETTER_NAME_ERROR                                                                     \
         "The dead-letter topic name %s would be longer than %u characters; use a shorter group name"
-
-/* If @name is that of a dead-letter topic, copies the group and returns the topic. Otherwise returns NULL. */
-const char *dead_letter_split(const char *name, char group[static TOPIC_NAME_MAX + 1]);

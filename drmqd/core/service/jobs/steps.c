@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/companions.h"
 #include "batch/builder.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/outcomes.h"
@@ -240,6 +241,15 @@ const struct topic_partition *step_find_target(struct request *r,
                         DRMQ_ERROR_INVALID_NAME,
                         "For follow-up jobs and batches, the names of the topic and the group may have at most %zu characters",
                         n_max);
+                return NULL;
+        }
+        if (orphan_origin(step_name(source->topic->name, name))) {
+                request_fail(
+                        r,
+                        DRMQ_ERROR_INVALID_NAME,
+                        "Topic %s cannot have follow-up jobs or batches, because the name %s is reserved for the steps of a deleted queue",
+                        source->topic->name,
+                        name);
                 return NULL;
         }
         tp = results_find_target(r, s, source, STEP_PREFIX);

@@ -82,6 +82,10 @@ void handle_batch_list(struct request *r) {
         }
         if (!group_route(r, &q->partition_id, 1, handle_batch_list, &s))
                 return;
+        if (!r->conn) {
+                orphans_answer(r, s, q->partition_id, /* confirms= */ q->offset > 0);
+                return;
+        }
         limit = MIN(q->limit, ROWS_MAX);
         rows = new (Drmq__Proto__BatchRow, limit + 1);
         answer.row = pointers = new (Drmq__Proto__BatchRow *, limit + 1);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
+#include "base/companions.h"
 #include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/node/route.h"
@@ -161,12 +162,24 @@ struct step_runner {
                 struct log_read *read;
         } windows[2];
         struct step_waiters *waiters; /* backlog.c */
+        bool is_frozen;
+        struct step_orphans {
+                bool exist, has_ended_batch;
+                usec_t due_usec;
+                char name[TOPIC_NAME_MAX +
+                          1];       /* of the topic that the round has reached; empty: none runs */
+                uint64_t version;   /* of that topic; 0: go on to the next */
+                uint32_t n_drained; /* responses */
+                struct node_call call;
+        } orphans;
 };
 
 /* ---- runner.c ---- */
 
 /* Records why the attempt cannot finish the step. The most serious reason counts. */
 _printf_(3, 4) void run_fail(struct run *x, enum step_trouble trouble, const char *format, ...);
+/* Makes the runner look for work in the next turn of the loop. */
+void step_runner_kick(struct step_runner *y);
 /* Makes the runner call run_work() again. */
 void run_wake(struct run *x);
 /* Lets a step that is not running go on at once, and one that is running look at its units again. */
@@ -221,6 +234,16 @@ bool rights_allow_send(struct run *x, const char *topic, const char *group);
 bool rights_allow_creation(const struct run *x, const char *topic);
 /* Copies the next word of a list in the terms, and advances *@list. Returns false at its end. */
 bool terms_next_word(const char **list, char word[static TOPIC_NAME_MAX + 1]);
+
+/* ---- orphans.c (I9) ---- */
+
+/* Call it when the metadata has changed. */
+void orphans_survey(struct step_runner *y);
+usec_t orphans_due_usec(const struct step_runner *y);
+void orphans_work(struct step_runner *y);
+void orphans_clear(struct step_runner *y);
+/* Responds to another leader's FRAME_BATCH_LIST, with has_more unless the partition is drained. */
+void orphans_answer(struct request *r, struct shard *s, uint64_t partition_id, bool confirms);
 
 /* ---- work.c ---- */
 
@@ -286,6 +309,13 @@ static inline const char *run_queue(const struct run *x) {
         const struct topic_partition *tp = run_source(x);
 
         return tp ? step_origin(tp->topic->name) ?: "" : "";
+}
+
+/* I9. Returns the name of the step's queue if that has been deleted, and otherwise NULL. */
+static inline const char *run_deleted_queue(const struct run *x) {
+        const struct topic_partition *tp = run_source(x);
+
+        return tp ? orphan_origin(tp->topic->name) : NULL;
 }
 
 /* Jobs that have expired by this time count as failed. It leaves a second for a lease that is not applied yet. */

@@ -44,8 +44,11 @@ static bool lacks_right(const struct grants *g, void *userdata) {
 
 static bool may_be_forged(struct run *x) {
         struct suspicion s = { .run = x };
-        const char *user =
-                forger_find(x->runner->broker, run_source(x)->topic->name, lacks_right, &s);
+        char name[STEP_NAME_SIZE];
+        const char *user = forger_find(x->runner->broker,
+                                       step_name(run_deleted_queue(x) ?: run_queue(x), name),
+                                       lacks_right,
+                                       &s);
 
         if (user)
                 hold(x,

@@ -47,6 +47,10 @@ static void set_timer(struct step_runner *y, usec_t usec) {
                 y->timer_usec = usec;
 }
 
+void step_runner_kick(struct step_runner *y) {
+        set_timer(y, 0);
+}
+
 /* ---- Steps ---- */
 
 static int key_compare(const void *key, const struct map_node *n) {
@@ -176,7 +180,7 @@ bool run_may_write(struct run *x) {
         struct broker *b = x->runner->broker;
 
         if (b->stage == BROKER_SERVING && shard_is_writable(x->runner->shard) &&
-            !transactions_are_paused(b->transactions) &&
+            !x->runner->is_frozen && !transactions_are_paused(b->transactions) &&
             !mirror_rejects_writers(b, x->step->key.partition_id))
                 return true;
         run_fail(x, TROUBLE_WAITING, "the shard takes no writes now");
@@ -261,6 +265,8 @@ static void run_end(struct run *x) {
                 step_set_problem(y, step, TAKE_PTR(x->problem));
         }
 
+        y->orphans.has_ended_batch |=
+                x->is_finished && !json_object_get(x->json, "sends") && run_deleted_queue(x);
         if (x->is_finished || !source_of(y, step->key.partition_id))
                 step_free(y, step);
         else {
@@ -481,17 +487,20 @@ void run_finish(struct run *x, const char *result, uint64_t keep_ms, const json_
         struct broker *b = x->runner->broker;
         struct shard *s = x->runner->shard;
         struct proposal *p;
+        unsigned n = 0;
         int64_t time_ms;
         int r;
 
-        if (!result) {
+        if (run_deleted_queue(x)) /* I9 */
+                result = NULL;
+        if (!result && !next) {
                 finish_up_to(x, x->step->key.offset);
                 return;
         }
         if (!run_may_write(x))
                 return;
-        target = results_target(b, s, source, RESULT_PREFIX, /* c= */ NULL);
-        if (!target) {
+        target = result ? results_target(b, s, source, RESULT_PREFIX, /* c= */ NULL) : NULL;
+        if (result && !target) {
                 run_fail(x,
                          TROUBLE_PASSING,
                          "topic " RESULT_PREFIX "%s cannot be created; check limits.partitions",
@@ -500,32 +509,33 @@ void run_finish(struct run *x, const char *result, uint64_t keep_ms, const json_
         }
         policy_prepare_expiry(b, s);
         time_ms = shard_append_time_ms(s);
-        p = proposal_new(ENTRY_PRODUCE, next ? 3 : 2);
-        r = p && (text || !next) ? result_add(s,
-                                              &(struct result_message){
-                                                      .target = target->id,
-                                                      .partition_id = source->id,
-                                                      .partition = source->number,
-                                                      .offset = x->step->key.offset,
-                                                      .result = { result, strlen(result), keep_ms },
-                                              },
-                                              time_ms,
-                                              &result_batch,
-                                              p->slices)
-                                 : -ENOMEM;
+        p = proposal_new(ENTRY_PRODUCE, 1u + !!result + !!next);
+        r = p && (text || !next) ? 0 : -ENOMEM;
+        if (r >= 0 && result)
+                r = result_add(s,
+                               &(struct result_message){
+                                       .target = target->id,
+                                       .partition_id = source->id,
+                                       .partition = source->number,
+                                       .offset = x->step->key.offset,
+                                       .result = { result, strlen(result), keep_ms },
+                               },
+                               time_ms,
+                               &result_batch,
+                               p->slices + n++);
         if (r >= 0 && next)
                 r = step_add(s,
                              &(struct step_message){
                                      source->id, run_group(x), x->terms, text, strlen(text) },
                              time_ms,
                              &next_batch,
-                             p->slices + 1);
+                             p->slices + n++);
         if (r >= 0) {
                 write_finish(x,
                              &w,
                              x->step->key.offset,
-                             json_object_get(next, "plan") ? p->slices[1].base_offset : 0);
-                r = outcomes_add(p, next ? 2 : 1, s, &w, shard_next_ticket(s), time_ms);
+                             json_object_get(next, "plan") ? p->slices[n - 1].base_offset : 0);
+                r = outcomes_add(p, n, s, &w, shard_next_ticket(s), time_ms);
         }
         x->n_pending++;
         if (r >= 0) {
@@ -643,6 +653,7 @@ static void survey(struct step_runner *y) {
         struct shard *s = y->shard;
 
         y->surveyed_index = metadata->index;
+        orphans_survey(y);
         for (const struct topic *t = NULL; (t = steps_next_topic(metadata, t));)
                 for (uint32_t i = 0; i < t->n_partitions && step_origin(t->name); i++) {
                         const uint64_t id = t->partitions[i]->id;
@@ -728,12 +739,13 @@ static bool is_working(const struct step_runner *y) {
 
 static bool needs_survey(const struct step_runner *y) {
         return y->surveyed_index != broker_metadata_state(y->broker)->index &&
-               (steps_are_used(y->shard->state) ||
+               (steps_are_used(y->shard->state) || y->orphans.exist ||
                 steps_next_topic(broker_metadata_state(y->broker), NULL));
 }
 
 static bool has_backlogs(const struct step_runner *y) {
-        return y->backlogs.n_nodes > 0 || !list_is_empty(&y->shard->state->groups.stalled);
+        return !y->is_frozen &&
+               (y->backlogs.n_nodes > 0 || !list_is_empty(&y->shard->state->groups.stalled));
 }
 
 /* Until then, a new leader does not know the backlogs behind the stalls that it has found. */
@@ -773,6 +785,7 @@ static void follow_term(struct step_runner *y, uint64_t term) {
         MAP_FOREACH(&y->steps, n)
                 step_free(y, CONTAINER_OF(n, struct step, by_key));
         backlogs_clear(y);
+        orphans_clear(y);
         windows_clear(y);
         y->term = term;
         y->term_usec = io_now(y->broker->io);
@@ -796,8 +809,10 @@ static void on_timer(_unused_ struct io_timer *t, void *userdata) {
                 y->review_usec = now + SURVEY_USEC;
                 review_steps(y);
         }
-        if (is_working(y))
+        if (is_working(y)) {
                 review_tallies(y);
+                orphans_work(y);
+        }
         /* New steps and deferred ones take turns. */
         for (bool has_more = is_working(y); has_more && n < STARTS_PER_TURN && has_room(y); n++) {
                 has_more = start_due(y);
@@ -831,6 +846,7 @@ void step_runner_settle(struct step_runner *y) {
                 set_timer(y, 0);
         if (has_backlogs(y))
                 set_timer(y, y->stall_usec);
+        set_timer(y, orphans_due_usec(y));
         due = map_first(&y->due);
         if (!has_room(y))
                 set_timer(y, io_now(y->broker->io) + SLOW_USEC);
@@ -842,6 +858,10 @@ void step_runner_settle(struct step_runner *y) {
 
 bool step_runner_is_stuck(const struct step_runner *y) {
         return y && (y->n_stuck > 0 || !may_read_more(y));
+}
+
+void step_runner_freeze(struct step_runner *y) {
+        y->is_frozen = true;
 }
 
 int step_runner_new(struct broker *b, struct shard *s, struct step_runner **ret) {

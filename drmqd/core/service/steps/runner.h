@@ -16,6 +16,8 @@
  *  I7  The follow-up jobs of one partition of steps that have the same queue and key are appended in the order of their
  *      steps, and within a step in the order of its list (order.c).
  *  I8  Steps that wait count towards their queue's size limit, and stall the group that adds to them (backlog.c).
+ *  I9  The steps of a deleted queue still run, but send nothing to that name and store no result. Their batches end at
+ *      once, and the jobs that have not succeeded count as failed (orphans.c).
  */
 
 #include "drmqd/core/conn/request.h"
@@ -23,10 +25,14 @@
 struct topic_partition;
 
 int step_runner_new(struct broker *b, struct shard *s, struct step_runner **ret);
+/* For a drill: steps are read and listed, but send nothing and stay unfinished. */
+void step_runner_freeze(struct step_runner *y);
 /* These accept NULL. */
 struct step_runner *step_runner_free(struct step_runner *y);
 /* Call it after every event. */
 void step_runner_settle(struct step_runner *y);
+/* I9. Removes the partitions of deleted queues whose batches have yet to be counted, and returns how many are left. */
+size_t step_runner_filter_drops(const struct step_runner *y, uint64_t *ids, size_t n);
 bool step_runner_is_stuck(const struct step_runner *y);
 /* I8. Returns the size of the steps of @queue that wait. */
 uint64_t step_runner_waiting_bytes(const struct step_runner *y, const char *queue);

@@ -66,18 +66,20 @@ admit(struct run *x, const char *name, const char *group, uint32_t *ret_n) {
         const char *topics = step_term(x->terms, STEP_TOPICS),
                    *counts = step_term(x->terms, STEP_PARTITIONS);
         const struct topic *t = state_topic(run_metadata(x), name);
-        char word[TOPIC_NAME_MAX + 1], count[TOPIC_NAME_MAX + 1];
+        char word[TOPIC_NAME_MAX + 1], count[TOPIC_NAME_MAX + 1] = "";
         uint64_t n;
 
-        do {
-                if (!terms_next_word(&topics, word)) {
-                        fail_malformed(
-                                x,
-                                "it names a topic for which its author's rights were not checked");
-                        return NULL;
-                }
+        while (terms_next_word(&topics, word)) {
                 (void) terms_next_word(&counts, count);
-        } while (!streq(word, name));
+                if (streq(word, name))
+                        break;
+        }
+        /* The queue of a batch may have been restored under another name. */
+        if (!word[0] && !(group && t && t->mirror && streq(name, run_queue(x)))) {
+                fail_malformed(x,
+                               "it names a topic for which its author's rights were not checked");
+                return NULL;
+        }
         if (step_origin(name)) {
                 fail_malformed(x, "it sends jobs to a topic of steps");
                 return NULL;
@@ -88,8 +90,9 @@ admit(struct run *x, const char *name, const char *group, uint32_t *ret_n) {
                 create_queue(x, name);
                 return NULL;
         }
-        *ret_n = parse_uint64_range(count, 1, t->n_partitions, &n) >= 0 ? (uint32_t) n
-                                                                        : t->n_partitions;
+        *ret_n = word[0] && parse_uint64_range(count, 1, t->n_partitions, &n) >= 0
+                         ? (uint32_t) n
+                         : t->n_partitions;
         return t;
 }
 
@@ -175,7 +178,7 @@ static void forward_batch(struct run *x, json_t *batch) {
         json_auto_t *copy = json_copy(batch), *step = NULL;
         struct step_topics topics = {};
         struct step_check k = { .topics = &topics };
-        char key[STEP_KEY_SIZE], id[KEY_HEX_LENGTH + 1];
+        char key[STEP_KEY_SIZE], id[KEY_HEX_LENGTH + 1], name[STEP_NAME_SIZE];
         const struct topic_partition *tp;
         uint8_t hash[AUTH_PROOF_BYTES];
         const struct topic *queue;
@@ -185,6 +188,10 @@ static void forward_batch(struct run *x, json_t *batch) {
             MAX(strlen(text_of(batch, "topic")), strlen(text_of(batch, "group"))) >
                     STEP_ORIGIN_MAX) {
                 fail_malformed(x, k.problem ?: "a name is too long");
+                return;
+        }
+        if (orphan_origin(step_name(text_of(batch, "topic"), name))) {
+                fail_malformed(x, "the name of its queue is reserved");
                 return;
         }
         queue = admit(x, text_of(batch, "topic"), text_of(batch, "group"), &n);
@@ -213,6 +220,7 @@ static void forward_batch(struct run *x, json_t *batch) {
 static void work_follow_ups(struct run *x, json_t *sends, bool is_first) {
         json_t *batches = json_object_get(x->json, "batches");
         const size_t n_sends = json_object_size(sends), n = n_sends + json_array_size(batches);
+        const char *deleted = run_deleted_queue(x);
         void *at = json_object_iter(sends);
         size_t n_done = 0;
 
@@ -225,10 +233,14 @@ static void work_follow_ups(struct run *x, json_t *sends, bool is_first) {
         for (size_t i = 0; x->units && i < n; i++, at = json_object_iter_next(sends, at)) {
                 struct run_unit *u = x->unit = x->units + i;
                 uint64_t *done = &x->step->counted.done; /* also by a gateway */
+                const char *topic = at ? json_object_iter_key(at)
+                                       : text_of(json_array_get(batches, i - n_sends), "topic");
 
+                if (deleted && streq(topic ?: "", deleted)) /* I9 */
+                        u->is_started = true;
                 if (!(*done >> i & 1) && !u->is_started && may_call(x)) {
                         if (at)
-                                send_unit(x, json_object_iter_key(at), json_object_iter_value(at));
+                                send_unit(x, topic, json_object_iter_value(at));
                         else
                                 forward_batch(x, json_array_get(batches, i - n_sends));
                         u->is_started |= !at;
@@ -349,6 +361,28 @@ finish_sending(struct run *x, const char *queue, const json_t *batch, uint64_t k
                 fail_no_memory(x);
 }
 
+static void end_batch(struct run *x, const json_t *plan, uint64_t n_succeeded);
+
+/* I9 */
+static void abandon_batch(struct run *x) {
+        struct step *step = x->step;
+        struct batch_tally *t =
+                tally_find(x->runner->shard->state, step->key.partition_id, step->key.offset);
+        /* clang-format off */
+        json_auto_t *plan = json_pack("{ss ss ss sI}",
+                "batch", step->id, "queue", run_deleted_queue(x), "group", run_group(x), "total", (json_int_t) step->total);
+        /* clang-format on */
+
+        if (plan)
+                end_batch(x,
+                          plan,
+                          MIN(MAX(t ? tally_n_succeeded(t) : step->counted.succeeded,
+                                  step->n_succeeded),
+                              step->total));
+        else
+                fail_no_memory(x);
+}
+
 /* The first pass only reads the parts, so that no job runs unless all can. If one has expired, the jobs that were
  * not sent count as failed. */
 static void work_batch(struct run *x, const json_t *batch, bool is_first) {
@@ -371,10 +405,15 @@ static void work_batch(struct run *x, const json_t *batch, bool is_first) {
                 if (total < 0 ||
                     !describe_batch(x,
                                     mem_asprintf(PLACE_FORMAT, source->number, step->key.offset),
-                                    (uint64_t) total) ||
-                    !rights_allow_send(x, queue, run_group(x)) || !is_within_quota(x))
+                                    (uint64_t) total))
                         return;
         }
+        if (run_deleted_queue(x)) {
+                abandon_batch(x);
+                return;
+        }
+        if (is_first && (!rights_allow_send(x, queue, run_group(x)) || !is_within_quota(x)))
+                return;
         while (step->n_passed < 2 * n) {
                 (void) part_parse(json_string_value(json_array_get(parts, step->n_passed % n)),
                                   &part);
@@ -466,9 +505,18 @@ static bool count_by_lookups(struct run *x, const json_t *plan, const struct top
 static void end_batch(struct run *x, const json_t *plan, uint64_t n_succeeded) {
         json_auto_t *summary = plan_summary(
                 plan, &(struct memo){ .succeeded = n_succeeded }, 0, /* has_ended= */ true);
-        json_t *callback =
-                json_object_get(x->json, n_succeeded == x->step->total ? "then" : "on_failure");
-        _cleanup_(mem_freep) char *text = summary ? step_dump(summary) : NULL;
+        const bool has_failed = n_succeeded < x->step->total;
+        const char *deleted = run_deleted_queue(x);
+        json_t *callback = json_object_get(json_object_get(x->json, "batch") ?: x->json,
+                                           has_failed ? "on_failure" : "then");
+        /* A restore may have renamed the queue. */
+        _cleanup_(mem_freep) char *text =
+                json_object_set_new(summary, "queue", json_string(deleted ?: run_queue(x))) >= 0
+                        ? step_dump(summary)
+                        : NULL;
+        /* The callback of a batch that is restored after a deletion must not look like a repetition of this one. */
+        json_auto_t *id = deleted && has_failed ? json_sprintf("x%s", text_of(x->json, "id"))
+                                                : json_incref(json_object_get(x->json, "id"));
         json_auto_t *job = json_copy(callback), *next = NULL;
         json_t *own = json_object_get(callback, "headers");
         json_auto_t *headers = json_is_object(own) ? json_copy(own) : json_object();
@@ -477,7 +525,7 @@ static void end_batch(struct run *x, const json_t *plan, uint64_t n_succeeded) {
             json_object_set(job, "headers", headers) >= 0 && json_object_del(job, "topic") >= 0)
                 next = json_pack("{sO s{s[O]} sb}",
                                  "id",
-                                 json_object_get(x->json, "id"),
+                                 id,
                                  "sends",
                                  text_of(callback, "topic"),
                                  job,
@@ -507,7 +555,9 @@ static void work_watch(struct run *x, const json_t *plan, bool is_first) {
                                     MIN(number_of(plan, "total"), (uint64_t) BATCH_JOBS_MAX)))
                         return;
         }
-        if (t && t->total == step->total) {
+        if (run_deleted_queue(x))
+                abandon_batch(x);
+        else if (t && t->total == step->total) {
                 if (tally_has_ended(state, t, steps_expiry_ms(x->runner->shard)))
                         end_batch(x, plan, tally_n_succeeded(t));
                 else
