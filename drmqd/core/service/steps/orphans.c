@@ -4,6 +4,8 @@
  * new queue of that name starts without them. The leader of the topic's first partition deletes it when all its
  * partitions are drained. It asks each of them twice: first to look, and then to confirm that through its log.
  */
+#include <stdio.h>
+
 #include "base/alloc.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/steps/internal.h"
@@ -171,7 +173,7 @@ void orphans_work(struct step_runner *y) {
                         (void) topics_reconcile(b); /* or when the orphans are deleted */
                 o->has_ended_batch = false;
                 if (!o->name[0])
-                        strcpy(o->name, ORPHAN_PREFIX);
+                        memcpy(o->name, ORPHAN_PREFIX, sizeof(ORPHAN_PREFIX));
         }
         if (!o->name[0] || node_call_is_pending(&o->call))
                 return;
@@ -181,7 +183,7 @@ void orphans_work(struct step_runner *y) {
                 for (t = next_orphan(b, o->name);
                      t && broker_shard_of(b, t->partitions[0]) != y->shard->number;)
                         t = next_orphan(b, t->name);
-                strcpy(o->name, t ? t->name : "");
+                (void) snprintf(o->name, sizeof(o->name), "%s", t ? t->name : "");
                 o->version = t ? topic_version(t) : 0;
                 o->n_drained = 0;
         }
