@@ -314,7 +314,7 @@ static const struct operation_type group_rows[] = {
                 { ULEB(partition_id), ULEB(offset), ULEB(n_more), STRING(text, STEP_STORER_BYTES_MAX) },
                 .text = "steps {range} of {partition} are marked", .has_result = true },
         [GROUP_OP_STALL] = { FEATURE_LEVEL_STALLS, stall_apply, { ULEB(group_id), U8(kind), U8(flag) },
-                .text = "group {group_id}: stall {kind} {flag|begins|ends}", .has_result = true },
+                .text = "group {group_id}: stall {kind} {flag|ends|begins}", .has_result = true },
         [GROUP_OP_EXPIRE_READY] = { FEATURE_LEVEL_PRIORITIES, group_apply_expire_ready, { RANGE, U8(flag) },
                 .text = "group {group_id}: {range} {flag|skipped: expired|skipped}", .has_result = true },
         [GROUP_OP_CANCEL] = { FEATURE_LEVEL_JOBS, jobs_apply, { ULEB(id), ULEB(offset) },

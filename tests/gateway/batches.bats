@@ -528,6 +528,188 @@ allow() { http POST "/users/$1/rules/allow" -u 'boss:the secret of boss' -d "{\"
         batch_is '.state == "succeeded" and .succeeded == 2'
         holds "$topic" 'a b'
         holds secret ''
+
+        step=$(drmqctl batches list --json | jq -r .step)
+        http POST "/topics/$topic/steps/$step/approve" -u 'mallory:the secret of mallory'
+        problem 403
+        http POST "/topics/$topic/steps/0:999/approve"
+        problem 404
+        http POST "/topics/$topic/steps/first/approve"
+        problem 400
+        run drmqctl batches approve "$topic" first
+        expect 2
+        http POST "/topics/$topic/steps/$step/approve"
+        replies 200
+        wait_until holds secret forged
+}
+
+@test "an administrator approves a callback that an unrelated user holds back after the upgrade" {
+        own_node --set cluster.feature_level=10
+        drmqctl topics create "$topic" "$next" --partitions 1
+        post_batch "{\"jobs\":[{\"value\":\"a\"}],$(callbacks)}"
+        receive
+        add_user other
+        drmqctl acl allow other write --topic '*'
+        [[ $(drmqctl status --json) != *steps-forgeable* ]]
+        drmqctl acl add other deny write --topic "$next"
+        [[ $(drmqctl status --json) == *steps-forgeable* ]]
+        stop_gateway other
+        stop_drmqd "$topic"
+        own_node
+        wait_until grep 'will be held if they send to a topic that user other may not write to' "$(drmqd_dir "$topic")/log"
+        wait_until is_stuck 'other could have forged it'
+        succeed A
+        drmqctl batches approve "$topic" "$(drmqctl batches list --json | jq -r .step)"
+        wait_until holds "$next" 'then'
+}
+
+forge() { # USER OWNER TARGET VALUE
+        as "$1" drmq-send "drmq-steps.$topic" -H drmq-result-group=drmq-steps.g -H "drmq-step-topics=$3 " -H "drmq-step-owner=$2" \
+                -H drmq-step-storer=approved "{\"id\":\"$4\",\"batch\":{\"then\":{\"topic\":\"$3\",\"value\":\"$4\"}}}"
+}
+n_stuck_is() { [ "$(is_stuck "$2" | wc -l)" = "$1" ]; } # NUMBER PROBLEM
+
+@test "a step that a client writes has only that client's rights, unless it has a rule for all steps" {
+        own_node
+        TCP=$(cat "$(drmqd_dir "$topic")/address")
+        drmqctl topics create "$topic" "$next" secret --partitions 1
+        post_batch '{}'
+        add_user narrow
+        add_user mirror
+        drmqctl acl allow narrow all --topic "$topic" --topic "$next" --topic "drmq-steps.$topic"
+        drmqctl acl allow mirror all --topic "$topic" --topic 'drmq-steps.*'
+        forge narrow '' secret nobody
+        forge narrow 3:root secret root
+        forge narrow '' "$next" own
+        wait_until holds "$next" own
+        wait_until n_stuck_is 2 'its storer narrow may not write to topic secret'
+        denied narrow '' drmq-send "drmq-steps.$topic" --id x '{}'
+        denied narrow '' drmqctl schedules add forge "drmq-steps.$topic" --every 1s --value '{}'
+
+        stop_gateway other
+        stop_drmqd "$topic"
+        own_node
+        TCP=$(cat "$(drmqd_dir "$topic")/address")
+        wait_until n_stuck_is 2 'its storer narrow'
+        holds secret ''
+        forge mirror '' secret mirrored
+        wait_until holds secret mirrored
+        drmqctl batches list --json | jq -r .step | xargs drmqctl batches approve "$topic"
+        wait_until holds "drmq-steps.$topic" ''
+        [ "$(all_of secret | sort | xargs)" = 'mirrored nobody root' ]
+}
+
+@test "the steps that a mirror with a narrow rule has copied have only its rights" {
+        source=$DRMQ_BROKERS
+        post_batch "{\"jobs\":[{\"value\":\"a\"}],$(callbacks)}"
+        batch=$(jq -er .batch "$reply")
+        wait_until batch_is '.state == "running"'
+        own_node
+        TCP=$(cat "$(drmqd_dir "$topic")/address")
+        add_user narrow
+        drmqctl acl allow narrow all --topic "$topic" --topic "drmq-*.$topic" --topic "drmq-steps.$topic" --group '*'
+        as narrow drmq-mirror --from "drmq://$source" --topics "$topic" --groups '*' --promote
+        drmqctl acl revoke narrow all --topic "drmq-*.$topic" --topic "drmq-steps.$topic"
+        receive
+        succeed A
+        wait_until is_stuck "its storer narrow may not write to topic $next"
+}
+
+@test "a callback stops when its author loses a right that named a host" {
+        own_node
+        stop_gateway other
+        DRMQ_BROKERS=$(cat "$(drmqd_dir "$topic")/address") start_gateway_as other
+        drmqctl topics create "$topic" "$next" --partitions 1
+        add_user author
+        drmqctl acl allow author write --topic "$topic"
+        drmqctl acl add author allow write --topic "$next" --host 127.0.0.1
+        for key in kept revoked; do
+                post_batch "{\"jobs\":[{\"value\":\"a\"}],$(callbacks)}" -u 'author:the secret of author'
+                replies 200
+                receive
+                [ $key = kept ] || drmqctl acl remove author allow write --topic "$next" --host 127.0.0.1
+                succeed A
+                wait_until holds "$next" 'then'
+        done
+        wait_until is_stuck "its author author may not write to topic $next"
+        holds "$next" 'then'
+}
+
+@test "a reader who is denied a group sees neither its name, its worker, its progress nor its errors" {
+        shows() { http GET "/topics/$topic/$2" -u "$1:the secret of $1" && replies 200 && grep -q "$3" "$reply"; } # USER PATH TEXT
+        hides() { wait_until shows reader "$@" && run shows denied "$@" && replies 200 && expect 1; } # PATH TEXT
+
+        own_node
+        drmqctl topics create "$topic" --partitions 1
+        for user in reader denied; do
+                add_user $user
+                drmqctl acl allow $user read --topic "$topic" --group '*'
+        done
+        drmqctl acl add denied deny all --group g
+        post_batch '{"jobs":[{"value":"a"}]}'
+        receive
+        hides batches '"group": *"g"'
+        settle nack '"delay_ms":0,"reason":"first secret"'
+        hides partitions/0/results/0 'first secret'
+        receive
+        settle extend '"progress":["half a secret"]'
+        hides partitions/0/results/0 'half a secret'
+        hides 'jobs/find?job=0:0' '"worker": *"[^"]'
+        settle nack '"reject":true,"reason":"last secret"'
+        hides partitions/0/results/0 'last secret'
+}
+
+@test "a receive that waits gets no job after its token has expired" {
+        own_node
+        drmqctl topics create "$topic" --partitions 1
+        add_user worker
+        drmqctl acl allow worker read --topic "$topic" --group g
+        token=$(drmqctl tokens create worker --expires 4s)
+        reply=$BATS_TEST_TMPDIR/waited http POST "$queue/receive" -H "Authorization: Bearer $token" -d '{"wait_ms":20000}' 3>&- &
+        wait_until grep 'session of user worker.*its token expired' "$(drmqd_dir "$topic")/log"
+        drmq-send "$topic" job
+        wait $!
+        receive
+        replies 200 '.messages[0].delivery == 1'
+}
+
+@test "follow-ups for a full queue stop new leases, but not acknowledgements, until there is room" {
+        chain() { settle ack "\"follow_ups\":[{\"jobs\":[{\"topic\":\"$next\",\"value\":\"$(printf '%02000d' 0)\"}]}]" && replies 200; }
+
+        drmqctl topics create "$next" --partitions 1 --max-partition-bytes 1K
+        printf '%02000d\n' 0 | drmq-send "$next"
+        seq 3 | drmq-send "$topic"
+        receive
+        running=$lease
+        receive
+        chain
+        wait_until eval "drmqctl groups why g $topic 2 --json | jq -e '.paused | test(\"max-partition-bytes\")'"
+        poll_says '.messages == [] and (.paused | test("follow-up jobs"))'
+        lease=$running chain
+
+        # The waiting steps also count against their own queue.
+        drmqctl topics alter "$topic" --max-partition-bytes 3K
+        run drmq-send "$topic" --timeout 1s more
+        [[ $status != 0 && $output == *'count until they are sent'* ]]
+
+        drmqctl topics alter "$next" --max-partition-bytes 1M
+        receive
+        replies 200 '.messages[0].value == "3"'
+}
+
+@test "the parts of batches that are not sent yet count towards the size limit" {
+        drmqctl topics alter "$topic" --max-partition-bytes 100K
+        jq -n '{jobs: [{value: ("x" * 60000)}]}' >"$BATS_TEST_TMPDIR/part"
+        parts=$(post_part "@$BATS_TEST_TMPDIR/part"),$(post_part "@$BATS_TEST_TMPDIR/part")
+        http POST "$queue/batches/parts" -d "@$BATS_TEST_TMPDIR/part"
+        [[ $(<"$reply") == *'is full'* ]]
+        post_batch "{\"parts\":[$parts]}"
+        replies 200
+        for _ in 1 2; do
+                receive
+                succeed A
+        done
+        wait_until post_part "@$BATS_TEST_TMPDIR/part"
 }
 
 @test "idempotency keys and invented ids evict no id of the application" {
@@ -567,6 +749,18 @@ allow() { http POST "/users/$1/rules/allow" -u 'boss:the secret of boss' -d "{\"
         [[ $output == *'the leader runs the steps'*'has sent to'*'are finished'*'has succeeded for its batch'*'is replaced by 3'*'forgets the steps'* ]]
         as_of "$(drmqd_dir "$topic")" own_node
         topic=jobs batch=0:0 wait_until batch_is '.total == 3 and .succeeded == 1 and .pending == 2'
+}
+
+@test "the marks and the stall of the golden fixture are read" {
+        mkdir "$(drmqd_dir "$topic")"
+        tar -C "$(drmqd_dir "$topic")" -xzf "$BATS_TEST_DIRNAME/../golden/step-marks/stopped.tar.gz"
+        run drmqctl log dump "$(drmqd_dir "$topic")/data" --shard 1
+        [[ $output == *'are marked'*'stall 0 begins'* ]]
+        as_of "$(drmqd_dir "$topic")" own_node
+        drmqctl groups why g jobs 1 --json | jq -e '.paused | test("max-partition-bytes")'
+        topic="jobs" wait_until is_stuck '0:1.*its storer narrow'
+        drmqctl topics alter next --max-partition-bytes 1M
+        wait_until holds next "$(printf '%02000d %02000d' 0 1)"
 }
 
 @test "the steps of the golden fixture are carried on, across shards" {

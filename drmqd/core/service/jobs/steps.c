@@ -15,7 +15,7 @@
 #include "drmqd/core/service/produce-once.h"
 #include "drmqd/core/service/produce-step.h"
 #include "drmqd/core/service/service.h"
-#include "drmqd/core/service/steps/runner.h"
+#include "drmqd/core/service/step-backlog.h"
 #include "steps/format.h"
 
 static void fail_no_memory(struct request *r) {

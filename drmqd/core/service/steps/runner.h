@@ -21,8 +21,7 @@
  */
 
 #include "drmqd/core/conn/request.h"
-
-struct topic_partition;
+#include "drmqd/core/service/step-backlog.h"
 
 int step_runner_new(struct broker *b, struct shard *s, struct step_runner **ret);
 /* For a drill: steps are read and listed, but send nothing and stay unfinished. */
@@ -34,26 +33,6 @@ void step_runner_settle(struct step_runner *y);
 /* I9. Removes the partitions of deleted queues whose batches have yet to be counted, and returns how many are left. */
 size_t step_runner_filter_drops(const struct step_runner *y, uint64_t *ids, size_t n);
 bool step_runner_is_stuck(const struct step_runner *y);
-/* I8. Returns the size of the steps of @queue that wait. */
-uint64_t step_runner_waiting_bytes(const struct step_runner *y, const char *queue);
-
-/* The use of the shard's limit on unfinished steps, and that limit. */
-uint64_t step_runner_used(const struct step_runner *y);
-uint64_t step_runner_limit(const struct step_runner *y);
-/* I8. These two return false if they have rejected the request. @part_bytes is 0 unless the step is a part. */
-bool step_runner_admit_batch(struct step_runner *y,
-                             struct request *r,
-                             uint64_t partition_id,
-                             size_t part_bytes);
-bool step_runner_admit_forward(struct step_runner *y,
-                               struct request *r,
-                               const struct topic_partition *tp,
-                               const Drmq__Proto__ProduceKey *q);
-/* I8. An acknowledgement with a step is never rejected, but it can stall its group. */
-void step_runner_charge(struct step_runner *y,
-                        struct conn *c,
-                        const char *queue,
-                        const char *group);
 
 void handle_batch_list(struct request *r);
 void handle_step_approve(struct request *r);
