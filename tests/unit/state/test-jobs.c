@@ -400,8 +400,9 @@ static unsigned steps_of_page(unsigned n, enum job_state state) {
         join(m, 0, 2 * n);
         join(m, 0, 0);
         for (uint64_t at = 0; at < 2 * n; at += 2)
-                group_write_settle(&m->body,
-                                   &(struct group_settle){ OUTCOME_NACK, 1, 0, at, at, 1, 1000 });
+                group_write_settle(
+                        &m->body,
+                        &(struct group_settle){ OUTCOME_NACK, 1, 0, at, at, 1, 1000, false });
         (void) apply_body(m, ENTRY_GROUP);
 
         search = search_of(m, 0, state);
