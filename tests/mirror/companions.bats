@@ -28,7 +28,7 @@ post() { http POST "/consumer-groups/g/topics/$queue/$1" -d "$2" "${@:3}" && rep
 receive() { post receive '{"wait_ms":30000,"lease_ms":600000}' && lease=$(jq -e '.messages[0].lease' "$reply"); }
 succeed() { receive && post ack "{\"lease\":$lease,\"results\":[{\"value\":\"ok\",\"keep_ms\":600000}]${1:+,$1}}"; }
 job() { echo "{\"topic\":\"$1\",\"value\":\"$2\"}"; }
-holds() { [ "$(all_of "$1" 2>/dev/null | cut -c 1-20 | sort | xargs)" = "$2" ]; } # TOPIC VALUES
+holds() { [ "$(all_of "$1" 2>/dev/null | sed 's/ *$//' | sort | paste -sd ' ')" = "$2" ]; } # TOPIC VALUES
 topics() { drmqctl topics list --json "$@" | jq -r .topic; }
 has_topic() { topics "${@:2}" | grep -qxF "$1"; }
 has_no_orphans() { [[ $(topics) != *_deleted* ]]; }
