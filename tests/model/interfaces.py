@@ -273,7 +273,7 @@ class Tools(Interface):
     ERRORS = {"is full": 507, "too large": 413, "max-message-bytes": 413, "size limit": 413,
               "has ended": 409, "no job": 404, "No job": 404}
 
-    def call(self, user: str, *command: object, statuses: tuple[int, ...] = (0,)) -> str:
+    def call(self, user: str, *command: Any, statuses: tuple[int, ...] = (0,)) -> str:
         done = self.cluster.tool(user, *command)
         self.warning, self.status = done.stderr, done.returncode
         if done.returncode and not (done.returncode in statuses and done.stdout):

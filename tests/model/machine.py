@@ -245,7 +245,7 @@ class Machine(RuleBasedStateMachine):
         while any(queue.having(*UNFINISHED) for queue in self.queues):
             for queue in self.queues:
                 for job in queue.having("delayed", "retrying"):
-                    same("The result", self.do("http", "run", ADMIN, queue, "%d:%d" % job.position), queue.run(job))
+                    same("The result", self.do("http", "run", ADMIN, queue, job.address), queue.run(job))
                 while self.take_job("http", queue):
                     pass
             while self.leases:
@@ -253,8 +253,8 @@ class Machine(RuleBasedStateMachine):
             self.compare()
         for queue in self.queues:
             for job in queue.jobs:
-                self.check_job("http", "show", ADMIN, queue, "%d:%d" % job.position, job)
-                self.check_job("http", "result", ADMIN, queue, "%d:%d" % job.position, job)
+                self.check_job("http", "show", ADMIN, queue, job.address, job)
+                self.check_job("http", "result", ADMIN, queue, job.address, job)
         for name, queue, batch, id in self.batches:
             self.check_batch("http", queue, batch, id)
         for queue in self.queues * self.audits:
@@ -549,7 +549,7 @@ class Machine(RuleBasedStateMachine):
     def pipeline(self, q: int, is_full: bool) -> None:
         """drmq-recv --exec --to stores each output once, and waits while its target is full."""
         queue, target, plan = self.queues[q], f"output{next(self.serials)}", Plan("ack")
-        if not queue.available() or queue.batches:  # TEMPORARY pipeline
+        if not queue.available():
             return
         self.tools.call(ADMIN, "drmqctl", "topics", "create", target, "--with", queue,
                         "--partitions", queue.partitions)
@@ -577,12 +577,12 @@ class Machine(RuleBasedStateMachine):
         if form == "number" and is_library and job.id in ("1", "2"):
             return int(job.id), queue.with_id(user, job.id)
         if form == "number" and not is_library and queue.partitions == 1:
-            text = job.id if job.id in ("1", "2") else str(job.position[1])
+            text = job.id if job.id in ("1", "2") else job.address.removeprefix("0:")
         elif form == "id" and job.id:
             text = job.id if job.id == "x" else f"id:{job.id}"
         else:
-            text = "%d:%d" % (job.earlier_positions[0] if form == "old position" and job.earlier_positions
-                              else job.position)
+            text = "%d:%d" % job.earlier_positions[0] if form == "old position" and job.earlier_positions \
+                else job.address
         return text, queue.find(user, text)
 
     def check_job(self, name: str, operation: str, user: str, queue: Queue, text: Any, job: Job | None) -> None:
@@ -645,7 +645,7 @@ class Machine(RuleBasedStateMachine):
         states = UNFINISHED if operation in ("cancel", "run") else ("dead",)
         job = pick([job for job in queue.having(*states) if job.name in queue.listing()], index)
         if job and name in gaps.having(operation):
-            reply = self.attempt(name, operation, READER, queue, "%d:%d" % job.position, also=("denied",))
+            reply = self.attempt(name, operation, READER, queue, job.address, also=("denied",))
             same("The response", reply, "denied")
 
     def change(self, name: str, operation: str, user: str, q: int, states: tuple[str, ...], index: int, form: str,
@@ -654,15 +654,14 @@ class Machine(RuleBasedStateMachine):
         text, job = self.target(name, user, queue, queue.having(*states), index, form)
         with self.losing(is_lost and name in gaps.having("lost_response")) as also:
             reply = self.attempt(name, operation, user, queue, text, also=also)
-        if job and text in ("1", "2") and name != "python" and name != "node":
-            if queue.with_id(user, text) not in (None, job):
-                require(self.interfaces[name].warning, f"{text} is also the id of another job, but there is no warning")
+        if job and text in ("1", "2") and queue.with_id(user, text) not in (None, job):
+            require(self.interfaces[name].warning, f"{text} is also the id of another job, but there is no warning")
         if not job:
             return same("The result", reply, "not-found", "not-dead", False)
         was_unfinished = job.state in UNFINISHED
         allowed: list[object] = [getattr(queue, operation)(job)]
         if isinstance(reply, bool):
-            allowed = [was_unfinished] + [True] * (job.state == "cancelled")
+            allowed = [was_unfinished, was_unfinished or job.state == "cancelled"]
         if not was_unfinished and operation in ("cancel", "run"):  # the message may have been deleted
             allowed += ["not-found", "finished", False]
         if also:  # the first request has made the change
@@ -720,7 +719,7 @@ class Machine(RuleBasedStateMachine):
         if self.queues[q].partitions < 4:
             self.do("tools", "add_partition", ADMIN, self.queues[q])
             self.queues[q].add_partition()
-            self.take_job("http", self.queues[q])  # a group has no jobs in a partition until a worker has come
+            self.take_job("http", self.queues[q])  # a group lists its jobs only once a worker has joined it
 
     @step(q=queues)
     def delete_and_create(self, q: int) -> None:

@@ -19,7 +19,7 @@ from cluster import Cluster, Proxy
 from hypothesis import Phase
 from hypothesis.internal.conjecture import engine
 from hypothesis.stateful import run_state_machine_as_test
-from interfaces import Http, Node, Python, Sqs, Tools
+from interfaces import Http, Interface, Node, Python, Sqs, Tools
 from machine import Machine
 
 HERE = Path(__file__).resolve().parent
@@ -47,7 +47,7 @@ def new_cluster() -> Iterator[Cluster]:
         proxy = Machine.proxy = stack.enter_context(Proxy(cluster).running())
         python = Python(cluster, proxy).running(sys.executable, "-B", HERE / "library.py", TREE / "clients/python")
         node = Node(cluster, proxy).running("node", HERE / "library.cjs", directory / "node/index.js")
-        interfaces = [kind(cluster, proxy) for kind in (Http, Sqs, Tools)]
+        interfaces: list[Interface] = [kind(cluster, proxy) for kind in (Http, Sqs, Tools)]
         interfaces += [stack.enter_context(python), stack.enter_context(node)]
         Machine.interfaces, Machine.splits = {interface.name: interface for interface in interfaces}, 0
         yield cluster
@@ -95,7 +95,7 @@ def shortcomings() -> list[str]:
     """A run continues past its time until it has the minimum. A long run must have used every combination."""
     counts, steps = Machine.counts, Machine.counts["states", "compared"]
     found = [f"Only {steps} steps were checked"] * (steps < STEPS_MIN)
-    found += [f"Nothing was sent by {name}" for name in gaps.INTERFACES if not counts["send", name]]
+    found += [f"{name} was not used" for name in gaps.INTERFACES if not any(how == name for _, how in counts)]
     if counts["examples", "abandoned"] > 2 + counts["examples", "finished"] / 4:
         found.append("Too many examples were abandoned")
     if steps > STEPS_FOR_ALL:

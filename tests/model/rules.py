@@ -63,6 +63,11 @@ class Job:
         return self.position[0]
 
     @property
+    def address(self) -> str:
+        assert self.position
+        return "%d:%d" % self.position
+
+    @property
     def attempts(self) -> int:
         return self.failures + (self.state in ("running", "done"))
 
