@@ -424,7 +424,8 @@ class Machine(RuleBasedStateMachine):
 
     def take_job(self, name: str, queue: Queue) -> bool:
         available = queue.available()
-        if delivery := self.do(name, "take", USERS[1], queue, bool(available)):
+        takes = (self.do(name, "take", USERS[1], queue, bool(available)) for _ in range(2 if available else 1))
+        if delivery := next(filter(None, takes), None):  # a worker can take 30 s to notice an added partition
             self.leases.append((name, queue, self.deliver(queue, delivery), delivery.lease))
         elif available:
             self.cluster.has_stalled = False  # the receive has waited on purpose
@@ -719,7 +720,6 @@ class Machine(RuleBasedStateMachine):
         if self.queues[q].partitions < 4:
             self.do("tools", "add_partition", ADMIN, self.queues[q])
             self.queues[q].add_partition()
-            self.take_job("http", self.queues[q])  # a group lists its jobs only once a worker has joined it
 
     @step(q=queues)
     def delete_and_create(self, q: int) -> None:
