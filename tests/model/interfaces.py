@@ -391,8 +391,6 @@ class Tools(Interface):
 
     def add_partition(self, user: str, queue: Queue) -> None:
         self.call(user, "drmqctl", "topics", "alter", queue, "--partitions", queue.partitions + 1)
-        # A group lists the jobs of a partition only after a worker has joined it.
-        self.call(user, "drmq-recv", queue, "-g", queue.group, "--partition", queue.partitions, "--idle=1ms")
 
 
 class Library(Interface):

@@ -276,7 +276,7 @@ class Machine(RuleBasedStateMachine):
         def meanwhile() -> None:
             self.history.append("(the response is lost)")
             self.compare()
-            while then_run and stored.state == "ready" and self.take_job("http", queue):
+            while then_run and stored is job and job.state == "ready" and self.take_job("http", queue):
                 self.end_lease(self.leases.pop(), "ack")
                 self.compare()
 
@@ -665,6 +665,8 @@ class Machine(RuleBasedStateMachine):
             allowed = [was_unfinished, was_unfinished or job.state == "cancelled"]
         if not was_unfinished and operation in ("cancel", "run"):  # the message may have been deleted
             allowed += ["not-found", "finished", False]
+        if job.state == "expired" and operation == "run":  # the group may not have noticed the expiry yet
+            allowed.append("due")
         if also:  # the first request has made the change
             allowed += ["already", "not-dead", "not-found", "finished", False]
         same(f"The result for {job}", reply, *allowed)
@@ -720,6 +722,13 @@ class Machine(RuleBasedStateMachine):
         if self.queues[q].partitions < 4:
             self.do("tools", "add_partition", ADMIN, self.queues[q])
             self.queues[q].add_partition()
+            self.eventually(lambda: self.join(self.queues[q]))
+
+    def join(self, queue: Queue) -> None:
+        """A group lists the jobs of a partition only after a worker has joined it."""
+        self.take_job("tools", queue)
+        rows = self.http.call(ADMIN, "GET", f"/consumer-groups/{queue.group}")["partitions"]
+        same("The number of joined partitions", sum(row["topic"] == queue.name for row in rows), queue.partitions)
 
     @step(q=queues)
     def delete_and_create(self, q: int) -> None:

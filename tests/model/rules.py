@@ -252,11 +252,11 @@ class Queue:
     def cancel(self, job: Job) -> str:
         """It holds for all groups, also if it is too late for this one. Of a retried job, it names the retry."""
         job.copies = range(job.copies.stop if job.earlier_positions else 1)
+        job.is_cancelled = True
         if job.state == "running":
-            job.is_cancelled = True
             return "running"
         if job.state in WAITING:
-            job.state, job.is_cancelled = "cancelled", True
+            job.state = "cancelled"
         return "cancelled" if job.state == "cancelled" else "finished"
 
     def run(self, job: Job) -> str:
@@ -340,7 +340,7 @@ class Queue:
         return self.possible_ends(job)
 
     def possible_ends(self, job: Job) -> set[str]:
-        """A cancellation or an expiry that came while the job was running can hide its end."""
+        """A cancellation or an expiry that came too late can hide its end."""
         return {job.state, "gone", *["cancelled"] * job.is_cancelled, *["expired"] * job.is_overdue} - {"purged"}
 
     def outcomes(self, job: Job) -> set[tuple[str, str | None]]:
