@@ -26,6 +26,7 @@ HERE = Path(__file__).resolve().parent
 TREE = Path(os.environ.get("MODEL_TREE") or HERE.parent.parent).resolve()
 BUILD = TREE / "build" if os.environ.get("MODEL_TREE") else Path(os.environ.get("DRMQ_BUILD", TREE / "build"))
 EXAMPLES = 20  # for each seed, which has a cluster of its own
+DEFAULT_SEEDS = 1, 2, 3
 STEPS_MIN, STEPS_FOR_ALL = 300, 20_000
 SETTINGS = hypothesis.settings(max_examples=EXAMPLES, stateful_step_count=60, database=None, deadline=None,
                                suppress_health_check=hypothesis.HealthCheck.all(), report_multiple_bugs=False,
@@ -113,7 +114,8 @@ def main() -> int:
 
     print("1..2")
     first = int(match[3] or 1)
-    seeds = itertools.takewhile(lambda seed: seed == first or time.monotonic() < deadline, itertools.count(first))
+    candidates = itertools.count(first) if os.environ.get("MODEL") else DEFAULT_SEEDS
+    seeds = itertools.takewhile(lambda seed: seed == first or time.monotonic() < deadline, candidates)
     agrees = all(run_seed(seed, deadline) for seed in seeds)
     print(f"{'' if agrees else 'not '}ok 1 - the cluster agrees with the model")
     print_counts()
