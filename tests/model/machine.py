@@ -407,9 +407,9 @@ class Machine(RuleBasedStateMachine):
             name, queue, batch, id = sent
             self.check_batch(*sent)
             if cancels and name in gaps.having("cancel_batch"):
-                count = sum(job.state in UNFINISHED for job in batch.jobs)
-                same("The number of unfinished jobs", self.do(name, "cancel_batch", ADMIN, queue, id), count)
-                for job in batch.jobs:
+                jobs = [job for job in batch.jobs if job.state in UNFINISHED]
+                same("The number of unfinished jobs", self.do(name, "cancel_batch", ADMIN, queue, id), len(jobs))
+                for job in jobs:
                     queue.cancel(job)
 
     # Working
@@ -665,8 +665,8 @@ class Machine(RuleBasedStateMachine):
             allowed = [was_unfinished, was_unfinished or job.state == "cancelled"]
         if not was_unfinished and operation in ("cancel", "run"):  # the message may have been deleted
             allowed += ["not-found", "finished", False]
-        if job.state == "expired" and operation == "run":  # the group may not have noticed the expiry yet
-            allowed.append("due")
+        if job.state == "expired" and operation in ("run", "cancel"):  # the group may not have noticed that yet
+            allowed += ["due", "cancelled", True]
         if also:  # the first request has made the change
             allowed += ["already", "not-dead", "not-found", "finished", False]
         same(f"The result for {job}", reply, *allowed)

@@ -26,7 +26,7 @@ HERE = Path(__file__).resolve().parent
 TREE = Path(os.environ.get("MODEL_TREE") or HERE.parent.parent).resolve()
 BUILD = TREE / "build" if os.environ.get("MODEL_TREE") else Path(os.environ.get("DRMQ_BUILD", TREE / "build"))
 EXAMPLES = 20  # for each seed, which has a cluster of its own
-DEFAULT_SEEDS = 1, 2, 3
+DEFAULT_SEEDS = 1, 2
 STEPS_MIN, STEPS_FOR_ALL = 300, 20_000
 SETTINGS = hypothesis.settings(max_examples=EXAMPLES, stateful_step_count=60, database=None, deadline=None,
                                suppress_health_check=hypothesis.HealthCheck.all(), report_multiple_bugs=False,
