@@ -184,6 +184,8 @@ int sender_init(struct sender *s, drmq_client *c, const struct sender_config *co
                          .options = { .partitioner = config->partitioner,
                                       .until_finished = config->until_finished } },
                 .is_compressed = config->codec != DRMQ_CODEC_NONE,
+                .is_tuned = config->acks != DRMQ_ACKS_ALL || config->batch_bytes > 0 ||
+                            config->linger_usec != USEC_INFINITY,
         };
         r = writer_init(&s->offsets, STDOUT_FILENO, OFFSETS_BYTES);
         if (r < 0)
@@ -307,6 +309,10 @@ static int send_with_id(struct sender *s, const struct drmq_outgoing *m) {
         if (s->is_compressed && s->id_sums.n_sent == 0) {
                 progress_clear(&s->progress);
                 log_warning("Messages with an id are not compressed");
+        }
+        if (s->is_tuned && s->id_sums.n_sent == 0) {
+                progress_clear(&s->progress);
+                log_warning("--acks, --batch and --linger have no effect on messages with an id");
         }
         if (s->ids.n == 0)
                 (void) drmq_producer_flush(s->producer); /* on_delivery() gets the errors */

@@ -47,7 +47,7 @@ struct sender {
         struct id_queue ids;
         struct drmq_producer_sums id_sums;
         uint64_t n_duplicates, n_different;
-        bool is_compressed;
+        bool is_compressed, is_tuned; /* by options that do not apply to messages with an id */
 };
 
 struct sender_config {

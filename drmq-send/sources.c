@@ -211,7 +211,7 @@ static int send_buffered(const struct source *src, struct sender *s, struct inpu
 struct json_source {
         struct json_stream stream;
         struct json_message message;
-        bool has_warned_of_priority;
+        bool has_warned_of_priority, has_warned_of_id;
         bool lacks_priorities; /* the cluster is too old for them */
         char place[64];
 };
@@ -301,6 +301,12 @@ static int send_object(struct sender *s, struct json_source *j) {
         struct json_message *m = &j->message;
         int r;
 
+        if (s->ids.options.until_finished && !m->id && !j->has_warned_of_id) {
+                j->has_warned_of_id = true;
+                progress_clear(&s->progress);
+                log_warning("%s: --until-finished has no effect on an object without \"dedup_id\"",
+                            place_of(j));
+        }
         if (m->has_bad_priority)
                 warn_of_priority(s, j, JSON_PRIORITY_RULE);
         sender_label(s, j->lacks_priorities ? m->default_priority : m->priority, m->id);

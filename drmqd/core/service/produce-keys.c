@@ -14,7 +14,7 @@
 #include "proto/id-list.h"
 #include "proto/table.h"
 
-/* DRMQ's own programs use such ids to repeat requests. They name no job. */
+/* DRMQ's own programs use such ids to repeat requests. They name no job, unless they last until it has finished. */
 #define INTERNAL_ID_PREFIX "drmq-"
 /* How the job libraries begin the job of a task. */
 #define TASK_PREFIX "{\"task\":\""
@@ -254,7 +254,7 @@ static void add_token(struct produce_keys *ks, struct hasher *h, const void *id,
 static void add_key(struct produce_keys *ks, struct hasher *h, const void *text, size_t n) {
         const bool is_named = ks->owner != KEY_OWNER_UNKNOWN;
 
-        if (ks->records_jobs && !has_prefix(text, n, INTERNAL_ID_PREFIX))
+        if (ks->records_jobs && (ks->until_finished || !has_prefix(text, n, INTERNAL_ID_PREFIX)))
                 ks->keys[ks->n].job = ks->claims[ks->n].key = job_key_of(h->user, text, n);
         if (ks->until_finished)
                 add_token(ks, h, text, n);

@@ -25,7 +25,7 @@ own_daemon() {
         TCP=$(cat "$(drmqd_dir "$topic")/address")
 }
 
-shows() { drmqctl jobs show "$topic" "$1" --json "${@:3}" | tee /dev/stderr | jq -e "$2"; } # JOB FILTER [OPTION]...
+shows() { drmqctl jobs show "$topic" "$1" --json "${@:3}" | tee /dev/stderr | jq -en "input | $2"; } # JOB FILTER [OPTION]...
 take() { timeout 60 drmq-recv "$topic" -g g -e "$@"; }
 kill_job() { # JOB
         take --exec 'echo no luck >&2; exit 100'
@@ -215,6 +215,61 @@ forget_ids() { with_ids "${1}01" "${1}20" | drmq-send "$topic" --json --partitio
         drmqctl jobs cancel "$topic" b
         drmq-send "$topic" --id b new
         [ "$(take)" = new ]
+}
+
+@test "ids keep their rules after a restore and after a salvage" {
+        local data
+
+        data=$(drmqd_dir "$topic")/data
+        two_shards
+        for way in restore salvage; do
+                first=$(unique 0 old)
+                kill_job a
+                drmqctl dlq retry g "$topic"
+                kill_job a
+                second=$(unique 1 new)
+                [ $way != restore ] || drmq-snapshot create --to backup
+                stop_drmqd "$topic" KILL
+                mv "$data" "before-$way"
+                if [ $way = restore ]; then
+                        drmq-snapshot restore backup --data-dir "$data"
+                else
+                        drmqctl log salvage "before-$way" --to "$data"
+                fi
+                own_daemon
+
+                [ "$(unique 2 again)" = "$second" ]
+                run_timeout drmqctl dlq retry g "$topic"
+                expect 1
+                [[ $output == *id-in-use* ]]
+                [ "$(take)" = new ]
+                drmqctl dlq retry g "$topic"
+                [ "$(unique 1 again)" = "$first" ]
+                shows a ".first_job == \"$first\" and .retries == 2"
+                [ "$(take)" = old ]
+        done
+}
+
+@test "an id that begins with drmq- can last until its job has finished" {
+        for value in first second; do
+                drmq-send "$topic" --id drmq-nightly --until-finished $value
+                drmq-send "$topic" --id drmq-nightly --until-finished duplicate
+                shows drmq-nightly '.attempts == 0'
+                [ "$(take)" = $value ]
+        done
+}
+
+@test "drmq-send warns of the options that it cannot apply to a message" {
+        run_timeout drmq-send "$topic" --json --until-finished <<<'{"value":"a","dedup_id":"a"} {"value":"b"} {"value":"c"}'
+        expect 0
+        [ "$(grep -c 'until-finished has no effect' <<<"$stderr")" = 1 ]
+        for option in --acks=leader --acks=none --linger=1s --batch=1K; do
+                run_timeout drmq-send "$topic" --id=$option $option a
+                expect 0
+                says "have no effect on messages with an id"
+        done
+        run_timeout drmq-send "$topic" --json --until-finished --acks=all <<<'{"value":"d","dedup_id":"d"}'
+        silent
 }
 
 @test "a send whose response is lost stores its job once, although that has finished meanwhile" {
