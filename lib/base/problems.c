@@ -83,7 +83,7 @@ const struct problem_type problem_types[_PROBLEM_MAX] = {
         [PROBLEM_TASK_UNKNOWN] = { "task-unknown", SEVERITY_DEGRADED, LOCAL,
                 "The logs of the workers name the queue and the task. Deploy a worker that knows it, or run \"drmqctl jobs cancel\"." },
         [PROBLEM_OUTBOX_STUCK] = { "outbox-stuck", SEVERITY_DEGRADED, 0,
-                "The metric drmq_outbox_rows names the database. Run \"drmq-tasks APP --outbox list\" for the rows and their errors." },
+                "The metric drmq_outbox_rows names the database and who reported it. Run \"drmq-tasks APP --outbox list\" for the rows and their errors." },
         [PROBLEM_OUTBOX_SILENT] = { "outbox-silent", SEVERITY_NOTICE, 0,
                 "The metric drmq_outbox_report_age_seconds names the database. Start a worker of its application." },
         [PROBLEM_FOLLOW_UPS_STUCK] = { "follow-ups-stuck", SEVERITY_DEGRADED, LOCAL,

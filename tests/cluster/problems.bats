@@ -199,13 +199,18 @@ overwrite() {
         # Another user can neither replace that report nor displace it.
         for name in shop {1..40}; do report "{\"database\":\"$name\"}" -H "Authorization: Bearer $token"; done
         [ "$(drmqctl metrics | grep -c '^drmq_outbox_report_age_seconds')" = 33 ]
-        page_has 1 /metrics 'drmq_outbox_rows\{database="shop",id="[0-9a-f]{8}",state="waiting"\} 7 '
-        page_has 1 /metrics 'drmq_outbox_oldest_row_seconds\{database="shop",id="[0-9a-f]{8}",state="waiting"\} 90'
-        page_has 1 /metrics 'drmq_outbox_report_age_seconds\{database="shop",id="[0-9a-f]{8}"\} '
+        page_has 1 /metrics 'drmq_outbox_rows\{user="[^"]*",database="shop",id="[0-9a-f]{8}",state="waiting"\} 7 '
+        page_has 1 /metrics 'drmq_outbox_oldest_row_seconds\{user="[^"]*",database="shop",id="[0-9a-f]{8}",state="waiting"\} 90'
+        page_has 1 /metrics 'drmq_outbox_report_age_seconds\{user="[^"]*",database="shop",id="[0-9a-f]{8}"\} '
         in_tools outbox-stuck 'outboxes have 7 waiting and 0 held rows, of which the oldest is 90 s old'
         in_node outbox-stuck 'outboxes have 7 waiting'
+        (umask 077 && echo "$token" >token)
+        [ "$(DRMQ_TOKEN_FILE=token drmqctl metrics | grep -o '^drmq_outbox_rows[^,]*' | sort -u)" = 'drmq_outbox_rows{user="eve"' ]
         http POST /outbox/report -d '{"database":"a\nb"}'
         replies 400
+        # A migration gives the outbox a secret, and must not leave its earlier report behind.
+        report '{"database":"shop","secret":"s"}'
+        cluster_wait_healthy
         report '{"database":"shop","period_ms":1}'
         in_tools outbox-silent 'no forwarder reports on 1 outbox'
 }

@@ -57,7 +57,7 @@ static const struct outbox *outbox_next(const struct broker *b, const struct out
 /* Returns the place for a report, or NULL. */
 static struct outbox *
 find_place(struct broker *b, const Drmq__Proto__OutboxReportRequest *q, const char *user) {
-        struct outbox *unused = NULL, *silent = NULL, *oldest_own = NULL;
+        struct outbox *unused = NULL, *silent = NULL, *oldest_own = NULL, *unmigrated = NULL;
         size_t n_own = 0;
 
         for (struct outbox *x = b->outboxes; x < b->outboxes + OUTBOXES_MAX; x++) {
@@ -70,12 +70,16 @@ find_place(struct broker *b, const Drmq__Proto__OutboxReportRequest *q, const ch
                 if (streq(x->database, q->database) && streq(x->secret, q->secret) &&
                     (q->secret[0] || is_own)) /* I2 */
                         return x;
+                if (is_own && !x->secret[0] && streq(x->database, q->database))
+                        unmigrated = x;
                 if (is_silent(b, x))
                         silent = x;
                 n_own += is_own;
                 if (is_own && (!oldest_own || x->received_usec < oldest_own->received_usec))
                         oldest_own = x;
         }
+        if (unmigrated) /* the migration has given it a secret */
+                return unmigrated;
         return n_own >= OUTBOXES_PER_USER ? oldest_own : unused ?: silent; /* I3 */
 }
 
@@ -182,17 +186,18 @@ void outboxes_find_problems(const struct broker *b, struct problem_list *l) {
                             n_silent == 1 ? "" : "es");
 }
 
-/* Databases on different servers may have the same name, so the label "id" tells them apart. */
+/* Databases on different servers may have the same name, so the label "id" tells them apart. The label "user" must
+ * come first, because conn/filter.c then hides the sample from other users. */
 static void
 sample(struct exposition *e, const struct outbox *x, const char *state, uint64_t n, bool is_usec) {
         const char *owner = x->secret[0] ? x->secret : x->user;
         char id[9];
-        const struct label labels[] = { { "database", x->database },
-                                        { "id", id },
-                                        { "state", state } };
+        const struct label labels[] = {
+                { "user", x->user }, { "database", x->database }, { "id", id }, { "state", state }
+        };
 
         (void) snprintf(id, sizeof(id), "%08" PRIx32, crc32c(0, owner, strlen(owner)));
-        (is_usec ? exposition_seconds : exposition_number)(e, labels, state ? 3 : 2, n);
+        (is_usec ? exposition_seconds : exposition_number)(e, labels, state ? 4 : 3, n);
 }
 
 void report_outboxes(struct exposition *e, const struct broker *b) {
