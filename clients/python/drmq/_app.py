@@ -274,8 +274,8 @@ class Task(Generic[P, R]):
         if ignored := [option for option, value in given.items() if value and option not in SCHEDULE_OPTIONS]:
             log.warning("Schedule %s ignores these options of task %s: %s", name, self.name, ", ".join(ignored))
         options = {option: given[option] for option in SCHEDULE_OPTIONS & given.keys()}
-        add = functools.partial(self.app.queue(self.queue).schedule, cron=cron, zone=zone, every=every, **options)
-        self._follow_commit(add, name, self._data(args, {}))
+        add = functools.partial(Queue.schedule, cron=cron, zone=zone, every=every, **options)
+        self._follow_commit(add, self.app.queue(self.queue), name, self._data(args, {}))
 
     def _own_id(self, id: Id | None) -> str | None:
         if id is None:

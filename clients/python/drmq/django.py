@@ -2,6 +2,7 @@
 """A back end for django.tasks, or for its backport django-tasks. `drmq-tasks drmq.django[:ALIAS]` runs the tasks."""
 
 import contextlib
+import functools
 import hashlib
 import importlib
 import inspect
@@ -92,6 +93,9 @@ class TransactionalQueue(Queue):
 
     async def send_async(self, data: Any, **options: Any) -> SentJob:
         return await self._app._in_thread(lambda: self.send(data, **options), None)
+
+    def schedule(self, name: str, data: Any = None, **options: Any) -> None:
+        self._app._after_commit(functools.partial(super().schedule, name, data, **options))
 
     def send_many(self, jobs: Iterable[Any]) -> list[SentJob]:
         if isinstance(jobs, str | bytes | dict) or (connection := self._app._default_connection(self.name)) is None:

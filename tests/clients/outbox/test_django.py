@@ -79,6 +79,7 @@ def test_with_the_value_all_every_send_follows_the_transaction(site, drmq_node, 
     def send(first):
         task.schedule(f"s{first}", first, every="1h")
         queue.send(first)
+        queue.schedule(f"s{first + 1}", every="1h")
         return [task.options(id=first).send(first), async_to_sync(task.send_async)(first + 1),
                 *task.send_many([first + 2])], task.batch([first + 3, first + 4])
 
@@ -103,7 +104,7 @@ def test_with_the_value_all_every_send_follows_the_transaction(site, drmq_node, 
         assert [job.result(120) for job in (direct, *jobs)] + list(batch.wait(120).results()) == [3, 60, 63, 66, 69, 72]
     assert sorted(map(int, Path("runs").read_text().split())) == [1, 20, 21, 22, 23, 24]
     assert listed("drmq-recv", queue.name, "-e") == "20\n"
-    assert re.findall(r"^s\d+", listed("drmqctl", "schedules", "list"), re.M) == ["s20"]
+    assert re.findall(r"^s\d+", listed("drmqctl", "schedules", "list"), re.M) == ["s20", "s21"]
     assert jobs[0].id == ("id:site_tasks.triple:20" if alias == "all_sqlite" else "id:20")
 
 
