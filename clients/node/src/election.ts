@@ -90,9 +90,12 @@ export class Election {
     this.#held.delete(QUEUE + queue);
   }
 
+  /** Also after an error, since this forwarder's role may lack a right. The others get the time to take over. */
   async resign(database: Database): Promise<void> {
-    if (this.isUsed)
-      await database.query(`DELETE FROM drmq_outbox_leases WHERE name = 'forwarder:${this.#id}';
-        UPDATE drmq_outbox_leases SET holder = NULL, until_ms = 0 WHERE holder = '${this.#id}'`, UNSYNCED);
+    if (!this.isUsed) return;
+    await database.query(`DELETE FROM drmq_outbox_leases WHERE name = 'forwarder:${this.#id}';
+      UPDATE drmq_outbox_leases SET holder = NULL, until_ms = 0 WHERE holder = '${this.#id}'`, UNSYNCED);
+    this.#held.clear();
+    [this.#nextRegistration, this.nextTime] = [0, performance.now() + 2 * Math.min(FOLLOW_MS * this.forwarders, FOLLOW_MS_MAX)];
   }
 }

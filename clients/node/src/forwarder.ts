@@ -61,6 +61,7 @@ export class Forwarder {
   readonly #election = new Election();
   #waiting: Raw[] = []; // the queues that had rows at the last poll
   #sender?: string;
+  #others: string[] = [];
   #begin = 0; // a time before the current claim
   #failures = 0;
 
@@ -87,6 +88,7 @@ export class Forwarder {
     connection.on("notification", (notice) => (notices.size < CLAIM_ROWS && notices.add((notice as { payload: string }).payload), wake()));
     try {
       await this.#inspect(database);
+      await this.#register(database).catch(() => {}); // a late request of the leader must know who may have replaced it
       for (; !signal.aborted; this.#failures = 0) {
         if ((election.isUsed = database.isCurrent) && performance.now() >= election.nextTime) {
           await election.update(database, this.#waiting, (name) => this.#isReady(name));
@@ -111,6 +113,9 @@ export class Forwarder {
         }
       }
       await election.resign(database);
+    } catch (error) {
+      if ((error as { severity?: string }).severity) await election.resign(database).catch(() => {}); // only if the server still responds
+      throw error;
     } finally {
       connection.release(true);
     }
@@ -264,17 +269,22 @@ export class Forwarder {
     }
   }
 
-  /** Records this forwarder's user before it sends. Returns it and the others, if they matter. */
-  async #shareIds(database: Database, rows: Row[]): Promise<string[]> {
-    if (!database.isCurrent) return [];
-    if (performance.now() >= (this.#nextTimes.get("sender") ?? 0)) {
+  async #register(database: Database): Promise<void> {
+    if (database.isCurrent && performance.now() >= (this.#nextTimes.get("sender") ?? 0)) {
       const reply = await this.#postReport({}).catch((error: GatewayError) => {
         if (error.retriable && !this.#sender) throw error; // otherwise the cluster is older, or the user cannot send
       });
       if (reply) await addSender(database, (this.#sender = reply.sender));
       this.#nextTimes.set("sender", performance.now() + (this.#sender ? REGISTER_MS : 1000));
     }
-    return this.#sender && rows.some((row) => row.hasChosenId || row.sentMs) ? [this.#sender, ...(await otherSenders(database, this.#sender))] : [];
+  }
+
+  /** Records this forwarder's user before it sends. Returns it and the others. Even a new row may have been sent, if a backup has brought it back. */
+  async #shareIds(database: Database, rows: Row[]): Promise<string[]> {
+    await this.#register(database);
+    if (!this.#sender || !database.isCurrent) return [];
+    if (this.#isDue("others", 1000) || rows.some((row) => row.hasChosenId || row.sentMs)) this.#others = await otherSenders(database, this.#sender);
+    return [this.#sender, ...this.#others];
   }
 
   async #forward(database: Database, name: Raw, rows: Row[]): Promise<void> {

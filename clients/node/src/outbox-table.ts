@@ -10,8 +10,8 @@ export const SCHEMA = [
     created_ms bigint NOT NULL DEFAULT (${NOW}), due_ms bigint DEFAULT 0, sent_ms bigint, error text
 )`,
   `DO $$ BEGIN
-    SET LOCAL lock_timeout = '100ms';
     LOOP
+        SET LOCAL lock_timeout = '100ms';
         BEGIN
             DROP FUNCTION IF EXISTS drmq_outbox_notify CASCADE;
             IF (SELECT NOT indisvalid FROM pg_index WHERE indexrelid = to_regclass('drmq_outbox_due')) THEN
@@ -21,6 +21,7 @@ export const SCHEMA = [
         EXCEPTION WHEN lock_not_available THEN
             PERFORM pg_sleep(1);
         END;
+        COMMIT;
     END LOOP;
 END $$`,
   "CREATE INDEX CONCURRENTLY IF NOT EXISTS drmq_outbox_due ON drmq_outbox (queue, seq) WHERE due_ms IS NOT NULL",
@@ -69,16 +70,18 @@ export class Database {
 
   /** Sets the properties. Returns what is wrong with the schema, if anything. */
   async inspect(): Promise<string | undefined> {
-    const [{ name, is_ascii, pid, has_trigger, may_use }] = await this.query(`SELECT convert_to(current_database(), 'SQL_ASCII') AS name,
+    const [{ name, is_ascii, pid, has_trigger, has_index, may_use }] = await this.query(`SELECT convert_to(current_database(), 'SQL_ASCII') AS name,
       current_setting('server_encoding') = 'SQL_ASCII' AS is_ascii, pg_backend_pid() AS pid,
       to_regproc('drmq_outbox_notify')::oid IN (SELECT tgfoid FROM pg_trigger WHERE tgrelid = 'drmq_outbox'::regclass) AS has_trigger,
+      (SELECT indisvalid FROM pg_index WHERE indexrelid = to_regclass('drmq_outbox_due')) AS has_index,
       bool_and(has_table_privilege(to_regclass('drmq_outbox_leases'), p)) AS may_use FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p`);
     [this.name, this.#encoding, this.isCurrent] = [raw(name).replace(/[^\w.-]/g, "_"), is_ascii ? "SQL_ASCII" : "UTF8", !!may_use];
     // A pooler makes up the process id. LISTEN would stay on one of its connections, which others then use.
     this.#canListen = pid === (this.connection as { processID?: number }).processID;
-    if (may_use === false) return "Forwarders load the database, because this role may not read and write drmq_outbox_leases";
+    if (may_use === false) return "This role may not read and write drmq_outbox_leases, so it loads the database and shares no ids";
     if (!may_use) return "The outbox has an earlier schema, which loads the database. Run --outbox create";
-    return has_trigger ? "An earlier version has restored the outbox's trigger, which slows commits. Run --outbox create" : undefined;
+    if (has_trigger) return "An earlier version has restored the outbox's trigger, which slows commits. Run --outbox create";
+    return has_index ? undefined : "The index drmq_outbox_due is missing or invalid, which loads the database. Run --outbox create";
   }
 
   /** Each notification wakes all listeners, so idle forwarders do not listen. */

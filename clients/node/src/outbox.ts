@@ -32,12 +32,19 @@ function check({ dedup_id: id, priority, ttl_ms, expires_at_ms }: NewMessage, un
   if (untilFinished && (ttl_ms ?? expires_at_ms) !== undefined) throw new TypeError("untilFinished cannot be combined with expires");
 }
 
+/** Without a listener for errors, a connection that breaks would end the application's process. */
+async function queryPool(pool: OutboxPool, text: string, values?: unknown[]): ReturnType<Connection["query"]> {
+  const [connection, ignore] = [await pool.connect(), () => {}];
+  connection.on("error", ignore);
+  return connection.query(text, values).finally(() => {
+    connection.release(false);
+    (connection as Partial<Pick<EventEmitter, "off">>).off?.("error", ignore);
+  });
+}
+
 /** Whether the row has committed and still waits. The sender may lack the right to read it, or hold all clients of the pool. */
 export async function hasRow(pool: OutboxPool, id: string): Promise<boolean> {
-  const read = async () => {
-    const connection = await pool.connect();
-    return (await connection.query("SELECT 1 FROM drmq_outbox WHERE id = $1", [id]).finally(() => connection.release(false))).rows.length > 0;
-  };
+  const read = async () => (await queryPool(pool, "SELECT 1 FROM drmq_outbox WHERE id = $1", [id])).rows.length > 0;
   const timeout = sleep(READ_MS, undefined, { ref: false }).then(() => Promise.reject(new Error("The pool has not answered in time")));
   return Promise.race([read(), timeout]).catch((error: unknown) => {
     process.emitWarning(`Cannot read the outbox, so an earlier job with the same id may be taken for this one. ${error}`);
@@ -51,10 +58,6 @@ let nextWake = 0;
 /** Notifies the forwarder when the client's transaction has ended. In the transaction, NOTIFY would make all commits take turns. */
 function wakeAfter(connection: Connection, pool: OutboxPool, queue: string): void {
   const wire = (connection as { connection?: EventEmitter }).connection;
-  const wake = async () => {
-    const other = await pool.connect();
-    await other.query(`NOTIFY drmq_outbox, '${queue}'`).finally(() => other.release(false));
-  };
   const onReady = ({ status }: { status: string }) => {
     if (status !== "I") return;
     wire?.off("readyForQuery", onReady);
@@ -63,7 +66,7 @@ function wakeAfter(connection: Connection, pool: OutboxPool, queue: string): voi
     setImmediate(() => {
       if (performance.now() < nextWake || !(pool as { idleCount?: number }).idleCount) return;
       nextWake = performance.now() + WAKE_MS;
-      wake().catch(() => {});
+      queryPool(pool, `NOTIFY drmq_outbox, '${queue}'`).catch(() => {});
     });
   };
   if (!wire?.on || watched.has(connection)) return;

@@ -7,7 +7,7 @@ leader        Its holder forwards every queue that has no lease.
 queue:NAME    A forwarder has failed on this queue with `status`, and offers it to all. A follower that succeeds keeps
               it if the failure was a denial, and otherwise for a while. The leader deletes the lease when it succeeds.
 forwarder:ID  The more forwarders there are, the less often each of them looks at the leases or tries a failed queue.
-sender:NAME   A user that has sent rows. The brokers also look among its ids, so that all forwarders share them.
+sender:NAME   The user of a forwarder. The brokers also look among its ids, so that all forwarders share them.
 secret        Its `holder` lets forwarders with different logins replace each other's report to the cluster.
 """
 
@@ -127,8 +127,11 @@ class Election:
             self._held.pop(QUEUE + queue, None)
 
     def resign(self, database: Database) -> None:
+        """Also after an error, since this forwarder's role may lack a right. The others get the time to take over."""
         if self.is_used:
             database.query(
                 f"DELETE FROM drmq_outbox_leases WHERE name = 'forwarder:{self._id}'; "
                 f"UPDATE drmq_outbox_leases SET holder = NULL, until_ms = 0 WHERE holder = '{self._id}'", UNSYNCED,
             )
+            self._held, self._next_registration = {}, 0
+            self.next_time = time.monotonic() + 2 * min(FOLLOW_SECONDS * self.forwarders, FOLLOW_SECONDS_MAX)

@@ -125,14 +125,18 @@ class Forwarder:
         self._election = Election()
         self._waiting: list[bytes] = []  # the queues that had rows at the last poll
         self._sender: str | None = None
+        self._others: list[str] = []
         self._failures = 0
 
     def run(self, stop: threading.Event) -> None:
         while not stop.is_set():
             try:
                 with contextlib.closing(Database(self._connect)) as database:
-                    self._serve(database, stop)
-                    self._election.resign(database)
+                    try:
+                        self._serve(database, stop)
+                    finally:
+                        with contextlib.suppress(Exception):  # the leases also expire
+                            self._election.resign(database)
             except Exception as error:  # each driver has its own classes
                 if self._is_due("database", 10):
                     log.error("Cannot use the table drmq_outbox, and will try again: %r", error)
@@ -143,6 +147,8 @@ class Forwarder:
         election, named, woken = self._election, list[bytes](), 0.0
         self._inspect(database)
         database.watch()
+        with contextlib.suppress(GatewayError):  # a late request of the leader must know who may have replaced it
+            self._register(database)
         while not stop.is_set():
             election.is_used = database.is_current and not database.is_sqlite
             if election.is_used and time.monotonic() >= election.next_time:
@@ -313,8 +319,7 @@ class Forwarder:
                         "ids_per_task", one_line(task), one_line(owners[job]), row.job_id,
                     )
 
-    def _share_ids(self, database: Database, rows: list[Row]) -> list[str]:
-        """Records this forwarder's user before it sends. Returns it and the others, if they matter."""
+    def _register(self, database: Database) -> None:
         if database.is_current and time.monotonic() >= self._next_times.get("sender", 0):
             try:
                 self._sender = self._post_report()["sender"]
@@ -323,9 +328,18 @@ class Forwarder:
                 if error.retriable and not self._sender:  # otherwise the cluster is older, or the user cannot send
                     raise
             self._next_times["sender"] = time.monotonic() + (REGISTER_SECONDS if self._sender else 1)
-        if not self._sender or not database.is_current or not any(row.has_chosen_id or row.sent_ms for row in rows):
+
+    def _share_ids(self, database: Database, rows: list[Row]) -> list[str]:
+        """Records this forwarder's user before it sends. Returns it and the others.
+
+        Even a new row with a random id may have been sent, if a backup has brought it back.
+        """
+        self._register(database)
+        if not self._sender or not database.is_current:
             return []
-        return [self._sender, *other_senders(database, self._sender)]
+        if self._is_due("others", 1) or any(row.has_chosen_id or row.sent_ms for row in rows):
+            self._others = other_senders(database, self._sender)
+        return [self._sender, *self._others]
 
     def _forward(self, database: Database, name: bytes, rows: list[Row]) -> None:
         begin, ready = time.monotonic(), list[Row]()

@@ -25,9 +25,10 @@ LEASES = """CREATE TABLE IF NOT EXISTS drmq_outbox_leases (
     name text PRIMARY KEY, holder text, until_ms bigint NOT NULL DEFAULT 0, status integer
 )"""
 # Inserts would queue behind a DROP that waits for a long transaction. An interrupted build leaves an invalid index.
+# So does one that another migration is still running, which waits for this transaction to end.
 CLEAN_UP = """DO $$ BEGIN
-    SET LOCAL lock_timeout = '100ms';
     LOOP
+        SET LOCAL lock_timeout = '100ms';
         BEGIN
             DROP FUNCTION IF EXISTS drmq_outbox_notify CASCADE;
             IF (SELECT NOT indisvalid FROM pg_index WHERE indexrelid = to_regclass('drmq_outbox_due')) THEN
@@ -37,6 +38,7 @@ CLEAN_UP = """DO $$ BEGIN
         EXCEPTION WHEN lock_not_available THEN
             PERFORM pg_sleep(1);
         END;
+        COMMIT;
     END LOOP;
 END $$"""
 # The statements of each migration, which run outside transactions. Forwarders look only for the last table.
@@ -136,14 +138,15 @@ class Database:
 
     def inspect(self) -> str | None:
         """Sets the attributes. Returns what is wrong with the schema, if anything."""
-        has_trigger = may_use = None
+        has_trigger = has_index = may_use = None
         if self.is_sqlite:
             self.is_current = bool(self.query("SELECT 1 FROM sqlite_master WHERE name = 'drmq_outbox_leases'"))
         else:
-            [[name, is_ascii, pid, has_trigger, may_use]] = self.query(
+            [[name, is_ascii, pid, has_trigger, has_index, may_use]] = self.query(
                 "SELECT convert_to(current_database(), 'SQL_ASCII'), current_setting('server_encoding') = 'SQL_ASCII', "
                 "pg_backend_pid(), to_regproc('drmq_outbox_notify')::oid IN (SELECT tgfoid FROM pg_trigger "
                 "WHERE tgrelid = 'drmq_outbox'::regclass), "
+                "(SELECT indisvalid FROM pg_index WHERE indexrelid = to_regclass('drmq_outbox_due')), "
                 "bool_and(has_table_privilege(to_regclass('drmq_outbox_leases'), p)) "
                 "FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p"
             )
@@ -152,11 +155,13 @@ class Database:
             # A pooler makes up the process id. LISTEN would stay on one of its connections, which others then use.
             self.can_listen = pid == self._connection.connection.info.backend_pid
         if may_use is False:
-            return "Forwarders load the database, because this role may not read and write drmq_outbox_leases"
+            return "This role may not read and write drmq_outbox_leases, so it loads the database and shares no ids"
         if not self.is_current:
             return "The outbox has an earlier schema, which loads the database. Run migrate or --outbox create"
         if has_trigger:
             return "An earlier version has restored the outbox's trigger, which slows commits. Run --outbox create"
+        if not has_index and not self.is_sqlite:
+            return "The index drmq_outbox_due is missing or invalid, which loads the database. Run --outbox create"
         return None
 
     def watch(self) -> None:

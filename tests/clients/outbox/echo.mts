@@ -68,6 +68,14 @@ if (process.argv[2] === "wake") {
   await echo.options({ connection }).send(1);
   await connection.query("COMMIT").finally(() => connection.release());
   assert.equal((await notified)[0].payload, "tasks");
+  // The application survives a connection that breaks during the notification.
+  const [sender, victim] = [await pool.connect(), await pool.connect()];
+  victim.release();
+  pool.once("acquire", (client) => (client as unknown as pg.Client).connection.stream.destroy());
+  let isRemoved = false;
+  pool.once("remove", () => (isRemoved = true));
+  while (!isRemoved) await echo.options({ connection: sender }).send(2);
+  sender.release();
   listener.release();
   await pool.end();
 }

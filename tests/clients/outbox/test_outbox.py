@@ -105,18 +105,21 @@ def forwarder(start, command, node, sql):
 
 @pytest.fixture
 def proxy(node):
-    """`fault` says what happens to sends: a status, or "before" or "after" to hang until `release` is set."""
+    """`fault` says what happens to sends: a status, or "before", "after" or "late" to hang until `release`."""
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
             fault = server.fault if "/produce" in self.path else None
+            if fault == "late":
+                server.is_hanging.set()
             if server.is_hanging.is_set():
                 server.release.wait()
             status, reply = fault, b'{"detail":"made up"}'
-            if fault in (None, "after"):
+            if fault in (None, "after", "late"):
                 with contextlib.closing(http.client.HTTPConnection(node.url.removeprefix("http://"))) as inner:
                     inner.request(self.command, self.path, body, dict(self.headers))
                     status, reply = (response := inner.getresponse()).status, response.read()
+                server.late_statuses += [status] * (fault == "late")
             if fault in ("before", "after"):
                 server.is_hanging.set()
                 server.release.wait()
@@ -129,7 +132,7 @@ def proxy(node):
 
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         server.fault, server.is_hanging, server.release = None, threading.Event(), threading.Event()
-        server.url = f"http://127.0.0.1:{server.server_port}"
+        server.url, server.late_statuses = f"http://127.0.0.1:{server.server_port}", []
         threading.Thread(target=server.serve_forever, args=(0.02,)).start()
         yield server
         server.release.set()
@@ -201,6 +204,13 @@ def writer_of(*queues, user="app"):
     for queue in queues:
         tool(f"drmqctl acl allow {user} write --topic {queue}")
     return tool(f"drmqctl tokens create {user}").strip()
+
+
+def login(token):
+    """The environment for a tool, which takes a token only from a file."""
+    Path("token").write_text(token)
+    Path("token").chmod(0o600)
+    return os.environ | {"DRMQ_TOKEN_FILE": "token"}
 
 
 @pooled
@@ -280,6 +290,39 @@ def test_the_released_table_is_forwarded_and_migrated_to_the_golden_one(postgres
 
 
 @direct
+def test_a_missing_index_is_reported_and_two_migrations_can_run_at_once(command, sql, start):
+    sql("DROP INDEX drmq_outbox_due")
+    done = run(*command, "--outbox", "list")
+    assert done.returncode == 1 and "missing or invalid" in done.stderr
+    with psycopg.connect() as long:
+        long.execute("INSERT INTO drmq_outbox (queue, data) VALUES ('q', 'long')")
+        first = start(*command, "--outbox", "create")
+        until(lambda: sql("SELECT to_regclass('drmq_outbox_due')") != [(None,)], WAIT)
+        second = start(*command, "--outbox", "create")
+        until(lambda: sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), WAIT)
+    assert first.wait(WAIT) == second.wait(WAIT) == 0 and listed(command) == []
+
+
+@direct
+def test_a_role_that_lacks_a_right_is_reported_and_does_not_keep_the_lead(forwarder, sql):
+    sql("DROP ROLE IF EXISTS weak; CREATE ROLE weak LOGIN; GRANT USAGE ON SCHEMA public TO weak;"
+        "GRANT ALL ON drmq_outbox TO weak")
+    process = forwarder(PGUSER="weak")
+    insert(sql, "q", "without leases")
+    drained(sql)
+    logged("may not read and write drmq_outbox_leases")
+    kill(process, sql)
+    sql("GRANT ALL ON drmq_outbox_leases TO weak; REVOKE DELETE ON drmq_outbox FROM weak")
+    forwarder(PGUSER="weak")
+    until(lambda: sql("SELECT 1 FROM drmq_outbox_leases WHERE name = 'leader' AND until_ms > 0"), WAIT)
+    forwarder()
+    until(lambda: sql("SELECT count(*) FROM drmq_outbox_leases WHERE name LIKE 'forwarder:%'") == [(2,)], WAIT)
+    insert(sql, "q", "taken over")
+    drained(sql)
+    assert stored("q") == ["without leases", "taken over"]
+
+
+@direct
 def test_the_golden_leases_and_batch_are_accepted(postgres, command, node, sql, start):
     postgres.psql(GOLDEN.removeprefix(schema_of(GOLDEN)))
     start(*command, "--processes", "1")
@@ -301,7 +344,7 @@ def test_a_killed_send_is_stored_once_after_its_id_is_evicted(forwarder, proxy, 
     insert(sql, "q", "mine")
     interrupt(forwarder, proxy, sql, when, DRMQ_TOKEN=token)
     tool("drmq-send q --json", input="\n".join(f'{{"dedup_id":"{i}","value":"other"}}' for i in range(100)),
-         env=os.environ | {"DRMQ_TOKEN": token})
+         env=login(token))
     forwarder(DRMQ_TOKEN=token)
     drained(sql)
     assert stored("q").count("mine") == 1
@@ -653,7 +696,7 @@ def test_one_forwarder_leads_and_another_takes_the_queue_that_it_is_denied(forwa
 def test_forwarders_with_different_logins_share_ids_but_other_users_do_not(forwarder, sql):
     tool("drmqctl topics create q --partitions 1 --cleanup acked")
     tokens = {user: writer_of("q", user=user) for user in ("ann", "bob", "eve")}
-    tool("drmq-send q --id taken eve", env=os.environ | {"DRMQ_TOKEN": tokens["eve"]})
+    tool("drmq-send q --id taken eve", env=login(tokens["eve"]))
     for user in "ann", "bob":
         process = forwarder(DRMQ_TOKEN=tokens[user])
         insert(sql, "q", f"{user} 1", '{"dedup_id":"taken"}')
@@ -662,8 +705,30 @@ def test_forwarders_with_different_logins_share_ids_but_other_users_do_not(forwa
         drained(sql)
         kill(process, sql)
     for user in "eve", "ann":  # a forwarder's direct sends have its ids
-        tool(f"drmq-send q --id ann {user}", env=os.environ | {"DRMQ_TOKEN": tokens[user]})
+        tool(f"drmq-send q --id ann {user}", env=login(tokens[user]))
     assert stored("q") == ["eve", "ann 1", "ann 2", "ann 3", "bob 3", "eve"]
+
+
+@direct
+def test_logins_share_the_random_id_of_a_late_request_and_of_a_restored_row(forwarder, proxy, sql):
+    tool("drmqctl topics create q --partitions 1")
+    proxy.fault, row = "late", "INSERT INTO drmq_outbox (id, queue, data) VALUES ('random', 'q', 'job')"
+    frozen = forwarder(proxy.url, DRMQ_TOKEN=writer_of("q", user="ann"))
+    until(lambda: sql("SELECT 1 FROM drmq_outbox_leases WHERE name = 'leader' AND holder IS NOT NULL"), WAIT)
+    other = forwarder(DRMQ_TOKEN=writer_of("q", user="bob"))
+    until(lambda: sql("SELECT count(*) FROM drmq_outbox_leases WHERE name LIKE 'sender:%'") == [(2,)], WAIT)
+    sql(row)
+    until(proxy.is_hanging.is_set, WAIT)
+    kill(frozen, sql)
+    sql("UPDATE drmq_outbox SET due_ms = 0")
+    drained(sql)
+    proxy.release.set()
+    until(lambda: proxy.late_statuses == [200], WAIT)
+    kill(other, sql)
+    sql(row)
+    forwarder(DRMQ_TOKEN=writer_of("q", user="cat"))
+    drained(sql)
+    assert stored("q") == ["job"]
 
 
 @direct
@@ -688,7 +753,7 @@ def test_a_killed_send_is_looked_for_among_the_forwarders_jobs_only(forwarder, p
     tool("drmqctl acl allow bob read --topic q")
     insert(sql, "q", "mine", '{"dedup_id":"order"}')
     interrupt(forwarder, proxy, sql, when, DRMQ_TOKEN=tokens["ann"])
-    tool("drmq-send q --id order eve", env=os.environ | {"DRMQ_TOKEN": tokens["eve"]})
+    tool("drmq-send q --id order eve", env=login(tokens["eve"]))
     forwarder(DRMQ_TOKEN=tokens["bob"])
     drained(sql)
     assert sorted(stored("q")) == ["eve", "mine"]
