@@ -250,6 +250,17 @@ forget_ids() { with_ids "${1}01" "${1}20" | drmq-send "$topic" --json --partitio
         done
 }
 
+@test "a waiting job keeps its id, however often another group retries it" {
+        drmq-send "$topic" --id a --until-finished first
+        drmq-recv "$topic" -g workers -n 1 --no-commit --lease 1h
+        for _ in {1..20}; do
+                take --exec 'exit 100'
+                wait_until drmqctl dlq retry g "$topic" a
+        done
+        drmq-send "$topic" --id a --until-finished second
+        [ "$(take)" = first ]
+}
+
 @test "an id that begins with drmq- can last until its job has finished" {
         for value in first second; do
                 drmq-send "$topic" --id drmq-nightly --until-finished $value

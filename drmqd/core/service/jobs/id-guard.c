@@ -12,8 +12,9 @@
 #include "proto/table.h"
 
 #define INQUIRY_TIMEOUT_USEC (3 * USEC_PER_SEC)
-/* An unfinished job is among the newest records of its id, after those of other groups' retries. */
-#define RECORDS_EXAMINED 16u
+/* An unfinished job is among the newest jobs of its id, but each retry by another group adds a record after it. */
+#define JOBS_EXAMINED 16u
+#define RECORDS_EXAMINED 4096u
 
 /* ---- The shard's own jobs ---- */
 
@@ -86,7 +87,9 @@ static void find_holder_in(const struct id_guard *guard,
         const struct groups *gs = &s->state->groups;
         uint64_t end = UINT64_MAX;
 
-        for (unsigned i = 0; i < RECORDS_EXAMINED && !claim->is_held; i++) {
+        for (unsigned i = 0, n_jobs = 0;
+             i < RECORDS_EXAMINED && n_jobs < JOBS_EXAMINED && !claim->is_held;
+             i++) {
                 const struct job_record *r = job_record_before(&gs->ids, tp->id, &claim->key, end);
                 struct group *other;
 
@@ -96,6 +99,7 @@ static void find_holder_in(const struct id_guard *guard,
                 other = guard->group ? groups_find(gs, tp->id, guard->group) : NULL;
                 claim->partition = tp->number;
                 claim->offset = job_record_first(&gs->ids, tp->id, r)->offset;
+                n_jobs += claim->offset == r->offset;
                 claim->is_held =
                         (tp->id != claim->own_partition_id || claim->offset != claim->own_offset) &&
                         (is_unfinished(
