@@ -18,7 +18,6 @@ export const LEASE_RANGE = [1000, 12 * 3_600_000] as const;
 // A worker fetches the jobs for this much time ahead, or for two requests if those are slow. It returns jobs that have
 // waited for much longer.
 export const AHEAD_MS = 50;
-const DEFAULT_LEASE_MS = 30_000;
 const WAITING_MS = 1000;
 // The most receives or reports in flight, if one cannot carry the jobs of a round trip.
 const REQUESTS_MAX = 8;
@@ -144,7 +143,7 @@ export class Worker {
 
   /** `blocked` is set if handlers run on this event loop. It is how long they may block it without losing their leases. */
   constructor(readonly address: Address, readonly sources: Source[], readonly runner: Runner, options: WorkerOptions, readonly blocked?: number) {
-    const { concurrency = 1, lease = DEFAULT_LEASE_MS, prefetch = 4000, stopTimeout, signal, log = console.error, ...unknown } = options;
+    const { concurrency = 1, lease = "30s", prefetch = 4000, stopTimeout, signal, log = console.error, ...unknown } = options;
     rejectOptions(unknown);
     if (![concurrency, prefetch].every(Number.isInteger) || concurrency < 1 || prefetch < 0)
       throw new RangeError("concurrency must be a whole number from 1, and prefetch one from 0");
@@ -232,17 +231,17 @@ export class Worker {
     this.#keeper?.progress(job.source.path, job.message.lease, text);
   }
 
-  /** Warns of the options that an administrator has overridden. */
+  /** Warns if an administrator has overridden the attempts. */
   async #checkSettings(): Promise<void> {
-    type Settings = { group: string; max_attempts: number; lease_ms: number; set_by: Record<string, string> };
+    type Settings = { group: string; max_attempts: number; set_by: Record<string, string> };
     const [{ path, taskAttempts }] = this.sources;
     const call = { method: "GET", path: path.replace(/topics\/[^/]*$/, "settings"), timeout: 5000, signal: this.#stopper.signal };
-    const { group, max_attempts: tries, lease_ms, set_by } = await new Gateway(this.address, 1).once<Settings>(call);
-    const warn = (option: string, value: unknown) => this.options.log(`The option ${option} is overridden: drmqctl groups alter has set it to ${value} for group ${group}`);
+    const { group, max_attempts: tries, set_by } = await new Gateway(this.address, 1).once<Settings>(call);
     const attempts = Math.max(...this.sources.map((source) => source.attempts ?? 0));
     // Tasks count their own attempts, so only a lower limit affects them.
-    if (set_by.max_attempts === "administrator" && tries && attempts && (taskAttempts ? tries < attempts : tries !== attempts)) warn("attempts", tries);
-    if (set_by.lease_ms === "administrator" && ![lease_ms, DEFAULT_LEASE_MS].includes(this.options.lease)) warn("lease", `${lease_ms / 1000} s`);
+    if (set_by.max_attempts === "administrator" && tries && attempts && (taskAttempts ? tries < attempts : tries !== attempts)) {
+      this.options.log(`The option attempts is overridden: drmqctl groups alter has set it to ${tries} for group ${group}`);
+    }
   }
 
   async #startKeeper(): Promise<Keeper> {

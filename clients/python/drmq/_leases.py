@@ -37,7 +37,6 @@ ALONE_SECONDS = 60.0  # how long a job that must run alone waits for the others
 ALONE_JOBS = 16
 SPARE_ATTEMPTS = 3  # a job that arrives from a dead worker in a later attempt always runs alone
 SLOW_SECONDS = 300.0  # a job that runs for this long is logged
-DEFAULT_LEASE_MS = 30_000
 PROGRESS_SECONDS = 0.5
 EXTEND_SECONDS = 2.0  # the longest time between two extensions, whose responses report cancelled jobs
 # A signal to all processes of a service can reach a job's programs first, so such a failure waits for the worker's
@@ -218,18 +217,15 @@ class LeaseHolder:
         self._keeper.close()
 
     def _check_settings(self) -> None:
-        """Warns of the options that an administrator has overridden. The worker may lack the right to see that."""
+        """Warns if an administrator has overridden the attempts. The worker may lack the right to see that."""
         group, has_tasks = self._source.group, self._source.task_attempts is not None
         attempts = max(count or 0 for count in self._source.attempts.values())
         with contextlib.suppress(GatewayError):
             settings = self._source.gateway.once("GET", f"/consumer-groups/{quote(group, safe='')}/settings")
-            fixed = {key: settings.get(key) for key, by in settings.get("set_by", {}).items() if by == "administrator"}
-            text = "The option %s is overridden: drmqctl groups alter has set it to %s for group %s"
-            tries, lease_ms = fixed.get("max_attempts"), fixed.get("lease_ms")
+            tries = settings.get("set_by", {}).get("max_attempts") == "administrator" and settings.get("max_attempts")
             if tries and attempts and (tries < attempts if has_tasks else tries != attempts):  # tasks count their own
-                log.warning(text, "attempts", tries, group)
-            if lease_ms and self._lease_ms not in (lease_ms, DEFAULT_LEASE_MS):
-                log.warning(text, "lease", f"{lease_ms / 1000:g} s", group)
+                text = "The option attempts is overridden: drmqctl groups alter has set it to %s for group %s"
+                log.warning(text, tries, group)
 
     def _is_stalled(self) -> bool:
         return now_ms() - self._board.cells[HEARTBEAT] > self._lease_ms / 3

@@ -295,7 +295,8 @@ def test_a_worker_says_which_options_the_group_overrides(w, capfd):
     try:
         log = []
         w.start(ATTEMPTS="3")
-        until(lambda: log.append(capfd.readouterr().err) or "".join(log).count("groups alter has set it to") == 2)
+        until(lambda: log.append(capfd.readouterr().err) or "option attempts is overridden" in "".join(log))
+        assert "option lease" not in "".join(log)  # a receive gets the lease that it asks for
     finally:
         w.queue._request("PATCH", "/consumer-groups/workers/settings", '{"max_attempts":null,"lease_ms":null}')
 
