@@ -9,6 +9,7 @@
 
 #include "api/jobs/batches.h"
 #include "base/alloc.h"
+#include "base/crc32c.h"
 #include "dlq/job-text.h"
 
 #include "drmq-gateway/api/results.h"
@@ -107,13 +108,30 @@ static int store_part(struct http_request *q, drmq_client *c) {
 
                 if (!piece || step_make_id(key) < 0)
                         return http_fail_errno(q, -ENOMEM, NULL);
-                r = client_append_step(c, q->group, q->topic, key, piece, &topics, &place);
+                r = client_append_step(
+                        c, q->group, q->topic, key, /* fingerprint= */ 0, piece, &topics, &place);
                 if (r < 0)
                         return r;
                 n += (size_t) snprintf(
                         token + n, sizeof(token) - n, "/%s", job_id_format(place, id));
         }
         return http_reply_json(q, 200, json_pack("{ss}", "part", token));
+}
+
+static int add_to_checksum(const char *text, size_t n, void *userdata) {
+        *(uint32_t *) userdata = crc32c(*(uint32_t *) userdata, text, n);
+        return 0;
+}
+
+/* The parts are only counted, because they get new tokens when a client stores them again. */
+static uint64_t fingerprint_of(json_t *batch, int total) {
+        json_auto_t *rest = json_copy(batch);
+        uint32_t crc = 0;
+
+        (void) json_object_del(rest, "parts");
+        return json_dump_callback(rest, add_to_checksum, &crc, JSON_COMPACT | JSON_SORT_KEYS) < 0
+                       ? 0
+                       : ((uint64_t) total + 1) << 32 | crc;
 }
 
 static int store_batch(struct http_request *q, drmq_client *c) {
@@ -138,11 +156,25 @@ static int store_batch(struct http_request *q, drmq_client *c) {
         if (r >= 0)
                 r = batch_check_keys(q, c, q->topic, json_object_get(q->json, "jobs"));
         if (r >= 0)
-                r = client_append_step(c, q->group, q->topic, key, text, &topics, &place);
+                r = client_append_step(c,
+                                       q->group,
+                                       q->topic,
+                                       key,
+                                       fingerprint_of(q->json, total),
+                                       text,
+                                       &topics,
+                                       &place);
         if (r < 0)
                 return r;
-        return http_reply_json(
-                q, 200, json_pack("{ss si}", "batch", job_id_format(place, id), "total", total));
+        return http_reply_json(q,
+                               200,
+                               json_pack("{ss si so*}",
+                                         "batch",
+                                         job_id_format(place, id),
+                                         "total",
+                                         total,
+                                         "content_differs",
+                                         r > 0 ? json_true() : NULL));
 }
 
 /* The body is parsed on the event loop, which accounts for its memory. */

@@ -421,6 +421,17 @@ static int parse_leases(struct http_request *q, const char *fields, struct lease
         return parse_tokens(q, list, ret);
 }
 
+static const char *warning_of_results(const struct http_request *q) {
+        const json_t *list = json_object_get(q->json, "results");
+        uint64_t keep_ms;
+
+        for (size_t i = 0; i < json_array_size(list); i++)
+                if (json_get_uint(json_object_get(json_array_get(list, i), "keep_ms"), &keep_ms) &&
+                    keep_ms > RESULT_KEEP_MS_MAX)
+                        return "A result is kept for at most 30 days, which is less than \"keep_ms\".";
+        return NULL;
+}
+
 static void reply_settled(struct http_request *q, const drmq_operation *op) {
         const json_t *list = json_object_get(q->json, "leases");
         json_auto_t *cancelled = json_array();
@@ -440,11 +451,13 @@ static void reply_settled(struct http_request *q, const drmq_operation *op) {
                 json_decref(stale);
                 (void) http_reply_json(q,
                                        200,
-                                       json_pack("{sI sO*}",
+                                       json_pack("{sI sO* ss*}",
                                                  "count",
                                                  (json_int_t) json_array_size(list),
                                                  "cancelled",
-                                                 cancelled));
+                                                 cancelled,
+                                                 "warning",
+                                                 warning_of_results(q)));
                 return;
         }
         problem = http_problem(409,

@@ -289,7 +289,8 @@ static int append(struct run *x,
                   struct drmq_job_id *ret) {
         _cleanup_(mem_freep) char *text = step_dump(step);
 
-        return text ? client_append_step(x->client, group, topic, key, text, topics, ret)
+        return text ? client_append_step(
+                              x->client, group, topic, key, /* fingerprint= */ 0, text, topics, ret)
                     : client_no_memory(x->client);
 }
 

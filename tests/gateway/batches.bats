@@ -225,6 +225,15 @@ allow() { http POST "/users/$1/rules/allow" -u 'boss:the secret of boss' -d "{\"
         poll_says '.messages == []'
 }
 
+@test "a batch whose Idempotency-Key was used for other jobs says that it was not stored" {
+        post() { http POST "$queue/batches" -H 'Idempotency-Key: k' -d "{\"jobs\":[$1]}"; }
+        post '{"value":"a","priority":1}'
+        post '{"priority":1, "value":"a"}'
+        replies 200 '. == {batch: "0:0", total: 1}'
+        post '{"value":"b","priority":1}'
+        replies 200 '.batch == "0:0" and .content_differs'
+}
+
 @test "a large batch is counted exactly, although its jobs end out of order" {
         tokens=
         for from in 0 2500; do

@@ -35,6 +35,16 @@ work_as() { timeout 60 drmq-recv "$topic" -g "$1" --exec "${@:2}" >/dev/null; } 
 has_letter() { [ -n "$(all_of "dlq.$1.$topic")" ]; }
 is_cleaned_up() { prints_nothing all_of "$topic"; }
 
+@test "an acknowledgement warns if its result cannot be kept for as long as it asks" {
+        drmq-send "$topic" a b
+        receive
+        finish a 2592000000
+        replies 200 '. == {count: 1}'
+        receive
+        finish b 2592000001
+        replies 200 '.warning | test("30 days")'
+}
+
 @test "only the holder of the lease stores a result, and only once" {
         drmq-send "$topic" job
         result_is '0?wait=10ms' pending

@@ -206,7 +206,7 @@ static void on_appended(struct call *call,
         const Drmq__Proto__StepAppendResponse *m = (const void *) answer;
         struct append *a = userdata;
 
-        a->result = r;
+        a->result = r < 0 ? r : m->content_differs;
         if (r >= 0)
                 *a->place = (struct drmq_job_id){ m->partition, m->offset };
         else
@@ -219,6 +219,7 @@ int client_append_step(drmq_client *c,
                        const char *group,
                        const char *topic,
                        const char *key,
+                       uint64_t fingerprint,
                        const char *step,
                        const struct step_topics *topics,
                        struct drmq_job_id *ret) {
@@ -246,6 +247,7 @@ int client_append_step(drmq_client *c,
         q.partition_id = t->partitions[0].id;
         q.group = (char *) group;
         q.key = (char *) key;
+        q.fingerprint = fingerprint;
         call_init(&call, on_appended, &a);
         call.sent_body = body;
         r = call_start(&call,

@@ -127,11 +127,12 @@ int client_query_jobs(drmq_client *c,
                       void *userdata);
 
 /* Appends a step of @group on @topic, and returns its place. A repetition of @key returns the first one's. It
- * blocks. */
+ * blocks. Return: 0; 1 the first one had another @fingerprint, and neither is 0; a negative errno. */
 int client_append_step(drmq_client *c,
                        const char *group,
                        const char *topic,
                        const char *key,
+                       uint64_t fingerprint,
                        const char *step,
                        const struct step_topics *topics,
                        struct drmq_job_id *ret);

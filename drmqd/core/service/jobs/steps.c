@@ -346,6 +346,8 @@ static void on_appended(struct waiter *w, int error) {
         }
         answer.partition = tp->number;
         answer.offset = k->results->offset;
+        answer.content_differs = k->fingerprint != 0 && keys->keys->fingerprint != 0 &&
+                                 k->fingerprint != keys->keys->fingerprint;
         request_answer(x->request, &answer, NULL, 0, NULL, 0);
 }
 
@@ -392,6 +394,7 @@ void handle_step_append(struct request *r) {
 
         key.topic_id = tp->topic->partitions[0]->id;
         key.n_partitions = tp->topic->n_partitions;
+        key.fingerprint = q->fingerprint;
         x = new0(struct step_append, 1);
         if (!x || produce_keys_new(r, s, &key, &x->keys) < 0) {
                 mem_free(x);
