@@ -294,9 +294,10 @@ def test_a_worker_says_which_options_the_group_overrides(w, capfd):
     subprocess.run([*alter, "--tries=2", "--lease=7min"], check=True)
     try:
         log = []
+        wanted = 2 if w.name == "shell" else 1  # an HTTP receive gets the lease that it asks for
         w.start(ATTEMPTS="3")
-        until(lambda: log.append(capfd.readouterr().err) or "option attempts is overridden" in "".join(log))
-        assert "option lease" not in "".join(log)  # a receive gets the lease that it asks for
+        until(lambda: log.append(capfd.readouterr().err) or "".join(log).count("groups alter has set it to") == wanted)
+        assert "option lease" not in "".join(log)
     finally:
         w.queue._request("PATCH", "/consumer-groups/workers/settings", '{"max_attempts":null,"lease_ms":null}')
 
