@@ -36,13 +36,14 @@ start_full() {
         drmqctl topics create jobs next --partitions 1 --cleanup acked
         drmq-recv jobs -g workers -e
         start_gateway
+        ${before_filling:-true}
         # At the first rejections, a node returns the space that it had prepared.
         for _ in 1 2 3; do
                 run ! timeout 120 drmq-send jobs --timeout 2s "${@:3}" < <(yes "\"$(printf "%0$2d" 0)\"" 3>&-)
                 [[ $output == *'are rejected'* ]]
         done
         n_jobs=$(field jobs messages)
-        [ "$n_jobs" -gt $((8000000 / $2)) ]
+        [ -n "${before_filling:-}" ] || [ "$n_jobs" -gt $((8000000 / $2)) ]
 }
 
 field() { drmqctl topics describe "$1" --json | jq -s ".[0].$2"; }
@@ -129,4 +130,25 @@ drains() {
         patience=120 wait_until has_messages jobs 0
         [ "$(sort -u runs)" = 1 ]
         has_messages drmq-results.jobs "$n_jobs"
+}
+
+@test "deleting a queue frees a full disk although its batches are running, and they fail" {
+        start_batches() {
+                for key in $(seq "$n_batches"); do
+                        http POST /consumer-groups/workers/topics/jobs/batches -H "Idempotency-Key: $key" -d @batch
+                        replies 200
+                done
+                wait_until has_messages jobs "$n_batches"
+        }
+
+        # The callbacks of six such batches do not fit into the reserve.
+        jq -n '{jobs: [{value: "a"}], on_failure: {topic: "next", value: ("x" * 900000)}}' >batch
+        for n_batches in 1 6; do
+                before_filling=start_batches start_full 1 1000
+                drmqctl topics delete jobs --yes
+                drmq-send other --timeout 30s 'there is room again'
+                patience=60 wait_until has_messages next "$n_batches"
+                teardown
+                rm -r "${cluster:?}"/*
+        done
 }

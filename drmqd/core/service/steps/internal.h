@@ -67,6 +67,7 @@ struct step {
         struct memo counted;
         uint64_t n_succeeded; /* by the first of two counts */
         bool is_recounting;
+        bool is_counted; /* I9: n_succeeded replaces its tally */
 };
 
 /* An attempt at one queue or one batch of follow-ups. */
@@ -164,7 +165,7 @@ struct step_runner {
         struct step_waiters *waiters; /* backlog.c */
         bool is_frozen;
         struct step_orphans {
-                bool exist, has_ended_batch;
+                bool exist, has_counted_batch;
                 usec_t due_usec;
                 char name[TOPIC_NAME_MAX +
                           1];       /* of the topic that the round has reached; empty: none runs */
@@ -239,6 +240,8 @@ bool terms_next_word(const char **list, char word[static TOPIC_NAME_MAX + 1]);
 
 /* Call it when the metadata has changed. */
 void orphans_survey(struct step_runner *y);
+/* Call it when an attempt has ended. */
+void orphans_on_attempt(struct run *x);
 usec_t orphans_due_usec(const struct step_runner *y);
 void orphans_work(struct step_runner *y);
 void orphans_clear(struct step_runner *y);

@@ -34,6 +34,30 @@ static const struct topic *next_orphan(const struct broker *b, const char *name)
         return NULL;
 }
 
+/* A batch that cannot end must not keep the jobs of its queue, because it may be waiting for their space. */
+void orphans_on_attempt(struct run *x) {
+        struct step *step = x->step;
+        struct batch_tally *t;
+
+        if (json_object_get(x->json, "sends") || !run_deleted_queue(x))
+                return;
+        t = tally_find(x->runner->shard->state, step->key.partition_id, step->key.offset);
+        if (t && x->trouble >= TROUBLE_PASSING) {
+                step->n_succeeded = tally_n_succeeded(t);
+                step->is_counted = true;
+        }
+        x->runner->orphans.has_counted_batch |= x->is_finished || (t && step->is_counted);
+}
+
+static bool is_counted(const struct step_runner *y, const struct batch_tally *t) {
+        const uint64_t *key = t->by_step.key;
+        const struct map_node *n =
+                map_find(&y->steps, &(struct step_key){ key[0], true, key[1] })
+                        ?: map_find(&y->steps, &(struct step_key){ key[0], false, key[1] });
+
+        return n && CONTAINER_OF(n, struct step, by_key)->is_counted;
+}
+
 size_t step_runner_filter_drops(const struct step_runner *y, uint64_t *ids, size_t n) {
         uint64_t last_id = 0;
 
@@ -43,7 +67,8 @@ size_t step_runner_filter_drops(const struct step_runner *y, uint64_t *ids, size
                 const struct batch_tally *t = (void *) node;
                 size_t n_kept = 0;
 
-                if (t->partition->id == last_id || !is_orphan(y->broker, t->by_step.key[0]))
+                if (t->partition->id == last_id || !is_orphan(y->broker, t->by_step.key[0]) ||
+                    is_counted(y, t))
                         continue;
                 last_id = t->partition->id;
                 for (size_t i = 0; i < n; i++)
@@ -169,9 +194,9 @@ void orphans_work(struct step_runner *y) {
                 for (t = next_orphan(b, ORPHAN_PREFIX); t; t = next_orphan(b, t->name))
                         for (uint32_t i = 0; i < t->n_partitions; i++)
                                 wake_batches(y, t->partitions[i]->id);
-                if (o->has_ended_batch)
+                if (o->has_counted_batch)
                         (void) topics_reconcile(b); /* or when the orphans are deleted */
-                o->has_ended_batch = false;
+                o->has_counted_batch = false;
                 if (!o->name[0])
                         memcpy(o->name, ORPHAN_PREFIX, sizeof(ORPHAN_PREFIX));
         }

@@ -265,8 +265,7 @@ static void run_end(struct run *x) {
                 step_set_problem(y, step, TAKE_PTR(x->problem));
         }
 
-        y->orphans.has_ended_batch |=
-                x->is_finished && !json_object_get(x->json, "sends") && run_deleted_queue(x);
+        orphans_on_attempt(x);
         if (x->is_finished || !source_of(y, step->key.partition_id))
                 step_free(y, step);
         else {
