@@ -264,6 +264,17 @@ is_listed() { drmqctl topics list --table | grep -qF "$1 "; }
         holds next 'full one'
 }
 
+@test "a batch that a purge has failed still gets its callback if it succeeds after a restore" {
+        begin
+        drmq-snapshot create --to backup.tar.zst
+        drmqctl topics purge jobs --yes
+        wait_until holds calls failure
+        restore jobs backup.tar.zst --as copy
+        expect 0
+        queue=copy succeed
+        wait_until holds calls 'failure then'
+}
+
 @test "a restore reports the work that it cannot bring back" {
         begin
         drmq-snapshot create --to backup.tar.zst

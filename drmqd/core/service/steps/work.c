@@ -514,9 +514,11 @@ static void end_batch(struct run *x, const json_t *plan, uint64_t n_succeeded) {
                 json_object_set_new(summary, "queue", json_string(deleted ?: run_queue(x))) >= 0
                         ? step_dump(summary)
                         : NULL;
-        /* The callback of a batch that is restored after a deletion must not look like a repetition of this one. */
-        json_auto_t *id = deleted && has_failed ? json_sprintf("x%s", text_of(x->json, "id"))
-                                                : json_incref(json_object_get(x->json, "id"));
+        /* If the batch is restored and succeeds, that callback must not look like a repetition of this one. A step
+         * without an owner keeps its id, because a gateway may have sent its callback. */
+        json_auto_t *id = has_failed && (deleted || step_term(x->terms, STEP_OWNER)[0])
+                                  ? json_sprintf("x%s", text_of(x->json, "id"))
+                                  : json_incref(json_object_get(x->json, "id"));
         json_auto_t *job = json_copy(callback), *next = NULL;
         json_t *own = json_object_get(callback, "headers");
         json_auto_t *headers = json_is_object(own) ? json_copy(own) : json_object();
