@@ -665,8 +665,6 @@ class Machine(RuleBasedStateMachine):
             allowed = [was_unfinished, was_unfinished or job.state == "cancelled"]
         if not was_unfinished and operation in ("cancel", "run"):  # the message may have been deleted
             allowed += ["not-found", "finished", False]
-        if job.state == "expired" and operation in ("run", "cancel"):  # the group may not have noticed that yet
-            allowed += ["due", "cancelled", True]
         if also:  # the first request has made the change
             allowed += ["already", "not-dead", "not-found", "finished", False]
         same(f"The result for {job}", reply, *allowed)

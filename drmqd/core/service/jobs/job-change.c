@@ -233,7 +233,18 @@ static void on_applied(struct group_ask *ask, int error, const uint8_t *results)
         respond(call);
 }
 
-/* Whether the topic has readers, and none of them can be kept from the job. A cancellation then stores nothing. */
+/* A group notices an expiry only when it would deliver the job. */
+static bool has_expired(const struct job_call *call, const struct job_item *item) {
+        return item->expires_at_ms > 0 && item->expires_at_ms <= shard_now_ms(call->shard);
+}
+
+static bool is_finished(const struct job_call *call, const struct job_item *item, struct group *g) {
+        const enum job_state state = job_state(g, item->offset);
+
+        return state == JOBS_NONE || (state != JOBS_RUNNING && has_expired(call, item));
+}
+
+/* Whether no present or future reader can be kept from the job. A cancellation then stores nothing. */
 static bool is_too_late(const struct job_call *call, const struct job_item *item) {
         struct state *s = call->shard->state;
         const struct partition *p = state_partition(s, call->partition_id);
@@ -243,11 +254,11 @@ static bool is_too_late(const struct job_call *call, const struct job_item *item
         for (struct group *g = groups_first_of(&s->groups, p); g; g = group_next_of(g)) {
                 if (item->owner && !streq(item->owner, g->name))
                         continue;
-                if (job_state(g, item->offset) != JOBS_NONE)
+                if (!is_finished(call, item, g))
                         return false;
                 has_readers = true;
         }
-        return has_readers;
+        return has_readers || has_expired(call, item);
 }
 
 /* Whether the caller may add a mark after the @n_earlier ones of this request. */
@@ -306,6 +317,10 @@ static void write_operations(struct job_call *call) {
                 }
                 if (g && job_has_mark(g, MARK_MOVED, item->offset)) {
                         item->outcome = "moved";
+                        continue;
+                }
+                if (g && has_expired(call, item) && is_finished(call, item, g)) {
+                        item->outcome = "finished";
                         continue;
                 }
                 if (g && item->presence == JOB_PRESENT && item->not_before_ms == 0 &&
