@@ -7,6 +7,7 @@
 
 #include <inttypes.h>
 
+#include "api/jobs/unjoined.h"
 #include "base/text/job-result.h"
 #include "base/text/parse.h"
 #include "cli/survey.h"
@@ -160,6 +161,17 @@ static json_t *row_of(json_t *rows, const char *group, const char *topic, const 
         return json_object_set_new(rows, key, row) < 0 ? NULL : row;
 }
 
+/* Adds a warning to @json if queue @i needs one. */
+static void warn_of_unjoined(json_t *json, const struct drmq_groups_survey *s, size_t i, int *r) {
+        const size_t n = survey_n_unjoined(s, i);
+
+        if (n > 0)
+                set(json,
+                    "warning",
+                    json_sprintf(UNJOINED_WARNING ".", s->queues[i].group, n, s->queues[i].topic),
+                    r);
+}
+
 static int sum_queues(const struct drmq_groups_survey *s, json_t *rows) {
         int r = 0;
 
@@ -175,6 +187,7 @@ static int sum_queues(const struct drmq_groups_survey *s, json_t *rows) {
                 set(row, "members", number(MAX(get(row, "members"), g->n_members_all)), &r);
                 if (g->is_paused)
                         set(row, "paused", json_true(), &r);
+                warn_of_unjoined(row, s, i, &r);
         }
         return r;
 }
@@ -470,6 +483,8 @@ static int describe_offsets(drmq_client *c, const char *group, json_t *json, jso
         int r;
 
         r = drmq_groups_survey(c, group, /* wait_usec= */ 0, &s);
+        for (size_t i = 0; r >= 0 && i < s->n_queues; i++)
+                warn_of_unjoined(json, s, i, &r);
         for (size_t i = 0; r >= 0 && i < s->n_positions; i++) {
                 add_position(json, s->positions + i, s->lags[i], &r);
                 note_committed(uncommitted, s->positions + i);

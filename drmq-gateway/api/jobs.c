@@ -8,6 +8,7 @@
 
 #include "api/jobs/job-lookup.h"
 #include "api/jobs/results.h"
+#include "api/jobs/unjoined.h"
 #include "base/alloc.h"
 #include "base/text/base64.h"
 #include "base/text/format.h"
@@ -106,13 +107,14 @@ static void add_progress(struct http_request *q,
 static int list_jobs(struct http_request *q, drmq_client *c) {
         const char *state_name = http_query(q, "state"), *from = http_query(q, "cursor");
         json_auto_t *list = json_array();
+        json_t *warning = NULL;
         uint64_t limit = LIST_LIMIT_DEFAULT;
         struct drmq_job_cursor cursor = {};
         char next[JOB_CURSOR_SIZE];
         const struct drmq_job *jobs;
         enum drmq_job_state state;
         int has_more, r;
-        size_t n;
+        size_t n, n_unjoined = 0;
 
         if (http_query_allow(q, "state limit cursor") < 0 ||
             http_query_uint(q, "limit", 1, DRMQ_JOBS_PAGE_MAX, &limit) < 0)
@@ -123,7 +125,8 @@ static int list_jobs(struct http_request *q, drmq_client *c) {
                 return http_fail(
                         q, 400, "\"cursor\" must be the \"next_cursor\" of an earlier response.");
 
-        has_more = drmq_jobs_list(c, q->group, q->topic, state, &cursor, limit, &jobs, &n);
+        has_more = client_list_jobs(
+                c, q->group, q->topic, state, &cursor, limit, &jobs, &n, &n_unjoined);
         if (has_more < 0)
                 return has_more;
         for (size_t i = 0; i < n; i++)
@@ -134,13 +137,17 @@ static int list_jobs(struct http_request *q, drmq_client *c) {
         r = n == 0 && state == DRMQ_JOB_DEAD ? check_group(q, c) : 0;
         if (r < 0)
                 return r;
+        if (n_unjoined > 0)
+                warning = json_sprintf(UNJOINED_WARNING ".", q->group, n_unjoined, q->topic);
         return http_reply_json(q,
                                200,
-                               json_pack("{sO ss?}",
+                               json_pack("{sO ss? so*}",
                                          "jobs",
                                          list,
                                          "next_cursor",
-                                         has_more ? job_cursor_format(&cursor, next) : NULL));
+                                         has_more ? job_cursor_format(&cursor, next) : NULL,
+                                         "warning",
+                                         warning));
 }
 
 /* ---- Find ---- */

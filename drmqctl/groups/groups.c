@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <unistd.h>
 
+#include "api/jobs/unjoined.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/text/job-result.h"
@@ -97,6 +98,15 @@ list_shared(const struct drmq_groups_survey *survey, bool with_steps, struct out
         }
 }
 
+static void warn_of_unjoined(const struct drmq_groups_survey *s) {
+        for (size_t i = 0; i < s->n_queues; i++) {
+                const size_t n = survey_n_unjoined(s, i);
+
+                if (n > 0)
+                        log_warning(UNJOINED_WARNING, s->queues[i].group, n, s->queues[i].topic);
+        }
+}
+
 static int groups_list(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "GROUP", "group", OUTPUT_TEXT },
@@ -135,6 +145,7 @@ static int groups_list(char **args, size_t n_args, void *userdata) {
                         " has no leader or does not respond, so the groups of its topics are missing or have unknown figures",
                         survey->unavailable_shards[i]);
 
+        warn_of_unjoined(survey);
         list_shared(survey, arg_all || !view_is_table(v), o);
         r = offset_groups_list(v, survey, o);
         if (r < 0)
@@ -293,6 +304,7 @@ find_positions(const struct view *v, const char *group, struct output **ret, uin
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
                 return log_oom();
 
+        warn_of_unjoined(survey);
         *ret_n_left = 0;
         for (size_t i = 0; i < survey->n_positions; i++) {
                 const struct drmq_group_position *p = survey->positions + i;

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "api/jobs/job-lookup.h"
+#include "api/jobs/unjoined.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/text/text.h"
@@ -144,6 +145,7 @@ static int jobs_list(char **args, _unused_ size_t n_args, void *userdata) {
         char text[JOB_CURSOR_SIZE];
         enum drmq_job_state state;
         uint64_t n_shown = 0;
+        size_t n_unjoined = 0;
         int has_more = 1;
 
         if (!arg_job_state || job_state_parse(arg_job_state, &state) < 0) {
@@ -161,8 +163,8 @@ static int jobs_list(char **args, _unused_ size_t n_args, void *userdata) {
                 size_t n;
                 int r;
 
-                has_more = drmq_jobs_list(
-                        v->client, args[0], args[1], state, &cursor, n_max, &jobs, &n);
+                has_more = client_list_jobs(
+                        v->client, args[0], args[1], state, &cursor, n_max, &jobs, &n, &n_unjoined);
                 if (has_more < 0)
                         return connect_error(v->client, has_more, "Cannot list jobs");
                 r = n > 0 || n_shown == 0 ? show_page(v, state, jobs, n) : 0;
@@ -170,6 +172,8 @@ static int jobs_list(char **args, _unused_ size_t n_args, void *userdata) {
                         return r;
                 n_shown += n;
         }
+        if (n_unjoined > 0)
+                log_warning(UNJOINED_WARNING, args[0], n_unjoined, args[1]);
         if (has_more)
                 log_notice("There may be more jobs. Continue with --cursor %s",
                            job_cursor_format(&cursor, text));

@@ -46,6 +46,16 @@ has_dead() {
         replies 200 '.total == 0 and .dead_letters == []'
 }
 
+@test "lists warn of a partition that no worker has joined" {
+        drmq-send grown first
+        drmq-recv grown -g late -e
+        drmqctl topics alter grown --partitions 2
+        for path in "/late/topics/grown/jobs?state=ready" /late ""; do
+                http GET "/consumer-groups$path"
+                replies 200 '[.. | .warning? // empty | contains("late has joined 1 of the partitions of topic grown")] == [true]'
+        done
+}
+
 @test "a job is found, changed and sent again by its id" {
         send() { http POST '/topics/ids/produce?dedup_until=finished' -d '{"value":"a","dedup_id":"a/b?"}'; }
         send

@@ -11,8 +11,11 @@
 
 #include "api/api.h"
 #include "api/groups/pause-marks.h"
+#include "api/jobs/unjoined.h"
 #include "api/pipes.h"
 #include "base/alloc.h"
+#include "base/dead-letter-name.h"
+#include "base/text/job-result.h"
 #include "base/text/parse.h"
 #include "client/sharer.h"
 #include "proto/table.h"
@@ -25,6 +28,7 @@ struct place {
         uint64_t id, shard;
         const char *topic;
         uint32_t number;
+        uint32_t n_in_topic; /* only from places_gather() */
 };
 
 struct places {
@@ -88,6 +92,7 @@ static int places_gather(drmq_client *c, struct places *ps) {
                                 .shard = p->shard,
                                 .topic = topics[i].name,
                                 .number = p->number,
+                                .n_in_topic = (uint32_t) topics[i].n_partitions,
                         };
                 }
         places_sort(ps);
@@ -825,6 +830,7 @@ static size_t survey_find_topics(const struct survey *s, const char **topics) {
 
 struct kept_survey {
         struct drmq_groups_survey survey;
+        const uint32_t *n_in_topic; /* for each queue */
         size_t n_backlogs;
         struct drmq_backlog backlogs[];
 };
@@ -837,14 +843,18 @@ static int survey_keep(drmq_client *c, struct survey *s, const struct drmq_group
         struct drmq_group_position *positions =
                 client_keep(c, (n_positions + 1) * sizeof(*positions));
         uint64_t *lags = client_keep(c, (n_positions + 1) * sizeof(*lags));
+        uint32_t *n_in_topic = client_keep(c, (n_queues + 1) * sizeof(*n_in_topic));
         const char **topics = (const char **) client_keep(c, (s->places.n + 1) * sizeof(*topics));
 
-        if (!result || !queues || !positions || !lags || !topics)
+        if (!result || !queues || !positions || !lags || !topics || !n_in_topic)
                 return client_no_memory(c);
 
         for (size_t i = 0; i < n_queues; i++)
                 queues[i] = s->queues.infos[i];
         qsort(queues, n_queues, sizeof(*queues), info_compare);
+        for (size_t i = 0; i < n_queues; i++)
+                n_in_topic[i] = places_find(&s->places, queues[i].partition_id)->n_in_topic;
+        result->n_in_topic = n_in_topic;
         if (n_positions > 0)
                 qsort(s->positions.all, n_positions, sizeof(struct position), position_compare);
         for (size_t i = 0; i < n_positions; i++) {
@@ -873,6 +883,29 @@ static int survey_keep(drmq_client *c, struct survey *s, const struct drmq_group
                         b->is_known = false;
         *ret = &result->survey;
         return 0;
+}
+
+static bool is_same_queue(const struct drmq_group_info *a, const struct drmq_group_info *b) {
+        return streq(a->group, b->group) && streq(a->topic, b->topic);
+}
+
+size_t survey_n_unjoined(const struct drmq_groups_survey *survey, size_t i) {
+        const size_t n = CONTAINER_OF(survey, struct kept_survey, survey)->n_in_topic[i];
+        const struct drmq_group_info *g = survey->queues + i;
+        char owner[TOPIC_NAME_MAX + 1];
+        size_t n_joined = 1;
+
+        if ((i > 0 && is_same_queue(g - 1, g)) || name_is_internal(g->topic) ||
+            dead_letter_split(g->topic, owner) ||
+            bsearch((const void *) &g->topic,
+                    (const void *) survey->unavailable_topics,
+                    survey->n_unavailable_topics,
+                    sizeof(*survey->unavailable_topics),
+                    name_compare))
+                return 0;
+        while (i + n_joined < survey->n_queues && is_same_queue(g, g + n_joined))
+                n_joined++;
+        return n - MIN(n, n_joined);
 }
 
 _public_ int drmq_groups_survey_backlogs(const struct drmq_groups_survey *survey,

@@ -10,6 +10,7 @@
 #include "api/jobs/job-lookup.h"
 #include "api/jobs/job-outlines.h"
 #include "api/jobs/letter-copy.h"
+#include "api/jobs/unjoined.h"
 #include "api/topics.h"
 #include "base/alloc.h"
 #include "base/dead-letter-name.h"
@@ -69,7 +70,7 @@ struct page {
         drmq_client *client;
         struct drmq_job_cursor *cursor;
         struct drmq_job *jobs;
-        size_t n, n_max;
+        size_t n, n_max, n_unjoined;
         bool without_contents;
 };
 
@@ -151,9 +152,10 @@ static int fill_page(struct page *p,
                 q.limit = (uint32_t) (p->n_max - p->n);
                 q.without_contents = p->without_contents;
                 r = call_leader(p->client, partition, FRAME_JOB_LIST, &q, on_page, p);
-                if (r == -ENOENT)
+                if (r == -ENOENT) {
                         cursor_advance(p->cursor, NULL);
-                else if (r < 0)
+                        p->n_unjoined += state != DRMQ_JOB_DEAD;
+                } else if (r < 0)
                         return r;
                 else
                         is_known = true;
@@ -169,7 +171,8 @@ static int list_jobs(drmq_client *c,
                      struct drmq_job_cursor *cursor,
                      size_t n_max,
                      const struct drmq_job **ret,
-                     size_t *ret_n) {
+                     size_t *ret_n,
+                     size_t *n_unjoined) {
         struct drmq_job_cursor next;
         struct page p = {
                 .client = c, .cursor = &next, .n_max = n_max, .without_contents = without_contents
@@ -204,6 +207,8 @@ static int list_jobs(drmq_client *c,
         *cursor = next;
         *ret = p.jobs;
         *ret_n = p.n;
+        if (n_unjoined)
+                *n_unjoined += p.n_unjoined;
         return t && next.partition < t->n_partitions;
 }
 
@@ -215,8 +220,28 @@ _public_ int drmq_jobs_list(drmq_client *c,
                             size_t n_max,
                             const struct drmq_job **ret,
                             size_t *ret_n) {
-        return list_jobs(
-                c, /* without_contents= */ false, group, topic, state, cursor, n_max, ret, ret_n);
+        return client_list_jobs(c, group, topic, state, cursor, n_max, ret, ret_n, NULL);
+}
+
+int client_list_jobs(drmq_client *c,
+                     const char *group,
+                     const char *topic,
+                     enum drmq_job_state state,
+                     struct drmq_job_cursor *cursor,
+                     size_t n_max,
+                     const struct drmq_job **ret,
+                     size_t *ret_n,
+                     size_t *n_unjoined) {
+        return list_jobs(c,
+                         /* without_contents= */ false,
+                         group,
+                         topic,
+                         state,
+                         cursor,
+                         n_max,
+                         ret,
+                         ret_n,
+                         n_unjoined);
 }
 
 int job_outlines_list(drmq_client *c,
@@ -227,8 +252,16 @@ int job_outlines_list(drmq_client *c,
                       size_t n_max,
                       const struct drmq_job **ret,
                       size_t *ret_n) {
-        return list_jobs(
-                c, /* without_contents= */ true, group, topic, state, cursor, n_max, ret, ret_n);
+        return list_jobs(c,
+                         /* without_contents= */ true,
+                         group,
+                         topic,
+                         state,
+                         cursor,
+                         n_max,
+                         ret,
+                         ret_n,
+                         NULL);
 }
 
 /* ---- Changes ---- */

@@ -42,6 +42,27 @@ is_empty() { drmqctl topics describe "$topic" --json | jq -e '.partitions[0] | .
         [ "$(for name in lag leases delayed retrying due; do metric ${name}_messages; done | xargs)" = "4 1 2 1 1" ]
 }
 
+@test "an expired job can be neither cancelled nor made due" {
+        drmq-send "$topic" stays
+        drmq-send "$topic" --ttl 1ms expired
+        for command in "run g" cancel; do
+                # shellcheck disable=SC2086 # the verb and its group
+                run ! drmqctl jobs $command "$topic" 0:1 --json
+                [[ $output == *'"result":"finished"'* ]]
+        done
+        [ "$(why 1)" = expired ]
+}
+
+@test "lists warn of an added partition until a worker has joined it" {
+        warnings() { { drmqctl jobs list g "$topic" --state ready && drmqctl groups list && drmqctl groups describe g; } 2>&1; }
+
+        drmqctl topics alter "$topic" --partitions 2
+        drmq-send "$topic" --partition 1 job
+        [ "$(warnings | grep -c "No worker of group g has joined 1 of the partitions of topic $topic ")" = 3 ]
+        [ "$(receive -n 1)" = job ]
+        [[ $(warnings) != *"No worker"* ]]
+}
+
 @test "the age counts from the due time, and survives a restart" {
         local begin=${EPOCHREALTIME/./} age
 

@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* A lease group has no state on an added partition until a worker joins it, so its lag and its lists of jobs leave
+ * that partition out. DRMQ's own programs warn of that. libdrmq does not export these functions. */
+
+#include "drmq.h"
+
+/* The arguments are the group, the number of partitions and the topic. */
+#define UNJOINED_WARNING                                                                           \
+        "No worker of group %s has joined %zu of the partitions of topic %s yet, so any jobs in "  \
+        "them are neither listed nor counted"
+
+/* Returns the number of unjoined partitions if queue @i of the survey is the first of its group and topic, and
+ * otherwise 0. */
+size_t survey_n_unjoined(const struct drmq_groups_survey *survey, size_t i);
+/* Like drmq_jobs_list(), and adds the unjoined partitions that it has passed to *@n_unjoined. */
+int client_list_jobs(drmq_client *c,
+                     const char *group,
+                     const char *topic,
+                     enum drmq_job_state state,
+                     struct drmq_job_cursor *cursor,
+                     size_t n_max,
+                     const struct drmq_job **ret,
+                     size_t *ret_n,
+                     size_t *n_unjoined);
