@@ -80,6 +80,7 @@ def run_seed(seed: int, deadline: float) -> bool:
                 return False
             Machine.counts["failures", "not repeated"] += 1
             failures.clear()
+    comment(f"Seed {seed} has passed, after {Machine.counts['states', 'compared']} steps in all")
     return True
 
 
