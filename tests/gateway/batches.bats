@@ -242,19 +242,20 @@ allow() { http POST "/users/$1/rules/allow" -u 'boss:the secret of boss' -d "{\"
         done
         post_batch "{\"parts\":[$tokens],$(callbacks)}"
         batch=$(jq -r .batch "$reply")
-        # Every hundredth job is acknowledged without a result.
+        # Of every hundred jobs, one is rejected, and one is acknowledged without a result.
         for ((n = 0; n < 5000; )); do
                 max=1000 receive
                 n=$((n + $(jq '.messages | length' "$reply")))
-                jq -c '.messages | reverse | {leases: map(.lease), follow_ups: map(null),
+                jq -c '.messages | map(select(.offset % 100 != 8)) | reverse | {leases: map(.lease), follow_ups: map(null),
                         results: map(if .offset % 100 == 7 then null else {value, keep_ms: 600000} end)}' "$reply" >"$BATS_TEST_TMPDIR/ack"
+                http POST "$queue/nack" -d "$(jq -c '{leases: [.messages[] | select(.offset % 100 == 8).lease], reject: true}' "$reply")"
                 http POST "$queue/ack" -d "@$BATS_TEST_TMPDIR/ack"
                 replies 200
         done
         wait_until batch_is '.state == "failed" and .succeeded == 4950 and .failed == 50'
         wait_until holds "$next" alert
         http GET "/topics/$topic/batches/$batch/results?from=2000"
-        replies 200 '.next == 3000 and [.results[] | .value // .state] == [range(2000; 3000) | if . % 100 == 7 then "gone" else tostring end]'
+        replies 200 '.next == 3000 and [.results[] | .value // .state] == [range(2000; 3000) | if . % 100 == 7 then "gone" elif . % 100 == 8 then "dead" else tostring end]'
 }
 
 @test "the results of a batch are read many at a time, in pages of limited size" {

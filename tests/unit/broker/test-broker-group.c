@@ -1760,6 +1760,12 @@ TEST(what_had_no_room_in_the_log_is_said_again_when_there_is_some) {
 }
 
 /* Refused for want of room, it is over: the next one that is logged with messages has its turn. */
+/* On a full disk of 64 MiB with a reserve of 4 MiB, this takes away the part that the outputs of jobs may use. */
+static void take_room_of_outputs(struct broker_fixture *f) {
+        sim_disk_set_capacity(f->disk, (64 << 20) - (3 << 19));
+        broker_fixture_run(f, 2 * USEC_PER_SEC);
+}
+
 TEST(what_the_reserve_refuses_keeps_nobody_waiting) {
         struct broker_fixture f;
         struct broker_client c;
@@ -1784,6 +1790,7 @@ TEST(what_the_reserve_refuses_keeps_nobody_waiting) {
                 ASSERT_LT(++n, 1000);
                 broker_fixture_run(&f, 50 * USEC_PER_MSEC);
         }
+        take_room_of_outputs(&f);
 
         for (unsigned i = 0; i < 3; i++)
                 ASSERT_EQ(produce_with(&c, to, broker_batch(-1, -1, -1, 1, 500000), got.lease, 0),
@@ -1820,6 +1827,7 @@ TEST(what_was_to_be_buried_before_a_restart_is_buried_after_it) {
                         ASSERT_LT(++n, 1000);
                         broker_fixture_run(&f, 50 * USEC_PER_MSEC);
                 }
+        take_room_of_outputs(&f);
         ASSERT_EQ(settle(&c, SETTLE_REJECT, got.lease, 0, 0), DRMQ_ERROR_NONE);
         depart(&c, id, 9);
         broker_fixture_run(&f, USEC_PER_SEC);
