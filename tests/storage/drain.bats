@@ -48,7 +48,7 @@ start_full() {
 
 field() { drmqctl topics describe "$1" --json | jq -s ".[0].$2"; }
 has_messages() { [ "$(field "$1" messages)" = "$2" ]; }
-group_is() { drmqctl groups describe workers --json | jq -e "$1" >/dev/null; }
+group_is() { drmqctl groups describe workers --json | jq -se ".[0] | $1" >/dev/null; }
 free_disks() { rm "$cluster"/*/disk/filler; }
 
 # A Python worker, whose handler ends with that statement. It appends the attempt of each run to the file "runs".

@@ -26,7 +26,7 @@ teardown() {
 running() {
         drmq-recv "$@" -g workers --idle 100ms >>ran 2>/dev/null || true
         drmqctl groups describe workers --json |
-                jq -r '[.partitions[] | select(.paused | not) | "\(.topic):\(.partition)"] | join(" ")'
+                jq -r '[.partitions[] | select(.paused | not) | "\(.topic):\(.partition)"] | join(" ") | sub("^$"; "none")'
 }
 
 grow() { # TOPIC
@@ -56,7 +56,7 @@ has_marks() { [ "$(marks)" -ge "$1" ]; }
         start_drmqd_as "$node"
         drmq-send sms first
         grow mail
-        [ -z "$(running sms mail)" ]
+        [ "$(running sms mail)" = none ]
         [ ! -s ran ]
         drmqctl groups resume workers
         drmq-send push second
@@ -100,7 +100,7 @@ has_marks() { [ "$(marks)" -ge "$1" ]; }
         start_drmqd_as "$node"
         wait_until has_marks 1
         grow mail
-        [ -z "$(running mail)" ]
+        [ "$(running mail)" = none ]
 }
 
 @test "the right to manage the group is enough for such a pause, and is needed" {
@@ -112,7 +112,7 @@ has_marks() { [ "$(marks)" -ge "$1" ]; }
         denied bob 'may not' drmqctl groups pause workers
         as ann drmqctl groups pause workers
         drmq-send sms first
-        [ -z "$(running sms)" ]
+        [ "$(running sms)" = none ]
 }
 
 @test "a standalone consumer keeps its offset on a quiet topic for as long as it runs" {

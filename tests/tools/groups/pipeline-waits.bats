@@ -102,7 +102,7 @@ fill_target() {
                 expect 7
                 says 'Waiting for room for the output'
                 says 'so it will run again'
-                drmqctl groups why g in 0 --partition 0 --json | jq -e '.failures == 0 and .state != "dead"'
+                drmqctl groups why g in 0 --partition 0 --json | jq -se '.[0] | .failures == 0 and .state != "dead"'
         done
 }
 
