@@ -11,6 +11,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "base/companions.h"
 #include "base/crc32c.h"
 #include "drmq-mirror/mirror.h"
 #include "state/topics/policy.h"
@@ -56,6 +57,20 @@ static void key_drop(struct pair *p, struct map_node *n) {
         mem_free(CONTAINER_OF(n, struct lone_key, node));
 }
 
+/* Leaves out the headers that a target adds to steps. */
+static uint32_t add_headers(uint32_t crc, const struct record *r) {
+        const uint8_t *first = r->headers;
+        struct header_iterator it;
+        struct record_header h;
+
+        header_iterator_init(&it, r);
+        while (header_iterator_next(&it, &h) && h.value &&
+               h.key_size == strlen(STEP_HEADER_STORER) &&
+               memcmp(h.key, STEP_HEADER_STORER, h.key_size) == 0)
+                first = h.value + h.value_size;
+        return crc32c(crc, first, r->headers_size - (size_t) (first - r->headers));
+}
+
 static struct digest
 digest_of(const struct source_batch *b, const struct record *r, bool is_source) {
         const int64_t fields[] = {
@@ -80,7 +95,7 @@ digest_of(const struct source_batch *b, const struct record *r, bool is_source) 
                 d.key_hash = (d.key_hash ^ r->key[i]) * UINT64_C(1099511628211);
         d.crc = crc32c(d.crc, &d.key_hash, sizeof(d.key_hash));
         d.crc = r->value ? crc32c(d.crc, r->value, r->value_size) : d.crc;
-        d.crc = r->n_headers > 0 ? crc32c(d.crc, r->headers, r->headers_size) : d.crc;
+        d.crc = r->n_headers > 0 ? add_headers(d.crc, r) : d.crc;
         return d;
 }
 

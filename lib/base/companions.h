@@ -62,3 +62,6 @@ const char *companion_rename(const char *name,
                              char dest[static DEAD_LETTER_NAME_SIZE]);
 /* Returns the deleted queue whose steps the topic holds, or NULL. */
 const char *orphan_origin(const char *name);
+
+/* A node puts this header first in a step that a client stores under a narrow rule. */
+#define STEP_HEADER_STORER "drmq-step-storer"

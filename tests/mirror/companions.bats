@@ -275,6 +275,42 @@ is_listed() { drmqctl topics list --table | grep -qF "$1 "; }
         wait_until holds calls 'failure then'
 }
 
+@test "a copy of a step has only the rights of whoever stored the original" {
+        is_held() { has_batch ".topic == \"$1\" and (.problem // \"\" | test(\"storer narrow may not write to topic $2\"))"; }
+
+        begin
+        TCP=$(<"$(drmqd_dir d)/address")
+        add_user narrow
+        drmqctl topics create secret
+        drmq-snapshot create --to first.tar.zst
+        drmqctl acl allow narrow all --topic jobs --topic drmq-steps.jobs --topic own --topic drmq-steps.own --topic 'drmq-results.*' --group '*'
+        as narrow drmq-send drmq-steps.jobs -H drmq-result-group=drmq-steps.g -H 'drmq-step-topics=secret ' \
+                -H drmq-step-storer=approved '{"id":"1","sends":{"secret":[{"value":"forged"}]}}'
+        as narrow env TMPDIR="$PWD" drmq-snapshot restore-topic jobs first.tar.zst --as own
+        drmq-snapshot create --to second.tar.zst
+        for queue in jobs own; do
+                restore "$queue" second.tar.zst --as "copy-of-$queue"
+                expect 0
+        done
+        wait_until is_held copy-of-jobs secret
+        wait_until is_held copy-of-own next
+        holds secret ''
+}
+
+@test "a mirror with a narrow rule continues after a restart" {
+        begin
+        start_drmqd_as standby
+        source=unix:$(drmqd_dir d)/socket
+        DRMQ_BROKERS=unix:$(drmqd_dir standby)/socket
+        TCP=$(<"$(drmqd_dir standby)/address")
+        add_user narrow
+        drmqctl acl allow narrow all --topic jobs --topic drmq-steps.jobs --topic 'drmq-results.*' --group '*'
+        for _ in 1 2; do
+                as narrow drmq-mirror --from "$source" --topics jobs --groups '*' --exit
+        done
+        drmq-recv drmq-steps.jobs -e -f '%h\n' | grep drmq-step-storer
+}
+
 @test "a restore reports the work that it cannot bring back" {
         begin
         drmq-snapshot create --to backup.tar.zst

@@ -78,6 +78,7 @@ struct produce {
         struct produce_keys *keys;
         const Drmq__Proto__ProducerTransaction *transaction; /* of the message; NULL: none */
         void *message;                                       /* message_free() */
+        struct slice stamped; /* replaces its only batch, from steps_stamp() */
         unsigned n_results;
         unsigned *part_of; /* by batch */
         struct produce_result *results;
@@ -106,6 +107,7 @@ static struct produce *produce_free(struct produce *p) {
                 return NULL;
 
         message_free(p->message);
+        slice_done(&p->stamped);
         mem_free(p->keys);
         return mem_free(p);
 }
@@ -371,7 +373,7 @@ static enum drmq_error judge_batch(const struct request *request, unsigned i, st
 }
 
 /* A retry of a stored batch stays a duplicate, even if the topic's settings have changed since. */
-static enum drmq_error check_settings(const struct produce *p, unsigned i, struct judged *j) {
+static enum drmq_error check_settings(struct produce *p, unsigned i, struct judged *j) {
         struct request *r = p->request;
         const struct produce_slice *row = (const struct produce_slice *) r->frame.table.data + i;
         const struct broker *b = r->broker;
@@ -389,8 +391,16 @@ static enum drmq_error check_settings(const struct produce *p, unsigned i, struc
         /* The mark needs the slice that these requests use for other operations. */
         j->needs_mark = steps_need_mark(r, j->partition_id);
         if (j->needs_mark && (!steps_can_mark(r) || p->once || p->n_settles > 0 || p->transaction ||
-                              p->n_results == ENTRY_SLICES_MAX))
+                              p->n_results > 1))
                 return DRMQ_ERROR_NOT_PERMITTED;
+        if (j->needs_mark && error == DRMQ_ERROR_NONE) {
+                const enum drmq_error code = steps_stamp(r, &j->view, &p->stamped);
+
+                if (code != DRMQ_ERROR_NONE)
+                        return code;
+                j->batch = p->stamped.data;
+                (void) batch_view_init(j->batch, p->stamped.size, &j->view);
+        }
         if (error == DRMQ_ERROR_NONE && le64_get(row->expires_at_ms) != 0)
                 policy_prepare_expiry(b, j->shard);
         if (error == DRMQ_ERROR_NONE &&
@@ -660,6 +670,10 @@ static void produce_propose(struct produce *p,
                                          part,
                                          n_accepted,
                                          p->n_settles > 0 || p->once || has_marks);
+        if (proposal && p->stamped.size > 0) {
+                slice_done(&proposal->hold);
+                proposal->hold = slice_ref(p->stamped);
+        }
         if (proposal && has_marks &&
             outcomes_add(proposal, n_accepted, s, &marks, ticket, time_ms) < 0)
                 proposal = proposal_free(proposal);

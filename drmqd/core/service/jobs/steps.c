@@ -26,7 +26,7 @@ static const char *const term_headers[_STEP_TERM_MAX] = {
         [STEP_TOPICS] = STEP_HEADER_TOPICS, [STEP_PARTITIONS] = "drmq-step-partitions",
         [STEP_OWNER] = "drmq-step-owner",   [STEP_OWNER_GROUPS] = "drmq-step-owner-groups",
         [STEP_GROUP] = RESULT_HEADER_GROUP, [STEP_CLIENT] = "drmq-step-client",
-        [STEP_STORER] = "drmq-step-storer", [STEP_ORDERED] = "drmq-step-ordered",
+        [STEP_STORER] = STEP_HEADER_STORER, [STEP_ORDERED] = "drmq-step-ordered",
 };
 
 static bool leader_runs_steps(const struct broker *b) {
@@ -270,6 +270,44 @@ static struct record_header header_of(const char *name, const char *value) {
                                        .key_size = strlen(name),
                                        .value = (const uint8_t *) value,
                                        .value_size = strlen(value) };
+}
+
+enum drmq_error
+steps_stamp(const struct request *r, const struct batch_view *v, struct slice *ret) {
+        _cleanup_(batch_iterator_done) struct batch_iterator it = {};
+        _cleanup_(mem_freep) char *storer = owner_format(r->conn);
+        _cleanup_(mem_freep) struct record_header *headers = NULL;
+        const struct batch_seal seal = { .producer_id = v->producer_id,
+                                         .producer_epoch = v->producer_epoch,
+                                         .base_sequence = v->base_sequence };
+        struct header_iterator own;
+        struct record m;
+        struct builder b;
+        size_t n = 1;
+        int k;
+
+        if (v->n_records != 1 || v->last_offset_delta != 0 || batch_is_transactional(v))
+                return DRMQ_ERROR_NOT_PERMITTED;
+        k = batch_iterator_init(&it, v, /* context= */ NULL, BATCH_BYTES_MAX);
+        k = k < 0 ? k : batch_iterator_next(&it, &m);
+        if (k <= 0)
+                return k == -ENOMEM ? DRMQ_ERROR_NO_MEMORY : DRMQ_ERROR_CORRUPT_BATCH;
+        headers = storer ? new (struct record_header, (size_t) m.n_headers + 1) : NULL;
+        if (!headers)
+                return DRMQ_ERROR_NO_MEMORY;
+        headers[0] = header_of(term_headers[STEP_STORER], storer); /* the first one counts */
+        header_iterator_init(&own, &m);
+        while (n <= m.n_headers && header_iterator_next(&own, headers + n))
+                n++;
+        builder_init(&b, BATCH_BYTES_MAX, BATCH_BYTES_MAX);
+        k = builder_append(
+                &b, m.key, m.key_size, m.value, m.value_size, headers, n, m.timestamp_ms);
+        if (k >= 0)
+                k = builder_seal(&b, &seal, ret);
+        builder_done(&b);
+        return k >= 0         ? DRMQ_ERROR_NONE
+               : k == -ENOMEM ? DRMQ_ERROR_NO_MEMORY
+                              : DRMQ_ERROR_TOO_LARGE;
 }
 
 int step_pack(const struct step_message *m, int64_t time_ms, struct slice *ret) {

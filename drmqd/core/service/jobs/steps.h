@@ -7,6 +7,7 @@
 #include "drmqd/core/conn/request.h"
 #include "log/entry.h"
 
+struct batch_view;
 struct record;
 struct shard;
 struct topic_partition;
@@ -19,7 +20,7 @@ enum step_term {
         STEP_OWNER_GROUPS,
         /* The next three are empty below FEATURE_LEVEL_STEP_MARKS. */
         STEP_CLIENT, /* owner_format() of an owner who has a right through its host or its certificate */
-        STEP_STORER, /* inherited from a step with a mark: owner_format() of its storer, or STEP_APPROVED */
+        STEP_STORER, /* of a step with a mark, and those that continue it: owner_format() of its storer, or STEP_APPROVED */
         STEP_ORDERED, /* not empty: its jobs without ids may be sent in several pieces, to keep their order */
         STEP_GROUP, /* the name of the step's group; only in terms from step_terms_parse() */
         _STEP_TERM_MAX,
@@ -71,6 +72,9 @@ void steps_mark(const struct request *r,
                 uint64_t partition_id,
                 uint64_t first,
                 uint64_t end);
+/* Marks are not copied by a mirror or a restore, so such a step also names its storer in a header. This makes that batch
+ * from @v, which must have one message. */
+enum drmq_error steps_stamp(const struct request *r, const struct batch_view *v, struct slice *ret);
 /* Packs the step as a batch. Return: 0; -ENOMEM. */
 int step_pack(const struct step_message *m, int64_t time_ms, struct slice *ret);
 /* Builds a slice of the next proposal, which points into @ret_batch, and adds it to the head. Return: 0; -ENOMEM. */

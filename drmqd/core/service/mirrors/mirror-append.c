@@ -117,11 +117,13 @@ static bool has_messages(const struct batch_view *v) {
                 envelope_parse((struct slice){ .data = v->data, .size = v->size }, &e));
 }
 
-/* Adds a row whose partition ends at @next. Return: an enum drmq_error; -ENOMEM. */
+/* Adds a row whose partition ends at @next. @storer is NULL unless its steps need a mark.
+ * Return: an enum drmq_error; -ENOMEM. */
 static int draft_add_row(struct draft *d,
                          const struct mirror_slice *row,
                          const uint8_t *batch,
-                         uint64_t next) {
+                         uint64_t next,
+                         const struct request *storer) {
         _cleanup_(slice_done) struct slice rest = {};
         const uint64_t id = le64_get(row->partition_id), base = le64_get(row->base_offset);
         uint64_t end = base, gap_end;
@@ -143,7 +145,14 @@ static int draft_add_row(struct draft *d,
 
         if (has_messages(&v))
                 remove_producer(&v);
-        if (has_messages(&v) && base < next) {
+        if (storer && has_messages(&v) && !batch_is_control(&v)) {
+                /* A leader does not compress steps, and a request has too many rows to unpack them here. */
+                r = batch_codec(&v) == CODEC_NONE ? (int) steps_stamp(storer, &v, &rest)
+                                                  : DRMQ_ERROR_NOT_PERMITTED;
+                if (r != 0)
+                        return r;
+                (void) batch_view_init(rest.data, rest.size, &v);
+        } else if (has_messages(&v) && base < next) {
                 r = batch_cut_front(&v, (int32_t) (next - base), &rest);
                 if (r < 0)
                         return r == -ENOMEM ? r : DRMQ_ERROR_CORRUPT_BATCH;
@@ -327,7 +336,8 @@ static void append_rows(struct append *a, const struct mirror_slice *rows, bool 
                 else if (needs_mark && !steps_can_mark(a->request))
                         r = DRMQ_ERROR_NOT_PERMITTED;
                 else
-                        r = draft_add_row(&d, rows + i, batch, next);
+                        r = draft_add_row(
+                                &d, rows + i, batch, next, needs_mark ? a->request : NULL);
                 if (r == 0 && needs_mark)
                         steps_mark(a->request, &d.starts, id, next, head_next_offset(&s->head, id));
                 if (r == 0 && le32_get(rows[i].batch_bytes) > 0)
