@@ -145,7 +145,7 @@ int drain_is_at_end(struct drain *d, usec_t idle_usec) {
                         continue;
                 if (n_mine > 0 && g->members->oldest_offset < end)
                         return 0;
-                if (has_unassigned && !g->is_paused)
+                if (has_unassigned && (!g->is_paused || pause_ends_by_itself(g->why_paused)))
                         return 0;
                 if (has_unassigned)
                         paused = g;

@@ -819,11 +819,24 @@ static int groups_pause(char **args, size_t n_args, void *userdata) {
 
 static int groups_resume(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
+        const struct drmq_group_info *infos;
+        size_t n;
         int r;
 
         r = drmq_group_pause(v->client, args[0], n_args > 1 ? args[1] : NULL, /* on= */ false);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot resume group %s", args[0]);
+        if (drmq_groups(v->client, args[0], /* with_members= */ false, &infos, &n) < 0)
+                return EXIT_DONE;
+        for (const struct drmq_group_info *g = infos; g < infos + n; g++)
+                if (g->is_paused && pause_ends_by_itself(g->why_paused) &&
+                    (n_args < 2 || streq(g->topic, args[1]))) {
+                        log_warning("Group %s stays paused on %s %s",
+                                    g->group,
+                                    g->topic,
+                                    g->why_paused);
+                        break;
+                }
         return EXIT_DONE;
 }
 

@@ -304,6 +304,10 @@ int connect_error(const drmq_client *c, int r, const char *format, ...) {
         return r;
 }
 
+bool pause_ends_by_itself(const char *why) {
+        return strncmp(why, "until ", strlen("until ")) == 0;
+}
+
 bool connect_explain_pause(drmq_member *m, const char *group, char ret[static PAUSE_TEXT_MAX]) {
         const char *topic, *why, *other;
         char others[40] = "";
@@ -320,6 +324,16 @@ bool connect_explain_pause(drmq_member *m, const char *group, char ret[static PA
                                 " and %zu more %s",
                                 n_others,
                                 plural(n_others, "topic", "topics"));
+        if (pause_ends_by_itself(why)) {
+                (void) snprintf(ret,
+                                PAUSE_TEXT_MAX,
+                                "Group %s is paused on %s%s %s",
+                                group,
+                                topic,
+                                others,
+                                why);
+                return true;
+        }
         (void) snprintf(ret,
                         PAUSE_TEXT_MAX,
                         "Group %s is paused on %s%s (%s); resume it with: drmqctl groups resume "

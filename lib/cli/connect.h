@@ -43,5 +43,7 @@ int connect_error(const drmq_client *c, int r, const char *format, ...) _printf_
 /* Why nothing comes, and what to do, where the group is paused and that is new (drmq_member_next_pause()).
  * Return: whether it is. */
 bool connect_explain_pause(drmq_member *m, const char *group, char ret[static PAUSE_TEXT_MAX]);
+/* Whether a group with this reason for its pause only waits for room, and needs no resume. */
+bool pause_ends_by_itself(const char *why);
 /* Describes the next report of drmq_member_next_skip(). Returns false if there is none. */
 bool connect_explain_skip(drmq_member *m, const char *group, char ret[static PAUSE_TEXT_MAX]);

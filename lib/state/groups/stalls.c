@@ -4,7 +4,7 @@
 #include "state/groups/group-internal.h"
 #include "state/operation.h"
 
-/* Each follows the word "paused". */
+/* Each follows the word "paused". The tools know a stall by the word "until". */
 static const char *const reasons[_STALL_MAX] = {
         [STALL_STEP_BYTES] =
                 "until its follow-up jobs are sent: they have reached a queue's max-partition-bytes",

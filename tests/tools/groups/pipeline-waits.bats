@@ -106,6 +106,17 @@ fill_target() {
         done
 }
 
+@test "a group that waits for room needs no resume, and a worker with -e waits for it" {
+        run_timeout drmq-recv in -g g --timeout 1s -e --to out --exec cat
+        run_timeout drmqctl groups resume g
+        says 'stays paused on in until .* the disk is full'
+        drmq-recv in -g g -e --to out --exec cat 2>log 3>&- &
+        workers+=($!)
+        patience=60 wait_until grep 'is paused on in until' log
+        run ! grep resume log
+        make_room_and_check
+}
+
 @test "a job that asks for a result gets a warning from a worker that stores none" {
         drmqctl config unset log.max_bytes
         drmq-send in --partition 0 -H drmq-keep-result-ms=60000 b c
