@@ -20,6 +20,8 @@ setup_file() {
                 lacks "there is no mkfs.ext4"
         else
                 net_begin
+                uml_preload=$(cd "$BATS_FILE_TMPDIR" && preload whole-xstate)
+                export uml_preload
                 kernel_starts || lacks "User-Mode Linux does not start here"
         fi
 }
@@ -46,7 +48,7 @@ kernel() {
 
         exec nsenter --net="/run/netns/$CLUSTER_NET" flock --no-fork --wait 30 "$dir/lock" \
                 unshare --mount --propagation private --pid --fork --kill-child=KILL --mount-proc \
-                linux.uml mem=256M uml_dir="$dir/" rootfstype=hostfs rootflags=/ ro init="$dir/init" \
+                env "LD_PRELOAD=$uml_preload" linux.uml mem=256M uml_dir="$dir/" rootfstype=hostfs rootflags=/ ro init="$dir/init" \
                 con=null con0=null,fd:1 ssl=null quiet "$@"
 }
 
