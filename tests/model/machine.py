@@ -720,13 +720,13 @@ class Machine(RuleBasedStateMachine):
         if self.queues[q].partitions < 4:
             self.do("tools", "add_partition", ADMIN, self.queues[q])
             self.queues[q].add_partition()
-            self.eventually(lambda: self.join(self.queues[q]))
+            waiting.until(lambda: self.join(self.queues[q]), LIMIT)
 
-    def join(self, queue: Queue) -> None:
+    def join(self, queue: Queue) -> bool:
         """A group lists the jobs of a partition only after a worker has joined it."""
         self.take_job("tools", queue)
         rows = self.http.call(ADMIN, "GET", f"/consumer-groups/{queue.group}")["partitions"]
-        same("The number of joined partitions", sum(row["topic"] == queue.name for row in rows), queue.partitions)
+        return sum(row["topic"] == queue.name for row in rows) == queue.partitions
 
     @step(q=queues)
     def delete_and_create(self, q: int) -> None:

@@ -58,7 +58,10 @@ def tune_hypothesis() -> None:
     """It expects cheap examples. Here they take seconds, so do without the tiny first ones and the near copies."""
     engine.clamp = lambda *_: -1
     engine.ConjectureRunner.generate_mutations_from = lambda *_: None
-    engine.MAX_SHRINKING_SECONDS = int(os.environ.get("MODEL_SHRINK", 120))
+    seconds = int(os.environ.get("MODEL_SHRINK", 120))
+    engine.ConjectureRunner.finish_shrinking_deadline = property(  # Debian's version has no setting for it
+        lambda runner: runner.model_deadline,
+        lambda runner, value: setattr(runner, "model_deadline", value and time.perf_counter() + seconds))
 
 
 def run_seed(seed: int, deadline: float) -> bool:

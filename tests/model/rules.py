@@ -198,6 +198,12 @@ class Queue:
             other.key == job.key and (other.state == "running" or other.state != "delayed" and other.precedes(job))
             for other in self.rivals(job))
 
+    def may_await_key(self, job: Job) -> bool:
+        """A job that expires during a back-off gives up its key in the background."""
+        return self.per_key and job.key is not None and any(
+            other.failures and (other.key, other.partition) == (job.key, job.partition)
+            for other in self.having("expired"))
+
     def available(self) -> list[Job]:
         return [] if self.is_paused else [job for job in self.having("ready") if not self.is_blocked(job)]
 
@@ -210,7 +216,7 @@ class Queue:
             # A worker may have fetched this job before the other's key was free.
             if other in self.available() and not (has_prefetched and self.per_key) and other.precedes(job):
                 is_ordered = other.priority > job.priority or other.is_in_line and job.is_in_line
-                require(not is_ordered, f"{job} was delivered before {other}")
+                require(not is_ordered or self.may_await_key(other), f"{job} was delivered before {other}")
         job.state, job.is_in_line = "running", False
         return job.attempts
 
