@@ -427,6 +427,9 @@ class Machine(RuleBasedStateMachine):
         takes = (self.do(name, "take", USERS[1], queue, bool(available)) for _ in range(2 if available else 1))
         if delivery := next(filter(None, takes), None):  # a worker can take 30 s to notice an added partition
             self.leases.append((name, queue, self.deliver(queue, delivery), delivery.lease))
+            if queue.partitions > 1:  # a receive asks every shard, and returns surplus jobs after its response
+                self.eventually(lambda: same("The number of running jobs", len(queue.having("running")),
+                                             len(self.http.listing(ADMIN, queue, "running"))))
         elif available:
             self.cluster.has_stalled = False  # the receive has waited on purpose
             raise Violation(f"No job was delivered, although {available} are ready")
