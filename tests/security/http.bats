@@ -119,6 +119,7 @@ POST /consumer-groups/{group}/topics/{topic}/batches 403 200 {"jobs":[{"value":"
 GET /topics/{topic}/batches 403 200
 GET /topics/{topic}/batches/{batch} 403 200
 GET /topics/{topic}/batches/{batch}/results 403 200
+POST /topics/{topic}/steps/{step}/approve 403 403
 POST /consumer-groups/{group}/topics/{topic}/pause 403 200
 POST /consumer-groups/{group}/topics/{topic}/resume 403 200
 GET /consumer-groups/{group}/settings 403 200
@@ -171,7 +172,7 @@ is_sent() { call app GET "/topics/orders-2/batches/$1" && [ "$(jq -r .state "$re
         while read -r method path without with data; do
                 path=${path/'{topic}'/orders-2} path=${path/'{group}'/g1} path=${path/'{consumer_group}'/g2}
                 path=${path/'{partition}'/0} path=${path/'{offset}'/0} path=${path/'{schedule}'/s1} n=$((n + 1))
-                path=${path/'{user}'/app}
+                path=${path/'{user}'/app} path=${path/'{step}'/0:0}
                 [ $((n % 5)) != 1 ] || add_user "guess$((n / 5))" # a user may fail five times in a row
                 [[ $path != *'{batch}'* ]] || { wait_until is_sent "$batch" && path=${path/'{batch}'/$batch}; }
                 [[ $path != */jobs ]] || path+='?state=ready'
@@ -188,7 +189,7 @@ is_sent() { call app GET "/topics/orders-2/batches/$1" && [ "$(jq -r .state "$re
                                 try -u "guess$(((n - 1) / 5)):wrong" && is_rejected 401 'wrong user name or password' &&
                                 try -u 'nobody:the secret of nobody' &&
                                 if [ "$without" = 403 ]; then
-                                        is_rejected 403 'User nobody may not .*(orders-2|g1|g2|partition|users|user .*app|connections|t1|cold storage|an outbox)'
+                                        is_rejected 403 'User nobody may not .*(orders-2|g1|g2|partition|users|user .*app|connections|t1|cold storage|an outbox|step)'
                                 else
                                         replies "$without" && [[ ! $body =~ orders|secrets|spies ]]
                                 fi &&

@@ -135,14 +135,14 @@ drains() {
 @test "deleting a queue frees a full disk although its batches are running, and they fail" {
         start_batches() {
                 for key in $(seq "$n_batches"); do
-                        http POST /consumer-groups/workers/topics/jobs/batches -H "Idempotency-Key: $key" -d @batch
+                        http POST /consumer-groups/workers/topics/jobs/batches -H "Idempotency-Key: $key" -d @batch.json
                         replies 200
                 done
                 wait_until has_messages jobs "$n_batches"
         }
 
         # The callbacks of six such batches do not fit into the reserve.
-        jq -n '{jobs: [{value: "a"}], on_failure: {topic: "next", value: ("x" * 900000)}}' >batch
+        jq -n '{jobs: [{value: "a"}], on_failure: {topic: "next", value: ("x" * 900000)}}' >batch.json
         for n_batches in 1 6; do
                 before_filling=start_batches start_full 1 1000
                 drmqctl topics delete jobs --yes

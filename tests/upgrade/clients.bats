@@ -180,8 +180,8 @@ status_of() {
         drmqctl topics delete urgent --yes
 }
 
+# bats test_tags=not:f0783d1,not:14f2cf83,not:f55be4d1,not:d81e1626,not:c129406b
 @test "the release's drmq-send stores a job with --until-finished once, although its response is lost" {
-        old drmq-send --help | grep -q until-finished || skip "the release has no such ids"
         use_node new
         old "$BATS_TEST_DIRNAME/../lib/lose-response.py" "$(cat "$(drmqd_dir new)/address")" payload \
                 'drmq-recv lossy -g g -n 1 >ran' drmq-send lossy --id a --until-finished payload

@@ -25,6 +25,10 @@ static bool has_level(const struct broker *b) {
         return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_GROUP_LIMITS;
 }
 
+static bool keeps_pauses(const struct broker *b) {
+        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_PAUSE_MARKS;
+}
+
 /* ---- Joins ---- */
 
 static bool creates_group(const struct shard *s, const char *group, const uint64_t *ids, size_t n) {
@@ -96,8 +100,7 @@ static void answer_settings(struct request *r, const char *group) {
         Drmq__Proto__GroupConfig configs[_GROUP_CONFIG_KEY_MAX],
                 *config_pointers[_GROUP_CONFIG_KEY_MAX];
 
-        answer.keeps_pauses = broker_metadata_state(r->broker)->cluster.feature_level >=
-                              FEATURE_LEVEL_PAUSE_MARKS;
+        answer.keeps_pauses = keeps_pauses(r->broker);
         answer.config = config_pointers;
         for (enum group_config_key key = 0; key < _GROUP_CONFIG_KEY_MAX; key++) {
                 drmq__proto__group_config__init(configs + key);
@@ -347,9 +350,8 @@ void handle_group_alter(struct request *r) {
 
         if (!request_unpack(r, &drmq__proto__group_alter_request__descriptor, (void **) &q))
                 return;
-        is_change = q->n_setting + q->n_add_topic + q->n_remove_topic + q->n_slots +
-                            pauses_n_changes(q) >
-                    0;
+        is_change = q->n_setting + q->n_add_topic + q->n_remove_topic + q->n_slots > 0 ||
+                    (pauses_n_changes(q) > 0 && keeps_pauses(r->broker));
         if (!q->group[0] && !is_change && !q->queue[0] && q->shard == SHARD_METADATA && r->conn) {
                 if (!request_await_news(r, handle_group_alter))
                         answer_names(r);
