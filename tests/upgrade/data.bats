@@ -99,8 +99,8 @@ teardown() {
         wait_until is_at_level "$current_level"
         stop_drmqd "$node"
         run -78 old timeout 20 drmqd --data-dir "$data" --port 0
-        # The first release stops earlier, at the operation that records the pause of a group.
-        [[ $output == *"feature level $current_level"* || $DRMQ_RELEASE$output == */f0783d1*'written by a newer version'* ]]
+        # A release before level 8 stops earlier, at the operation that records the pause of a group.
+        [[ $output == *"feature level $current_level"* || ($release_level -lt 8 && $output == *'written by a newer version'*) ]]
         # An offline reader needs only the formats that are in use. It must never return a part of a topic.
         old run_timeout drmq-recv numbers -e --dir "$data"
         if [ "$status" -eq 0 ]; then prints "$(seq 2000)"; else rejects_format; fi
