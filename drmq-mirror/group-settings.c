@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
 /*
- * The stored settings of lease groups (drmqctl groups alter) in a DRMQ source. They belong to a group's name, not to
- * a topic. Like the settings of a topic, they are written at the start and whenever they change in the source.
+ * The stored settings of lease groups (drmqctl groups alter) in a DRMQ source. They belong to a group's name, or to
+ * the scope of one of its queues. Like the settings of a topic, they are written at the start and whenever they change in the source.
  */
 
 #include "base/alloc.h"
@@ -44,13 +44,13 @@ void group_settings_done(struct engine *m) {
                 group_free(m, group_of(n));
 }
 
-int group_settings_want(struct mirrored *t, const char *name) {
+static int want_scope(struct mirrored *t, const char *name) {
         struct engine *m = t->mirror;
         struct lease_group *g = group_of(map_find(&m->lease_groups, name));
 
         if (!m->is_native || t->state >= DRMQ__PROTO__MIRROR_STATE__MIRROR_PROMOTING ||
-            !group_name_is_valid(name) ||
-            roster_feature_level(native_roster(m->source)) < FEATURE_LEVEL_GROUP_LIMITS)
+            roster_feature_level(native_roster(m->source)) <
+                    (scope_topic(name) ? FEATURE_LEVEL_QUEUE_SETTINGS : FEATURE_LEVEL_GROUP_LIMITS))
                 return 0;
         if (!g) {
                 g = mem_alloc0(sizeof(*g) + strlen(name) + 1);
@@ -63,11 +63,25 @@ int group_settings_want(struct mirrored *t, const char *name) {
         return 0;
 }
 
-void group_settings_skip(struct engine *m, const char *name) {
-        struct lease_group *g = group_of(map_find(&m->lease_groups, name));
+int group_settings_want(struct mirrored *t, const Drmq__Proto__MirrorGroup *g) {
+        char scope[SCOPE_SIZE];
 
-        if (g)
-                g->topic = NULL;
+        if (!group_name_is_valid(g->name))
+                return 0;
+        if (g->has_queue_settings && scope_format(scope, g->name, t->name) &&
+            want_scope(t, scope) < 0)
+                return -ENOMEM;
+        return want_scope(t, g->name);
+}
+
+void group_settings_skip(struct engine *m, const char *name) {
+        const size_t n = strlen(name);
+
+        for (struct lease_group *g = group_of(map_find_ge(&m->lease_groups, name));
+             g && strncmp(g->name, name, n) == 0;
+             g = group_of(map_next(&g->by_name)))
+                if (g->name[n] == '\0' || g->name[n] == '/')
+                        g->topic = NULL;
 }
 
 /* Returns whether Kafka's group configs give some of the settings. Those are left out. */
@@ -99,7 +113,7 @@ static int call_target(const struct lease_group *g,
                            ret);
 }
 
-/* Writes the settings that differ. An administrator's request that removes a setting removes a worker's too, so it
+/* Writes the settings that differ. An administrator's request that removes a group's setting removes a worker's too, so it
  * has to go first. */
 static int write_changes(const struct lease_group *g,
                          const struct stored *wanted,
@@ -115,7 +129,7 @@ static int write_changes(const struct lease_group *g,
                         wanted[key].source == source ? wanted[key] : (struct stored){};
 
                 if (memcmp(wanted + key, present + key, sizeof(*wanted)) == 0 ||
-                    (q.is_worker && v.value == 0))
+                    (q.is_worker && v.value == 0 && !scope_topic(g->name)))
                         continue;
                 drmq__proto__group_stored_setting__init(rows + key);
                 rows[key].key = key;
@@ -246,15 +260,26 @@ static int take_settings(struct lease_group *g, const Drmq__Proto__GroupAlterRes
         return 0;
 }
 
+/* A restore may give the topic another name. */
+static char *name_in_source(const struct source *s, char *scope, char dest[static SCOPE_SIZE]) {
+        char group[SCOPE_SIZE];
+
+        return s->old_name && streq(scope_topic(scope) ?: "", s->new_name) &&
+                               scope_format(dest, scope_group(scope, group), s->old_name)
+                       ? dest
+                       : scope;
+}
+
 static int sync_some(struct engine *m, struct lease_group **groups, size_t n) {
         Drmq__Proto__GroupAlterRequest requests[NATIVE_CALLS_MAX];
         const void *pointers[NATIVE_CALLS_MAX] = {};
         void *responses[NATIVE_CALLS_MAX];
+        char names[NATIVE_CALLS_MAX][SCOPE_SIZE];
         int r;
 
         for (size_t i = 0; i < n; i++) {
                 drmq__proto__group_alter_request__init(requests + i);
-                requests[i].group = groups[i]->name;
+                requests[i].group = name_in_source(m->source, groups[i]->name, names[i]);
                 pointers[i] = requests + i;
         }
         r = native_calls(m->source,

@@ -53,7 +53,7 @@ static int collect(struct source_partition *p, Drmq__Proto__MirrorPartition *gro
                         if (p == pair->source && (g->has_leases || g->has_configs) &&
                             !streq(g->name, REDRIVE_GROUP) &&
                             (pair->state == PAIR_COPYING || pair->topic->mirror->is_check) &&
-                            group_settings_want(pair->topic, g->name) < 0)
+                            group_settings_want(pair->topic, g) < 0)
                                 return -ENOMEM;
                 } else if (p == pair->source &&
                            p->topic->settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED &&
@@ -296,8 +296,8 @@ static int add_removals(struct pair *p) {
                                                                  name_compare);
                 if (g->is_deleted && source->has_all_groups)
                         r = message_pack(&one, &p->groups);
-                else if (!g->is_deleted && g->has_configs)
-                        r = group_settings_want(p->topic, g->name);
+                else if (!g->is_deleted && (g->has_configs || g->has_queue_settings))
+                        r = group_settings_want(p->topic, g);
         }
         return r;
 }

@@ -247,7 +247,7 @@ int groups_compare(struct engine *m, bool is_final, uint64_t *ret_n);
 void group_settings_init(struct engine *m);
 void group_settings_done(struct engine *m);
 /* These two add a lease group to the next group_settings_sync(), and take it out again. */
-int group_settings_want(struct mirrored *t, const char *name);
+int group_settings_want(struct mirrored *t, const Drmq__Proto__MirrorGroup *g);
 void group_settings_skip(struct engine *m, const char *name);
 /* With --check, it counts the differences instead. */
 int group_settings_sync(struct engine *m);

@@ -46,6 +46,7 @@ enum {
         ARG_TO,
         ARG_KEEP_HEADERS,
         ARG_TIME_LIMIT,
+        ARG_SNOOZE_STATUS,
         ARG_STOP_TIMEOUT,
         ARG_CONFIG,
         ARG_TAKE,
@@ -95,6 +96,11 @@ static const struct option_spec options[] = {
           "time-limit",
           "TIME",
           "with --exec: end a command after TIME, and count a failed attempt",
+          NULL },
+        { ARG_SNOOZE_STATUS,
+          "snooze-status",
+          "N[:TIME]",
+          "with --exec: exit status N postpones the message by TIME, and uses no attempt",
           NULL },
         { ARG_STOP_TIMEOUT,
           "stop-timeout",
@@ -219,7 +225,9 @@ static void list_options(void) {
                                                       d->name,
                                                       setting_argument(d),
                                                       help[d->key],
-                                                      d->flags & SETTING_LIMIT ? "none" : NULL };
+                                                      d->choices                 ? "on|off"
+                                                      : d->flags & SETTING_LIMIT ? "none"
+                                                                                 : NULL };
                 }
         }
 }
@@ -356,6 +364,34 @@ static int parse_time_limit(const struct options *o, const char *value) {
         return r;
 }
 
+static int parse_snooze_status(const struct options *o, const char *value) {
+        const char *colon = strchr(value, ':');
+        size_t n = strcspn(value, ":");
+        usec_t usec = 0;
+        char number[32];
+        uint64_t status;
+
+        while (n > 0 && value[n - 1] == ' ')
+                n--;
+        (void) snprintf(number, sizeof(number), "%.*s", (int) n, value);
+        /* 100 rejects a message, and the shell uses those from 126 on. */
+        if (parse_uint64_range(number, 1, 125, &status) < 0 || status == 100)
+                return options_error(
+                        o,
+                        "Option --snooze-status: '%s' is not N[:TIME], such as 75:5min, with an N from 1 to 125 other than 100",
+                        value);
+        if (colon && options_duration(o, colon + 1 + strspn(colon + 1, " "), &usec) < 0)
+                return -EINVAL;
+        if (colon && (usec < USEC_PER_MSEC || usec > 30 * USEC_PER_DAY))
+                return options_error(
+                        o,
+                        "Option --snooze-status: the time in '%s' is not between 1ms and 30d",
+                        value);
+        arg_share.worker.snooze_status = (int) status;
+        arg_share.worker.snooze_usec = usec;
+        return 0;
+}
+
 static int parse_stop_timeout(const struct options *o, const char *value) {
         int r;
 
@@ -480,6 +516,8 @@ static int parse_option(struct options *o, int id, const char *value) {
                 return 0;
         case ARG_TIME_LIMIT:
                 return parse_time_limit(o, value);
+        case ARG_SNOOZE_STATUS:
+                return parse_snooze_status(o, value);
         case ARG_STOP_TIMEOUT:
                 return parse_stop_timeout(o, value);
         case ARG_CONFIG:
@@ -568,6 +606,8 @@ static int check_group_options(const struct options *o) {
                 return options_error(o, "--stop-timeout needs --exec");
         if (arg_share.worker.time_limit_usec > 0 && !arg_share.worker.command)
                 return options_error(o, "--time-limit needs --exec");
+        if (arg_share.worker.snooze_status > 0 && (!arg_share.worker.command || arg_ordered))
+                return options_error(o, "--snooze-status needs --exec, without --ordered");
         if (arg_peek)
                 return check_peek_options(o);
         if (!arg_share.worker.command && (options_has(o, 'P') || arg_share.worker.to))
@@ -709,6 +749,7 @@ static int apply_setting(struct options *o, enum worker_key key) {
                 [WORKER_KEEP_HEADERS] = ARG_KEEP_HEADERS,
                 [WORKER_STOP_TIMEOUT] = ARG_STOP_TIMEOUT,
                 [WORKER_TIME_LIMIT] = ARG_TIME_LIMIT,
+                [WORKER_SNOOZE_STATUS] = ARG_SNOOZE_STATUS,
         };
         const int id =
                 key >= WORKER_SETTING ? ARG_SETTING + (int) (key - WORKER_SETTING) : ids[key];

@@ -30,6 +30,7 @@ static const char *const key_names[WORKER_SETTING] = {
         [WORKER_KEEP_HEADERS] = "keep_headers",
         [WORKER_STOP_TIMEOUT] = "stop_timeout",
         [WORKER_TIME_LIMIT] = "time_limit",
+        [WORKER_SNOOZE_STATUS] = "snooze_status",
 };
 
 /* Returns NULL for a group setting that workers cannot request. */

@@ -20,6 +20,7 @@ enum worker_key {
         WORKER_KEEP_HEADERS,
         WORKER_STOP_TIMEOUT,
         WORKER_TIME_LIMIT,
+        WORKER_SNOOZE_STATUS,
         WORKER_SETTING, /* plus an enum drmq_group_key */
         WORKER_N_KEYS = WORKER_SETTING + DRMQ_GROUP_KEYS,
 };

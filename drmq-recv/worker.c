@@ -572,6 +572,9 @@ static int judge(struct worker *w, struct job *j) {
         w->is_proven = true;
         if (status == 0 && !j->is_too_large)
                 return succeed(w, j);
+        if (status > 0 && status == w->config->snooze_status)
+                return settled(
+                        w, j, drmq_member_snooze(w->member, &j->lease, 1, w->config->snooze_usec));
         if (status == STATUS_REJECT)
                 return report_failure(w, j, /* reject= */ true);
         if (j->is_excused)

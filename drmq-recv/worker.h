@@ -36,6 +36,8 @@ struct worker_config {
         const char *to;         /* the topic that gets what is printed; NULL: the outlet */
         uint32_t n_tries;       /* the limit of the group; 0 if unknown */
         usec_t time_limit_usec; /* of one command; 0: none */
+        int snooze_status;      /* the exit status that snoozes the message; 0: none */
+        usec_t snooze_usec;     /* 0: the group's back-off */
         bool keeps_headers;     /* with to: the output gets the headers of its input */
         usec_t timeout_usec;    /* --timeout */
         bool has_timeout;       /* that option was given */

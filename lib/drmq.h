@@ -604,6 +604,11 @@ int drmq_member_nack(drmq_member *m,
                      const struct drmq_lease *leases,
                      size_t n,
                      uint64_t delay_usec);
+/* Like drmq_member_nack(), but it is no failure and uses no attempt. It needs feature level 12. */
+int drmq_member_snooze(drmq_member *m,
+                       const struct drmq_lease *leases,
+                       size_t n,
+                       uint64_t delay_usec);
 /* Give back untouched: it comes again at once, and no try is used up. */
 int drmq_member_release(drmq_member *m, const struct drmq_lease *leases, size_t n);
 /* To the dead-letter topic at once. */
@@ -1618,8 +1623,9 @@ enum drmq_group_key {
         DRMQ_GROUP_PER_KEY, /* value: 1 to 65536, or DRMQ_GROUP_OFF */
         DRMQ_GROUP_RATE, /* value: 1 to 10,000,000, or DRMQ_GROUP_OFF; second: the period in ms */
         DRMQ_GROUP_CONCURRENCY, /* value: 1 or more, or DRMQ_GROUP_OFF */
+        DRMQ_GROUP_FAIR,        /* value: 1 for on, or DRMQ_GROUP_OFF */
 };
-#define DRMQ_GROUP_KEYS 7u
+#define DRMQ_GROUP_KEYS 8u
 #define DRMQ_GROUP_OFF UINT32_MAX
 enum drmq_group_source {
         DRMQ_GROUP_NOT_SET,
@@ -1633,8 +1639,9 @@ struct drmq_group_setting {
         enum drmq_group_source source; /* in results only */
 };
 /* Changes @n settings of a group, which need not exist. They hold on all partitions when it returns. @by:
- * DRMQ_GROUP_BY_ADMIN, or DRMQ_GROUP_BY_WORKER, which sets only the last three keys and leaves an
- * administrator's values as they are. Return: 0; -EINVAL; -EOPNOTSUPP or -EPERM a node is too old. */
+ * DRMQ_GROUP_BY_ADMIN, or DRMQ_GROUP_BY_WORKER, which sets only the last four keys and leaves an
+ * administrator's values as they are. @group may be "GROUP/TOPIC", for the settings of one queue.
+ * Return: 0; -EINVAL; -EOPNOTSUPP or -EPERM a node is too old. */
 int drmq_group_alter(drmq_client *c,
                      const char *group,
                      enum drmq_group_source by,
@@ -1645,8 +1652,8 @@ int drmq_group_settings(drmq_client *c,
                         const char *group,
                         struct drmq_group_setting *ret,
                         size_t n);
-/* Return: 1 if the limit *@ret keeps the group from leasing a message of the partition now; 0 if none does;
- * as drmq_group_why(). */
+/* Return: 1 if the limit *@ret keeps the group from leasing a message of the partition now; 2 if that limit of
+ * the queue does; 0 if none does; as drmq_group_why(). */
 int drmq_group_throttle(drmq_client *c,
                         const char *group,
                         const char *topic,
@@ -1770,6 +1777,7 @@ enum drmq_outcome {
         DRMQ_OUTCOME_NACK,    /* it failed: again, after @delay_usec, or 0: the group's back-off */
         DRMQ_OUTCOME_RELEASE, /* untouched: again, at once */
         DRMQ_OUTCOME_REJECT,  /* to the dead-letter topic */
+        DRMQ_OUTCOME_SNOOZE,  /* like DRMQ_OUTCOME_NACK, but it is no failure and uses no attempt */
 };
 /* What became of messages that members have, by whoever knows their tokens. @ret_results: NULL, or an
  * array of @n negative errnos or 0, the caller's. Return: 0; the first error: -ESTALE the lease has ended,

@@ -3,7 +3,8 @@
 /* The routes for the stored settings of a lease group. They run in the thread pool. */
 
 #include "api/denial.h"
-#include "base/text/parse.h"
+#include "api/groups/configured.h"
+#include "base/queue-scope.h"
 #include "cli/group-settings.h"
 #include "drmq-gateway/api/topic-usage.h"
 #include "drmq-gateway/server/areas.h"
@@ -20,11 +21,66 @@ static json_t *setting_json(const struct setting_def *d, const struct drmq_group
         return json_integer(s->value);
 }
 
+/* Takes @body, and returns it, or NULL without memory. */
+static json_t *
+add_settings(json_t *body, const struct drmq_group_setting *settings, bool is_queue) {
+        json_t *sources = json_object();
+        int r = 0;
+
+        SETTING_FOREACH(d, group_setting_defs) {
+                const struct drmq_group_setting *s = settings + d->key;
+
+                if (is_queue && !(d->flags & SETTING_QUEUE))
+                        continue;
+                r |= json_object_set_new(body, d->json, setting_json(d, s));
+                if (d->second_json)
+                        r |= json_object_set_new(body,
+                                                 d->second_json,
+                                                 s->value > 0 ? json_integer(s->second)
+                                                              : json_null());
+                if (s->value > 0)
+                        r |= json_object_set_new(
+                                sources, d->json, json_string(group_source_name(s->source)));
+        }
+        if (json_object_set_new(body, "set_by", sources) < 0 || r < 0)
+                json_decref(TAKE_PTR(body));
+        return body;
+}
+
+static json_t *queue_json(const char *topic, const struct drmq_group_setting *settings) {
+        return add_settings(json_pack("{ss}", "topic", topic), settings, /* is_queue= */ true);
+}
+
+static void
+add_queue(const char *topic, const struct drmq_group_setting *settings, void *userdata) {
+        json_t **queues = (json_t **) userdata;
+
+        if (json_array_append_new(*queues, queue_json(topic, settings)) < 0)
+                json_decref(TAKE_PTR(*queues));
+}
+
+static int parse_scope(struct http_request *q, char ret[static SCOPE_SIZE]) {
+        return scope_format(ret, q->group, q->topic) ? http_query_allow(q, "")
+                                                     : http_fail(q, 400, SCOPE_LENGTH_ERROR ".");
+}
+
+static int get_queue_settings(struct http_request *q, drmq_client *c) {
+        struct drmq_group_setting settings[DRMQ_GROUP_KEYS];
+        char scope[SCOPE_SIZE];
+        int r;
+
+        if (parse_scope(q, scope) < 0)
+                return -EINVAL;
+        r = drmq_group_settings(c, scope, settings, ELEMENTSOF(settings));
+        return r < 0 ? r : http_reply_json(q, 200, queue_json(q->topic, settings));
+}
+
 static int get_settings(struct http_request *q, drmq_client *c) {
         struct drmq_group_setting settings[DRMQ_GROUP_KEYS];
         uint32_t concurrency, n_shards = 0;
         const struct drmq_group_info *infos;
-        json_t *body, *sources;
+        json_auto_t *queues = json_array();
+        json_t *body;
         size_t n;
         int r;
 
@@ -41,31 +97,17 @@ static int get_settings(struct http_request *q, drmq_client *c) {
                 n_shards = r < 0 || client_has_exact_concurrency(c) ? 0 : group_n_shards(infos, n);
         }
 
-        body = json_pack("{ss so}",
+        r = client_configured_queues(c, q->group, add_queue, (void *) &queues);
+        if (r < 0)
+                return r;
+        body = json_pack("{ss sO so}",
                          "group",
                          q->group,
+                         "queues",
+                         queues,
                          "effective_concurrency",
                          concurrency > 0 ? json_integer(MAX(concurrency, n_shards)) : json_null());
-        sources = json_object();
-        r = 0;
-        SETTING_FOREACH(d, group_setting_defs) {
-                const struct drmq_group_setting *s = settings + d->key;
-
-                r |= json_object_set_new(body, d->json, setting_json(d, s));
-                if (d->second_json)
-                        r |= json_object_set_new(body,
-                                                 d->second_json,
-                                                 s->value > 0 ? json_integer(s->second)
-                                                              : json_null());
-                if (s->value > 0)
-                        r |= json_object_set_new(
-                                sources, d->json, json_string(group_source_name(s->source)));
-        }
-        if (json_object_set_new(body, "set_by", sources) < 0 || r < 0) {
-                json_decref(body);
-                return http_fail_errno(q, -ENOMEM, NULL);
-        }
-        return http_reply_json(q, 200, body);
+        return http_reply_json(q, 200, add_settings(body, settings, /* is_queue= */ false));
 }
 
 /* Parses a field that is present and not null. */
@@ -108,10 +150,11 @@ static int parse_field(struct http_request *q, const json_t *json, struct drmq_g
 
 static int patch_settings(struct http_request *q, drmq_client *c) {
         struct drmq_group_setting changes[DRMQ_GROUP_KEYS], old[DRMQ_GROUP_KEYS];
+        char scope[SCOPE_SIZE];
         size_t n = 0;
         int r;
 
-        if (http_query_allow(q, "") < 0 ||
+        if (parse_scope(q, scope) < 0 ||
             http_json_settings(q, group_setting_defs, DRMQ_GROUP_KEYS, "") < 0)
                 return -EINVAL;
         SETTING_FOREACH(d, group_setting_defs) {
@@ -131,15 +174,17 @@ static int patch_settings(struct http_request *q, drmq_client *c) {
         if (n == 0)
                 return http_fail(q, 400, "The body names no setting.");
         /* The response needs the right to read the settings, so a denial must come before the change. */
-        r = drmq_group_settings(c, q->group, old, ELEMENTSOF(old));
+        r = drmq_group_settings(c, scope, old, ELEMENTSOF(old));
         if (r >= 0)
-                r = drmq_group_alter(c, q->group, DRMQ_GROUP_BY_ADMIN, changes, n);
-        return r < 0 ? r : get_settings(q, c);
+                r = drmq_group_alter(c, scope, DRMQ_GROUP_BY_ADMIN, changes, n);
+        return r < 0 ? r : (q->topic ? get_queue_settings : get_settings)(q, c);
 }
 
 static const struct route routes[] = {
         { "GET", "/consumer-groups/{group}/settings", .work = get_settings },
         { "PATCH", "/consumer-groups/{group}/settings", .work = patch_settings },
+        { "GET", "/consumer-groups/{group}/topics/{topic}/settings", .work = get_queue_settings },
+        { "PATCH", "/consumer-groups/{group}/topics/{topic}/settings", .work = patch_settings },
         {},
 };
 

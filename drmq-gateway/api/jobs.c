@@ -48,8 +48,10 @@ static json_t *number_or_null(bool is_known, int64_t v) {
         return is_known ? json_integer(v) : json_null();
 }
 
-static json_t *
-job_to_json(const struct drmq_job *j, const char *state_name, enum drmq_job_state state) {
+static json_t *job_to_json(const struct drmq_job *j,
+                           uint32_t n_snoozes,
+                           const char *state_name,
+                           enum drmq_job_state state) {
         const bool has_member =
                 j->member_name[0] && utf8_is_valid(j->member_name, strlen(j->member_name));
         const size_t n_key = job_preview_size(j->key_preview, j->key_preview_size, j->key_size);
@@ -58,7 +60,7 @@ job_to_json(const struct drmq_job *j, const char *state_name, enum drmq_job_stat
         char id[JOB_ID_SIZE];
         /* clang-format off */
         json_auto_t *job = json_pack(
-                "{ss sI sI ss sI sI sI so so ss? so sI sb sb}",
+                "{ss sI sI ss sI sI sI so so so ss? so sI sb sb}",
                 "job", job_id_format(j->id, id),
                 "partition", (json_int_t) j->id.partition,
                 "offset", (json_int_t) j->id.offset,
@@ -66,6 +68,7 @@ job_to_json(const struct drmq_job *j, const char *state_name, enum drmq_job_stat
                 "priority", (json_int_t) j->priority,
                 "attempts", (json_int_t) j->n_failures + (state == DRMQ_JOB_RUNNING),
                 "deliveries", (json_int_t) j->n_deliveries,
+                "snoozes", number_or_null(state != DRMQ_JOB_DEAD, n_snoozes),
                 "due_at", number_or_null(state != DRMQ_JOB_DEAD && j->time_ms > 0, j->time_ms),
                 "dead_at", number_or_null(state == DRMQ_JOB_DEAD && j->time_ms > 0, j->time_ms),
                 "member", has_member ? j->member_name : NULL,
@@ -114,7 +117,8 @@ static int list_jobs(struct http_request *q, drmq_client *c) {
         const struct drmq_job *jobs;
         enum drmq_job_state state;
         int has_more, r;
-        size_t n, n_unjoined = 0;
+        struct job_list_extras extras = {};
+        size_t n;
 
         if (http_query_allow(q, "state limit cursor") < 0 ||
             http_query_uint(q, "limit", 1, DRMQ_JOBS_PAGE_MAX, &limit) < 0)
@@ -125,20 +129,22 @@ static int list_jobs(struct http_request *q, drmq_client *c) {
                 return http_fail(
                         q, 400, "\"cursor\" must be the \"next_cursor\" of an earlier response.");
 
-        has_more = client_list_jobs(
-                c, q->group, q->topic, state, &cursor, limit, &jobs, &n, &n_unjoined);
+        has_more =
+                client_list_jobs(c, q->group, q->topic, state, &cursor, limit, &jobs, &n, &extras);
         if (has_more < 0)
                 return has_more;
         for (size_t i = 0; i < n; i++)
-                if (json_array_append_new(list, job_to_json(jobs + i, state_name, state)) < 0)
+                if (json_array_append_new(
+                            list, job_to_json(jobs + i, extras.n_snoozes[i], state_name, state)) <
+                    0)
                         return http_fail_errno(q, -ENOMEM, NULL);
         if (n > 0 && state == DRMQ_JOB_RUNNING)
                 add_progress(q, c, jobs, n, list);
         r = n == 0 && state == DRMQ_JOB_DEAD ? check_group(q, c) : 0;
         if (r < 0)
                 return r;
-        if (n_unjoined > 0)
-                warning = json_sprintf(UNJOINED_WARNING ".", q->group, n_unjoined, q->topic);
+        if (extras.n_unjoined > 0)
+                warning = json_sprintf(UNJOINED_WARNING ".", q->group, extras.n_unjoined, q->topic);
         return http_reply_json(q,
                                200,
                                json_pack("{sO ss? so*}",
@@ -221,7 +227,7 @@ static int find_job(struct http_request *q, drmq_client *c) {
 
         /* clang-format off */
         return http_reply_json(q, 200, json_pack(
-                "{ss ss so so ss sI sI so so so so so sb so so so sO*}",
+                "{ss ss so so ss sI sI so so so so so so sb so so so sO*}",
                 "job", job_id_format(d.position, position),
                 "first_job", job_id_format(d.first_position, first),
                 "group", text_or_null(d.group),
@@ -229,6 +235,7 @@ static int find_job(struct http_request *q, drmq_client *c) {
                 "state", d.state,
                 "attempts", (json_int_t) d.attempts,
                 "retries", (json_int_t) d.n_retries,
+                "snoozes", number_or_null(d.is_pending, d.n_snoozes),
                 "worker", text_or_null(d.worker),
                 "sent_at", number_or_null(d.sent_ms > 0, d.sent_ms),
                 "due_at", number_or_null(d.due_ms > 0, d.due_ms),

@@ -79,6 +79,10 @@ json_t *openapi_document(void) {
         SETTING_FOREACH(d, group_setting_defs)
                 r |= add_setting(document, "GroupSettings", d, d->min) |
                      add_setting(document, "GroupSettingsChange", d, d->min);
+        SETTING_FOREACH(d, group_setting_defs)
+                if (d->flags & SETTING_QUEUE)
+                        r |= add_setting(document, "QueueSettings", d, d->min) |
+                             add_setting(document, "QueueSettingsChange", d, d->min);
         r |= json_object_set_new(
                 json_object_get(document, "info"), "version", json_string(DRMQ_VERSION));
         if (r < 0)

@@ -8,8 +8,8 @@
 #include "api/jobs/results.h"
 #include "api/sqs-messages.h"
 #include "base/alloc.h"
-#include "base/settings.h"
-#include "base/text/parse.h"
+#include "base/queue-scope.h"
+#include "cli/group-settings.h"
 
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/backend/backend.h"
@@ -186,6 +186,42 @@ static int parse_wait(struct http_request *q, usec_t *ret) {
         return 0;
 }
 
+static int parse_limits(struct http_request *q, struct queue_limits *ret) {
+        const struct setting_def *d = group_setting_defs + DRMQ_GROUP_RATE;
+        const json_t *json = json_object_get(q->json, "queue_rate");
+        const char *rate = json_is_integer(json) && json_integer_value(json) == 0 ? "0" : NULL;
+        struct drmq_group_setting s = { .key = DRMQ_GROUP_RATE };
+        uint64_t n = 0;
+        const int has_concurrency =
+                http_json_uint(q, "queue_concurrency", 0, DRMQ_GROUP_OFF - 1, &n);
+
+        *ret = (struct queue_limits){};
+        if (has_concurrency < 0 || (!rate && http_json_string(q, "queue_rate", &rate) < 0))
+                return -EINVAL;
+        if (rate && !streq(rate, "0") && !group_rate_parse(d, rate, &s))
+                return http_fail(
+                        q,
+                        400,
+                        "\"queue_rate\" must be 0, or a rate such as 10/s or 100/15min, with a period of up to a day.");
+        if (rate)
+                ret->settings[ret->n++] = s;
+        if (has_concurrency)
+                ret->settings[ret->n++] =
+                        (struct drmq_group_setting){ .key = DRMQ_GROUP_CONCURRENCY,
+                                                     .value = (uint32_t) n };
+        return 0;
+}
+
+/* A node of an earlier release does not reject the limits. */
+static const char *warning_of_limits(struct http_request *q) {
+        struct queue_limits l;
+
+        return !client_has_queue_limits(client_of(q)) && parse_limits(q, &l) >= 0 &&
+                               (l.settings[0].value > 0 || l.settings[1].value > 0)
+                       ? QUEUE_SETTINGS_LEVEL_ERROR "."
+                       : NULL;
+}
+
 /* A receive whose client has gone. It may be about to hold messages, which must not wait for their leases to end. */
 struct abandoned {
         drmq_client *client; /* the operation has a reference */
@@ -294,6 +330,10 @@ static void on_received(void *userdata) {
                         writer_put_string(&w, ",\"attempt\":");
                         writer_put_uint(&w, attempt);
                 }
+                if (operation_snoozes(q->userdata, (size_t) i) > 0) {
+                        writer_put_string(&w, ",\"snoozes\":");
+                        writer_put_uint(&w, operation_snoozes(q->userdata, (size_t) i));
+                }
                 if (has_crashed)
                         writer_put_string(&w, ",\"crashed\":true");
                 if (operation_awaits_start(q->userdata, (size_t) i))
@@ -319,7 +359,9 @@ static void on_received(void *userdata) {
         put_unacknowledged(&w, q, /* is_stale= */ true);
         put_unacknowledged(&w, q, /* is_stale= */ false);
         put_notice(&w, ",\"paused\":", operation_why_paused(q->userdata));
-        put_notice(&w, ",\"warning\":", relay_keep(q));
+        if (i > 0 && operation_is_limited(q->userdata, 0))
+                writer_put_string(&w, ",\"limited\":true");
+        put_notice(&w, ",\"warning\":", relay_keep(q) ?: warning_of_limits(q));
         writer_put_string(&w, "}\n");
         keep_until_sent(q, (size_t) i);
         q->gateway->n_consumed += (uint64_t) i;
@@ -345,6 +387,7 @@ static int receive(struct http_request *q) {
         usec_t wait_usec = 0;
         drmq_operation *op = NULL;
         const char *name = NULL;
+        struct queue_limits limits;
         struct leases acks;
         int r;
 
@@ -352,9 +395,9 @@ static int receive(struct http_request *q) {
             http_query_allow(q, "wait wait_ms") < 0 ||
             http_json_large(
                     q,
-                    "max_messages lease_ms wait wait_ms wait_for_topic max_attempts consumer_id ack") <
+                    "max_messages lease_ms wait wait_ms wait_for_topic max_attempts consumer_id ack queue_rate queue_concurrency") <
                     0 ||
-            parse_acks(q, &acks) < 0 ||
+            parse_limits(q, &limits) < 0 || parse_acks(q, &acks) < 0 ||
             http_json_uint(q, "max_messages", 1, DRMQ_RECEIPTS_MAX, &n_max) < 0 ||
             http_json_uint(q, "lease_ms", LEASE_MS_MIN, LEASE_MS_MAX, &lease_ms) < 0 ||
             parse_wait(q, &wait_usec) < 0 ||
@@ -382,6 +425,7 @@ static int receive(struct http_request *q) {
                                       .wait_usec = wait_usec,
                               },
                               (uint32_t) confirms_from,
+                              limits,
                               &op);
         r = await_operation(q, r, op, on_received);
         if (r < 0)
@@ -633,12 +677,13 @@ static int nack(struct http_request *q) {
         drmq_operation *op = NULL;
         const char *reason = "";
         _cleanup_(mem_freep) char *marked = NULL;
-        bool is_rejected = false, has_crashed = false;
+        bool is_rejected = false, is_snoozed = false, has_crashed = false;
         uint64_t delay_ms = 0;
         struct leases l;
         int has_delay, r;
 
-        if (parse_leases(q, "lease leases delay_ms reject reason crashed", &l) < 0 ||
+        if (parse_leases(q, "lease leases delay_ms reject reason crashed snooze", &l) < 0 ||
+            http_json_bool(q, "snooze", &is_snoozed) < 0 ||
             http_json_bool(q, "crashed", &has_crashed) < 0 ||
             http_json_bool(q, "reject", &is_rejected) < 0 ||
             http_json_string(q, "reason", &reason) < 0)
@@ -646,6 +691,11 @@ static int nack(struct http_request *q) {
         has_delay = http_json_uint(q, "delay_ms", 0, DELAY_MS_MAX, &delay_ms);
         if (has_delay < 0)
                 return has_delay;
+        if (is_snoozed && (!has_delay || is_rejected || has_crashed || *reason))
+                return http_fail(
+                        q,
+                        400,
+                        "A snooze needs \"delay_ms\". It is no failure, so it cannot have \"reject\", \"crashed\" or \"reason\".");
         if (has_delay && is_rejected)
                 return http_fail(
                         q,
@@ -663,6 +713,7 @@ static int nack(struct http_request *q) {
                 l.n,
                 &(struct nack){
                         .is_rejected = is_rejected,
+                        .is_snoozed = is_snoozed,
                         .is_declined = http_header(q, "Drmq-Decline"),
                         .disables_breaker = http_header(q, "Drmq-No-Breaker"),
                         .delay_usec = has_delay ? MAX(delay_ms, UINT64_C(1)) * USEC_PER_MSEC : 0,

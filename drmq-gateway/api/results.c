@@ -40,10 +40,11 @@ json_t *job_report_to_json(const struct job_report *r) {
                         "error", bytes_to_json(r->value, r->size),
                         "exit_status", r->exit_status > 0 ? json_integer(r->exit_status) : NULL);
         case RESULT_PENDING:
-                return json_pack("{ss ss* so* so* so*}",
+                return json_pack("{ss ss* so* so* so* so*}",
                         "state", state,
                         "status", r->status[0] ? r->status : NULL,
                         "attempt", r->attempt > 0 ? json_integer(r->attempt) : NULL,
+                        "snoozes", r->n_snoozes > 0 ? json_integer(r->n_snoozes) : NULL,
                         "progress", r->size > 0 ? json_stringn(r->value, r->size) : NULL,
                         "error", r->last_error[0] ? json_lossy_string(r->last_error) : NULL);
         default:

@@ -349,6 +349,7 @@ const char *sqs_attributes_differ(const struct queue_info *info, const struct sq
 
 struct sqs_queue sqs_attributes_summary(const struct queue_info *info) {
         return (struct sqs_queue){
+                .id = info->topic->partitions[0].id,
                 .visibility_sec = value_of(info->text, VISIBILITY),
                 .delay_sec = value_of(info->text, DELAY),
                 .wait_sec = value_of(info->text, WAIT),

@@ -14,8 +14,11 @@
 #include <stdio.h>
 
 #include "api/denial.h"
+#include "api/groups/configured.h"
 #include "base/alloc.h"
+#include "base/logging.h"
 #include "base/map.h"
+#include "base/queue-scope.h"
 
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/sqs/admin.h"
@@ -24,6 +27,7 @@
 #define FRESH_USEC (500 * USEC_PER_MSEC)
 #define USABLE_USEC USEC_PER_SEC
 #define ENTRIES_MAX 4096u
+#define FAIR_RETRY_USEC (30 * USEC_PER_SEC)
 
 struct entry_key {
         uint8_t digest[CREDENTIAL_DIGEST_BYTES];
@@ -38,6 +42,9 @@ struct entry {
         usec_t loaded_usec; /* 0: queue is not set */
         uint64_t generation;
         uint64_t id; /* for backend.queues */
+        /* The queue that was made fair, and when to try again. */
+        uint64_t fair_id;
+        usec_t fair_retry_usec;
 
         /* The lookup. */
         struct backend *backend; /* NULL: there is none */
@@ -228,4 +235,54 @@ int sqs_queue_lookup(struct http_request *q, sqs_queue_handler_t next) {
         *w = (struct waiter){ .request = q, .next = next };
         list_append(list, &w->link);
         return 0;
+}
+
+/* ---- Fair queues ---- */
+
+struct fair_job {
+        struct job job;
+        struct backend *backend;
+        char scope[SCOPE_SIZE];
+        int result;
+};
+
+static void fair_run(struct job *j, drmq_client *c) {
+        const struct drmq_group_setting on = { .key = DRMQ_GROUP_FAIR, .value = 1 };
+        struct fair_job *x = CONTAINER_OF(j, struct fair_job, job);
+
+        x->result = client_store_group(c, x->scope, DRMQ_GROUP_BY_WORKER, &on, 1);
+        if (x->result < 0 && x->result != -ENOENT && x->result != -ECANCELED)
+                log_warning("The message groups of queue %s do not take turns yet: %s",
+                            scope_topic(x->scope),
+                            drmq_client_error(c));
+        j->discards_client = client_is_denied(c);
+}
+
+static void fair_done(struct job *j, bool has_run) {
+        _cleanup_(mem_freep) struct fair_job *x = CONTAINER_OF(j, struct fair_job, job);
+        struct entry *e =
+                has_run && x->result >= 0 ? NULL : entry_get(/* b= */ NULL, scope_topic(x->scope));
+
+        if (e)
+                e->fair_retry_usec = now_monotonic_usec() + FAIR_RETRY_USEC;
+        backend_unref(x->backend);
+}
+
+void sqs_queue_make_fair(struct http_request *q, uint64_t id) {
+        struct entry *e = q->gateway->is_closed ? NULL : entry_get(/* b= */ NULL, q->topic);
+        _cleanup_(mem_freep) struct fair_job *x = NULL;
+
+        if (!e || (e->fair_id == id && now_monotonic_usec() < e->fair_retry_usec))
+                return;
+        /* If the job cannot start, the next message tries again. */
+        x = new0(struct fair_job, 1);
+        if (!x || !scope_format(x->scope, QUEUE_GROUP, q->topic))
+                return;
+        x->job = (struct job){ .run = fair_run, .done = fair_done };
+        x->backend = backend_of(q);
+        if (backend_submit(x->backend, &x->job) < 0)
+                return;
+        TAKE_PTR(x)->backend->n_refs++;
+        e->fair_id = id;
+        e->fair_retry_usec = USEC_INFINITY;
 }

@@ -7,6 +7,7 @@
 
 /* A topic that SQS did not create has the defaults of SQS. */
 struct sqs_queue {
+        uint64_t id;                /* of its first partition */
         uint32_t visibility_sec;    /* VisibilityTimeout */
         uint32_t delay_sec;         /* DelaySeconds */
         uint32_t wait_sec;          /* ReceiveMessageWaitTimeSeconds */
@@ -25,3 +26,5 @@ typedef int (*sqs_queue_handler_t)(struct http_request *q, const struct sqs_queu
 /* Calls @next on the event loop with the attributes of the queue q->topic: at once if they are cached. Replies
  * instead if the queue does not exist or the lookup fails. It leaves q->userdata and q->on_free alone. */
 int sqs_queue_lookup(struct http_request *q, sqs_queue_handler_t next);
+/* Lets the message groups of the standard queue q->topic take turns. It works in the background, once for a queue. */
+void sqs_queue_make_fair(struct http_request *q, uint64_t id);

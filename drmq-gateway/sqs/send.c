@@ -28,6 +28,7 @@ struct send {
         char id_texts[SQS_BATCH_MAX][65];
         const char *ids[SQS_BATCH_MAX];
 
+        uint64_t fair_id; /* of a standard queue that gets a MessageGroupId; otherwise 0 */
         size_t n_entries;
         struct sqs_entry *entries;
         struct sqs_outgoing outgoing[];
@@ -66,6 +67,8 @@ static void reply(struct produce *p) {
         for (size_t i = 0; i < p->n_messages; i++)
                 if (!s->results[i].is_stored)
                         sqs_entry_fail(s->entries + s->entry_of[i], p->error, p->error_text);
+        if (s->fair_id > 0)
+                sqs_queue_make_fair(p->request, s->fair_id);
         (void) sqs_batch_reply(p->request, s->entries, put_result);
 }
 
@@ -144,6 +147,8 @@ static void add_message(struct send *s, size_t i, const struct sqs_queue *queue,
                         ? queue->delay_sec
                         : sqs_integer(s->entries[i].parameters, "DelaySeconds", queue->delay_sec);
 
+        if (m->group_id && !queue->is_fifo)
+                s->fair_id = queue->id;
         s->message_of[i] = s->produce.n_messages;
         s->entry_of[s->produce.n_messages] = i;
         s->messages[s->produce.n_messages++] = (struct drmq_outgoing){

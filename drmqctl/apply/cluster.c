@@ -7,7 +7,7 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/companions.h"
-#include "base/text/parse.h"
+#include "base/queue-scope.h"
 #include "cli/connect.h"
 #include "drmqctl/apply/plan.h"
 
@@ -181,7 +181,7 @@ static int read_topics(struct plan *p) {
 
 /* Kafka's groups can have other names. Such a group has only Kafka configs, which the files do not manage. */
 static void on_group(const char *name, void *userdata) {
-        if (group_name_is_valid(name))
+        if (scope_is_valid(name))
                 SECTION((struct plan *) userdata, KIND_GROUP, name)->is_implied = true;
 }
 

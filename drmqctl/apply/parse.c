@@ -4,6 +4,7 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
+#include "base/queue-scope.h"
 #include "base/text/cron.h"
 #include "base/text/ini.h"
 #include "base/text/nearest.h"
@@ -106,8 +107,9 @@ static int parse_section(struct parser *p) {
                               kind_names[kind],
                               kind == KIND_CLUSTER ? "" : " NAME");
         i.kind = kind;
-        if (kind == KIND_USER ? !user_name_is_valid(i.name)
-                              : kind >= KIND_TOPIC && !topic_name_is_valid(i.name))
+        if (kind == KIND_USER    ? !user_name_is_valid(i.name)
+            : kind == KIND_GROUP ? !scope_is_valid(i.name)
+                                 : kind >= KIND_TOPIC && !topic_name_is_valid(i.name))
                 return reject(p,
                               "'%.249s' is not a valid %s name: %s%s",
                               i.name,
@@ -341,6 +343,9 @@ static int parse_assignment(struct parser *p, const char *key) {
                                               : find_key(p, key, &i.key)) < 0)
                 return -EINVAL;
         p->spec.name = item_def(&i).name;
+        if (i.key >= KEY_GROUP_SETTING && scope_topic(p->section->name) &&
+            !(group_setting_defs[i.key - KEY_GROUP_SETTING].flags & SETTING_QUEUE))
+                return reject(p, "%s holds for a whole group, not for one queue", p->spec.name);
         type = key_def(i.key).type;
         if (type == VALUE_PERMISSION) {
                 const bool is_quoted = *p->rest == '"' || *p->rest == '\'';

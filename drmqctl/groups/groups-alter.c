@@ -5,8 +5,9 @@
 #include <stdio.h>
 
 #include "api/denial.h"
+#include "api/groups/configured.h"
 #include "base/logging.h"
-#include "base/text/parse.h"
+#include "base/queue-scope.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/group-settings.h"
@@ -17,6 +18,7 @@
 
 static struct drmq_group_setting arg_settings[DRMQ_GROUP_KEYS];
 static size_t arg_n_settings;
+static const char *arg_queue;
 
 static int parse_setting(const struct options *o, int id, const char *value) {
         const enum drmq_group_key key = id;
@@ -26,13 +28,16 @@ static int parse_setting(const struct options *o, int id, const char *value) {
                 i++;
         arg_n_settings = MAX(arg_n_settings, i + 1);
         arg_settings[i] = (struct drmq_group_setting){ .key = key };
-        return word_is(value, "default") ? 0 : group_setting_parse(o, key, value, arg_settings + i);
+        return value && word_is(value, "default")
+                       ? 0
+                       : group_setting_parse(o, key, value, arg_settings + i);
 }
 
 /* Return: 0; negative errno, logged. */
 static int warn_of_limits(const struct view *v, const char *group) {
         struct drmq_group_setting settings[DRMQ_GROUP_KEYS];
         const struct drmq_groups_survey *survey;
+        bool reads_queue = false;
         int r;
 
         r = drmq_group_settings(v->client, group, settings, ELEMENTSOF(settings));
@@ -41,6 +46,8 @@ static int warn_of_limits(const struct view *v, const char *group) {
         if (r < 0)
                 return connect_error(v->client, r, "Cannot describe group %s", group);
 
+        for (size_t i = 0; arg_queue && i < survey->n_queues; i++)
+                reads_queue |= streq(survey->queues[i].topic, arg_queue);
         if (survey->n_queues == 0 && survey->n_positions > 0)
                 log_warning("Group %s commits offsets and leases no messages, so the settings have "
                             "no effect on it",
@@ -48,6 +55,10 @@ static int warn_of_limits(const struct view *v, const char *group) {
         else if (survey->n_queues == 0)
                 log_info("Group %s does not exist yet; the settings apply when a worker joins it",
                          group);
+        else if (arg_queue && !reads_queue)
+                log_info("Group %s does not read topic %s yet; the settings apply when it does",
+                         group,
+                         arg_queue);
         if (!client_has_exact_concurrency(v->client))
                 group_warn_of_shards(group,
                                      settings[DRMQ_GROUP_CONCURRENCY].value,
@@ -57,6 +68,7 @@ static int warn_of_limits(const struct view *v, const char *group) {
 
 static int groups_alter(char **args, _unused_ size_t n_args, void *userdata) {
         const struct view *v = userdata;
+        char scope[SCOPE_SIZE];
         int r;
 
         if (arg_n_settings == 0) {
@@ -67,10 +79,31 @@ static int groups_alter(char **args, _unused_ size_t n_args, void *userdata) {
         if (!group_name_is_valid(args[0]))
                 return log_error_errno(
                         -EINVAL, "'%.249s' is not a valid group name: " GROUP_NAME_RULE, args[0]);
-        r = drmq_group_alter(v->client, args[0], DRMQ_GROUP_BY_ADMIN, arg_settings, arg_n_settings);
+        if (arg_queue && !topic_name_is_valid(arg_queue))
+                return log_error_errno(
+                        -EINVAL, "'%.249s' is not a valid topic name: " TOPIC_NAME_RULE, arg_queue);
+        if (!scope_format(scope, args[0], arg_queue))
+                return log_error_errno(-EINVAL, SCOPE_LENGTH_ERROR);
+        r = drmq_group_alter(v->client, scope, DRMQ_GROUP_BY_ADMIN, arg_settings, arg_n_settings);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot alter group %s", args[0]);
         return warn_of_limits(v, args[0]);
+}
+
+static void
+put_queue(const char *topic, const struct drmq_group_setting *settings, void *userdata) {
+        char text[GROUP_SETTING_TEXT_MAX + SCOPE_SIZE];
+
+        for (const struct drmq_group_setting *s = settings; s < settings + DRMQ_GROUP_KEYS; s++) {
+                if (s->value == 0)
+                        continue;
+                (void) snprintf(
+                        text, sizeof(text), "%s/%s", topic, group_setting_defs[s->key].name);
+                output_text(userdata, text);
+                output_text(userdata, group_setting_format(text, s));
+                output_text(userdata, group_source_name(s->source));
+                output_text(userdata, "only this queue");
+        }
 }
 
 int group_setting_rows(const struct view *v,
@@ -114,7 +147,9 @@ int group_setting_rows(const struct view *v,
                                 n_shards);
                 output_text(*ret, is_divided ? text : NULL);
         }
-        return 0;
+        r = r < 0 ? 0 : client_configured_queues(v->client, group, put_queue, *ret);
+        return r < 0 ? connect_error(v->client, r, "Cannot get the settings of group %s", group)
+                     : 0;
 }
 
 int group_describe_unused(const struct view *v, const char *group) {
@@ -141,6 +176,12 @@ int group_describe_unused(const struct view *v, const char *group) {
         return view_show(v, o);
 }
 
+static void note_queue(_unused_ const char *topic,
+                       _unused_ const struct drmq_group_setting *settings,
+                       void *userdata) {
+        *(bool *) userdata = true;
+}
+
 void group_note_kept_settings(const struct view *v, const char *group) {
         struct drmq_group_setting settings[DRMQ_GROUP_KEYS] = {};
         bool has_any = false;
@@ -148,6 +189,7 @@ void group_note_kept_settings(const struct view *v, const char *group) {
         (void) drmq_group_settings(v->client, group, settings, ELEMENTSOF(settings));
         for (size_t i = 0; i < ELEMENTSOF(settings); i++)
                 has_any = has_any || settings[i].value > 0;
+        (void) client_configured_queues(v->client, group, note_queue, &has_any);
         if (has_any)
                 log_info("Group %s keeps its settings; see drmqctl groups describe %s",
                          group,
@@ -163,6 +205,14 @@ static bool setting_option_at(size_t i, struct verb_option *ret) {
         return true;
 }
 
+static const struct verb_option alter_options[] = {
+        { "queue",
+          "TOPIC",
+          "set --rate, --concurrency or --fair for this topic only",
+          .text = &arg_queue },
+        {},
+};
+
 const struct verb groups_alter_verbs[] = {
         { "groups alter",
           "GROUP",
@@ -172,6 +222,7 @@ const struct verb groups_alter_verbs[] = {
           .details =
                   "The settings hold for all topics and workers of the group, and override the "
                   "workers' options. The group need not exist. The value \"default\" removes a setting.",
+          .options = alter_options,
           .option_at = setting_option_at },
         {},
 };

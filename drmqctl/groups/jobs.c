@@ -38,6 +38,7 @@ static const struct output_column job_columns[] = {
         { "PRIORITY", "priority", OUTPUT_NUMBER },
         { "ATTEMPTS", "attempts", OUTPUT_NUMBER },
         { NULL, "deliveries", OUTPUT_NUMBER },
+        { NULL, "snoozes", OUTPUT_NUMBER },
         { "DUE", "due_time", OUTPUT_TIME },
         { NULL, "dead_time", OUTPUT_TIME },
         { NULL, "member_name", OUTPUT_TEXT },
@@ -96,7 +97,8 @@ static bool put_error(const struct view *v, struct output *o, const struct drmq_
 static bool put_job(const struct view *v,
                     struct output *o,
                     enum drmq_job_state state,
-                    const struct drmq_job *j) {
+                    const struct drmq_job *j,
+                    uint32_t n_snoozes) {
         char id[JOB_ID_SIZE];
         bool is_complete;
 
@@ -107,6 +109,7 @@ static bool put_job(const struct view *v,
         output_number(o, j->priority);
         output_number(o, j->n_failures + (state == DRMQ_JOB_RUNNING));
         output_number(o, j->n_deliveries);
+        output_number_if_known(o, state != DRMQ_JOB_DEAD, n_snoozes);
         output_time(o, state == DRMQ_JOB_DEAD ? 0 : j->time_ms);
         output_time(o, state == DRMQ_JOB_DEAD ? j->time_ms : 0);
         output_text(o, j->member_name[0] ? j->member_name : NULL);
@@ -126,14 +129,17 @@ static bool put_job(const struct view *v,
         return is_complete;
 }
 
-static int
-show_page(const struct view *v, enum drmq_job_state state, const struct drmq_job *jobs, size_t n) {
+static int show_page(const struct view *v,
+                     enum drmq_job_state state,
+                     const struct drmq_job *jobs,
+                     const uint32_t *n_snoozes,
+                     size_t n) {
         _cleanup_(output_freep) struct output *o = NULL;
 
         if (output_new(job_columns, ELEMENTSOF(job_columns), OUTPUT_ROWS, &o) < 0)
                 return log_oom();
         for (size_t i = 0; i < n; i++)
-                if (!put_job(v, o, state, jobs + i))
+                if (!put_job(v, o, state, jobs + i, n_snoozes[i]))
                         return log_oom();
         return view_show(v, o);
 }
@@ -145,7 +151,7 @@ static int jobs_list(char **args, _unused_ size_t n_args, void *userdata) {
         char text[JOB_CURSOR_SIZE];
         enum drmq_job_state state;
         uint64_t n_shown = 0;
-        size_t n_unjoined = 0;
+        struct job_list_extras extras = {};
         int has_more = 1;
 
         if (!arg_job_state || job_state_parse(arg_job_state, &state) < 0) {
@@ -164,16 +170,16 @@ static int jobs_list(char **args, _unused_ size_t n_args, void *userdata) {
                 int r;
 
                 has_more = client_list_jobs(
-                        v->client, args[0], args[1], state, &cursor, n_max, &jobs, &n, &n_unjoined);
+                        v->client, args[0], args[1], state, &cursor, n_max, &jobs, &n, &extras);
                 if (has_more < 0)
                         return connect_error(v->client, has_more, "Cannot list jobs");
-                r = n > 0 || n_shown == 0 ? show_page(v, state, jobs, n) : 0;
+                r = n > 0 || n_shown == 0 ? show_page(v, state, jobs, extras.n_snoozes, n) : 0;
                 if (r < 0)
                         return r;
                 n_shown += n;
         }
-        if (n_unjoined > 0)
-                log_warning(UNJOINED_WARNING, args[0], n_unjoined, args[1]);
+        if (extras.n_unjoined > 0)
+                log_warning(UNJOINED_WARNING, args[0], extras.n_unjoined, args[1]);
         if (has_more)
                 log_notice("There may be more jobs. Continue with --cursor %s",
                            job_cursor_format(&cursor, text));
@@ -204,6 +210,7 @@ static int jobs_show(char **args, _unused_ size_t n_args, void *userdata) {
                 { "Task", "task", OUTPUT_TEXT },
                 { "State", "state", OUTPUT_TEXT },
                 { "Attempts", "attempts", OUTPUT_NUMBER },
+                { "Snoozes", "snoozes", OUTPUT_NUMBER },
                 { "Dead letters retried", "retries", OUTPUT_NUMBER },
                 { "Worker", "worker", OUTPUT_TEXT },
                 { "Sent", "sent_time", OUTPUT_TIME },
@@ -238,6 +245,7 @@ static int jobs_show(char **args, _unused_ size_t n_args, void *userdata) {
         output_text(o, d.task);
         output_text(o, d.state);
         output_number(o, d.attempts);
+        output_number_if_known(o, d.is_pending, d.n_snoozes);
         output_number(o, d.n_retries);
         output_text(o, d.worker);
         output_time(o, d.sent_ms);

@@ -18,7 +18,7 @@
 #include "api/send-id.h"
 #include "api/sqs-messages.h"
 #include "base/alloc.h"
-#include "base/text/parse.h"
+#include "base/queue-scope.h"
 #include "client/leaser.h"
 #include "client/once.h"
 #include "client/result-wait.h"
@@ -482,7 +482,13 @@ static int receipts_start(drmq_client *c,
 
 _public_ int
 drmq_receive(drmq_client *c, const struct drmq_receive_request *q, drmq_operation **ret) {
-        return operation_receive(c, /* receipts= */ NULL, 0, q, /* confirms_from= */ 0, ret);
+        return operation_receive(c,
+                                 /* receipts= */ NULL,
+                                 0,
+                                 q,
+                                 /* confirms_from= */ 0,
+                                 (struct queue_limits){},
+                                 ret);
 }
 
 _public_ int drmq_acknowledge_and_receive(drmq_client *c,
@@ -490,7 +496,8 @@ _public_ int drmq_acknowledge_and_receive(drmq_client *c,
                                           size_t n,
                                           const struct drmq_receive_request *q,
                                           drmq_operation **ret) {
-        return operation_receive(c, receipts, n, q, /* confirms_from= */ 0, ret);
+        return operation_receive(
+                c, receipts, n, q, /* confirms_from= */ 0, (struct queue_limits){}, ret);
 }
 
 /* The acknowledgements go first, in the same write, so the leader logs both in one entry. As a request of their own,
@@ -500,6 +507,7 @@ int operation_receive(drmq_client *c,
                       size_t n,
                       const struct drmq_receive_request *q,
                       uint32_t confirms_from,
+                      struct queue_limits limits,
                       drmq_operation **ret) {
         const struct receipts_config extras = { .on_done = operation_relink };
         char name[SHARER_NAME_MAX + 1], host[65] = "";
@@ -540,6 +548,7 @@ int operation_receive(drmq_client *c,
                                .lease_ms = (uint32_t) (q->lease_usec / USEC_PER_MSEC),
                                .tries = q->n_tries,
                                .confirms_from = confirms_from,
+                               .limits = limits,
                                .wait_usec = q->wait_usec,
                                .timeout_usec = c->timeout_usec,
                        },
@@ -578,6 +587,10 @@ void operation_stop_waiting(drmq_operation *op) {
 
 bool client_ends_receives(const drmq_client *c) {
         return roster_feature_level(c->roster) >= ROSTER_LEVEL_RECEIVE;
+}
+
+bool client_has_queue_limits(const drmq_client *c) {
+        return roster_feature_level(c->roster) >= FEATURE_LEVEL_QUEUE_SETTINGS;
 }
 
 bool client_is_returning(const drmq_client *c) {
@@ -652,10 +665,9 @@ _public_ int drmq_receipts_settle(drmq_client *c,
                                   uint64_t delay_usec,
                                   drmq_operation **ret) {
         static const enum settle_kind kinds[] = {
-                [DRMQ_OUTCOME_ACK] = SETTLE_ACK,
-                [DRMQ_OUTCOME_NACK] = SETTLE_NACK,
-                [DRMQ_OUTCOME_RELEASE] = SETTLE_RELEASE,
-                [DRMQ_OUTCOME_REJECT] = SETTLE_REJECT,
+                [DRMQ_OUTCOME_ACK] = SETTLE_ACK,         [DRMQ_OUTCOME_NACK] = SETTLE_NACK,
+                [DRMQ_OUTCOME_RELEASE] = SETTLE_RELEASE, [DRMQ_OUTCOME_REJECT] = SETTLE_REJECT,
+                [DRMQ_OUTCOME_SNOOZE] = SETTLE_SNOOZE,
         };
 
         assert_return(c && receipts && ret, -EINVAL);
@@ -697,7 +709,9 @@ int operation_nack(drmq_client *c,
                                                 .disables_breaker = nack->disables_breaker };
 
         return receipts_start(c,
-                              nack->is_rejected ? SETTLE_REJECT : SETTLE_NACK,
+                              nack->is_rejected  ? SETTLE_REJECT
+                              : nack->is_snoozed ? SETTLE_SNOOZE
+                                                 : SETTLE_NACK,
                               receipts,
                               n,
                               nack->delay_usec,
@@ -810,6 +824,14 @@ bool operation_awaits_start(const drmq_operation *op, size_t i) {
         return leaser_awaits_start(op->leaser, i);
 }
 
+uint32_t operation_snoozes(const drmq_operation *op, size_t i) {
+        return operation_fallback(op) ? 0 : leaser_message(op->leaser, i)->n_snoozes;
+}
+
+bool operation_is_limited(const drmq_operation *op, size_t i) {
+        return !operation_fallback(op) && leaser_message(op->leaser, i)->is_limited;
+}
+
 bool operation_is_cancelled(const drmq_operation *op, size_t i) {
         return op->receipts && receipts_is_cancelled(op->receipts, i);
 }
@@ -852,6 +874,7 @@ void operation_job_report(const drmq_operation *op, struct job_report *ret) {
                 .size = w->value.size,
                 .exit_status = w->exit_status,
                 .attempt = w->attempt,
+                .n_snoozes = w->n_snoozes,
                 .status = w->status ?: "",
                 .last_error = w->last_error ?: "",
         };

@@ -65,12 +65,15 @@ const struct setting_def group_setting_defs[] = {
         { DRMQ_GROUP_PER_KEY, SETTING_COUNT, 1, 65536, 8, SETTING_LIMIT,
           "per-key", "per_key",
           .help = "limit for the messages of one key in progress, or none; 1 keeps each key in order" },
-        { DRMQ_GROUP_RATE, SETTING_RATE, 1, 10000000, 8, SETTING_LIMIT | SETTING_DIVIDED,
+        { DRMQ_GROUP_RATE, SETTING_RATE, 1, 10000000, 8, SETTING_LIMIT | SETTING_DIVIDED | SETTING_QUEUE,
           "rate", "rate", .second_max = DAY_MS,
-          .help = "limit for the deliveries to the whole group, such as 10/s or 100/15min, or none" },
-        { DRMQ_GROUP_CONCURRENCY, SETTING_COUNT, 1, UINT32_MAX - 1, 8, SETTING_LIMIT | SETTING_DIVIDED,
+          .help = "limit for the deliveries to all workers together, such as 10/s or 100/15min, or none" },
+        { DRMQ_GROUP_CONCURRENCY, SETTING_COUNT, 1, UINT32_MAX - 1, 8, SETTING_LIMIT | SETTING_DIVIDED | SETTING_QUEUE,
           "concurrency", "concurrency",
-          .help = "limit for the messages in progress in the whole group, or none" },
+          .help = "limit for the messages in progress at all workers together, or none" },
+        { DRMQ_GROUP_FAIR, SETTING_SWITCH, 1, 1, 12, SETTING_LIMIT | SETTING_QUEUE | SETTING_BARE,
+          "fair", "fair", .choices = (const char *const[]){ "on", "off", NULL },
+          .help = "let keys take turns, so that the backlog of one does not delay the others" },
 };
 /* clang-format on */
 

@@ -31,6 +31,8 @@ enum setting_flags {
         SETTING_JOIN = 1 << 5,    /* a worker requests it when it joins */
         SETTING_LIMIT = 1 << 6,   /* a worker may store it; may be DRMQ_GROUP_OFF */
         SETTING_DIVIDED = 1 << 7, /* each shard gets a share */
+        SETTING_QUEUE = 1 << 9,   /* one queue of a group can have its own (base/queue-scope.h) */
+        SETTING_BARE = 1 << 10,   /* a switch whose option needs no value */
 };
 
 struct setting_def {
@@ -48,6 +50,12 @@ struct setting_def {
         /* The JSON field of a range's end, or of a flag that stands for forever. */
         const char *second_json;
         uint32_t second_max, second_default;
+};
+
+/* The rate and the concurrency that a worker supplies for its queue, if any. */
+struct queue_limits {
+        struct drmq_group_setting settings[2];
+        size_t n;
 };
 
 /* In the order in which they are shown. */

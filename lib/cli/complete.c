@@ -109,7 +109,7 @@ static void complete_option(const char *typed, const struct options *o) {
         puts("words");
         for (const struct option_spec *s = o->specs; s < o->specs + o->n_specs; s++) {
                 (void) snprintf(word, sizeof(word), "--%s", s->name);
-                offer(typed, word, s->argument ? "=" : "", s->help);
+                offer(typed, word, option_needs_value(s->argument) ? "=" : "", s->help);
                 if (s->id < OPTION_LONG(0))
                         offer(typed, (char[]){ '-', (char) s->id, '\0' }, "", s->help);
         }

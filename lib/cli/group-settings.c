@@ -8,7 +8,7 @@
 #include "base/alloc.h"
 #include "base/text/format.h"
 #include "base/logging.h"
-#include "base/text/parse.h"
+#include "base/queue-scope.h"
 
 const char *group_source_name(enum drmq_group_source source) {
         static const char *const names[] = { NULL, "administrator", "worker", "kafka" };
@@ -101,6 +101,7 @@ int group_setting_parse(const struct options *o,
         bool is_on;
 
         *ret = (struct drmq_group_setting){ .key = key, .value = DRMQ_GROUP_OFF };
+        value = value ?: "on"; /* SETTING_BARE */
         if ((d->flags & SETTING_LIMIT) && strcasecmp(value, "none") == 0)
                 return 0;
         switch (d->type) {
@@ -208,7 +209,7 @@ int group_explain_throttle(drmq_client *c,
                            struct drmq_group_why *why,
                            char ret[static GROUP_SETTING_TEXT_MAX]) {
         struct drmq_group_setting settings[DRMQ_GROUP_KEYS];
-        char value[GROUP_SETTING_TEXT_MAX];
+        char value[GROUP_SETTING_TEXT_MAX], scope[SCOPE_SIZE];
         enum drmq_group_key key;
         int r;
 
@@ -219,12 +220,14 @@ int group_explain_throttle(drmq_client *c,
         r = drmq_group_throttle(c, group, topic, partition, &key);
         if (r <= 0)
                 return r;
-        r = drmq_group_settings(c, group, settings, ELEMENTSOF(settings));
+        (void) scope_format(scope, group, r > 1 ? topic : NULL);
+        r = drmq_group_settings(c, scope, settings, ELEMENTSOF(settings));
         if (r < 0 || settings[key].value == 0)
                 return r;
         (void) snprintf(ret,
                         GROUP_SETTING_TEXT_MAX,
-                        "the group's %s limit of %.40s",
+                        "the %s's %s limit of %.40s",
+                        scope_topic(scope) ? "queue" : "group",
                         group_setting_defs[key].name,
                         group_setting_format(value, settings + key));
         return 0;

@@ -73,7 +73,7 @@ static void print_option(FILE *f, const struct option_spec *s) {
                         "%s--%s%s%s",
                         s->id > 0 && s->id < OPTION_LONG(0) ? letter : "    ",
                         s->name,
-                        s->argument ? "=" : "",
+                        option_needs_value(s->argument) ? "=" : "",
                         s->argument ? s->argument : "");
         print_item(f, term, s->help);
 }

@@ -33,7 +33,9 @@ static bool spec_has_letter(const struct option_spec *s) {
 
 /* Makes an option known to getopt_long(). Returns its id, or 0 if the name is already known. */
 static int add_name(struct options *o, int id, const char *name, const char *argument) {
-        const int has_arg = argument ? required_argument : no_argument;
+        const int has_arg = option_needs_value(argument) ? required_argument
+                            : argument                   ? optional_argument
+                                                         : no_argument;
         size_t i;
 
         for (i = 0; o->long_options[i].name; i++)

@@ -47,6 +47,11 @@ struct option_spec {
                 completes; /* the kind of the value (cli/complete.h), if @argument does not name it */
 };
 
+/* An argument such as "[=on|off]" is optional, and must follow an equals sign. */
+static inline bool option_needs_value(const char *argument) {
+        return argument && strncmp(argument, "[=", 2) != 0;
+}
+
 struct options;
 
 /* An option of one verb. Other verbs may give the name another meaning, but must agree on whether it has a value.

@@ -14,7 +14,7 @@ static inline const char *setting_argument(const struct setting_def *d) {
                 [SETTING_RATE] = "RATE",
         };
 
-        return names[d->type];
+        return d->flags & SETTING_BARE ? "[=on|off]" : names[d->type];
 }
 
 /* Returns the option that changes a setting. Its completions are stored in @words, which must outlive it. */
@@ -29,9 +29,9 @@ setting_option(const struct setting_def *d,
         (void) snprintf(words + n,
                         SETTING_TEXT_MAX - n,
                         "%sdefault",
-                        d->flags & SETTING_FOREVER ? "forever|"
-                        : d->flags & SETTING_LIMIT ? "none|"
-                                                   : "");
+                        d->flags & SETTING_FOREVER                ? "forever|"
+                        : d->flags & SETTING_LIMIT && !d->choices ? "none|"
+                                                                  : "");
         return (struct verb_option){ d->name, setting_argument(d), d->help,
                                      words,   .parse = parse,      .key = (int) d->key };
 }

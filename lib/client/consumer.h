@@ -107,6 +107,8 @@ struct consumer_message {
         int64_t deliver_at_ms; /* groups get it then; 0: at once, or a member has it now */
         int64_t expires_at_ms; /* 0: never */
         uint8_t priority;      /* as stored */
+        bool is_limited;       /* these two: of a receive, as in GroupDelivery */
+        uint32_t n_snoozes;
         struct record record;
         /* For drmq_message_header(): the index of the header that it returned last (high half) and
          * that header's position in record.headers (low half). One atomic word, so that several

@@ -45,7 +45,9 @@ add_run(struct haul *h, const struct haul_source *source, const Drmq__Proto__Gro
                 h->items[h->n++] = (struct haul_item){
                         .message = { .topic = source->topic,
                                      .partition = p->number,
-                                     .delivery = d->delivery },
+                                     .delivery = d->delivery,
+                                     .is_limited = d->is_limited,
+                                     .n_snoozes = d->n_snoozes },
                         .receipt = { p->shard,
                                      { p->id,
                                        d->group_id,

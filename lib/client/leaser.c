@@ -241,6 +241,7 @@ static int leg_send(struct leg *g, usec_t now) {
                 new (Drmq__Proto__GroupJoinPartition *, g->n_places);
         struct leaser *v = g->leaser;
         const struct cached_topic *t = topic_cache_find(v->topics, v->config.topic);
+        Drmq__Proto__GroupStoredSetting limits[2], *limit_pointers[] = { limits, limits + 1 };
 
         if (!partitions || !pointers)
                 return -ENOMEM;
@@ -266,6 +267,14 @@ static int leg_send(struct leg *g, usec_t now) {
         m.max_bytes = RESPONSE_BYTES;
         m.is_paused = g->why_paused != NULL;
         m.looks_ahead = g->looks_ahead;
+        m.queue_setting = limit_pointers;
+        m.n_queue_setting = v->config.limits.n;
+        for (size_t i = 0; i < m.n_queue_setting; i++) {
+                drmq__proto__group_stored_setting__init(limits + i);
+                limits[i].key = v->config.limits.settings[i].key;
+                limits[i].value = v->config.limits.settings[i].value;
+                limits[i].second = v->config.limits.settings[i].second;
+        }
 
         g->retry_usec = usec_add(now, RETRY_USEC);
         g->call.patience_usec = m.wait_ms * USEC_PER_MSEC;

@@ -57,6 +57,10 @@ static void on_part_done(
         } else if (r >= 0 && t->has_reason && !m->has_reason) {
                 r = -EOPNOTSUPP;
                 text = "the messages were nacked without the reason: reasons" ROSTER_LEVEL_JOBS_ERROR;
+        } else if (t->kind == SETTLE_SNOOZE &&
+                   (c->code == DRMQ_ERROR_MALFORMED || c->code == DRMQ_ERROR_UNKNOWN_TYPE)) {
+                r = -EOPNOTSUPP;
+                text = "snoozing needs feature level 12 (see drmqctl nodes)";
         } else if (c->code == DRMQ_ERROR_UNKNOWN_TYPE)
                 text = c->type == FRAME_STEP_STORE ? STEP_LEVEL_ERROR
                        : c->type == FRAME_RESULT_STORE

@@ -11,6 +11,7 @@
  *      would be given messages for as long as the client's connection lasts.
  */
 
+#include "base/settings.h"
 #include "client/receipts.h"
 
 struct receiver_config {
@@ -18,8 +19,9 @@ struct receiver_config {
         const char *name; /* of the member, for people */
         uint32_t n_max;   /* 1 to RECEIPTS_MAX */
         uint32_t lease_ms;
-        uint32_t tries;         /* of the group; 0: unchanged */
-        uint32_t confirms_from; /* as in GroupJoinRequest */
+        uint32_t tries;             /* of the group; 0: unchanged */
+        uint32_t confirms_from;     /* as in GroupJoinRequest */
+        struct queue_limits limits; /* only client/leaser.h can supply them */
         usec_t wait_usec;
         usec_t timeout_usec; /* of each request */
 };

@@ -63,6 +63,7 @@ static void on_result(struct result_wait *w, const Drmq__Proto__ResultGetRespons
                 w->result = (int) m->state;
                 w->exit_status = m->exit_status;
                 w->attempt = m->attempt;
+                w->n_snoozes = m->n_snoozes;
                 w->status = mem_strdup(m->status);
                 w->last_error = mem_strdup(m->last_error);
                 w->value = slice_ref(w->call.body);

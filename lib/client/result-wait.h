@@ -17,7 +17,7 @@ struct result_wait {
         int result; /* -EINPROGRESS; a ResultState; an error, which the text describes */
         char text[CALL_TEXT_MAX];
         struct slice value;
-        uint32_t exit_status, attempt;
+        uint32_t exit_status, attempt, n_snoozes;
         char *status, *last_error; /* as in ResultGetResponse; NULL without memory */
 
         struct call call;

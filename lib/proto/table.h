@@ -121,6 +121,7 @@ enum settle_kind {
         SETTLE_ABANDON = 6, /* like SETTLE_NACK, but without a delay */
         SETTLE_DELETE =
                 7, /* like SETTLE_ACK, but also if the lease has ended and nobody has the message */
+        SETTLE_SNOOZE = 8, /* like SETTLE_NACK, but it is no failure; needs feature level 12 */
         _SETTLE_KIND_MAX,
 };
 

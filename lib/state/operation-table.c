@@ -9,6 +9,7 @@
 #include "state/groups/group-receive.h"
 #include "state/groups/job-progress.h"
 #include "state/groups/group-slots.h"
+#include "state/groups/group-stored.h"
 #include "state/groups/jobs-moved.h"
 #include "state/groups/last-use.h"
 #include "state/groups/stalls.h"
@@ -18,6 +19,11 @@
 
 static int apply_access(struct state *s, struct operation *op) {
         return access_apply(&s->access, op->rest);
+}
+
+static int apply_topic_delete(struct state *s, struct operation *op) {
+        stored_forget_workers(s, op->name);
+        return state_apply_topic_delete(s, op);
 }
 
 static int apply_cold(struct state *s, struct operation *op) {
@@ -142,7 +148,7 @@ static const struct operation_type admin_rows[] = {
                 .text = "create {name}: {number} partition(s), ids from {id}" },
         [ADMIN_TOPIC_EXTEND] = { FEATURE_LEVEL_MIN, state_apply_topic, { NAME(name), ULEB(number), ULEB(id) },
                 .text = "extend {name}: {number} partition(s), ids from {id}" },
-        [ADMIN_TOPIC_DELETE] = { FEATURE_LEVEL_MIN, state_apply_topic_delete, { NAME(name) }, .text = "delete {name}" },
+        [ADMIN_TOPIC_DELETE] = { FEATURE_LEVEL_MIN, apply_topic_delete, { NAME(name) }, .text = "delete {name}" },
         [ADMIN_TOPIC_RENAME] = { FEATURE_LEVEL_ORPHANS, state_apply_topic_rename, { NAME(name), STRING(text, TOPIC_NAME_MAX) },
                 .text = "rename {name} to {text}" },
         [ADMIN_PARTITION_DROP] = { FEATURE_LEVEL_MIN, state_apply_drop, { ULEB(partition_id) },
@@ -331,6 +337,10 @@ static const struct operation_type group_rows[] = {
                 .text = "forget schedule {id}" },
         [GROUP_OP_LIMITS] = { FEATURE_LEVEL_GROUP_LIMITS, group_limits_apply, { NAME(group) },
                 .text = "settings of group {group}: ", .describe = text_of_limits, .has_result = true },
+        [GROUP_OP_FAIR_LIMITS] = { FEATURE_LEVEL_QUEUE_SETTINGS, group_limits_apply, { U8(flag), NAME(group) },
+                .text = "settings of group {group}: fair {flag}, ", .describe = text_of_limits, .has_result = true },
+        [GROUP_OP_BIND] = { FEATURE_LEVEL_QUEUE_SETTINGS, group_apply_bind, { NAME(group), ULEB(id) },
+                .text = "the settings of {group} apply to partition {id}", .has_result = true },
         [GROUP_OP_SLOTS] = { FEATURE_LEVEL_SLOTS, group_slots_apply, { NAME(group), U8(kind), ULEB(index), ULEB(number), ULEB(duration_ms) },
                 .text = "group {group} has {number} slots, version {index}, kind {kind}, full in {duration_ms} ms", .has_result = true },
         [GROUP_OP_KEY_WINDOW] = { FEATURE_LEVEL_IDS, key_window_apply, { ULEB(number), ULEB(duration_ms), ULEB(time_ms) },

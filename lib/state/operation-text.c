@@ -337,6 +337,7 @@ int text_of_outcome(struct operation_text *t, struct operation *op) {
                 [OUTCOME_SKIP] = "skipped: aborted or a marker",
                 [OUTCOME_DELETE] = "deleted",
                 [OUTCOME_DECLINE] = "declined",
+                [OUTCOME_SNOOZE] = "snoozed",
         };
         const unsigned kind = op->kind & ~OUTCOME_FOR_BATCHES;
 

@@ -8,6 +8,7 @@
 #include "state/groups/job-progress.h"
 #include "state/groups/last-use.h"
 #include "state/groups/position-metadata.h"
+#include "state/groups/snoozes.h"
 #include "state/groups/stalls.h"
 #include "state/groups/starts.h"
 #include "state/state.h"
@@ -88,6 +89,8 @@ static const struct section sections[] = {
         { 96, job_rules_are_used, job_rules_encode, job_rules_decode },
         { 110, step_marks_are_used, step_marks_encode, step_marks_decode },
         { 111, stalls_are_used, stalls_encode, stalls_decode },
+        { 117, queue_limits_are_used, queue_limits_encode, queue_limits_decode },
+        { 118, snoozes_are_used, snoozes_encode, snoozes_decode },
         { 0 },
 };
 

@@ -5,6 +5,8 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/queue-scope.h"
+#include "base/settings.h"
 #include "base/text/job-result.h"
 #include "drmqd/core/cluster/acl-change.h"
 #include "drmqd/core/conn/auth.h"
@@ -427,6 +429,31 @@ void check_group_change(struct check *k, const void *message) {
         }
 }
 
+/* Whether a sender turns on fair turns, as the first MessageGroupId of an SQS queue does. */
+static bool
+is_sender_of_queue(struct check *k, const Drmq__Proto__GroupAlterRequest *q, const char *group) {
+        return streq(group, QUEUE_GROUP) && q->is_worker && q->n_setting == 1 &&
+               q->setting[0]->key == DRMQ_GROUP_FAIR && q->setting[0]->value == 1 &&
+               grants_rights(&k->grants, RESOURCE_TOPIC, scope_topic(q->group)) & RIGHT_WRITE;
+}
+
+/* The workers of a queue may supply its settings. */
+static void check_queue_alter(struct check *k, const Drmq__Proto__GroupAlterRequest *q) {
+        const char *topic = scope_topic(q->group);
+        const unsigned right = q->n_setting > 0 ? RIGHT_ALTER_CONFIGS : RIGHT_DESCRIBE;
+        char group[SCOPE_SIZE];
+
+        if (is_sender_of_queue(k, q, scope_group(q->group, group)) ||
+            (q->is_worker && grants_rights(&k->grants, RESOURCE_TOPIC, topic) &
+                                     grants_group_rights(&k->grants, group, topic) & RIGHT_READ))
+                return;
+        need(k, RIGHT_DESCRIBE, RESOURCE_TOPIC, topic);
+        if (is_settled(k, right) || grants_rights(&k->grants, RESOURCE_GROUP, group) & right)
+                return;
+        q->group[strlen(group)] = '\0'; /* the error borrows the name, and the request ends here */
+        deny(k, right, RESOURCE_GROUP, q->group);
+}
+
 /* A worker needs the manage right too: a limit covers all topics of the group, and outlives the worker. */
 void check_group_alter(struct check *k, const void *message) {
         const Drmq__Proto__GroupAlterRequest *q = message;
@@ -444,6 +471,8 @@ void check_group_alter(struct check *k, const void *message) {
 
         if (q->queue[0] && q->n_setting == 0)
                 need(k, RIGHT_MANAGE, RESOURCE_TOPIC, q->queue);
+        else if (scope_topic(q->group))
+                check_queue_alter(k, q);
         else if (q->group[0] || q->n_setting > 0) /* the handler filters the list of groups */
                 need(k,
                      q->n_setting > 0 ? RIGHT_ALTER_CONFIGS : RIGHT_DESCRIBE,

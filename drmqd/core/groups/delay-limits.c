@@ -7,15 +7,20 @@
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/node/core.h"
 
-/* Returns a group of the partition with at least an average share of the failed messages, or NULL. Other
+/* Returns a group of the partition with at least an average share of the failed or snoozed messages, or NULL. Other
  * partitions stay writable, so that one broken consumer does not stop the whole shard. */
-static const struct group *find_failing_group(const struct state *s, uint64_t partition_id) {
+static const struct group *
+find_failing_group(const struct state *s, uint64_t partition_id, bool are_snoozed) {
         const struct partition *p = state_partition(s, partition_id);
         const struct groups *gs = &s->groups;
+        const uint64_t total = are_snoozed ? gs->n_snoozed : gs->n_failed;
 
-        for (const struct group *g = p ? groups_first_of(gs, p) : NULL; g; g = group_next_of(g))
-                if (g->n_failed > 0 && g->n_failed >= gs->n_failed / gs->n_failing)
+        for (const struct group *g = p ? groups_first_of(gs, p) : NULL; g; g = group_next_of(g)) {
+                const uint64_t n = are_snoozed ? g->n_snoozed : g->n_failed - g->n_snoozed;
+
+                if (n > 0 && n >= total / gs->n_failing)
                         return g;
+        }
         return NULL;
 }
 
@@ -25,6 +30,7 @@ bool delay_limits_reject(const struct broker *b,
                          uint64_t partition_id,
                          int64_t not_before_ms) {
         const uint64_t n_delayed = groups_n_delayed(&s->state->groups);
+        const uint64_t n_snoozed = s->state->groups.n_snoozed;
         const uint64_t n_failed = s->state->groups.n_failed;
         const struct group *g;
 
@@ -41,7 +47,25 @@ bool delay_limits_reject(const struct broker *b,
                 return true;
         }
 
-        g = n_failed >= b->failed_max ? find_failing_group(s->state, partition_id) : NULL;
+        g = n_snoozed >= b->delayed_max
+                    ? find_failing_group(s->state, partition_id, /* are_snoozed= */ true)
+                    : NULL;
+        if (g && r)
+                request_fail(r,
+                             DRMQ_ERROR_BUSY,
+                             "Too many snoozed messages: shard %" PRIu64 " has %" PRIu64
+                             ", and limits.delayed is %" PRIu64
+                             ". Let group %s finish some, or raise the limit",
+                             s->number,
+                             n_snoozed,
+                             b->delayed_max,
+                             g->name);
+        if (g)
+                return true;
+
+        g = n_failed >= b->failed_max
+                    ? find_failing_group(s->state, partition_id, /* are_snoozed= */ false)
+                    : NULL;
         if (g && r)
                 request_fail(r,
                              DRMQ_ERROR_BUSY,

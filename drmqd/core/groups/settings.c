@@ -19,7 +19,7 @@
 /* A round that has logged or requested something is checked after this time. */
 #define RETRY_USEC USEC_PER_SEC
 #define CALL_USEC (5 * USEC_PER_SEC)
-#define LOGGED_PER_ROUND_MAX 4096u
+#define LOGGED_PER_ROUND_MAX 12288u /* operations */
 /* A round visits all groups and queues, so the pause after it grows with their number. Requests do not wait for it. */
 #define PAUSE_USEC_PER_OBJECT 200u
 #define PAUSE_USEC_MAX (5 * USEC_PER_SEC)
@@ -120,6 +120,7 @@ static struct group_rules rules_stored(const struct state *metadata, const char 
         const struct stored backoff = stored_get(metadata, group, DRMQ_GROUP_BACKOFF);
         const struct stored breaker = stored_get(metadata, group, DRMQ_GROUP_BREAKER);
         const struct stored rate = stored_get(metadata, group, DRMQ_GROUP_RATE);
+        const struct stored fair = stored_get(metadata, group, DRMQ_GROUP_FAIR);
 
         return (struct group_rules){
                 .lease_ms = stored_get(metadata, group, DRMQ_GROUP_LEASE).value,
@@ -131,6 +132,7 @@ static struct group_rules rules_stored(const struct state *metadata, const char 
                 .concurrency = limit_of(stored_get(metadata, group, DRMQ_GROUP_CONCURRENCY)),
                 .rate = limit_of(rate),
                 .period_ms = rate.second,
+                .fair = fair.value == DRMQ_GROUP_OFF ? FAIR_OFF : fair.value,
         };
 }
 
@@ -142,19 +144,20 @@ static bool rules_have_limit(const struct group_rules *r) {
         return r->rate > 0 || r->concurrency > 0;
 }
 
-/* Logs the group's rules. If @only_if_changed, it returns false instead if the shard has them. */
-static bool log_rules(struct broker *b,
-                      struct shard *s,
-                      const char *group,
-                      const uint64_t *ids,
-                      size_t n,
-                      bool only_if_changed) {
+/* Logs the rules of a scope, unless @only_if_changed is set and the shard has them. Returns the number of operations. */
+static size_t log_rules(struct broker *b,
+                        struct shard *s,
+                        const char *group,
+                        const uint64_t *ids,
+                        size_t n,
+                        bool only_if_changed) {
         const struct group_pool *p = group_pool_find(&s->state->groups, group);
         struct group_rules rules = rules_stored(broker_metadata_state(b), group);
         const uint32_t concurrency = rules.concurrency;
         const bool has_slots =
                 broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_SLOTS;
         uint32_t n_shards = 0;
+        size_t n_ops = 1;
 
         if (has_slots) {
                 rules.weight = rules.total_weight = rules.rate > 0;
@@ -170,7 +173,7 @@ static bool log_rules(struct broker *b,
         }
         if (p ? only_if_changed && memcmp(&rules, &p->rules, sizeof(rules)) == 0
               : rules_are_empty(&rules))
-                return false;
+                return 0;
 
         if (concurrency > 0 && concurrency < n_shards)
                 trace(b->tracer,
@@ -184,23 +187,61 @@ static bool log_rules(struct broker *b,
                       concurrency,
                       n_shards);
         group_write_limits(coordinator_write(s->coordinator), group, &rules);
+        /* A new pool has no slots until shard 0 grants them. */
         for (enum slot_kind k = 0; has_slots && k < _SLOT_KIND_MAX; k++)
-                if (group_rules_n_slots(&rules, k) >
-                    0) /* a new pool has none until shard 0 grants them */
+                if (group_rules_n_slots(&rules, k) > 0) {
                         group_write_slots(coordinator_write(s->coordinator),
                                           group,
                                           k,
                                           /* version= */ 0,
                                           0,
                                           0);
-        return true;
+                        n_ops++;
+                }
+        return n_ops;
+}
+
+size_t settings_log_queues(
+        struct broker *b, struct shard *s, const char *group, const uint64_t *ids, size_t n) {
+        const struct state *metadata = broker_metadata_state(b);
+        const struct topic *previous = NULL;
+        char scope[SCOPE_SIZE];
+        size_t n_ops = 0;
+
+        if (!stored_next_queue(metadata, group, /* previous= */ NULL))
+                return 0;
+        for (size_t i = 0; i < n; i++) {
+                const struct topic_partition *tp = state_topic_partition(metadata, ids[i]);
+                const struct group *g = groups_find(&s->state->groups, ids[i], group);
+
+                if (!tp || (g && g->limits.places[POOL_OF_TOPIC].pool) ||
+                    !scope_format(scope, group, tp->topic->name) ||
+                    !stored_has_any(metadata, scope))
+                        continue;
+
+                const struct group_rules rules = rules_stored(metadata, scope);
+
+                if (rules_are_empty(&rules))
+                        continue;
+                if (tp->topic != previous)
+                        n_ops += log_rules(b, s, scope, NULL, 0, /* only_if_changed= */ true);
+                previous = tp->topic;
+                group_write_bind(coordinator_write(s->coordinator), scope, ids[i]);
+                n_ops++;
+        }
+        return n_ops;
 }
 
 void settings_log(
         struct broker *b, struct shard *s, const char *group, const uint64_t *ids, size_t n) {
-        if (stored_has_any(broker_metadata_state(b), group) ||
-            group_pool_find(&s->state->groups, group))
-                (void) log_rules(b, s, group, ids, n, /* only_if_changed= */ false);
+        const struct topic *t = state_topic(broker_metadata_state(b), scope_topic(group) ?: "");
+
+        if (log_rules(b, s, group, ids, n, /* only_if_changed= */ false) == 0)
+                return;
+        for (uint32_t i = 0; t && i < t->n_partitions; i++)
+                if (broker_shard_of(b, t->partitions[i]) == s->number)
+                        group_write_bind(
+                                coordinator_write(s->coordinator), group, t->partitions[i]->id);
 }
 
 /* Returns whether it has logged anything. */
@@ -218,12 +259,14 @@ static bool log_changes(struct settings_sync *y) {
         }
         for (struct map_node *i = map_first(&gs->pools.named); i && n < LOGGED_PER_ROUND_MAX;
              i = map_next(i)) {
-                const char *name = CONTAINER_OF(i, struct group, limits.in_named)->name;
+                const struct group *g = CONTAINER_OF(i, struct group, limits.in_named);
+                const char *name = g->name;
 
                 if (!streq(name, previous) && !group_pool_find(gs, name) &&
                     stored_has_any(metadata, name))
                         n += log_rules(
                                 y->broker, y->shard, name, NULL, 0, /* only_if_changed= */ true);
+                n += settings_log_queues(y->broker, y->shard, name, &g->partition->id, 1);
                 previous = name;
         }
         /* Only a pool can return slots. A restored shard can lack it, if its copy is older than that of shard 0. */
@@ -329,9 +372,11 @@ static void find_topic_changes(const struct settings_sync *y, struct report *x) 
         MAP_FOREACH(&gs->pools.by_name, n) {
                 const struct group_pool *p = CONTAINER_OF(n, struct group_pool, by_name);
 
-                LIST_FOREACH(&p->groups, g, struct group, limits.in_pool) {
+                if (scope_topic(p->name))
+                        continue;
+                LIST_FOREACH(&p->places, place, struct pool_place, in_pool) {
                         const struct topic_partition *tp =
-                                state_topic_partition(metadata, g->partition->id);
+                                state_topic_partition(metadata, place->group->partition->id);
 
                         if (rules_have_limit(&p->rules) && tp && tp->number == 0 &&
                             !stored_has_topic(metadata, p->name, tp->id))

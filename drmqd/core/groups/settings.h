@@ -27,8 +27,12 @@ struct settings_sync *settings_sync_free(struct settings_sync *y);
 void settings_sync_settle(struct settings_sync *y);
 
 /* Adds the group's settings to the coordinator's next entry, unless it has none here or on shard 0. @ids:
- * partitions that the group is about to join. */
+ * partitions that the group is about to join. @group may be the scope of a queue. */
 void settings_log(
+        struct broker *b, struct shard *s, const char *group, const uint64_t *ids, size_t n);
+/* Adds the settings of the group's queues for those of @ids that lack them. It must follow the operations that create
+ * the group there. Returns the number of operations. */
+size_t settings_log_queues(
         struct broker *b, struct shard *s, const char *group, const uint64_t *ids, size_t n);
 /* Writes the operations of shard 0 for the topics that @q adds and removes. */
 void settings_write_topics(struct byte_writer *w, const Drmq__Proto__GroupAlterRequest *q);

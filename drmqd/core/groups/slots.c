@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "base/queue-scope.h"
 #include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/settings.h"
@@ -49,7 +50,8 @@ struct deferred {
         struct request *request;
         void (*handler)(struct request *r);
         usec_t deadline_usec;
-        char group[TOPIC_NAME_MAX + 1];
+        char scopes[_POOL_KIND_MAX][SCOPE_SIZE]; /* those that have limits */
+        size_t n_scopes;
 };
 
 struct round {
@@ -149,15 +151,22 @@ static uint32_t ledger_share(struct ledger *l, uint32_t n_busy, bool is_short) {
 static bool pool_has_job(struct round *x, struct group_pool *p) {
         bool has_job = false;
 
-        LIST_FOREACH(&p->groups, g, struct group, limits.in_pool) {
+        LIST_FOREACH(&p->places, place, struct pool_place, in_pool) {
+                struct group *g = place->group;
+                const struct group_pool *t = g->limits.places[POOL_OF_TOPIC].pool;
+
                 if (g->limits.was_denied)
                         g->limits.denied_until_usec = usec_add(x->now_usec, POLLER_USEC);
                 g->limits.was_denied = false;
-                if (!has_job && (g->limits.is_queued || x->now_usec < g->limits.denied_until_usec))
-                        has_job = group_has_job(g);
+                if (!has_job &&
+                    (g->limits.queued_in || x->now_usec < g->limits.denied_until_usec) &&
+                    group_has_job(g)) {
+                        has_job = t == p ||
+                                  group_pool_room(t, shard_timer_ms(x->slots->shard)) > 0; /* I3 */
+                        x->must_poll = true;
+                }
                 x->n_visited++;
         }
-        x->must_poll |= has_job;
         return has_job;
 }
 
@@ -192,21 +201,24 @@ static struct demand pool_demand(struct round *x, struct group_pool *p, const st
         const bool has_job = (l->is_contended || l->own.n_slots < l->limit) && pool_has_job(x, p);
         const uint32_t n_slots = p->slots[l->kind].n;
         uint32_t n_needed;
+        bool keeps_turn;
 
         /* I3 */
+        if (n_slots == 0)
+                p->notes.n_spent_before_turn[l->kind] = p->notes.n_spent;
+        keeps_turn = has_job && p->notes.n_spent == p->notes.n_spent_before_turn[l->kind];
         if (l->kind == SLOT_CONCURRENCY)
                 return (struct demand){
                         .n_busy = (uint32_t) MIN(p->n_leased, (uint64_t) UINT32_MAX),
                         .is_short =
                                 has_job && group_pool_has_token(p, shard_timer_ms(x->slots->shard)),
+                        .keeps_turn = keeps_turn && scope_topic(p->name),
                 };
-        if (n_slots == 0)
-                p->notes.n_spent_before_turn = p->notes.n_spent;
         n_needed = pool_sample_rate(x, p, l->limit);
         return (struct demand){
                 .n_busy = MIN(MAX(n_needed, (uint32_t) has_job), n_slots),
                 .is_short = has_job && group_pool_is_dry(p),
-                .keeps_turn = has_job && p->notes.n_spent == p->notes.n_spent_before_turn,
+                .keeps_turn = keeps_turn,
         };
 }
 
@@ -280,8 +292,8 @@ pool_has_limit(const struct group_pool *p, const struct group_rules *limits, enu
 }
 
 static bool pool_has_work(const struct group_pool *p) {
-        LIST_FOREACH(&p->groups, g, struct group, limits.in_pool)
-                if (g->n_leased > 0 || group_has_job(g))
+        LIST_FOREACH(&p->places, x, struct pool_place, in_pool)
+                if (x->group->n_leased > 0 || group_has_job(x->group))
                         return true;
         return false;
 }
@@ -308,7 +320,7 @@ pool_keep(struct round *x, struct group_pool *p, const struct ledger *l, uint32_
 static bool pool_step(struct round *x, struct group_pool *p, enum slot_kind kind) {
         const struct group_rules limits = slots_limits(x->metadata, p->name);
         const struct pool_slots *slots = p->slots + kind;
-        const bool is_used = !list_is_empty(&p->groups) || x->now_usec < p->notes.awaited_usec;
+        const bool is_used = !list_is_empty(&p->places) || x->now_usec < p->notes.awaited_usec;
         _cleanup_(ledger_done) struct ledger l = { .kind = kind,
                                                    .limit = group_rules_n_slots(&limits, kind) };
         uint32_t n_used, n_wanted = 0, n_allowed;
@@ -326,7 +338,7 @@ static bool pool_step(struct round *x, struct group_pool *p, enum slot_kind kind
         n_used = MAX(slots->n, d.n_busy);
         if (slots->is_on && !l.has_own && !is_used && n_used == 0)
                 return true;
-        if (kind == SLOT_CONCURRENCY && !l.has_own && !list_is_empty(&p->groups) &&
+        if (kind == SLOT_CONCURRENCY && !l.has_own && !list_is_empty(&p->places) &&
             x->metadata->cluster.shards.n_nodes > 2)
                 p->notes.start_usec = usec_add(x->now_usec, REPORT_USEC);
         is_early = kind == SLOT_CONCURRENCY && x->now_usec < p->notes.start_usec;
@@ -359,7 +371,7 @@ void slots_write_requests(struct byte_writer *w, const Drmq__Proto__GroupAlterRe
         for (size_t i = 0; i < q->n_slots; i++) {
                 const Drmq__Proto__GroupSlots *v = q->slots[i];
 
-                if (group_name_is_valid(v->group) && v->new_version <= OFFSET_MAX)
+                if (scope_is_valid(v->group) && v->new_version <= OFFSET_MAX)
                         slots_write_request(
                                 w,
                                 &(struct slot_request){
@@ -432,9 +444,15 @@ static bool may_act(const struct slots *x) {
 
 static void resume_deferred(struct slots *x, usec_t now_usec) {
         LIST_FOREACH(&x->deferred, d, struct deferred, link) {
-                const struct group_pool *p = group_pool_find(&x->shard->state->groups, d->group);
+                bool has_shares = true;
 
-                if (may_act(x) && now_usec < d->deadline_usec && !(p && p->notes.has_share))
+                for (size_t i = 0; i < d->n_scopes; i++) {
+                        const struct group_pool *p =
+                                group_pool_find(&x->shard->state->groups, d->scopes[i]);
+
+                        has_shares &= p && p->notes.has_share;
+                }
+                if (may_act(x) && now_usec < d->deadline_usec && !has_shares)
                         continue;
                 list_remove(&d->link);
                 if (request_is_wanted(d->request))
@@ -448,12 +466,13 @@ static void resume_deferred(struct slots *x, usec_t now_usec) {
 static void round_run(struct round *x) {
         const struct groups *gs = &x->slots->shard->state->groups;
 
-        LIST_FOREACH(&x->slots->deferred, d, struct deferred, link) {
-                struct group_pool *p = group_pool_find(gs, d->group);
+        LIST_FOREACH(&x->slots->deferred, d, struct deferred, link)
+                for (size_t i = 0; i < d->n_scopes; i++) {
+                        struct group_pool *p = group_pool_find(gs, d->scopes[i]);
 
-                if (p)
-                        p->notes.awaited_usec = usec_add(x->now_usec, AWAIT_USEC);
-        }
+                        if (p)
+                                p->notes.awaited_usec = usec_add(x->now_usec, AWAIT_USEC);
+                }
         MAP_FOREACH(&gs->pools.by_name, n) {
                 struct group_pool *p = CONTAINER_OF(n, struct group_pool, by_name);
 
@@ -506,31 +525,40 @@ void slots_settle(struct slots *x) {
         x->seen_metadata_index = metadata_index;
 }
 
+/* Lets @d wait for the slots of the scope, if that has a limit. */
+static void deferred_add(struct deferred *d, struct slots *x, const char *scope) {
+        const struct group_rules limits = slots_limits(broker_metadata_state(x->broker), scope);
+        const struct group_pool *p = group_pool_find(&x->shard->state->groups, scope);
+
+        if (limits.concurrency == 0 && limits.rate == 0)
+                return;
+        if (!p || !pool_has_limit(p, &limits, SLOT_CONCURRENCY) ||
+            !pool_has_limit(p, &limits, SLOT_RATE))
+                settings_log(x->broker, x->shard, scope, /* ids= */ NULL, 0);
+        memcpy(d->scopes[d->n_scopes++], scope, strnlen(scope, TOPIC_NAME_MAX));
+}
+
 bool slots_await(struct request *r,
                  struct shard *s,
                  const char *group,
+                 const char *queue,
                  void (*handler)(struct request *r)) {
-        const struct group_rules limits = slots_limits(broker_metadata_state(r->broker), group);
-        const struct group_pool *p = group_pool_find(&s->state->groups, group);
+        struct deferred wanted = { .request = r, .handler = handler }, *d;
         struct slots *x = s->slots;
-        struct deferred *d;
 
-        if (r->awaited & AWAITED_SLOTS || (limits.concurrency == 0 && limits.rate == 0) || !x ||
-            !may_act(x))
+        if (r->awaited & AWAITED_SLOTS || !x || !may_act(x))
+                return false;
+        deferred_add(&wanted, x, group);
+        deferred_add(&wanted, x, queue);
+        if (wanted.n_scopes == 0)
                 return false;
         /* Without memory, the request only does not wait. */
         start_round_at(x, x->round_usec);
-        d = x->timer_usec != USEC_INFINITY ? new0(struct deferred, 1) : NULL;
+        d = x->timer_usec != USEC_INFINITY ? mem_dup(&wanted, sizeof(wanted)) : NULL;
         if (!d)
                 return false;
-        if (!p || !pool_has_limit(p, &limits, SLOT_CONCURRENCY) ||
-            !pool_has_limit(p, &limits, SLOT_RATE))
-                settings_log(r->broker, s, group, /* ids= */ NULL, 0);
         r->awaited |= AWAITED_SLOTS;
-        d->request = r;
-        d->handler = handler;
         d->deadline_usec = usec_add(io_now(s->io), AWAIT_USEC);
-        memcpy(d->group, group, strnlen(group, TOPIC_NAME_MAX));
         list_append(&x->deferred, &d->link);
         return true;
 }

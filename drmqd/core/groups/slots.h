@@ -9,7 +9,8 @@
  *  I2  A shard with work keeps the slots that no other one is short of. An idle one keeps at most an equal part, so that
  *      its failure cannot stop the others. After that, an idle group causes no writes.
  *  I3  A shard asks for concurrency only when it has a token, and keeps its turn at the rate until it has spent one.
- *      Two shards therefore never wait for each other's slots.
+ *      Two shards therefore never wait for each other's slots. In the same way, it asks for the slots of a whole group
+ *      only for topics that have room under their own limits, and keeps its turn at those until it has used it.
  */
 
 #include "drmqd/core/conn/request.h"
@@ -28,10 +29,12 @@ void slots_settle(struct slots *x);
 void slots_wake(struct slots *x);
 
 /* Defers a request once, for a short time, until the shard has the slots that it can get now. A worker's first request
- * then finds the group ready. Returns whether the request is deferred or has ended. */
+ * then finds the group ready. @group and @queue are scopes (base/queue-scope.h), or empty. Returns whether the request
+ * is deferred or has ended. */
 bool slots_await(struct request *r,
                  struct shard *s,
                  const char *group,
+                 const char *queue,
                  void (*handler)(struct request *r));
 /* Writes the operations of shard 0 for the slots that @q requests. */
 void slots_write_requests(struct byte_writer *w, const Drmq__Proto__GroupAlterRequest *q);

@@ -143,7 +143,7 @@ add_group(struct group_series *s, const struct shard *shard, struct group *g, bo
         s->values[VALUE_DEAD] += g->n_dead;
         s->values[VALUE_THROTTLED] +=
                 counts.n_ready > 0 &&
-                (g->limits.is_queued ||
+                (g->limits.queued_in ||
                  (group_limits_room(g, /* now_ms= */ 0) == 0 && receivers_count(shard, g) > 0));
         if (is_idle) /* I1 */
                 return;

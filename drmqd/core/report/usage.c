@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "drmqd/core/groups/queue-sync.h"
 #include "drmqd/core/shard/lag.h"
+#include "state/groups/snoozes.h"
 #include "state/groups/starts.h"
 
 /* Returns what the group is doing with its oldest unfinished message. */
@@ -15,7 +16,7 @@ static const char *oldest_state(const struct group *g) {
                 return "leased";
         if (w && w->state != WAITING_READY)
                 return w->state == WAITING_DYING ? "dying"
-                       : w->n_failures > 0       ? "backing-off"
+                       : waiting_has_failed(w)   ? "backing-off"
                                                  : "delayed";
         if (pending && offsets_has(pending, g->first_offset))
                 return "delayed";

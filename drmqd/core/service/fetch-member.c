@@ -12,6 +12,7 @@
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/shard/lag.h"
 #include "state/groups/attempts.h"
+#include "state/groups/snoozes.h"
 #include "state/groups/group-keys.h"
 
 /* A span is read if the member's next run begins within about this many bytes. A read of its own would scan
@@ -484,6 +485,8 @@ bool fetch_member_item_check(struct fetch *f,
                 if (f->is_receive) {
                         item->last = fetch_receive_run_last(l, UINT64_MAX);
                         item->has_crashed = fetch_receive_has_crashed(l);
+                        item->n_snoozes = snoozes_of(g, l->first);
+                        item->is_limited = group_has_concurrency(g);
                 }
                 item->n_resets = g->n_resets;
                 item->delivery = l->delivery;
@@ -535,6 +538,8 @@ size_t fetch_member_fill_deliveries(const struct fetch *f,
                         d->n_failures = item->n_failures;
                         d->awaits_start = item->awaits_start;
                         d->has_crashed = item->has_crashed;
+                        d->n_snoozes = item->n_snoozes;
+                        d->is_limited = item->is_limited;
                         pointers[n++] = d;
                 }
         }

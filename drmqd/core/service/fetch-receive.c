@@ -4,6 +4,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/fetch-internal.h"
 #include "state/groups/group-receive.h"
+#include "state/groups/snoozes.h"
 
 /* I3 of receivers.h. Returns the shard if the leases are still this request's to return, or NULL. */
 static struct shard *returning_shard(struct broker *b, const struct receive_outcome *outcome) {
@@ -61,6 +62,8 @@ uint64_t fetch_receive_run_last(const struct lease *l, uint64_t limit) {
                 if (next->first != l->last + 1 || next->delivery != l->delivery ||
                     next->n_failures != l->n_failures || next->level != l->level ||
                     next->is_started != l->is_started ||
+                    snoozes_of(l->member->group, next->first) !=
+                            snoozes_of(l->member->group, l->first) ||
                     fetch_receive_has_crashed(next) != has_crashed)
                         break;
                 l = next;

@@ -9,6 +9,7 @@
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/groups/pauses.h"
+#include "drmqd/core/groups/settings.h"
 #include "drmqd/core/groups/slots.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
@@ -73,7 +74,7 @@ struct receive {
         struct queue *queue;
         uint64_t access_version; /* with which it was permitted */
         uint64_t n_claimed, n_changes;
-        size_t n_joins; /* and their pauses, before its operation */
+        size_t n_joins; /* and their pauses and settings, before its operation */
         size_t poll_bytes;
         bool is_due, awaits_keys, has_waited, is_superseded;
 };
@@ -99,7 +100,7 @@ static void supply_add(struct supply *y, struct shard *s, struct group *g, uint6
         /* A member with room gets a send before a receiver can, and a key is not known until the send is applied. */
         if (group_is_served(g) && !g->keys && list_is_empty(&g->turns))
                 n += head_next_offset(&s->head, g->partition->id) - g->partition->next_offset;
-        y->n_jobs = MIN(y->n_jobs + n, room); /* the groups share one pool */
+        y->n_jobs = MIN(y->n_jobs + n, room); /* the groups share their pools */
         if (n > 0 && room <= n_claimed)
                 g->limits.was_denied = y->is_held_back = true;
         y->is_limited |= room != UINT64_MAX;
@@ -351,6 +352,9 @@ static uint64_t receive_propose(struct receive *v, uint64_t n_jobs, bool joins) 
                                          .settings.tries = q->settings ? q->settings->tries : 0,
                                  });
         v->n_joins += pauses_log(u->all->broker, u->all->shard, q->group, u->key.ids, v->n_joins);
+        if (joins)
+                v->n_joins += settings_log_queues(
+                        u->all->broker, u->all->shard, q->group, u->key.ids, u->key.n);
         group_write_receive(coordinator_write(c),
                             &(struct group_receive){ .group = q->group,
                                                      .name = q->name,

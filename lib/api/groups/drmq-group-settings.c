@@ -5,7 +5,7 @@
 #include "api/api.h"
 #include "api/groups/configured.h"
 #include "base/alloc.h"
-#include "base/text/parse.h"
+#include "base/queue-scope.h"
 #include "proto/drmq.pb-c.h"
 
 struct reading {
@@ -42,6 +42,10 @@ ask(drmq_client *c, uint64_t target, const Drmq__Proto__GroupAlterRequest *m, st
                                      x ? on_settings : NULL,
                                      x);
 
+        if (r < 0 && c->error_code == DRMQ_ERROR_INVALID_NAME && scope_is_valid(m->group)) {
+                client_say(c, QUEUE_SETTINGS_LEVEL_ERROR);
+                return -EOPNOTSUPP;
+        }
         if (r != drmq_error_to_errno(DRMQ_ERROR_UNKNOWN_TYPE))
                 return r;
         client_say(c, "the node is too old to store group settings");
@@ -52,10 +56,12 @@ ask(drmq_client *c, uint64_t target, const Drmq__Proto__GroupAlterRequest *m, st
 static int await_shards(drmq_client *c, const char *group) {
         Drmq__Proto__GroupAlterRequest m = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
         const struct drmq_group_info *infos;
+        const char *topic = scope_topic(group);
+        char name[SCOPE_SIZE];
         size_t n;
         int r;
 
-        r = drmq_groups(c, group, /* with_members= */ false, &infos, &n);
+        r = drmq_groups(c, scope_group(group, name), /* with_members= */ false, &infos, &n);
         if (r < 0)
                 return r == -ENOENT ? 0 : r;
         m.group = (char *) group;
@@ -63,7 +69,7 @@ static int await_shards(drmq_client *c, const char *group) {
                 uint64_t next = UINT64_MAX;
 
                 for (size_t i = 0; i < n; i++)
-                        if (infos[i].shard > m.shard)
+                        if (infos[i].shard > m.shard && (!topic || streq(infos[i].topic, topic)))
                                 next = MIN(next, infos[i].shard);
                 if (next == UINT64_MAX)
                         return 0;
@@ -163,6 +169,48 @@ int client_configured_groups(drmq_client *c,
         return -EOPNOTSUPP;
 }
 
+struct queue_listing {
+        queue_visitor_fn *visit;
+        void *userdata;
+};
+
+static int on_queues(int r, const ProtobufCMessage *answer, void *userdata) {
+        const Drmq__Proto__GroupAlterResponse *m = (const void *) answer;
+        struct drmq_group_setting settings[DRMQ_GROUP_KEYS] = {};
+        const struct queue_listing *l = userdata;
+
+        for (size_t i = 0; r >= 0 && i < m->n_queue_setting; i++) {
+                const Drmq__Proto__GroupStoredSetting *v = m->queue_setting[i];
+
+                if (v->key < DRMQ_GROUP_KEYS)
+                        settings[v->key] = (struct drmq_group_setting){
+                                v->key, v->value, v->second, v->source
+                        };
+                if (i + 1 < m->n_queue_setting && streq(m->queue_setting[i + 1]->topic, v->topic))
+                        continue;
+                l->visit(v->topic, settings, l->userdata);
+                memset(settings, 0, sizeof(settings));
+        }
+        return r;
+}
+
+int client_configured_queues(drmq_client *c,
+                             const char *group,
+                             queue_visitor_fn *visit,
+                             void *userdata) {
+        Drmq__Proto__GroupAlterRequest m = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
+
+        m.group = (char *) group;
+        m.with_queues = true;
+        return client_call_to(c,
+                              ROSTER_ANY,
+                              FRAME_GROUP_ALTER,
+                              &m,
+                              &drmq__proto__group_alter_response__descriptor,
+                              on_queues,
+                              &(struct queue_listing){ visit, userdata });
+}
+
 static int on_why(int r, const ProtobufCMessage *answer, void *userdata) {
         const Drmq__Proto__GroupWhyResponse *m = (const void *) answer;
         enum drmq_group_key *key = userdata;
@@ -170,7 +218,7 @@ static int on_why(int r, const ProtobufCMessage *answer, void *userdata) {
         if (r < 0 || !m->throttle[0])
                 return MIN(r, 0);
         *key = streq(m->throttle, "rate") ? DRMQ_GROUP_RATE : DRMQ_GROUP_CONCURRENCY;
-        return 1;
+        return m->is_queue_throttle ? 2 : 1;
 }
 
 _public_ int drmq_group_throttle(drmq_client *c,

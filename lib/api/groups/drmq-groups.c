@@ -1502,10 +1502,9 @@ _public_ int drmq_leases_settle(drmq_client *c,
                                 uint64_t delay_usec,
                                 int *ret_results) {
         static const enum settle_kind kinds[] = {
-                [DRMQ_OUTCOME_ACK] = SETTLE_ACK,
-                [DRMQ_OUTCOME_NACK] = SETTLE_NACK,
-                [DRMQ_OUTCOME_RELEASE] = SETTLE_RELEASE,
-                [DRMQ_OUTCOME_REJECT] = SETTLE_REJECT,
+                [DRMQ_OUTCOME_ACK] = SETTLE_ACK,         [DRMQ_OUTCOME_NACK] = SETTLE_NACK,
+                [DRMQ_OUTCOME_RELEASE] = SETTLE_RELEASE, [DRMQ_OUTCOME_REJECT] = SETTLE_REJECT,
+                [DRMQ_OUTCOME_SNOOZE] = SETTLE_SNOOZE,
         };
         _cleanup_(places_done) struct places places = {};
         _cleanup_(mem_freep) uint32_t *errors = NULL;

@@ -15,6 +15,7 @@
 #include "api/jobs/results.h"
 #include "api/shards.h"
 #include "base/text/plural.h"
+#include "api/topics.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "client/sharer.h"
@@ -23,6 +24,8 @@
 #define POLL_USEC USEC_PER_MSEC
 #define PUSH_USEC 100u
 #define HOST_NAME_BYTES 65u
+
+#define SNOOZE_LEVEL 12u /* FEATURE_LEVEL_SNOOZES of the broker */
 
 struct drmq_member {
         drmq_client *client;
@@ -607,6 +610,20 @@ _public_ int drmq_member_ack(drmq_member *m, const struct drmq_lease *leases, si
 _public_ int
 drmq_member_nack(drmq_member *m, const struct drmq_lease *leases, size_t n, uint64_t delay_usec) {
         return member_settle(m, leases, n, SETTLE_NACK, delay_usec, /* report= */ NULL);
+}
+
+_public_ int
+drmq_member_snooze(drmq_member *m, const struct drmq_lease *leases, size_t n, uint64_t delay_usec) {
+        assert_return(m, -EINVAL);
+
+        /* An older node would reject the acknowledgements in the same request too. */
+        if (roster_feature_level(m->client->roster) < SNOOZE_LEVEL) {
+                const int r = client_check_level(m->client, SNOOZE_LEVEL, "snoozes");
+
+                if (r < 0)
+                        return r;
+        }
+        return member_settle(m, leases, n, SETTLE_SNOOZE, delay_usec, /* report= */ NULL);
 }
 
 _public_ int drmq_member_release(drmq_member *m, const struct drmq_lease *leases, size_t n) {

@@ -70,6 +70,7 @@ struct page {
         drmq_client *client;
         struct drmq_job_cursor *cursor;
         struct drmq_job *jobs;
+        struct job_list_extras *extras;
         size_t n, n_max, n_unjoined;
         bool without_contents;
 };
@@ -125,6 +126,8 @@ static int on_page(int r, const ProtobufCMessage *answer, void *userdata) {
                 return r;
         if (m->n_job > p->n_max - p->n)
                 return client_no_sense(p->client);
+        for (size_t i = 0; p->extras && i < m->n_job; i++)
+                p->extras->n_snoozes[p->n + i] = m->job[i]->n_snoozes;
         for (size_t i = 0; i < m->n_job; i++)
                 if (!take_job(p->client, m->job[i], p->jobs + p->n++))
                         return client_no_memory(p->client);
@@ -172,11 +175,13 @@ static int list_jobs(drmq_client *c,
                      size_t n_max,
                      const struct drmq_job **ret,
                      size_t *ret_n,
-                     size_t *n_unjoined) {
+                     struct job_list_extras *extras) {
         struct drmq_job_cursor next;
-        struct page p = {
-                .client = c, .cursor = &next, .n_max = n_max, .without_contents = without_contents
-        };
+        struct page p = { .client = c,
+                          .cursor = &next,
+                          .extras = extras,
+                          .n_max = n_max,
+                          .without_contents = without_contents };
         const struct drmq_topic_info *t = NULL;
         struct drmq_topic_info *source = NULL;
         int r;
@@ -207,8 +212,8 @@ static int list_jobs(drmq_client *c,
         *cursor = next;
         *ret = p.jobs;
         *ret_n = p.n;
-        if (n_unjoined)
-                *n_unjoined += p.n_unjoined;
+        if (extras)
+                extras->n_unjoined += p.n_unjoined;
         return t && next.partition < t->n_partitions;
 }
 
@@ -231,7 +236,7 @@ int client_list_jobs(drmq_client *c,
                      size_t n_max,
                      const struct drmq_job **ret,
                      size_t *ret_n,
-                     size_t *n_unjoined) {
+                     struct job_list_extras *extras) {
         return list_jobs(c,
                          /* without_contents= */ false,
                          group,
@@ -241,7 +246,7 @@ int client_list_jobs(drmq_client *c,
                          n_max,
                          ret,
                          ret_n,
-                         n_unjoined);
+                         extras);
 }
 
 int job_outlines_list(drmq_client *c,

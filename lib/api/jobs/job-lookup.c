@@ -203,6 +203,8 @@ static bool on_report(_unused_ size_t i, const struct job_report *report, void *
         } else if (report->state == RESULT_PENDING) {
                 d->error = keep_text(s, report->last_error, strlen(report->last_error));
                 d->progress = keep_text(s, report->value, report->size);
+                d->is_pending = true;
+                d->n_snoozes = report->n_snoozes;
                 d->attempts =
                         report->attempt - (report->attempt > 0 && !streq(d->state, "running"));
         }

@@ -30,6 +30,8 @@ struct job_description {
         uint32_t attempts, n_retries, exit_status;
         int64_t sent_ms, due_ms, started_ms, ended_ms;
         bool has_result;
+        bool is_pending; /* otherwise, n_snoozes is unknown */
+        uint32_t n_snoozes;
 };
 
 /* Without @group, it describes the job for the group that decides its result. The strings last until the client's next

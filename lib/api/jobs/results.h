@@ -4,6 +4,7 @@
 /* The results of jobs, for the tools and drmq-gateway. libdrmq does not export these functions. */
 
 #include "base/bytes.h"
+#include "base/settings.h"
 #include "base/text/job-result.h"
 #include "drmq.h"
 
@@ -17,6 +18,7 @@ struct job_report {
         size_t size;
         uint32_t exit_status;
         uint32_t attempt; /* this and the rest are as in ResultGetResponse */
+        uint32_t n_snoozes;
         const char *status, *last_error;
         uint64_t n_unfinished;
         /* If the query names a group: the offsets of some other jobs of the partition that have had a result. */
@@ -57,7 +59,13 @@ int operation_receive(drmq_client *c,
                       size_t n,
                       const struct drmq_receive_request *q,
                       uint32_t confirms_from,
+                      struct queue_limits limits,
                       drmq_operation **ret);
+/* After a receive: how often job @i has been snoozed, and whether a concurrency applies to it. */
+uint32_t operation_snoozes(const drmq_operation *op, size_t i);
+bool operation_is_limited(const drmq_operation *op, size_t i);
+/* Whether the client has seen a feature level at which no node ignores the limits of a receive. */
+bool client_has_queue_limits(const drmq_client *c);
 /* After a receive: whether job @i must not run before operation_confirm_start() has succeeded. */
 bool operation_awaits_start(const drmq_operation *op, size_t i);
 /* After an extension: whether job @i has been cancelled, so that its worker should stop and release it. */
@@ -68,7 +76,7 @@ int operation_confirm_start(drmq_client *c,
                             size_t n,
                             drmq_operation **ret);
 struct nack {
-        bool is_rejected, is_declined,
+        bool is_rejected, is_snoozed, is_declined,
                 disables_breaker; /* the last two are as in GroupSettleRequest */
         uint64_t delay_usec;
         const char *reason;

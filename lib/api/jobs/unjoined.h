@@ -14,7 +14,12 @@
 /* Returns the number of unjoined partitions if queue @i of the survey is the first of its group and topic, and
  * otherwise 0. */
 size_t survey_n_unjoined(const struct drmq_groups_survey *survey, size_t i);
-/* Like drmq_jobs_list(), and adds the unjoined partitions that it has passed to *@n_unjoined. */
+/* What struct drmq_job has no room for. Zero-initialize it for the first page. */
+struct job_list_extras {
+        size_t n_unjoined; /* the unjoined partitions that all pages have passed */
+        uint32_t n_snoozes[DRMQ_JOBS_PAGE_MAX]; /* for each job of the last page */
+};
+/* Like drmq_jobs_list(). @extras may be NULL. */
 int client_list_jobs(drmq_client *c,
                      const char *group,
                      const char *topic,
@@ -23,4 +28,4 @@ int client_list_jobs(drmq_client *c,
                      size_t n_max,
                      const struct drmq_job **ret,
                      size_t *ret_n,
-                     size_t *n_unjoined);
+                     struct job_list_extras *extras);

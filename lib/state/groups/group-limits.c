@@ -4,15 +4,22 @@
 
 #include "base/alloc.h"
 #include "base/bug.h"
-#include "base/text/parse.h"
+#include "base/queue-scope.h"
 #include "state/groups/group-internal.h"
 #include "state/operation.h"
 #include "state/groups/timer-clock.h"
 
-#define N_RULES (sizeof(struct group_rules) / sizeof(uint32_t))
+#define N_RULES (offsetof(struct group_rules, fair) / sizeof(uint32_t))
 #define RATE_SLOTS_MAX UINT64_C(4096)
 
 static const struct group_rules no_rules;
+
+/* Returns NULL unless the group has such a pool, with a rate or a concurrency. */
+static struct group_pool *limiting_pool(const struct group *g, enum pool_kind kind) {
+        struct group_pool *p = g->limits.places[kind].pool;
+
+        return p && (p->rules.rate > 0 || p->rules.concurrency > 0) ? p : NULL;
+}
 
 /* ---- The token bucket ---- */
 
@@ -95,10 +102,12 @@ static uint64_t credit_under(const struct group_pool *p, const struct group_rule
 }
 
 void group_limits_refund(struct group *g, uint64_t n) {
-        struct group_pool *p = g->limits.pool;
+        for (enum pool_kind k = 0; k < _POOL_KIND_MAX; k++) {
+                struct group_pool *p = g->limits.places[k].pool;
 
-        if (p)
-                p->credit = credit_plus(p, n, bucket_of(p).cost);
+                if (p)
+                        p->credit = credit_plus(p, n, bucket_of(p).cost);
+        }
 }
 
 /* I3 */
@@ -121,13 +130,24 @@ bool group_pool_has_token(const struct group_pool *p, int64_t now_ms) {
         return pool_n_tokens(p, credit_at(p, now_ms)) > 0;
 }
 
-enum group_throttle group_throttle_of(const struct group *g, int64_t now_ms) {
-        const struct group_pool *p = g->limits.pool;
+uint64_t group_pool_room(const struct group_pool *p, int64_t now_ms) {
+        return p ? MIN(pool_n_slots(p), pool_n_tokens(p, credit_at(p, now_ms))) : UINT64_MAX;
+}
 
-        if (p && pool_n_slots(p) == 0)
-                return THROTTLE_CONCURRENCY;
-        return p && (g->limits.is_queued || !group_pool_has_token(p, now_ms)) ? THROTTLE_RATE
-                                                                              : THROTTLE_NONE;
+enum group_throttle group_throttle_of(const struct group *g, int64_t now_ms) {
+        const struct group_pool *p = limiting_pool(g, POOL_OF_GROUP),
+                                *t = limiting_pool(g, POOL_OF_TOPIC);
+
+        /* A shard without a token requests no slot of the concurrency. */
+        if (t && group_pool_room(t, now_ms) == 0)
+                return pool_n_slots(t) == 0 && (t->n_leased > 0 || group_pool_has_token(t, now_ms))
+                               ? THROTTLE_TOPIC_CONCURRENCY
+                               : THROTTLE_TOPIC_RATE;
+        if (p && group_pool_room(p, now_ms) == 0)
+                return pool_n_slots(p) == 0 ? THROTTLE_CONCURRENCY : THROTTLE_RATE;
+        if (!g->limits.queued_in)
+                return THROTTLE_NONE;
+        return t && group_pool_is_dry(t) ? THROTTLE_TOPIC_RATE : THROTTLE_RATE;
 }
 
 /* ---- The queue ---- */
@@ -138,16 +158,16 @@ static int turn_compare(const void *key, const struct map_node *n) {
         return CMP(a->limits.turn, b->limits.turn) ?: CMP(a->id, b->id);
 }
 
-static void group_set_queued(struct group *g, bool is_queued) {
-        struct group_pool *p = g->limits.pool;
-
-        if (g->limits.is_queued == is_queued)
+/* Moves the group to the queue of @p, which may be NULL. */
+static void group_set_queued(struct group *g, struct group_pool *p) {
+        if (g->limits.queued_in == p)
                 return;
-        g->limits.is_queued = is_queued;
-        if (!is_queued) {
-                map_remove(&p->queue, &g->limits.in_queue);
+        if (g->limits.queued_in)
+                map_remove(&g->limits.queued_in->queue, &g->limits.in_queue);
+        g->limits.queued_in = p;
+        if (!p)
                 return;
-        }
+        g->limits.turn = MIN(g->limits.turn, p->n_turns); /* it may be from the other pool */
         (void) map_insert(&p->queue, g, &g->limits.in_queue, NULL); /* ids are unique */
         list_remove(&g->hungry);                                    /* I1 */
         if (list_is_empty(&p->busy))
@@ -155,53 +175,61 @@ static void group_set_queued(struct group *g, bool is_queued) {
 }
 
 /* A group is touched whenever it loses a lease, so it is enough to count it then. */
-static void group_count(struct group *g) {
-        g->limits.pool->n_leased += g->n_leased - g->limits.n_counted;
-        g->limits.n_counted = g->n_leased;
+static void place_count(struct pool_place *x) {
+        x->pool->n_leased += x->group->n_leased - x->n_counted;
+        x->n_counted = x->group->n_leased;
 }
 
 uint64_t group_limits_room(const struct group *g, int64_t now_ms) {
-        const struct group_pool *p = g->limits.pool;
-
-        return p ? MIN(pool_n_slots(p), pool_n_tokens(p, credit_at(p, now_ms))) : UINT64_MAX;
+        return MIN(group_pool_room(limiting_pool(g, POOL_OF_GROUP), now_ms),
+                   group_pool_room(limiting_pool(g, POOL_OF_TOPIC), now_ms));
 }
 
 bool group_limits_are_ahead(const struct group *g, int64_t now_ms) {
-        return group_rules_of(g)->rate > 0 && g->limits.pool->refilled_ms > now_ms;
+        for (enum pool_kind k = 0; k < _POOL_KIND_MAX; k++) {
+                const struct group_pool *p = limiting_pool(g, k);
+
+                if (p && p->rules.rate > 0 && p->refilled_ms > now_ms)
+                        return true;
+        }
+        return false;
 }
 
 void group_limits_spend(struct group *g, uint64_t n, int64_t now_ms) {
-        struct group_pool *p = g->limits.pool;
+        for (enum pool_kind k = 0; k < _POOL_KIND_MAX; k++) {
+                struct group_pool *p = limiting_pool(g, k);
 
-        if (!p || (p->rules.rate == 0 && p->rules.concurrency == 0))
-                return;
-        pool_refill(p, now_ms);
-        p->credit -= n * bucket_of(p).cost;
-        p->notes.n_spent += n;
-        group_count(g);
+                if (!p)
+                        continue;
+                pool_refill(p, now_ms);
+                p->credit -= n * bucket_of(p).cost;
+                p->notes.n_spent += n;
+                place_count(g->limits.places + k);
+        }
 }
 
 bool group_limits_defer(struct group *g) {
-        const struct group_pool *p = g->limits.pool;
-        bool is_limited;
+        struct group_pool *p = limiting_pool(g, POOL_OF_GROUP) ?: limiting_pool(g, POOL_OF_TOPIC);
 
+        group_set_queued(g, p && group_is_served(g) && !list_is_empty(&g->turns) ? p : NULL);
         if (!p)
                 return false;
-        is_limited = p->rules.rate > 0 || p->rules.concurrency > 0;
-        if (is_limited)
-                group_count(g);
-        group_set_queued(g, is_limited && group_is_served(g) && !list_is_empty(&g->turns));
-        g->limits.was_denied |=
-                g->limits.is_queued && (pool_n_slots(p) == 0 || group_pool_is_dry(p));
-        return is_limited;
+        for (enum pool_kind k = 0; k < _POOL_KIND_MAX; k++)
+                if (limiting_pool(g, k))
+                        place_count(g->limits.places + k);
+        g->limits.was_denied |= g->limits.queued_in && group_limits_room(g, /* now_ms= */ 0) == 0;
+        return true;
 }
 
 static int pool_serve(struct groups *gs,
                       struct group_pool *p,
                       int (*serve)(struct groups *gs, struct group *g, uint64_t n_max)) {
+        const int64_t now_ms = p->refilled_ms;
+        const struct map_node *passed = NULL; /* the last group whose topic has no room */
+
         for (;;) {
-                const uint64_t n = MIN(pool_n_slots(p), pool_n_tokens(p, p->credit));
-                struct map_node *first = map_first(&p->queue);
+                uint64_t n = group_pool_room(p, now_ms);
+                struct map_node *first = passed ? map_next(passed) : map_first(&p->queue);
                 struct group *g;
                 uint64_t n_before;
                 int r = 0;
@@ -209,32 +237,51 @@ static int pool_serve(struct groups *gs,
                 if (n == 0 || !first)
                         return 0;
                 g = CONTAINER_OF(first, struct group, limits.in_queue);
+                group_limits_spend(g, /* n= */ 0, now_ms); /* refills the pool of its topic */
+                n = group_limits_room(g, now_ms);
+                if (n == 0) {
+                        passed = first;
+                        continue;
+                }
                 n_before = g->n_leased;
                 /* One member gets only its part, so that the first large window does not take all. */
                 if (!list_is_empty(&g->turns))
                         r = serve(
                                 gs, g, MAX(n / p->queue.n_nodes / g->members.n_nodes, UINT64_C(1)));
-                group_set_queued(g, false);
+                group_set_queued(g, NULL);
                 if (r < 0)
                         return r;
                 if (r == 0)
                         continue;
-                p->credit -= (g->n_leased - n_before) * bucket_of(p).cost;
-                p->notes.n_spent += g->n_leased - n_before;
+                group_limits_spend(g, g->n_leased - n_before, now_ms);
                 g->limits.turn = ++p->n_turns;
                 (void) group_limits_defer(g);
         }
 }
 
 /* A pool that is at its concurrency needs no tick, because the end of a lease is an entry. */
-static int64_t pool_due_ms(const struct group_pool *p) {
+static int64_t pool_token_ms(const struct group_pool *p) {
         const uint64_t cost = bucket_of(p).cost, gain = bucket_of(p).gain;
         uint64_t wait_ms;
 
-        if (p->queue.n_nodes == 0 || gain == 0 || pool_n_slots(p) == 0)
+        if (gain == 0 || pool_n_slots(p) == 0)
                 return INT64_MAX;
         wait_ms = (cost - MIN(p->credit, cost) + gain - 1) / gain;
         return MIN(p->refilled_ms, (int64_t) OFFSET_MAX) + MAX((int64_t) wait_ms, GROUP_TICK_MS);
+}
+
+/* If the pool has room, the groups in its queue wait for their topics. */
+static int64_t pool_due_ms(const struct group_pool *p) {
+        int64_t due_ms = INT64_MAX;
+
+        if (p->queue.n_nodes > 0 && group_pool_room(p, p->refilled_ms) == 0)
+                return pool_token_ms(p);
+        MAP_FOREACH(&p->queue, n) {
+                const struct group *g = CONTAINER_OF(n, struct group, limits.in_queue);
+
+                due_ms = MIN(due_ms, pool_token_ms(limiting_pool(g, POOL_OF_TOPIC) ?: p));
+        }
+        return due_ms;
 }
 
 int group_pools_serve(struct groups *gs,
@@ -287,8 +334,16 @@ struct group *group_next_named(const struct groups *gs, const char *name, uint64
         return g && streq(g->name, name) ? g : NULL;
 }
 
+static const struct group_rules *rules_of(const struct group *g, enum pool_kind kind) {
+        return g->limits.places[kind].pool ? &g->limits.places[kind].pool->rules : &no_rules;
+}
+
 const struct group_rules *group_rules_of(const struct group *g) {
-        return g->limits.pool ? &g->limits.pool->rules : &no_rules;
+        return rules_of(g, POOL_OF_GROUP);
+}
+
+bool group_has_concurrency(const struct group *g) {
+        return group_rules_of(g)->concurrency > 0 || rules_of(g, POOL_OF_TOPIC)->concurrency > 0;
 }
 
 bool group_has_breaker(const struct group *g) {
@@ -307,6 +362,7 @@ void group_limits_impose(struct group *g) {
         g->settings.backoff_min_ms = r->backoff_min_ms ?: g->settings.backoff_min_ms;
         g->settings.backoff_max_ms = r->backoff_max_ms ?: g->settings.backoff_max_ms;
         g->limits.per_key = g->queue.is_fifo ? 1 : r->per_key;
+        g->limits.is_fair = (rules_of(g, POOL_OF_TOPIC)->fair ?: r->fair) == FAIR_ON;
         if (g->queue.lease_ms > 0)
                 g->settings = (struct group_settings){ .lease_ms = g->queue.lease_ms,
                                                        .tries = g->queue.tries,
@@ -329,6 +385,29 @@ static void group_release(struct group *g) {
         g->limits.per_key = 0;
 }
 
+static void pool_add(struct group_pool *p, struct group *g, enum pool_kind kind) {
+        struct pool_place *x = g->limits.places + kind;
+        struct list *next = &p->places;
+
+        while (next->prev != &p->places &&
+               CONTAINER_OF(next->prev, struct pool_place, in_pool)->group->id > g->id)
+                next = next->prev;
+        *x = (struct pool_place){ .group = g, .pool = p };
+        list_append(next, &x->in_pool);
+        group_limits_impose(g);
+        place_count(x);
+}
+
+static void place_leave(struct pool_place *x) {
+        if (!x->pool)
+                return;
+        group_set_queued(x->group, NULL);
+        x->group->limits.turn = 0;
+        list_remove(&x->in_pool);
+        x->pool->n_leased -= x->n_counted;
+        x->pool = NULL;
+}
+
 void group_limits_attach(struct group *g) {
         struct group_pool *p = group_pool_find(g->groups, g->name);
 
@@ -337,12 +416,8 @@ void group_limits_attach(struct group *g) {
                           &(struct named_key){ g->name, g->id },
                           &g->limits.in_named,
                           NULL);
-        if (!p)
-                return;
-        g->limits.pool = p;
-        list_append(&p->groups, &g->limits.in_pool);
-        group_limits_impose(g);
-        group_count(g);
+        if (p)
+                pool_add(p, g, POOL_OF_GROUP);
 }
 
 void group_note_pause(struct group *g) {
@@ -353,12 +428,8 @@ void group_note_pause(struct group *g) {
 void group_limits_detach(struct group *g) {
         g->groups->pools.n_changes++;
         map_remove(&g->groups->pools.named, &g->limits.in_named);
-        if (!g->limits.pool)
-                return;
-        group_set_queued(g, false);
-        list_remove(&g->limits.in_pool);
-        g->limits.pool->n_leased -= g->limits.n_counted;
-        g->limits = (struct group_limits){ .per_key = g->queue.is_fifo };
+        for (enum pool_kind k = 0; k < _POOL_KIND_MAX; k++)
+                place_leave(g->limits.places + k);
 }
 
 /* Takes *@name on success. */
@@ -369,7 +440,7 @@ static struct group_pool *pool_new(struct groups *gs, char **name) {
                 return NULL;
         p->name = TAKE_PTR(*name);
         list_init(&p->busy);
-        list_init(&p->groups);
+        list_init(&p->places);
         map_init(&p->queue, turn_compare);
         (void) map_insert(&gs->pools.by_name, p->name, &p->by_name, NULL); /* the caller looked */
         return p;
@@ -377,10 +448,8 @@ static struct group_pool *pool_new(struct groups *gs, char **name) {
 
 static void pool_free(struct group_pools *ps, struct group_pool *p) {
         map_remove(&ps->by_name, &p->by_name);
-        LIST_FOREACH(&p->groups, g, struct group, limits.in_pool) {
-                group_limits_detach(g);
-                group_limits_attach(g);
-        }
+        LIST_FOREACH(&p->places, x, struct pool_place, in_pool)
+                place_leave(x);
         list_remove(&p->busy);
         mem_free(p->name);
         mem_free(p);
@@ -408,7 +477,9 @@ void group_pools_divide(struct groups *gs,
                 struct group_rules rules = p->rules;
                 uint64_t n = 0, n_going = 0, n_leased_going = 0;
 
-                LIST_FOREACH(&p->groups, g, struct group, limits.in_pool) {
+                LIST_FOREACH(&p->places, x, struct pool_place, in_pool) {
+                        const struct group *g = x->group;
+
                         n++;
                         n_going += goes(userdata, g->partition->id);
                         n_leased_going += goes(userdata, g->partition->id) ? g->n_leased : 0;
@@ -453,12 +524,10 @@ void group_pools_done(struct group_pools *ps) {
                 pool_free(ps, CONTAINER_OF(n, struct group_pool, by_name));
 }
 
-static void pool_attach_groups(struct groups *gs, const struct group_pool *p) {
+static void pool_attach_groups(struct groups *gs, struct group_pool *p) {
         for (struct group *g = group_next_named(gs, p->name, 0); g;
-             g = group_next_named(gs, p->name, g->id + 1)) {
-                group_limits_detach(g);
-                group_limits_attach(g);
-        }
+             g = group_next_named(gs, p->name, g->id + 1))
+                pool_add(p, g, POOL_OF_GROUP);
 }
 
 /* ---- The operation ---- */
@@ -483,6 +552,7 @@ bool group_rules_read(struct byte_reader *b, struct group_rules *ret) {
                 values[i] = (uint32_t) v;
         }
         memcpy(ret, values, sizeof(values));
+        ret->fair = 0;
         if (b->failed || !fits || ret->lease_ms > GROUP_LEASE_MS_MAX || ret->breaker > BREAKER_OFF)
                 return false;
         if (ret->rate == 0)
@@ -494,8 +564,38 @@ bool group_rules_read(struct byte_reader *b, struct group_rules *ret) {
 
 void group_write_limits(struct byte_writer *w, const char *group, const struct group_rules *rules) {
         byte_writer_uleb(w, 0);
-        byte_writer_u8(w, GROUP_OP_LIMITS);
+        byte_writer_u8(w, rules->fair > 0 ? GROUP_OP_FAIR_LIMITS : GROUP_OP_LIMITS);
+        if (rules->fair > 0)
+                byte_writer_u8(w, (uint8_t) rules->fair);
         write_rules(w, group, rules);
+}
+
+void group_write_bind(struct byte_writer *w, const char *scope, uint64_t partition_id) {
+        byte_writer_uleb(w, 0);
+        byte_writer_u8(w, GROUP_OP_BIND);
+        byte_writer_string(w, scope);
+        byte_writer_uleb(w, partition_id);
+}
+
+/* Returns the group, or NULL if nothing has changed. */
+static struct group *pool_bind(struct groups *gs, struct group_pool *p, uint64_t partition_id) {
+        char name[SCOPE_SIZE];
+        struct group *g = p && scope_topic(p->name)
+                                  ? groups_find(gs, partition_id, scope_group(p->name, name))
+                                  : NULL;
+
+        if (!g || g->limits.places[POOL_OF_TOPIC].pool)
+                return NULL;
+        pool_add(p, g, POOL_OF_TOPIC);
+        return g;
+}
+
+int group_apply_bind(struct state *s, struct operation *op) {
+        struct group *g = pool_bind(&s->groups, group_pool_find(&s->groups, op->group), op->id);
+
+        if (g)
+                group_touch(&s->groups, g);
+        return g ? GROUP_DONE : GROUP_STALE;
 }
 
 /* The slots of another rate have another size, so the pool drops them. The GROUP_OP_SLOTS that follows gives up the
@@ -525,8 +625,9 @@ int group_limits_apply(struct state *s, struct operation *op) {
         struct group_rules rules;
         struct group_pool *p;
 
-        if (!group_rules_read(op->rest, &rules))
+        if (!group_rules_read(op->rest, &rules) || op->flag > FAIR_OFF)
                 return -EBADMSG;
+        rules.fair = (uint32_t) op->flag;
         p = group_pool_find(gs, op->group);
         if (!p) {
                 p = pool_new(gs, &op->group);
@@ -536,17 +637,17 @@ int group_limits_apply(struct state *s, struct operation *op) {
         }
 
         gs->pools.n_changes++;
-        LIST_FOREACH(&p->groups, g, struct group, limits.in_pool) {
-                group_release(g);
-                group_touch(gs, g);
+        LIST_FOREACH(&p->places, x, struct pool_place, in_pool) {
+                group_release(x->group);
+                group_touch(gs, x->group);
         }
         pool_refill(p, timer_clock_ms(s));
         rate_change(p, &rules);
         p->rules = rules;
         if (rules.concurrency == 0)
                 p->slots[SLOT_CONCURRENCY] = (struct pool_slots){};
-        LIST_FOREACH(&p->groups, g, struct group, limits.in_pool)
-                group_limits_impose(g);
+        LIST_FOREACH(&p->places, x, struct pool_place, in_pool)
+                group_limits_impose(x->group);
         if (memcmp(&rules, &no_rules, sizeof(rules)) == 0)
                 pool_free(&gs->pools, p);
         return 0;
@@ -701,6 +802,23 @@ bool group_limits_are_used(const struct state *s) {
         return s->groups.pools.by_name.n_nodes > 0;
 }
 
+static void encode_place(const struct pool_place *x, struct byte_writer *w) {
+        byte_writer_uleb(w, x->group->limits.turn);
+        byte_writer_u8(w, x->group->limits.queued_in == x->pool);
+}
+
+/* Returns whether it is valid. */
+static bool decode_place(struct group *g, enum pool_kind kind, struct byte_reader *b) {
+        const uint64_t turn = byte_reader_uleb(b);
+        const uint8_t is_queued = byte_reader_u8(b);
+
+        if (g->limits.queued_in)
+                return !is_queued;
+        g->limits.turn = turn;
+        group_set_queued(g, is_queued ? limiting_pool(g, kind) : NULL);
+        return is_queued <= (g->pause == GROUP_RUNS && limiting_pool(g, kind));
+}
+
 void group_limits_encode(const struct state *s, struct byte_writer *w) {
         byte_writer_uleb(w, s->groups.pools.by_name.n_nodes);
         MAP_FOREACH(&s->groups.pools.by_name, n) {
@@ -714,10 +832,8 @@ void group_limits_encode(const struct state *s, struct byte_writer *w) {
         MAP_FOREACH(&s->groups.by_id, n) {
                 const struct group *g = CONTAINER_OF(n, struct group, by_id);
 
-                if (!g->limits.pool)
-                        continue;
-                byte_writer_uleb(w, g->limits.turn);
-                byte_writer_u8(w, g->limits.is_queued);
+                if (g->limits.places[POOL_OF_GROUP].pool)
+                        encode_place(g->limits.places + POOL_OF_GROUP, w);
         }
 }
 
@@ -752,16 +868,56 @@ int group_limits_decode(struct state *s, struct byte_reader *b) {
         }
         MAP_FOREACH(&gs->by_id, n) {
                 struct group *g = CONTAINER_OF(n, struct group, by_id);
-                const struct group_rules *rules = group_rules_of(g);
-                uint8_t is_queued;
 
-                if (!g->limits.pool)
-                        continue;
-                g->limits.turn = byte_reader_uleb(b);
-                is_queued = byte_reader_u8(b);
-                if (is_queued > (g->pause == GROUP_RUNS && (rules->rate || rules->concurrency)))
+                if (g->limits.places[POOL_OF_GROUP].pool && !decode_place(g, POOL_OF_GROUP, b))
                         return -EBADMSG;
-                group_set_queued(g, is_queued);
+        }
+        pools_find_due(&gs->pools);
+        return 0;
+}
+
+bool queue_limits_are_used(const struct state *s) {
+        MAP_FOREACH(&s->groups.pools.by_name, n) {
+                const struct group_pool *p = CONTAINER_OF(n, struct group_pool, by_name);
+
+                if (p->rules.fair > 0 || scope_topic(p->name))
+                        return true;
+        }
+        return false;
+}
+
+void queue_limits_encode(const struct state *s, struct byte_writer *w) {
+        MAP_FOREACH(&s->groups.pools.by_name, n) {
+                const struct group_pool *p = CONTAINER_OF(n, struct group_pool, by_name);
+
+                byte_writer_u8(w, (uint8_t) p->rules.fair);
+                LIST_FOREACH(&p->places, x, struct pool_place, in_pool)
+                        if (x == x->group->limits.places + POOL_OF_TOPIC) {
+                                byte_writer_uleb(w, x->group->id);
+                                encode_place(x, w);
+                        }
+                byte_writer_uleb(w, 0);
+        }
+}
+
+int queue_limits_decode(struct state *s, struct byte_reader *b) {
+        struct groups *gs = &s->groups;
+
+        MAP_FOREACH(&gs->pools.by_name, n) {
+                struct group_pool *p = CONTAINER_OF(n, struct group_pool, by_name);
+
+                p->rules.fair = byte_reader_u8(b);
+                if (p->rules.fair > FAIR_OFF)
+                        return -EBADMSG;
+                LIST_FOREACH(&p->places, x, struct pool_place, in_pool)
+                        group_limits_impose(x->group);
+                for (uint64_t id; (id = byte_reader_uleb(b)) != 0;) {
+                        struct group *g = groups_find_id(gs, id);
+
+                        if (!g || pool_bind(gs, p, g->partition->id) != g ||
+                            !decode_place(g, POOL_OF_TOPIC, b))
+                                return -EBADMSG;
+                }
         }
         pools_find_due(&gs->pools);
         return 0;

@@ -8,9 +8,12 @@
  *
  * All partitions of a group on a shard form a pool, which has one token bucket and one count of leases. A
  * partition without work therefore leaves its share to the others. Groups that have no settings have no pool.
+ * A topic with settings of its own has a second pool, whose name is its scope (base/queue-scope.h). A data shard knows
+ * no topics, so GROUP_OP_BIND adds each partition to that pool. A lease needs room in both pools.
  *
  *  I1  A group of a pool with a rate or a concurrency is served only from the pool's queue, the least recently
- *      served first. It is in the queue or hungry, never both.
+ *      served first. It is in the queue or hungry, never both. If both of its pools have such a limit, it is in
+ *      the queue of the whole group, which passes it over while its topic has no room.
  *  I2  The bucket holds at most one token and GROUP_BURST_MS of the rate, however the clock moves.
  *  I3  Nothing is leased while the pool has as many leased messages as its concurrency, or as its slots
  *      (state/groups/group-slots.h).
@@ -19,7 +22,8 @@
  * GROUP_OP_LIMITS holds the group's name and the fields of struct group_rules in order. If all are 0, it
  * removes the pool. The checkpoint section holds the number of pools, and for each: the same, the credit, the
  * time of the last refill (8 bytes) and the number of turns. Then follow, for each group of any pool by id, its
- * turn and whether it is queued (u8).
+ * turn and whether it is queued (u8). The field fair and the members of a topic's pool have an operation and a section
+ * of their own, which drmq-log(5) describes.
  */
 
 #include "base/bytes.h"
@@ -45,6 +49,11 @@ enum group_breaker {
         BREAKER_OFF = 2,
 };
 
+enum group_fair {
+        FAIR_ON = 1,
+        FAIR_OFF = 2,
+};
+
 /* A field that is 0 is not set. */
 struct group_rules {
         /* These replace what members ask for when they join. */
@@ -54,6 +63,7 @@ struct group_rules {
         uint32_t concurrency;     /* of the whole group if the pool has slots, else of this shard */
         uint32_t rate, period_ms; /* of the whole group */
         uint32_t weight, total_weight; /* this shard has weight / total_weight of the rate */
+        uint32_t fair;                 /* enum group_fair */
 };
 
 /* The limit that slots are a part of. */
@@ -72,8 +82,8 @@ struct pool_slots {
 /* The leader's notes for drmqd/core/groups/slots.c, which are in no checkpoint. */
 struct pool_notes {
         usec_t start_usec, awaited_usec, yield_usec[_SLOT_KIND_MAX], reset_usec[_SLOT_KIND_MAX];
-        /* The tokens spent: in all, when the pool last had no slot of the rate, and at sampled_usec. */
-        uint64_t n_spent, n_spent_before_turn, n_spent_sampled;
+        /* The tokens spent: in all, when the pool last had no slot of each kind, and at sampled_usec. */
+        uint64_t n_spent, n_spent_before_turn[_SLOT_KIND_MAX], n_spent_sampled;
         usec_t sampled_usec;
         usec_t idle_usec;  /* when it will count as idle; 0: it has work */
         uint32_t n_needed; /* slots of the rate, by the last sample */
@@ -85,7 +95,7 @@ struct group_pool {
         struct list busy; /* pools.busy: the queue is not empty */
         char *name;
         struct group_rules rules;
-        struct list groups; /* by id */
+        struct list places; /* by the id of their group */
         struct map queue;   /* by turn, then by id */
         uint64_t n_turns;
         uint64_t n_leased;
@@ -106,16 +116,29 @@ struct group_pools {
         bool has_had_pauses; /* in no checkpoint */
 };
 
+enum pool_kind {
+        POOL_OF_GROUP,
+        POOL_OF_TOPIC,
+        _POOL_KIND_MAX,
+};
+
+/* A group's membership in a pool. */
+struct pool_place {
+        struct list in_pool;
+        struct group *group;
+        struct group_pool *pool; /* NULL: it has none of this kind */
+        uint64_t n_counted;      /* its part of pool.n_leased */
+};
+
 /* Part of struct group. */
 struct group_limits {
         uint32_t per_key; /* unfinished deliveries of one key; 0: no limit */
-        struct group_pool *pool;
-        struct list in_pool;
+        bool is_fair;     /* its keys take turns */
+        struct pool_place places[_POOL_KIND_MAX];
         struct map_node in_named;
         struct map_node in_queue;
-        bool is_queued;
-        uint64_t turn;      /* pool.n_turns when it was last served */
-        uint64_t n_counted; /* its part of pool.n_leased */
+        struct group_pool *queued_in; /* or NULL */
+        uint64_t turn;                /* pool.n_turns when it was last served */
         /* In no checkpoint: a member had room while the pool had none, and the leader's note of that. */
         bool was_denied;
         usec_t denied_until_usec;
@@ -125,6 +148,8 @@ enum group_throttle {
         THROTTLE_NONE,
         THROTTLE_RATE,
         THROTTLE_CONCURRENCY,
+        THROTTLE_TOPIC_RATE,
+        THROTTLE_TOPIC_CONCURRENCY,
 };
 
 struct group_pool *group_pool_find(const struct groups *gs, const char *name);
@@ -133,9 +158,13 @@ struct group *group_next_named(const struct groups *gs, const char *name, uint64
 /* Returns all zeroes for a group without settings. */
 const struct group_rules *group_rules_of(const struct group *g);
 bool group_has_breaker(const struct group *g);
+/* Whether the whole group or the topic has one. */
+bool group_has_concurrency(const struct group *g);
 /* Returns the limit that keeps the group from leasing a message at @now_ms, whether or not it has one. */
 enum group_throttle group_throttle_of(const struct group *g, int64_t now_ms);
 bool group_pool_has_token(const struct group_pool *p, int64_t now_ms);
+/* Like group_limits_room(), for one pool. Takes NULL. */
+uint64_t group_pool_room(const struct group_pool *p, int64_t now_ms);
 /* Returns how many messages the limits let the group lease at @now_ms, or UINT64_MAX if it has none. */
 uint64_t group_limits_room(const struct group *g, int64_t now_ms);
 /* Whether the timer clock was set back behind the last refill. The rate then gains nothing until an entry refills it. */
@@ -149,6 +178,8 @@ uint32_t group_rules_fill_ms(const struct group_rules *r);
 
 /* Needs FEATURE_LEVEL_GROUP_LIMITS. It also applies to partitions that the group joins later. */
 void group_write_limits(struct byte_writer *w, const char *group, const struct group_rules *rules);
+/* Adds the group of a partition to the pool of its topic. It has no effect unless both exist. */
+void group_write_bind(struct byte_writer *w, const char *scope, uint64_t partition_id);
 /* Needs FEATURE_LEVEL_SLOTS. An older version has no effect on the number, and the same one can only lower it.
  * @wait_ms: the time until new slots of the rate are full */
 void group_write_slots(struct byte_writer *w,
@@ -194,6 +225,9 @@ void group_pools_divide(struct groups *gs,
 /* These return 0, -EBADMSG or -ENOMEM. */
 int group_limits_decode(struct state *s, struct byte_reader *b);
 int group_slots_decode(struct state *s, struct byte_reader *b);
+int queue_limits_decode(struct state *s, struct byte_reader *b);
+bool queue_limits_are_used(const struct state *s);
+void queue_limits_encode(const struct state *s, struct byte_writer *w);
 bool group_slots_are_used(const struct state *s);
 void group_slots_encode(const struct state *s, struct byte_writer *w);
 bool group_limits_are_used(const struct state *s);

@@ -3,6 +3,7 @@
 
 #include "state/groups/fairness.h"
 #include "state/groups/group-internal.h"
+#include "state/groups/snoozes.h"
 #include "state/state.h"
 
 #define COPIED_FLAGS                                                                               \
@@ -15,12 +16,14 @@ enum run_kind {
         RUN_EARLY = 2,
         RUN_WAITING = 3,
         RUN_FAILURE = 4,
+        RUN_SNOOZES = 5,
 };
 
 struct run {
         uint64_t kind, first, end;
         struct waiting waiting; /* only its counts and due time */
         struct failure failure;
+        uint32_t n_snoozes;
 };
 
 /* ---- Encoding ---- */
@@ -55,6 +58,9 @@ static bool put_run(struct sink *s, const struct run *r) {
                 put(s, r->waiting.n_deliveries);
                 put(s, r->waiting.n_failures);
                 put(s, (uint64_t) r->waiting.due_ms);
+        } else if (r->kind == RUN_SNOOZES) {
+                put(s, r->n_snoozes);
+                put(s, r->waiting.is_snoozed);
         } else if (r->kind == RUN_FAILURE) {
                 const uint8_t *text;
 
@@ -97,6 +103,7 @@ static bool next_waiting(struct group *g, uint64_t at, struct run *ret) {
                                                              .due_ms = l->until_ms };
                         if (waiting_is_retry(w)) /* the copy would take it for a delayed run */
                                 ret->waiting.due_ms = 0;
+                        ret->waiting.n_failures -= waiting_is_snoozed(w);
                         ret->end = MIN(ret->waiting.last + 1, offsets_next(&g->done, first));
                         return true;
                 }
@@ -150,8 +157,16 @@ static void put_group(struct sink *s, struct group *g) {
         put_waiting(s, g);
         for (uint64_t at = 0; (at = failures_next(g, at)) != UINT64_MAX; at++)
                 if (!put_run(s,
-                             &(struct run){ RUN_FAILURE, at, at + 1, {}, *failures_find(g, at) }))
+                             &(struct run){
+                                     RUN_FAILURE, at, at + 1, .failure = *failures_find(g, at) }))
                         return;
+        for (uint64_t at = 0; (at = snoozes_next(g, at)) != UINT64_MAX; at++) {
+                struct run r = { RUN_SNOOZES, at, at + 1, .n_snoozes = snoozes_of(g, at) };
+
+                r.waiting.is_snoozed = waiting_is_snoozed(group_waiting(g, at));
+                if (!put_run(s, &r))
+                        return;
+        }
 }
 
 bool group_progress_encode(struct group *g, struct byte_writer *w) {
@@ -207,15 +222,18 @@ static bool take_run(struct byte_reader *b, struct run *r) {
 
         if (byte_reader_left(b) == 0)
                 return false;
-        r->kind = take(b, previous, RUN_FAILURE);
+        r->kind = take(b, previous, RUN_SNOOZES);
         r->first = (r->kind == previous ? r->end : 0) + take(b, 0, OFFSET_MAX);
-        r->end = r->first + 1 + take(b, 0, r->kind == RUN_FAILURE ? 0 : OFFSET_MAX);
+        r->end = r->first + 1 + take(b, 0, r->kind >= RUN_FAILURE ? 0 : OFFSET_MAX);
         b->failed |= r->end > OFFSET_MAX;
         if (r->kind == RUN_WAITING) {
                 r->waiting.n_deliveries = (uint32_t) take(b, 0, UINT32_MAX - 1);
                 r->waiting.n_failures = (uint32_t) take(b, 0, UINT32_MAX - 1);
                 r->waiting.due_ms = (int64_t) take(b, 0, INT64_MAX);
                 r->waiting.state = r->waiting.due_ms > 0 ? WAITING_DELAYED : WAITING_READY;
+        } else if (r->kind == RUN_SNOOZES) {
+                r->n_snoozes = (uint32_t) take(b, 1, UINT32_MAX);
+                r->waiting.is_snoozed = take(b, 0, 1);
         } else if (r->kind == RUN_FAILURE) {
                 r->failure.kind = (enum failure_kind) take(b, 0, FAILURE_REASON);
                 r->failure.exit_status = (uint32_t) take(b, 0, UINT32_MAX);
@@ -233,6 +251,19 @@ bool group_progress_is_valid(const uint8_t *p, size_t n) {
         for (struct run r = {}; take_run(&b, &r);)
                 ;
         return !b.failed;
+}
+
+size_t group_progress_size_without_snoozes(const uint8_t *p, size_t n) {
+        struct byte_reader b;
+        struct run r = {};
+        size_t n_left;
+
+        byte_reader_init(&b, p, n);
+        (void) take_head(&b, &(struct group){});
+        do
+                n_left = byte_reader_left(&b);
+        while (take_run(&b, &r) && r.kind < RUN_SNOOZES);
+        return n - n_left;
 }
 
 /* ---- Applying ---- */
@@ -274,6 +305,16 @@ static int make_waiting(struct group *g, uint64_t at, uint64_t end, struct waiti
         return 0;
 }
 
+static int make_snoozed(struct group *g, uint64_t offset) {
+        struct waiting *w = group_waiting(g, offset), snoozed = *w;
+
+        snoozed.first = snoozed.last = offset;
+        snoozed.n_held = 1;
+        snoozed.n_failures++; /* I1 of snoozes.h */
+        snoozed.is_declined = snoozed.is_snoozed = true;
+        return waiting_cut(g, w, offset, offset) ?: waiting_add(g, &snoozed);
+}
+
 static int apply_run(struct group *g, const struct run *r, unsigned *n_taken) {
         const uint64_t first = MAX(r->first, g->first_offset), end = MIN(r->end, g->next_offset);
         const struct waiting *w = group_waiting(g, first);
@@ -289,6 +330,10 @@ static int apply_run(struct group *g, const struct run *r, unsigned *n_taken) {
                 return release(g, first, end, n_taken) ?: jobs_mark(g, MARK_EARLY, first, end);
         case RUN_WAITING:
                 return release(g, first, end, n_taken) ?: make_waiting(g, first, end, r->waiting);
+        case RUN_SNOOZES:
+                if (w && r->waiting.is_snoozed && make_snoozed(g, first) < 0)
+                        return -ENOMEM;
+                return snoozes_add(g, first, first, r->n_snoozes);
         default:
                 return w ? failures_set(g, first, w->n_deliveries, &r->failure) : 0;
         }

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/text/parse.h"
+#include "state/groups/group-slots.h"
 #include "state/state.h"
 
 #define TOPIC_PREFIX "drmq.topic."
@@ -77,6 +78,57 @@ void stored_write(struct byte_writer *w,
         if (v.value > 0)
                 (void) snprintf(value, sizeof(value), "%" PRIu32 ":%" PRIu32, v.value, v.second);
         group_config_write(w, group, name, value);
+}
+
+/* ---- Queues ---- */
+
+bool stored_is_of_queue(const struct group_config *c) {
+        return scope_topic(c->group) && strncmp(c->key, "drmq.", strlen("drmq.")) == 0;
+}
+
+/* Returns the first name with configs after @name, or NULL. */
+static const char *name_after(const struct state *s, const char *name) {
+        const struct group_config wanted = { .group = (char *) name, .key = (char *) "" };
+        const struct group_config *c = config_of(map_find_ge(&s->group_configs, &wanted));
+
+        while (c && streq(c->group, name))
+                c = config_of(map_next(&c->by_key));
+        return c ? c->group : NULL;
+}
+
+const char *stored_next_queue(const struct state *s, const char *group, const char *previous) {
+        char prefix[SCOPE_SIZE];
+        const char *next = s->group_configs.n_nodes > 0 && scope_format(prefix, group, "")
+                                   ? name_after(s, previous ?: prefix)
+                                   : NULL;
+
+        return next && strncmp(next, prefix, strlen(prefix)) == 0 ? next : NULL;
+}
+
+static void forget_workers_of(struct state *s, const char *scope) {
+        char key[GROUP_CONFIG_TEXT_MAX];
+
+        SETTING_FOREACH(d, group_setting_defs) {
+                if (stored_by(s, scope, d->key, DRMQ_GROUP_BY_WORKER).value == 0)
+                        continue;
+                setting_key(key, d->key, DRMQ_GROUP_BY_WORKER);
+                (void) group_config_set(s, scope, key, ""); /* removing needs no memory */
+                slots_on_config(s, scope, key);
+                s->n_group_config_changes++;
+        }
+}
+
+void stored_forget_workers(struct state *s, const char *topic) {
+        char group[SCOPE_SIZE], scope[SCOPE_SIZE];
+
+        for (const char *name = ""; (name = name_after(s, name));) {
+                if (!scope_topic(name) || !scope_is_valid(name))
+                        continue;
+                if (scope_format(scope, scope_group(name, group), topic))
+                        forget_workers_of(s, scope);
+                (void) scope_format(scope, group, "~"); /* skips the group's other queues */
+                name = scope;
+        }
 }
 
 /* ---- Topics ---- */

@@ -13,9 +13,11 @@
  *     drmq.paused.ID     1: the group is paused on the topic whose first partition has this id; 0: it was resumed there
  *                        during a pause of the whole group, which has the id 0 (drmqd/core/groups/pauses.h)
  *
- * The topics are listed only while the group has a rate or a concurrency, which shards divide by them.
+ * The topics are listed only while the group has a rate or a concurrency, which shards divide by them. The functions
+ * for settings also take the scope of a queue as @group (base/queue-scope.h).
  */
 
+#include "base/queue-scope.h"
 #include "base/settings.h"
 #include "state/groups/group-config.h"
 
@@ -38,6 +40,13 @@ void stored_write(struct byte_writer *w,
                   const char *group,
                   enum drmq_group_key key,
                   struct stored v);
+
+/* Whether the config is a setting of a queue. The name of a Kafka group can contain a slash too. */
+bool stored_is_of_queue(const struct group_config *c);
+/* Returns the group's first scope of a queue after @previous, which may be NULL, that has configs; NULL at the end. */
+const char *stored_next_queue(const struct state *s, const char *group, const char *previous);
+/* Removes the settings that workers have supplied for a topic that is being deleted. */
+void stored_forget_workers(struct state *s, const char *topic);
 
 /* Returns the partition id of a topic entry, or 0 for any other config. */
 uint64_t stored_topic_id(const struct group_config *c);

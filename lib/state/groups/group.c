@@ -10,6 +10,7 @@
 #include "state/groups/group-receive.h"
 #include "state/groups/jobs-moved.h"
 #include "state/groups/position-metadata.h"
+#include "state/groups/snoozes.h"
 #include "state/groups/stalls.h"
 #include "state/groups/starts.h"
 #include "state/operation.h"
@@ -406,16 +407,19 @@ int lease_cut(struct lease *l, uint64_t first, uint64_t last) {
 static void waiting_count(struct group *g, const struct waiting *w, uint64_t n) {
         struct groups *gs = g->groups;
 
-        if (w->is_declined) {
-                gs->n_declined += n;
-                gs->n_unknown +=
-                        w->n_deliveries - waiting_n_failures(w) >= DECLINES_REPORTED ? n : 0;
-        }
+        gs->n_declined += w->is_declined ? n : 0;
+        if (waiting_is_snoozed(w)) {
+                g->n_snoozed += n;
+                gs->n_snoozed += n;
+                g->n_snoozing += w->state == WAITING_DELAYED ? n : 0;
+                gs->n_deferred += w->state == WAITING_DELAYED ? n : 0;
+        } else if (w->is_declined && w->n_deliveries - waiting_n_failures(w) >= DECLINES_REPORTED)
+                gs->n_unknown += n;
         if (w->n_failures > 0) {
                 gs->n_failing -= g->n_failed > 0;
                 g->n_failed += n;
                 g->n_retrying += w->state == WAITING_DELAYED ? n : 0;
-                gs->n_failed += n;
+                gs->n_failed += waiting_is_snoozed(w) ? 0 : n;
                 gs->n_failing += g->n_failed > 0;
         } else if (w->state == WAITING_DELAYED)
                 gs->n_deferred += n;
@@ -453,7 +457,7 @@ void waiting_unlink(struct group *g, struct waiting *w) {
 static bool waiting_is_like(const struct waiting *a, const struct waiting *b) {
         return a->state == b->state && a->n_deliveries == b->n_deliveries &&
                a->n_failures == b->n_failures && a->due_ms == b->due_ms &&
-               a->is_declined == b->is_declined;
+               a->is_declined == b->is_declined && waiting_is_snoozed(a) == waiting_is_snoozed(b);
 }
 
 /* Neither was ever sent: each batch says when it is due. */
@@ -535,6 +539,7 @@ void group_restore_levels(struct group *g) {
 static void group_clear(struct group *g) {
         jobs_forget(g, MARK_EARLY);
         failures_drop(g, 0, UINT64_MAX);
+        snoozes_drop(g, 0, UINT64_MAX);
         MAP_FOREACH(&g->leases, n) {
                 struct lease *l = CONTAINER_OF(n, struct lease, by_offset);
 
@@ -600,6 +605,7 @@ int group_new(
         for (unsigned level = 0; level < PRIORITY_LEVELS; level++)
                 offsets_init(&g->ready[level]);
         list_init(&g->unread);
+        snoozes_init(g);
         map_init(&g->leases, lease_compare);
         map_init(&g->waiting, waiting_compare);
         for (unsigned i = 0; i < _WAITING_STATE_MAX; i++)
@@ -677,6 +683,7 @@ static void group_advance(struct group *g) {
 
 int group_finish(struct group *g, uint64_t first, uint64_t last) {
         failures_drop(g, first, last);
+        snoozes_drop(g, first, last);
         if (offsets_add(&g->done, first, last) < 0)
                 return -ENOMEM;
         group_keys_on_finished(g, first, last);
@@ -745,8 +752,10 @@ static void fate_of(const struct group *g,
                 break;
         case OUTCOME_NACK:
         case OUTCOME_DECLINE:
+        case OUTCOME_SNOOZE:
                 ret->n_failures++;
-                ret->is_declined = q->outcome == OUTCOME_DECLINE;
+                ret->is_snoozed = q->outcome == OUTCOME_SNOOZE;
+                ret->is_declined = q->outcome == OUTCOME_DECLINE || ret->is_snoozed;
                 ret->state = ret->n_failures >= g->settings.tries && !ret->is_declined
                                      ? WAITING_DYING
                                      : WAITING_DELAYED;
@@ -804,9 +813,13 @@ int lease_settle(struct lease *l, const struct group_settle *q, uint64_t n_held,
         } else {
                 fate_of(g, l, q, time_ms, &w);
                 w.n_held = n_held;
-                r = w.n_failures > l->n_failures
-                            ? failures_on_failed(g, q->first, q->last, l->delivery)
-                            : 0;
+                g->groups->is_fair |= w.is_snoozed; /* it must return as a retry (fairness.h) */
+                if (w.is_snoozed)
+                        r = snoozes_add(g, q->first, q->last, 1);
+                else
+                        r = w.n_failures > l->n_failures
+                                    ? failures_on_failed(g, q->first, q->last, l->delivery)
+                                    : 0;
                 if (r >= 0)
                         r = lease_cut(l, q->first, q->last);
                 if (r >= 0)
@@ -944,7 +957,10 @@ static struct lease *member_first_lease(const struct member *m) {
         struct lease *first = NULL;
 
         LIST_FOREACH((struct list *) &m->leases, l, struct lease, of_member)
-                if (!first || unsent_compare(l, &first->in_unsent) < 0)
+                /* A fair group does not deliver by offset, but a job that crashes its members soon has the most deliveries. */
+                if (!first || (m->group->limits.is_fair && l->delivery != first->delivery
+                                       ? l->delivery > first->delivery
+                                       : unsent_compare(l, &first->in_unsent) < 0))
                         first = l;
         return first;
 }
@@ -1478,6 +1494,7 @@ static int group_trim(struct group *g, uint64_t below) {
                 return 0;
         g->removed = (struct group_removed){ .first = g->first_offset, .last = below - 1 };
         failures_drop(g, 0, below - 1);
+        snoozes_drop(g, 0, below - 1);
         if (g->next_offset > g->first_offset)
                 g->removed.n = group_n_held(g, g->first_offset, last);
         g->removed.n += below > g->next_offset ? below - g->next_offset : 0;

@@ -142,8 +142,10 @@ enum group_op {
         GROUP_OP_STEPS_FORGET = 78,
         GROUP_OP_BATCH_SUCCESS = 79,
         GROUP_OP_BATCH_RETRY = 80,
-        GROUP_OP_STEPS_MARK = 110, /* state/groups/steps.h */
-        GROUP_OP_STALL = 111,      /* state/groups/stalls.h */
+        GROUP_OP_STEPS_MARK = 110,  /* state/groups/steps.h */
+        GROUP_OP_STALL = 111,       /* state/groups/stalls.h */
+        GROUP_OP_FAIR_LIMITS = 117, /* these two: state/groups/group-limits.h */
+        GROUP_OP_BIND = 118,
 };
 
 /* These are set only by operations that need FEATURE_LEVEL_SHARE_GROUPS. */
@@ -188,6 +190,7 @@ enum group_outcome {
         /* From a client: like ACK, but a single message may also be waiting for its next delivery. */
         OUTCOME_DELETE = 13,
         OUTCOME_DECLINE = 14, /* like NACK, but uses no attempt (state/groups/attempts.h) */
+        OUTCOME_SNOOZE = 15, /* like DECLINE, but no failure is reported (state/groups/snoozes.h) */
         _OUTCOME_MAX,
 };
 /* Added to OUTCOME_ACK or OUTCOME_DELETE in the log, if group_settle.counts_for_batches is set. */
@@ -240,6 +243,7 @@ struct member {
         bool has_departed;      /* I2 */
         struct member **owner;  /* the leader's: what names it there, NULL once it has gone */
         const void *joining;    /* the leader's: the last request to join that has no answer */
+        uint64_t sent_offset;   /* the leader's: where sending continues, in a fair group */
 };
 
 struct lease {
@@ -286,6 +290,7 @@ struct waiting {
         uint32_t n_failures;
         unsigned level;   /* I4; set by waiting_link() */
         bool is_declined; /* state/groups/attempts.h */
+        bool is_snoozed;  /* with is_declined: state/groups/snoozes.h */
         int64_t due_ms;   /* WAITING_DELAYED, and retries (state/groups/fairness.h); else 0 */
 };
 
@@ -321,16 +326,19 @@ struct group {
         /* Offsets that the group has moved past without leasing them, and that are due. A group moves past
          * delayed messages, and past all messages if it has a limit per key or the partition has priorities. */
         struct offsets ready[PRIORITY_LEVELS];
-        struct group_keys *keys; /* NULL without a limit per key; see state/groups/group-keys.h */
-        struct list keyed;       /* partition.keyed_groups, while it has keys */
-        struct list unread;      /* groups.unread */
+        struct group_keys *
+                keys; /* NULL without a limit per key or fair turns; see state/groups/group-keys.h */
+        struct list keyed;  /* partition.keyed_groups, while it has keys */
+        struct list unread; /* groups.unread */
         struct map leases;
         struct map waiting;
         struct map waiting_by_state[_WAITING_STATE_MAX];
         uint64_t n_waiting[_WAITING_STATE_MAX]; /* messages */
-        uint64_t n_failed;                      /* waiting messages with a failed attempt */
-        uint64_t n_retrying;                    /* those of them that are in a back-off */
-        uint32_t retry_lead[PRIORITY_LEVELS];   /* I3 of state/groups/fairness.h */
+        uint64_t n_failed;                    /* waiting messages that have failed or are snoozed */
+        uint64_t n_retrying;                  /* those of them that are not due yet */
+        uint64_t n_snoozed, n_snoozing;       /* the snoozed part of each of those two */
+        struct map snoozes;                   /* state/groups/snoozes.h */
+        uint32_t retry_lead[PRIORITY_LEVELS]; /* I3 of state/groups/fairness.h */
         uint64_t n_leased;
         struct map members;
         struct list turns;
@@ -376,9 +384,11 @@ struct groups {
         struct group_pools pools;
         int64_t lead_ms;     /* of the append time over the timer clock */
         uint64_t n_deferred; /* messages that single groups wait for, outside the delay index */
-        uint64_t n_failed, n_failing; /* the sum of group.n_failed, and the groups that have any */
-        uint64_t n_declined;          /* waiting messages (state/groups/attempts.h) */
-        uint64_t n_unknown;           /* those of them that have reached DECLINES_REPORTED */
+        uint64_t n_failed;   /* the sum of group.n_failed, without the snoozed messages */
+        uint64_t n_failing;  /* the groups that have either kind */
+        uint64_t n_snoozed;  /* the sum of group.n_snoozed */
+        uint64_t n_declined; /* waiting messages (state/groups/attempts.h) */
+        uint64_t n_unknown;  /* those of them that have reached DECLINES_REPORTED */
         struct failures failures;
         struct map delaying; /* by id: the groups that have delayed runs */
         struct list timed;   /* the leader's: groups that may have deadlines */

@@ -7,6 +7,7 @@
 #include "state/groups/fairness.h"
 #include "state/groups/group-internal.h"
 #include "state/groups/jobs-moved.h"
+#include "state/groups/snoozes.h"
 #include "state/state.h"
 
 /* A search looks at this many offsets or runs, so that it does not hold up the event loop. */
@@ -28,7 +29,7 @@ enum job_state job_state(struct group *g, uint64_t offset) {
         if (jobs_next_skipped(g, offset) == offset || (w && w->state == WAITING_DYING))
                 return JOBS_NONE;
         if (w && w->state == WAITING_DELAYED)
-                return w->n_failures > 0 ? JOBS_RETRYING : JOBS_DELAYED;
+                return waiting_has_failed(w) ? JOBS_RETRYING : JOBS_DELAYED;
         return pending && offsets_has(pending, offset) ? JOBS_DELAYED : JOBS_READY;
 }
 
@@ -44,7 +45,7 @@ static uint64_t next_running(const struct group *g, uint64_t offset) {
 
 static bool is_wanted(const struct job_search *search, const struct waiting *w) {
         return search->wanted == JOBS_READY ? w->state == WAITING_READY
-                                            : w->state == WAITING_DELAYED && w->n_failures == 0;
+                                            : w->state == WAITING_DELAYED && !waiting_has_failed(w);
 }
 
 /* Goes through the waiting runs up to @next, for those that have no index by offset. */
@@ -155,7 +156,7 @@ static bool next_retrying(struct job_search *search, struct job_cursor *ret) {
                 const bool is_inside = w->due_ms == next->due_ms && next->offset > w->first &&
                                        next->offset <= w->last;
                 const uint64_t at = offsets_next_gap(&g->done, is_inside ? next->offset : w->first);
-                const bool is_found = w->n_failures > 0 && at <= w->last;
+                const bool is_found = waiting_has_failed(w) && at <= w->last;
 
                 *ret = (struct job_cursor){ w->due_ms, at };
                 if (is_found && at < w->last) {

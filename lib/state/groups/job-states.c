@@ -3,6 +3,7 @@
 
 #include "base/bug.h"
 #include "state/groups/jobs-moved.h"
+#include "state/groups/snoozes.h"
 #include "state/state.h"
 
 static struct map_node *run_from(const struct map *runs, uint64_t offset) {
@@ -52,7 +53,7 @@ count_run(struct group *g, const struct waiting *w, uint64_t first, uint64_t las
         else if (w->state == WAITING_DYING)
                 c->n_dying += n;
         else if (w->state == WAITING_DELAYED)
-                *(w->n_failures > 0 ? &c->n_retrying : &c->n_delayed) += n;
+                *(waiting_has_failed(w) ? &c->n_retrying : &c->n_delayed) += n;
 }
 
 /* Counts the offsets in a range that are in @set, and not in @except. Either may be NULL. */
@@ -93,6 +94,7 @@ struct job_counts group_count_jobs(struct group *g, uint64_t n_live, int64_t now
         struct offsets *pending = delays_pending(&g->groups->delays, p->id);
         struct offsets *cancelled = jobs_marks(g, MARK_CANCELLED);
         struct job_counts c = { .n_running = g->n_leased, .n_dying = g->n_waiting[WAITING_DYING] };
+        const uint64_t n_retrying = g->n_retrying - g->n_snoozing;
         struct job_counts expired = {};
 
         /* A job that is running or dying stays so when it expires. */
@@ -101,9 +103,8 @@ struct job_counts group_count_jobs(struct group *g, uint64_t n_live, int64_t now
         (void) take(&n_live, count_live(p, cancelled, NULL, ahead, now_ms));
         (void) take(&n_live, count_live(p, jobs_marks(g, MARK_MOVED), cancelled, ahead, now_ms));
 
-        c.n_retrying = take(&n_live, g->n_retrying - expired.n_retrying);
-        c.n_delayed =
-                take(&n_live, g->n_waiting[WAITING_DELAYED] - g->n_retrying - expired.n_delayed);
+        c.n_retrying = take(&n_live, n_retrying - expired.n_retrying);
+        c.n_delayed = take(&n_live, g->n_waiting[WAITING_DELAYED] - n_retrying - expired.n_delayed);
         c.n_delayed += take(&n_live, count_live(p, pending, &g->done, passed, now_ms));
         if (!BUG(DELAYED_AS_READY))
                 c.n_delayed += take(&n_live, count_live(p, pending, cancelled, ahead, now_ms));
@@ -116,7 +117,7 @@ struct job_counts group_count_jobs(struct group *g, uint64_t n_live, int64_t now
 
 static const char *why_waiting(const struct waiting *w) {
         if (w->state == WAITING_DELAYED)
-                return w->n_failures > 0 ? "backing-off" : "delayed";
+                return waiting_has_failed(w) ? "backing-off" : "delayed";
         return w->state == WAITING_DYING ? "dying" : "waiting";
 }
 

@@ -7,6 +7,7 @@
 #include "base/text/parse.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/node/route.h"
+#include "state/groups/group-stored.h"
 
 #define SOURCE_GROUP 8
 
@@ -230,7 +231,8 @@ static int add_resources(struct kafka_call *call, int types) {
         if (!q->all)
                 return -ENOMEM;
         MAP_FOREACH(&s->group_configs, n) {
-                const char *group = CONTAINER_OF(n, struct group_config, by_key)->group;
+                const struct group_config *c = CONTAINER_OF(n, struct group_config, by_key);
+                const char *group = stored_is_of_queue(c) ? previous : c->group;
 
                 if (types & KAFKA_RESOURCE_GROUP && !streq(group, previous) &&
                     conn_may(call->conn, RIGHT_DESCRIBE, RESOURCE_GROUP, group))

@@ -29,6 +29,14 @@ static bool keeps_pauses(const struct broker *b) {
         return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_PAUSE_MARKS;
 }
 
+bool queue_settings_are_known(struct request *r, void (*handler)(struct request *r)) {
+        if (broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_QUEUE_SETTINGS)
+                return true;
+        if (!request_await_metadata(r, handler))
+                request_fail(r, DRMQ_ERROR_NOT_PERMITTED, QUEUE_SETTINGS_LEVEL_ERROR);
+        return false;
+}
+
 /* ---- Joins ---- */
 
 static bool creates_group(const struct shard *s, const char *group, const uint64_t *ids, size_t n) {
@@ -44,8 +52,16 @@ bool join_awaits_settings(struct request *r,
                           const uint64_t *ids,
                           size_t n,
                           void (*handler)(struct request *r)) {
-        return has_level(r->broker) && creates_group(s, group, ids, n) &&
-               (request_await_news(r, handler) || slots_await(r, s, group, handler));
+        const struct topic_partition *tp;
+        char queue[SCOPE_SIZE] = "";
+
+        if (!has_level(r->broker) || !creates_group(s, group, ids, n))
+                return false;
+        /* A receive has one topic, and a member can wait for the others. */
+        tp = state_topic_partition(broker_metadata_state(r->broker), ids[0]);
+        if (tp)
+                (void) scope_format(queue, group, tp->topic->name);
+        return request_await_news(r, handler) || slots_await(r, s, group, queue, handler);
 }
 
 bool join_is_for_deleted_queue(struct request *r,
@@ -78,6 +94,7 @@ void join_log_settings(
         if (stored_has_any(broker_metadata_state(b), group) &&
             (!group_pool_find(&s->state->groups, group) || creates_group(s, group, ids, n)))
                 settings_log(b, s, group, ids, n);
+        (void) settings_log_queues(b, s, group, ids, n);
 }
 
 /* ---- Reading ---- */
@@ -88,10 +105,57 @@ setting_shown(const struct state *s, const char *group, enum drmq_group_key key)
                 group_config_find_key(group_setting_defs[key].kafka ?: "");
         const struct stored v = stored_get(s, group, key);
 
-        if (v.value > 0 || config == _GROUP_CONFIG_KEY_MAX || !group_config_text(s, group, config))
+        if (v.value > 0 || scope_topic(group) || config == _GROUP_CONFIG_KEY_MAX ||
+            !group_config_text(s, group, config))
                 return v;
         return (struct stored){ .value = (uint32_t) group_config_number(s, group, config),
                                 .source = DRMQ_GROUP_BY_KAFKA };
+}
+
+static void
+fill_row(Drmq__Proto__GroupStoredSetting *row, enum drmq_group_key key, struct stored v) {
+        drmq__proto__group_stored_setting__init(row);
+        row->key = key;
+        row->value = v.value;
+        row->second = v.second;
+        row->source = v.source;
+}
+
+static bool may_see(struct conn *c, const char *scope) {
+        char group[SCOPE_SIZE];
+
+        return c && conn_may(c, RIGHT_DESCRIBE, RESOURCE_GROUP, scope_group(scope, group)) &&
+               conn_may(c, RIGHT_DESCRIBE, RESOURCE_TOPIC, scope_topic(scope));
+}
+
+static void answer_queues(struct request *r, const char *group) {
+        Drmq__Proto__GroupAlterResponse a = DRMQ__PROTO__GROUP_ALTER_RESPONSE__INIT;
+        const struct state *s = broker_metadata_state(r->broker);
+        const size_t n_max = stored_next_queue(s, group, NULL) ? s->group_configs.n_nodes : 1;
+        _cleanup_(mem_freep) Drmq__Proto__GroupStoredSetting *rows =
+                new (Drmq__Proto__GroupStoredSetting, n_max);
+        _cleanup_(mem_freep) Drmq__Proto__GroupStoredSetting **pointers =
+                new (Drmq__Proto__GroupStoredSetting *, n_max);
+
+        if (!rows || !pointers) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+        for (const char *scope = NULL; (scope = stored_next_queue(s, group, scope));)
+                SETTING_FOREACH(d, group_setting_defs) {
+                        const struct stored v = d->flags & SETTING_QUEUE
+                                                        ? stored_get(s, scope, d->key)
+                                                        : (struct stored){};
+                        Drmq__Proto__GroupStoredSetting *row = rows + a.n_queue_setting;
+
+                        if (v.value == 0 || !may_see(r->conn, scope))
+                                continue;
+                        fill_row(row, d->key, v);
+                        row->topic = (char *) scope_topic(scope);
+                        pointers[a.n_queue_setting++] = row;
+                }
+        a.queue_setting = pointers;
+        request_answer(r, &a, NULL, 0, NULL, 0);
 }
 
 static void answer_settings(struct request *r, const char *group) {
@@ -107,18 +171,14 @@ static void answer_settings(struct request *r, const char *group) {
                 configs[key].key = (char *) group_config_types[key].key;
                 configs[key].value =
                         (char *) group_config_text(broker_metadata_state(r->broker), group, key);
-                if (configs[key].value)
+                if (configs[key].value && !scope_topic(group))
                         config_pointers[answer.n_config++] = configs + key;
         }
         answer.setting = pointers;
         for (enum drmq_group_key key = 0; key < DRMQ_GROUP_KEYS; key++) {
                 const struct stored v = setting_shown(broker_metadata_state(r->broker), group, key);
 
-                drmq__proto__group_stored_setting__init(rows + key);
-                rows[key].key = key;
-                rows[key].value = v.value;
-                rows[key].second = v.second;
-                rows[key].source = v.source;
+                fill_row(rows + key, key, v);
                 if (v.value > 0)
                         pointers[answer.n_setting++] = rows + key;
         }
@@ -139,10 +199,13 @@ static void answer_names(struct request *r) {
                 return;
         }
         MAP_FOREACH(all, n) {
-                char *group = CONTAINER_OF(n, struct group_config, by_key)->group;
+                const struct group_config *c = CONTAINER_OF(n, struct group_config, by_key);
+                char *group = c->group;
 
                 if ((a.n_config > 0 && streq(rows[a.n_config - 1].key, group)) ||
-                    !conn_may(r->conn, RIGHT_DESCRIBE, RESOURCE_GROUP, group))
+                    !(stored_is_of_queue(c)
+                              ? may_see(r->conn, group)
+                              : conn_may(r->conn, RIGHT_DESCRIBE, RESOURCE_GROUP, group)))
                         continue;
                 pointers[a.n_config] = rows + a.n_config;
                 drmq__proto__group_config__init(rows + a.n_config);
@@ -172,10 +235,10 @@ static struct shard *lead(struct request *r, uint64_t number) {
                        : NULL;
 }
 
-static bool changes_are_valid(struct request *r, const Drmq__Proto__GroupAlterRequest *q) {
+bool group_changes_are_valid(struct request *r, const Drmq__Proto__GroupAlterRequest *q) {
         if (q->n_setting > DRMQ_GROUP_KEYS || q->n_slots > (r->peer ? SLOT_REQUESTS_MAX : 0) ||
             q->n_add_topic + q->n_remove_topic > (r->peer ? SETTINGS_TOPICS_MAX : 0) ||
-            pauses_n_changes(q) > GROUP_CONFIGS_MAX) {
+            pauses_n_changes(q) > (scope_topic(q->group) ? 0 : GROUP_CONFIGS_MAX)) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request is malformed");
                 return false;
         }
@@ -196,6 +259,11 @@ static bool changes_are_valid(struct request *r, const Drmq__Proto__GroupAlterRe
                                      DRMQ_ERROR_INVALID_ARGUMENT,
                                      "The setting %s is not for workers to set",
                                      d->name);
+                else if (scope_topic(q->group) && !(d->flags & SETTING_QUEUE))
+                        request_fail(r,
+                                     DRMQ_ERROR_INVALID_ARGUMENT,
+                                     "The setting %s holds for a whole group, not for one queue",
+                                     d->name);
                 else if (v->value > 0 && !group_setting_is_valid(d, v->value, v->second))
                         request_fail(r,
                                      DRMQ_ERROR_INVALID_ARGUMENT,
@@ -211,7 +279,7 @@ static bool changes_are_valid(struct request *r, const Drmq__Proto__GroupAlterRe
 
 /* A worker may repeat its limits whenever it starts. If one differs, all are written, because another worker's
  * may be in flight. */
-static bool repeats_limits(const struct state *s, const Drmq__Proto__GroupAlterRequest *q) {
+bool worker_repeats_limits(const struct state *s, const Drmq__Proto__GroupAlterRequest *q) {
         for (size_t i = 0; q->is_worker && i < q->n_setting; i++) {
                 const struct stored old =
                         stored_by(s, q->group, q->setting[i]->key, DRMQ_GROUP_BY_WORKER);
@@ -228,7 +296,7 @@ static size_t write_changes(struct byte_writer *w,
                             const Drmq__Proto__GroupAlterRequest *q) {
         const enum drmq_group_source source =
                 q->is_worker ? DRMQ_GROUP_BY_WORKER : DRMQ_GROUP_BY_ADMIN;
-        const size_t n_settings = repeats_limits(s, q) ? 0 : q->n_setting;
+        const size_t n_settings = worker_repeats_limits(s, q) ? 0 : q->n_setting;
         size_t n_new = q->n_add_topic;
 
         for (size_t i = 0; i < n_settings; i++) {
@@ -237,7 +305,8 @@ static size_t write_changes(struct byte_writer *w,
 
                 n_new += old.value == 0 && v->value > 0;
                 stored_write(w, q->group, v->key, (struct stored){ v->value, v->second, source });
-                if (!q->is_worker && v->value == 0 &&
+                /* A queue returns to its workers' value, so that it is never without a limit in between. */
+                if (!q->is_worker && v->value == 0 && !scope_topic(q->group) &&
                     (group_setting_defs[v->key].flags & SETTING_LIMIT))
                         stored_write(w,
                                      q->group,
@@ -268,11 +337,19 @@ static void store(struct request *r, const Drmq__Proto__GroupAlterRequest *q) {
         _cleanup_(proposal_freep) struct proposal *p = NULL;
         _cleanup_(mem_freep) struct alteration *a = NULL;
         _cleanup_(byte_writer_done) struct byte_writer w = {};
-        struct shard *s = changes_are_valid(r, q) ? lead(r, SHARD_METADATA) : NULL;
+        struct shard *s = group_changes_are_valid(r, q) ? lead(r, SHARD_METADATA) : NULL;
         size_t n_new;
 
         if (!s)
                 return;
+        if (q->is_worker && scope_topic(q->group) &&
+            !state_topic(s->state, scope_topic(q->group))) {
+                request_fail(r,
+                             DRMQ_ERROR_UNKNOWN_TOPIC,
+                             "Topic %s does not exist",
+                             scope_topic(q->group));
+                return;
+        }
         n_new = write_changes(&w, s->state, q);
         if ((w.size == 0 && !w.failed) || state_has_done(s->state, q->call)) {
                 answer_settings(r, q->group);
@@ -328,7 +405,8 @@ static void apply_on_shard(struct request *r, const Drmq__Proto__GroupAlterReque
         struct shard *s = lead(r, q->shard); /* which may free the request */
         struct group_call *call;
 
-        if (!s || (!q->queue[0] && slots_await(r, s, q->group, handle_group_alter)))
+        if (!s ||
+            (!q->queue[0] && slots_await(r, s, q->group, /* queue= */ "", handle_group_alter)))
                 return;
         call = new0(struct group_call, 1);
         if (!call) {
@@ -352,10 +430,12 @@ void handle_group_alter(struct request *r) {
                 return;
         is_change = q->n_setting + q->n_add_topic + q->n_remove_topic + q->n_slots > 0 ||
                     (pauses_n_changes(q) > 0 && keeps_pauses(r->broker));
+        if (is_change && scope_topic(q->group) && !queue_settings_are_known(r, handle_group_alter))
+                return;
         if (!q->group[0] && !is_change && !q->queue[0] && q->shard == SHARD_METADATA && r->conn) {
                 if (!request_await_news(r, handle_group_alter))
                         answer_names(r);
-        } else if (!group_name_is_valid(q->group))
+        } else if (!scope_is_valid(q->group))
                 request_fail(r,
                              DRMQ_ERROR_INVALID_NAME,
                              "\"%.64s\" is not a valid group name: " GROUP_NAME_RULE,
@@ -367,5 +447,5 @@ void handle_group_alter(struct request *r) {
         else if (q->shard != SHARD_METADATA)
                 apply_on_shard(r, q);
         else if (!request_await_news(r, handle_group_alter))
-                answer_settings(r, q->group);
+                (q->with_queues ? answer_queues : answer_settings)(r, q->group);
 }

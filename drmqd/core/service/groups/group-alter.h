@@ -6,6 +6,11 @@
 #include "drmqd/core/conn/request.h"
 
 void handle_group_alter(struct request *r);
+/* If these return false, the request has failed or is deferred to @handler. */
+bool group_changes_are_valid(struct request *r, const Drmq__Proto__GroupAlterRequest *q);
+bool queue_settings_are_known(struct request *r, void (*handler)(struct request *r));
+/* Whether @q, which is valid, comes from a worker and changes nothing. */
+bool worker_repeats_limits(const struct state *s, const Drmq__Proto__GroupAlterRequest *q);
 
 /* Call these around a join of @n partitions (I1 of groups/settings.h). The first returns true if the request
  * is deferred to @handler, because it creates a group and shard 0 may not be current here. */

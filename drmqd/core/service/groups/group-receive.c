@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/groups/group-alter.h"
+#include "drmqd/core/service/groups/queue-settings.h"
 #include "drmqd/core/service/receivers.h"
 #include "drmqd/core/service/service.h"
 
@@ -76,6 +77,9 @@ void handle_group_receive(struct request *r) {
                         request_answer(r, &response, NULL, 0, NULL, 0);
                 return;
         }
+
+        if (queue_settings_supply(r, q))
+                return;
 
         n = q->join->n_partition;
         ids = new (uint64_t, n);

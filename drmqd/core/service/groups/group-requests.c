@@ -22,6 +22,7 @@
 #include "drmqd/core/service/groups/settle-reports.h"
 #include "proto/table.h"
 #include "state/groups/attempts.h"
+#include "state/groups/snoozes.h"
 #include "state/groups/starts.h"
 
 #define JOIN_PARTITIONS_MAX 65536u
@@ -698,6 +699,7 @@ bool settle_row_is_valid(const struct settle_row *row) {
 static enum group_outcome outcome_of(enum settle_kind kind) {
         return kind == SETTLE_ABANDON  ? OUTCOME_ABANDON
                : kind == SETTLE_DELETE ? OUTCOME_DELETE
+               : kind == SETTLE_SNOOZE ? OUTCOME_SNOOZE
                                        : (enum group_outcome) kind;
 }
 
@@ -734,6 +736,24 @@ static uint64_t settle_row_steps(const struct shard *s, const struct settle_row 
                1;
 }
 
+/* If it returns false, the request has failed or is deferred. */
+static bool settle_kind_is_known(struct request *r, enum settle_kind kind) {
+        const unsigned level = kind == SETTLE_SNOOZE   ? FEATURE_LEVEL_SNOOZES
+                               : kind == SETTLE_DELETE ? FEATURE_LEVEL_LATE_ACK
+                                                       : 0;
+
+        if (level == 0 || broker_metadata_state(r->broker)->cluster.feature_level >= level)
+                return true;
+        if (!request_await_metadata(r, handle_group_settle))
+                request_fail(
+                        r,
+                        kind == SETTLE_SNOOZE ? DRMQ_ERROR_UNKNOWN_TYPE : DRMQ_ERROR_NOT_PERMITTED,
+                        "Messages cannot be %s until the cluster is at feature level %u (see drmqctl nodes)",
+                        kind == SETTLE_SNOOZE ? "snoozed" : "deleted by a receipt",
+                        level);
+        return false;
+}
+
 /* The shard that the rows are of. What is said of a deleted topic is in no other's way, unless there is
  * nothing else. Return: NULL: it is answered, or waits. */
 static struct shard *
@@ -749,16 +769,8 @@ settle_route(struct request *r, const struct settle_row *rows, size_t n, bool *r
                                 "The request to acknowledge, nack or extend leases is malformed");
                         return NULL;
                 }
-                if (rows[i].kind == SETTLE_DELETE &&
-                    broker_metadata_state(r->broker)->cluster.feature_level <
-                            FEATURE_LEVEL_LATE_ACK) {
-                        if (!request_await_metadata(r, handle_group_settle))
-                                request_fail(
-                                        r,
-                                        DRMQ_ERROR_NOT_PERMITTED,
-                                        "Messages cannot be deleted by a receipt until the cluster is at feature level 8 (see drmqctl nodes)");
+                if (!settle_kind_is_known(r, rows[i].kind))
                         return NULL;
-                }
                 if (i > 0 && le64_get(rows[i].partition_id) == id)
                         continue;
                 id = le64_get(rows[i].partition_id);

@@ -678,6 +678,8 @@ static const char *const throttle_names[] = {
         [THROTTLE_NONE] = "",
         [THROTTLE_RATE] = "rate",
         [THROTTLE_CONCURRENCY] = "concurrency",
+        [THROTTLE_TOPIC_RATE] = "rate",
+        [THROTTLE_TOPIC_CONCURRENCY] = "concurrency",
 };
 
 static void explain_order(struct group *g, uint64_t offset, Drmq__Proto__GroupWhyResponse *answer) {
@@ -694,6 +696,7 @@ void handle_group_why(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__GroupWhyRequest *q = NULL;
         Drmq__Proto__GroupWhyResponse answer = DRMQ__PROTO__GROUP_WHY_RESPONSE__INIT;
         char last_error[FAILURE_SUMMARY_SIZE];
+        enum group_throttle throttle;
         struct group *g;
         struct shard *s;
 
@@ -709,7 +712,9 @@ void handle_group_why(struct request *r) {
         }
 
         explain(s, g, q->offset, io_now(r->broker->io), &answer);
-        answer.throttle = (char *) throttle_names[group_throttle_of(g, shard_timer_ms(s))];
+        throttle = group_throttle_of(g, shard_timer_ms(s));
+        answer.throttle = (char *) throttle_names[throttle];
+        answer.is_queue_throttle = throttle >= THROTTLE_TOPIC_RATE;
         explain_order(g, q->offset, &answer);
         if (r->conn && filter_shows_content(r->conn, q->partition_id))
                 answer.last_error = failures_text(g, q->offset, last_error);

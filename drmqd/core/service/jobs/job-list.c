@@ -9,6 +9,7 @@
 #include "drmqd/core/service/jobs/job-call.h"
 #include "proto/table.h"
 #include "state/groups/attempts.h"
+#include "state/groups/snoozes.h"
 
 static_assert((int) DRMQ__PROTO__JOB_STATE__JOB_READY == (int) JOBS_READY &&
                       (int) DRMQ__PROTO__JOB_STATE__JOB_DELAYED == (int) JOBS_DELAYED &&
@@ -93,9 +94,10 @@ static bool describe(struct job_call *call, struct group *g, struct job_item *it
 
         row->n_deliveries = l ? l->delivery : w ? w->n_deliveries : 0;
         row->n_failures = l ? l->n_failures : w ? waiting_n_failures(w) : 0;
+        row->n_snoozes = snoozes_of(g, item->offset);
         if (l)
                 row->member_name = l->member->name;
-        else if (w && q->state == DRMQ__PROTO__JOB_STATE__JOB_RETRYING)
+        else if (w && w->state == WAITING_DELAYED && w->n_failures > 0)
                 row->time_ms = MAX(now_ms, wall_time_ms(call->shard, w->due_ms, now_ms));
         else if (!job_has_mark(g, MARK_EARLY, item->offset))
                 row->time_ms = item->not_before_ms;

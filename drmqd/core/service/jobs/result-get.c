@@ -23,6 +23,7 @@
 #include "drmqd/core/service/jobs/results.h"
 #include "drmqd/core/shard/lag.h"
 #include "state/groups/attempts.h"
+#include "state/groups/snoozes.h"
 #include "state/groups/failure-text.h"
 
 /* How many blocks on each side of the end of a binary search are searched too. */
@@ -143,6 +144,7 @@ static void respond_pending(struct job_call *call, struct group *g, uint64_t off
                 buf_unref(b);
         }
         answer.attempt = 1 + (l ? l->n_failures : w ? waiting_n_failures(w) : 0);
+        answer.n_snoozes = g ? snoozes_of(g, offset) : 0;
         if (g)
                 answer.status = (char *) (names[job_state(g, offset)] ?: "");
         if (g && !is_hidden)

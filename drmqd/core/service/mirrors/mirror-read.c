@@ -72,6 +72,9 @@ static bool may_see(const struct reading *x, const char *group) {
 static Drmq__Proto__MirrorGroup *add_group(struct reading *x, char *name, uint64_t offset) {
         Drmq__Proto__MirrorPartition *p = x->partition;
         const struct group_start *start = start_find(x->state, p->partition_id, name);
+        const struct topic_partition *tp =
+                state_topic_partition(broker_metadata_state(x->request->broker), p->partition_id);
+        char scope[SCOPE_SIZE];
         Drmq__Proto__MirrorGroup *m;
 
         if (!may_see(x, name)) {
@@ -89,6 +92,8 @@ static Drmq__Proto__MirrorGroup *add_group(struct reading *x, char *name, uint64
         m->name = name;
         m->start = start ? start->offset : 0;
         m->has_configs = stored_has_any(broker_metadata_state(x->request->broker), name);
+        m->has_queue_settings = tp && scope_format(scope, name, tp->topic->name) &&
+                                stored_has_any(broker_metadata_state(x->request->broker), scope);
         m->offset = offset;
         return p->group[p->n_group++] = m;
 }

@@ -10,6 +10,7 @@
 #include "drmqd/core/service/service.h"
 #include "proto/table.h"
 #include "state/groups/group-progress.h"
+#include "state/groups/snoozes.h"
 #include "state/groups/jobs-moved.h"
 #include "state/groups/starts.h"
 
@@ -181,6 +182,15 @@ static bool reserve_room(struct sync *x, uint64_t id, const struct mirror_group 
         return true;
 }
 
+/* Returns how much of the progress all replicas can apply. */
+static size_t progress_size(const struct broker *b, const Drmq__Proto__MirrorGroup *m) {
+        if (!has_standby_level(b) || m->progress.len == 0)
+                return 0;
+        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_SNOOZES
+                       ? m->progress.len
+                       : group_progress_size_without_snoozes(m->progress.data, m->progress.len);
+}
+
 static Drmq__Proto__MirrorSyncResult
 sync_group(struct sync *x, struct byte_writer *w, uint64_t id, const Drmq__Proto__MirrorGroup *m) {
         const struct mirror_group g = {
@@ -192,7 +202,7 @@ sync_group(struct sync *x, struct byte_writer *w, uint64_t id, const Drmq__Proto
                 .done = m->done,
                 .n_done = m->n_done,
                 .progress = m->progress.data,
-                .progress_bytes = has_standby_level(x->request->broker) ? m->progress.len : 0,
+                .progress_bytes = progress_size(x->request->broker, m),
         };
         enum mirror_verdict verdict;
         uint64_t first, end;
