@@ -40,6 +40,8 @@ enum {
         ARG_PRIORITY,
         ARG_ID,
         ARG_UNTIL_FINISHED,
+        ARG_REPLACE,
+        ARG_MAX_WAIT,
         ARG_TOMBSTONE,
         ARG_ATOMIC,
         ARG_TRANSACTION_TIMEOUT,
@@ -123,6 +125,16 @@ static const struct option_spec options[] = {
           "until-finished",
           NULL,
           "an id is a duplicate only while its job is unfinished",
+          NULL },
+        { ARG_REPLACE,
+          "replace",
+          NULL,
+          "replace the waiting job with the same id, or follow the running one",
+          NULL },
+        { ARG_MAX_WAIT,
+          "max-wait",
+          "TIME",
+          "with --replace: put a job off for at most TIME in all",
           NULL },
         { ARG_ATOMIC, "atomic", NULL, "store all of the input or none of it", NULL },
         { ARG_TRANSACTION_TIMEOUT,
@@ -358,6 +370,11 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_UNTIL_FINISHED:
                 arg_config.until_finished = true;
                 return 0;
+        case ARG_REPLACE:
+                arg_config.replace.replaces = true;
+                return 0;
+        case ARG_MAX_WAIT:
+                return parse_milliseconds(o, value, &arg_config.replace.max_wait_ms);
         case ARG_ATOMIC:
                 arg_config.is_atomic = true;
                 return 0;
@@ -444,6 +461,12 @@ static int check_options(const struct options *o) {
                 return options_error(o, ONE_ID_ERROR);
         if (arg_config.until_finished && !arg_config.id && !arg_json)
                 return options_error(o, "--until-finished needs --id, or --json with \"dedup_id\"");
+        if (arg_config.replace.replaces && !arg_config.id && !arg_json)
+                return options_error(o, "--replace needs --id, or --json with \"dedup_id\"");
+        if (arg_config.replace.replaces && arg_config.until_finished)
+                return options_error(o, "--replace and --until-finished cannot be used together");
+        if (options_has(o, ARG_MAX_WAIT) && !arg_config.replace.replaces)
+                return options_error(o, "--max-wait needs --replace");
         if (options_has(o, ARG_TRANSACTION_TIMEOUT) && !arg_config.is_atomic)
                 return options_error(o, "--transaction-timeout needs --atomic");
         if (arg_ignore_topic && !arg_json)

@@ -182,6 +182,7 @@ int sender_init(struct sender *s, drmq_client *c, const struct sender_config *co
                 .times = config->times,
                 .ids = { .client = c,
                          .options = { .partitioner = config->partitioner,
+                                      .replace = config->replace,
                                       .until_finished = config->until_finished } },
                 .is_compressed = config->codec != DRMQ_CODEC_NONE,
                 .is_tuned = config->acks != DRMQ_ACKS_ALL || config->batch_bytes > 0 ||

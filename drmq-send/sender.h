@@ -61,6 +61,7 @@ struct sender_config {
         unsigned priority;
         const char *id;
         bool until_finished;
+        struct replace_terms replace;
         bool is_atomic, has_offsets;
         struct results *results;
         struct resume *resume;

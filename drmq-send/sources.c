@@ -301,11 +301,14 @@ static int send_object(struct sender *s, struct json_source *j) {
         struct json_message *m = &j->message;
         int r;
 
-        if (s->ids.options.until_finished && !m->id && !j->has_warned_of_id) {
+        s->ids.options.replace = m->replace;
+        if ((s->ids.options.until_finished || m->replace.replaces) && !m->id &&
+            !j->has_warned_of_id) {
                 j->has_warned_of_id = true;
                 progress_clear(&s->progress);
-                log_warning("%s: --until-finished has no effect on an object without \"dedup_id\"",
-                            place_of(j));
+                log_warning("%s: --%s has no effect on an object without \"dedup_id\"",
+                            place_of(j),
+                            m->replace.replaces ? "replace" : "until-finished");
         }
         if (m->has_bad_priority)
                 warn_of_priority(s, j, JSON_PRIORITY_RULE);
@@ -404,6 +407,7 @@ send_input(const struct source *src, struct sender *s, struct input *in, struct 
 int source_send_stream(const struct source *src, struct sender *s, int fd) {
         struct json_source json = { .message = { .default_times = s->times,
                                                  .default_priority = s->priority,
+                                                 .default_replace = s->ids.options.replace,
                                                  .tolerates_bad_priority = true } };
         struct input in;
         int r;

@@ -79,9 +79,12 @@ static void pump_ids(void *userdata) {
                                 .duplicate = result.duplicate,
                         };
                 } else if (p->error == 0 && i < p->n_messages && id_queue_has_room(p->queue)) {
-                        const int r = id_queue_send(
-                                p->queue, p->ids[i], p->messages + i, p->priorities[i]);
+                        int r;
 
+                        if (p->replaces)
+                                p->queue->options.replace = p->replace[i];
+                        p->queue->options.request_index = i;
+                        r = id_queue_send(p->queue, p->ids[i], p->messages + i, p->priorities[i]);
                         if (r < 0)
                                 produce_set_error(p, r, drmq_client_error(c));
                         p->n_started++;

@@ -79,6 +79,13 @@ static int add_labels(struct parser *s) {
             !grow(p->priorities, p->n_priorities_allocated, p->n_messages + 1) ||
             (id && !grow(p->ids, p->n_ids_allocated, p->n_messages + 1)))
                 return fail_memory(s);
+        if (id || s->message.replace.replaces) {
+                if (!server_charge(s->request, sizeof(*p->replace)) ||
+                    !grow(p->replace, p->n_replace_allocated, p->n_messages + 1))
+                        return fail_memory(s);
+                p->replace[p->n_messages] = s->message.replace;
+                p->replaces |= s->message.replace.replaces;
+        }
         if (id)
                 p->ids[p->n_messages] = id;
         p->priorities[p->n_messages] = (uint8_t) s->message.priority;
@@ -178,6 +185,21 @@ parse_query_duration(struct parser *s, const char *name, const char *name_ms, in
         return s->produce->warning ? 0 : fail_memory(s);
 }
 
+static int parse_replace(struct parser *s) {
+        struct replace_terms *terms = &s->message.default_replace;
+        const char *text = http_query(s->request, "replace") ?: "false";
+
+        terms->replaces = streq(text, "true");
+        if (!terms->replaces && !streq(text, "false"))
+                return http_fail(s->request, 400, "\"replace\" must be true or false.");
+        if (parse_query_duration(s, "max_wait", "max_wait_ms", &terms->max_wait_ms) < 0)
+                return -EINVAL;
+        if (terms->max_wait_ms > 0 && !terms->replaces)
+                return http_fail(s->request, 400, "\"max_wait\" needs \"replace\".");
+        s->message.replace = *terms;
+        return 0;
+}
+
 static int parse_query(struct parser *s) {
         struct http_request *q = s->request;
         struct message_times *times = &s->message.default_times;
@@ -186,11 +208,12 @@ static int parse_query(struct parser *s) {
 
         if ((s->produce->is_ingest
                      ? http_query_tolerate(q, "keep split key_header dedup_header " PARAMETERS)
-                     : http_query_allow(q, PARAMETERS)) < 0 ||
+                     : http_query_allow(q, PARAMETERS " replace max_wait max_wait_ms")) < 0 ||
             http_query_uint(q, "priority", 0, DRMQ_PRIORITY_MAX, &priority) < 0 ||
             http_query_uint(q, "partition", 0, DRMQ_PARTITION_ANY - 1, &partition) < 0 ||
             parse_query_duration(s, "delay", "delay_ms", &times->delay_ms) < 0 ||
-            parse_query_duration(s, "ttl", "ttl_ms", &times->ttl_ms) < 0)
+            parse_query_duration(s, "ttl", "ttl_ms", &times->ttl_ms) < 0 ||
+            (!s->produce->is_ingest && parse_replace(s) < 0))
                 return -EINVAL;
         s->produce->until_finished = http_query(q, "dedup_until");
         if (s->produce->until_finished && !streq(http_query(q, "dedup_until"), "finished"))
@@ -250,11 +273,17 @@ static int check_fields(struct parser *s, struct json_text object) {
         char why[400];
 
         while (json_text_next_field(&object, &name, &value))
-                if (!is_message_field(name)) {
+                if (json_text_equals(name, "replace") || json_text_equals(name, "max_wait_ms")) {
+                        if (!s->message.id)
+                                return fail_message(
+                                        s,
+                                        400,
+                                        "\"replace\" and \"max_wait_ms\" need the field \"dedup_id\"");
+                } else if (!is_message_field(name)) {
                         (void) snprintf(
                                 why,
                                 sizeof(why),
-                                "unknown field %.*s. Known fields: value key headers value_base64 key_base64 partition timestamp delay_ms ttl_ms deliver_at_ms expires_at_ms priority dedup_id. " RAW_HINT,
+                                "unknown field %.*s. Known fields: value key headers value_base64 key_base64 partition timestamp delay_ms ttl_ms deliver_at_ms expires_at_ms priority dedup_id replace max_wait_ms. " RAW_HINT,
                                 (int) MIN(name.n, (size_t) 64),
                                 name.p);
                         return fail_message(s, 400, why);

@@ -21,6 +21,7 @@ static void produce_free(struct http_request *q) {
                 id_queue_done(p->queue);
         mem_free(p->queue);
         mem_free(p->priorities);
+        mem_free(p->replace);
         mem_free((void *) p->ids);
         mem_free(p->kept_names);
         mem_free(p->line_ids);
@@ -153,13 +154,15 @@ static int start(struct http_request *q, bool is_ingest) {
                 return 0;
         }
         /* The sender of a webhook, who sets the header, is not the author of its URL. */
-        if (key && p->ids && !is_ingest && !p->until_finished)
+        if (key && p->ids && !is_ingest && !p->until_finished && !p->replaces)
                 return http_fail(
                         q, 400, "\"dedup_id\" and Idempotency-Key cannot be used together.");
         if (p->until_finished && !p->ids)
                 return http_fail(q, 400, "\"dedup_until\" needs a \"dedup_id\".");
+        if (p->replaces && !p->ids)
+                return http_fail(q, 400, "\"replace\" needs a \"dedup_id\".");
         if (p->ids)
-                return produce_with_ids(p, p->until_finished ? key : NULL);
+                return produce_with_ids(p, p->until_finished || p->replaces ? key : NULL);
         if (key)
                 return produce_once(p, key);
         sender_submit(backend_of(q)->sender, p);

@@ -5,6 +5,7 @@
  * occupies no thread.
  */
 
+#include "api/send-id.h"
 #include "api/jobs/results.h"
 #include "api/sqs-messages.h"
 #include "base/alloc.h"
@@ -609,6 +610,8 @@ static int store_chain(struct http_request *q, drmq_client *c) {
                 r = json_is_null(item) ? 0 : step_from_follow_ups(&k, item, x->steps + i);
                 if (r < 0)
                         return steps_fail(q, r, &k, "the follow-ups");
+                if (k.replaces && (r = client_check_replace(c)) < 0)
+                        return r;
         }
         r = steps_create_queues(c, &x->topics);
         for (size_t i = 0; r >= 0 && i < x->leases.n; i++) {

@@ -4,6 +4,7 @@
 /* A produce request on its way from the body (produce-parse.c) through the brokers (sender.c) to the
  * response (produce.c). */
 
+#include "api/send-id.h"
 #include "drmq-gateway/server/http.h"
 
 #define PRODUCE_MESSAGES_MAX 100000u
@@ -47,7 +48,9 @@ struct produce {
         /* With ids. */
         struct id_queue *queue;
         uint32_t id_window_ms; /* 0: as long as the cluster remembers an id */
-        bool until_finished;
+        bool until_finished, replaces;
+        struct replace_terms *replace; /* for each message */
+        size_t n_replace_allocated;
         size_t n_started, n_finished;
 
         /* For the sender. */

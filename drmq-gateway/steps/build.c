@@ -36,6 +36,22 @@ int step_from_batch(struct step_check *k, const json_t *batch, char **ret_text) 
         return finish(k, json_pack("{sO}", "batch", batch), ret_text);
 }
 
+/* A step sends each id to a queue only once, so this removes the jobs that a later one replaces. */
+static int drop_replaced(json_t *jobs) {
+        json_auto_t *later = json_object();
+
+        for (size_t i = json_array_size(jobs); i-- > 0;) {
+                const json_t *job = json_array_get(jobs, i);
+                const char *id = text_of(job, "dedup_id");
+
+                if (id && json_object_get(later, id))
+                        (void) json_array_remove(jobs, i);
+                else if (step_job_replaces(job) && json_object_set_new(later, id, json_true()) < 0)
+                        return -ENOMEM;
+        }
+        return 0;
+}
+
 int step_from_follow_ups(struct step_check *k, const json_t *item, char **ret_text) {
         json_t *jobs = json_object_get(item, "jobs"), *batches = json_object_get(item, "batches"),
                *job;
@@ -55,10 +71,18 @@ int step_from_follow_ups(struct step_check *k, const json_t *item, char **ret_te
                 if (!json_object_get(sends, topic))
                         (void) json_object_set_new(
                                 sends, topic, json_array()); /* the append notices a failure */
+                if (!step_job_replaces(job)) { /* earlier releases reject these fields */
+                        (void) json_object_del(copy, "replace");
+                        (void) json_object_del(copy, "max_wait_ms");
+                }
                 if (json_object_del(copy, "topic") < 0 ||
                     json_array_append(json_object_get(sends, topic), copy) < 0)
                         return step_reject(k, -ENOMEM, "the gateway is out of memory");
         }
+        for (void *at = json_object_iter(sends); at && k->replaces;
+             at = json_object_iter_next(sends, at))
+                if (drop_replaced(json_object_iter_value(at)) < 0)
+                        return step_reject(k, -ENOMEM, "the gateway is out of memory");
         if (json_object_size(sends) + json_array_size(batches) > STEP_UNITS_MAX)
                 return step_reject(
                         k, -EMSGSIZE, "one job can send to at most 64 queues and batches");

@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "api/topics.h"
 #include "api/api.h"
 #include "api/jobs/results.h"
 #include "api/send-id.h"
@@ -412,6 +413,12 @@ _public_ int drmq_send_with_id(drmq_client *c,
                           ret);
 }
 
+int client_check_replace(drmq_client *c) {
+        if (c->roster && roster_feature_level(c->roster) >= ONCE_LEVEL_REPLACE)
+                return 0;
+        return client_check_level(c, ONCE_LEVEL_REPLACE, "jobs that replace others");
+}
+
 int operation_send_with_id(drmq_client *c,
                            const struct id_options *options,
                            const char *id,
@@ -419,12 +426,19 @@ int operation_send_with_id(drmq_client *c,
                            uint8_t priority,
                            drmq_operation **ret) {
         const char *key = options->request_key;
-        const uint64_t token = key ? fingerprint_bytes(FINGERPRINT_START, key, strlen(key)) : 0;
+        const bool replaces = options->replace.replaces;
+        const uint64_t start =
+                replaces ? fingerprint_number(FINGERPRINT_START, options->request_index)
+                         : FINGERPRINT_START;
+        const uint64_t token = key ? fingerprint_bytes(start, key, strlen(key)) : 0;
+        const uint64_t max_wait_ms = (uint64_t) options->replace.max_wait_ms;
         const struct once_config config = { .key = id,
                                             .is_id = true,
                                             .needs_topic = options->needs_topic,
-                                            .until_finished = options->until_finished,
-                                            .other_senders = options->other_senders,
+                                            .until_finished = options->until_finished || replaces,
+                                            .max_waits_ms = replaces ? &max_wait_ms : NULL,
+                                            .other_senders =
+                                                    replaces ? NULL : options->other_senders,
                                             .tokens = key ? &token : NULL,
                                             .origin = { options->origin_partition_id,
                                                         options->origin_offset,

@@ -5,7 +5,14 @@
 
 #include "drmq.h"
 
+struct replace_terms {
+        bool replaces;       /* the job takes the place of an unfinished one with its id */
+        int64_t max_wait_ms; /* 0: none */
+};
+
 struct id_options {
+        struct replace_terms replace;
+        size_t request_index; /* of the message in its request, which can replace an id several times */
         enum drmq_partitioner partitioner;
         uint32_t window_ms;      /* an id counts only for this time; 0: no limit */
         bool needs_topic;        /* never create the topic */
@@ -23,5 +30,7 @@ int operation_send_with_id(drmq_client *c,
                            const struct drmq_outgoing *message,
                            uint8_t priority,
                            drmq_operation **ret);
+/* Fails if the cluster cannot replace jobs yet. It may block. */
+int client_check_replace(drmq_client *c);
 /* Whether drmq_operation_wait() would return -EINPROGRESS. It is cheaper, because it sets no error message. */
 bool operation_would_block(const drmq_operation *op);

@@ -36,15 +36,15 @@ struct id_send {
         struct id_outcome outcome;
 
         const char *id;
-        uint64_t token;
+        uint64_t token, max_wait_ms;
         size_t n_bytes;
         struct producer_message message;
         struct record_header headers[]; /* followed by the bytes of all fields */
 };
 
 static uint64_t pack_options(const struct once_config *c) {
-        return (uint64_t) c->max_age_ms << 32 | c->partitioner << 3 | c->until_finished << 2 |
-               c->ignores_keys << 1 | c->needs_topic;
+        return (uint64_t) c->max_age_ms << 32 | c->partitioner << 4 | !c->max_waits_ms << 3 |
+               c->until_finished << 2 | c->ignores_keys << 1 | c->needs_topic;
 }
 
 static int queue_compare(const void *key, const struct map_node *n) {
@@ -198,7 +198,7 @@ static int send_batch(struct queue *q, const struct id_send *oldest) {
         const size_t n = count_batch(q, is_split);
         _cleanup_(mem_freep) struct producer_message *messages = new (struct producer_message, n);
         _cleanup_(mem_freep) const char **ids = new (const char *, n);
-        _cleanup_(mem_freep) uint64_t *tokens = new (uint64_t, n);
+        _cleanup_(mem_freep) uint64_t *tokens = new (uint64_t, 2 * n); /* and the longest waits */
         struct once_config config = q->options;
 
         if (!messages || !ids || !tokens)
@@ -211,6 +211,7 @@ static int send_batch(struct queue *q, const struct id_send *oldest) {
                 messages[s->index] = s->message;
                 ids[s->index] = s->id;
                 tokens[s->index] = s->token;
+                tokens[n + s->index] = s->max_wait_ms;
         }
         config.n_messages = is_split ? 1 : n;
         config.deadline_usec = deadline_of(q, oldest);
@@ -220,6 +221,7 @@ static int send_batch(struct queue *q, const struct id_send *oldest) {
                 config.key = ids[i];
                 config.ids = ids + i;
                 config.tokens = tokens + i;
+                config.max_waits_ms = q->options.max_waits_ms ? tokens + n + i : NULL;
                 config.messages = messages + i;
                 if (once_new(q->roster, &config, q->requests + i) < 0)
                         return -ENOMEM;
@@ -318,6 +320,7 @@ int id_send_new(struct id_batcher *b,
         s->message.topic = q->topic;
         s->chain = chain;
         s->token = config->until_finished ? once_token(roster, config, 0) : 0;
+        s->max_wait_ms = config->max_waits_ms ? *config->max_waits_ms : 0;
         s->on_done = config->on_done;
         s->userdata = config->userdata;
         s->begun_usec = io_now(roster_io(roster));

@@ -12,6 +12,8 @@
 #include "proto/id-list.h"
 
 #define ONCE_BATCH_BYTES ((size_t) 256 << 10)
+/* A batch stays on the disk until all of its jobs have been replaced. */
+#define REPLACING_BATCH_BYTES ((size_t) 4 << 10)
 /* Leaves room in a request for its header. */
 #define ONCE_BYTES_MAX (REQUEST_BYTES_MAX - 4096u)
 #define ONCE_BATCHES_MAX 10000u
@@ -25,7 +27,9 @@ struct item {
 
         /* With ids. */
         const char *id;
-        uint64_t fingerprint, stored_fingerprint, token;
+        uint64_t fingerprint, stored_fingerprint, token, max_wait_ms;
+        const struct item
+                *replaced; /* the first item with the same id, whose partition this one shares */
         const struct item *original; /* an earlier item with the same id; this one is not sent */
         bool is_pinned;              /* the home has recorded its partition */
         bool is_stored, is_duplicate;
@@ -42,7 +46,7 @@ struct once {
         char *topic, *key, *other_senders;
         uint64_t fingerprint;
         enum partitioner partitioner;
-        bool is_id, ignores_keys, has_priority, needs_topic, until_finished;
+        bool is_id, ignores_keys, has_priority, needs_topic, until_finished, replaces;
         uint32_t max_age_ms;
         struct once_origin origin;
         struct item *items;
@@ -127,7 +131,7 @@ static int find_repeated_ids(struct once *o) {
 
                 while (slots[i] && !streq(slots[i]->id, item->id))
                         i = (i + 1) % n_slots;
-                item->original = slots[i];
+                *(o->replaces ? &item->replaced : &item->original) = slots[i];
                 slots[i] = slots[i] ?: item;
         }
         return 0;
@@ -208,8 +212,10 @@ static const struct item *once_place(struct once *o) {
 
                 if (item->is_stored)
                         continue;
-                item->is_pinned = false;
-                if (m->partition != PRODUCER_PARTITION_ANY)
+                item->is_pinned = o->replaces;
+                if (item->replaced)
+                        item->partition = item->replaced->partition;
+                else if (m->partition != PRODUCER_PARTITION_ANY)
                         item->partition = m->partition;
                 else if (m->key && !o->ignores_keys)
                         item->partition = partitioner_pick(
@@ -251,7 +257,7 @@ static void once_begin(struct once *o, uint32_t n_partitions) {
         if (n_partitions <= o->n_places)
                 misplaced = once_place(o);
         if (n_partitions <= o->n_places && !misplaced)
-                once_send(o, o->places[0].shard);
+                once_send(o, o->places[o->replaces ? o->sorted[0]->partition : 0].shard);
         else if (!o->is_current)
                 once_ask_metadata(o, /* is_current= */ true);
         else if (misplaced)
@@ -299,11 +305,14 @@ static void once_on_metadata(struct once *o, const Drmq__Proto__MetadataResponse
                 return;
         }
 
-        if (o->until_finished && m->feature_level < ONCE_LEVEL_UNTIL_FINISHED) {
+        if (o->until_finished &&
+            m->feature_level < (o->replaces ? ONCE_LEVEL_REPLACE : ONCE_LEVEL_UNTIL_FINISHED)) {
                 if (!o->is_current)
                         once_ask_metadata(o, /* is_current= */ true);
                 else
-                        once_fail(o, -EOPNOTSUPP, JOB_IDS_LEVEL_ERROR);
+                        once_fail(o,
+                                  -EOPNOTSUPP,
+                                  o->replaces ? REPLACE_LEVEL_ERROR : JOB_IDS_LEVEL_ERROR);
                 return;
         }
 
@@ -363,7 +372,8 @@ static int item_append(struct builder *b, const struct item *item) {
 }
 
 static bool items_share_batch(const struct item *a, const struct item *b) {
-        return a->partition == b->partition &&
+        /* The leader shortens the delay of a whole batch to a longest wait. */
+        return a->partition == b->partition && a->max_wait_ms == 0 && b->max_wait_ms == 0 &&
                a->message.not_before_ms == b->message.not_before_ms &&
                a->message.expires_at_ms == b->message.expires_at_ms &&
                a->message.priority == b->message.priority;
@@ -377,7 +387,7 @@ static int once_pack(struct once *o) {
         struct buf *buf;
         int r = 0;
 
-        builder_init(&b, ONCE_BATCH_BYTES, BATCH_BYTES_MAX);
+        builder_init(&b, o->replaces ? REPLACING_BATCH_BYTES : ONCE_BATCH_BYTES, BATCH_BYTES_MAX);
         byte_writer_done(&o->table);
         slice_done(&o->body);
         for (size_t i = 0; r >= 0 && i < o->n_sorted; i++) {
@@ -433,7 +443,7 @@ static void once_list_ids(struct once *o, struct byte_writer *w) {
 static void once_send(struct once *o, uint64_t shard) {
         _cleanup_(byte_writer_done) struct byte_writer ids = {};
         _cleanup_(mem_freep) uint64_t *tokens =
-                o->until_finished ? new (uint64_t, o->n_sorted) : NULL;
+                o->until_finished ? new (uint64_t, 2 * o->n_sorted) : NULL;
         Drmq__Proto__ProduceRequest m = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
         Drmq__Proto__ProduceKey key = DRMQ__PROTO__PRODUCE_KEY__INIT;
         int r;
@@ -462,6 +472,9 @@ static void once_send(struct once *o, uint64_t shard) {
         }
         for (key.token = tokens; tokens && key.n_token < o->n_sorted; key.n_token++)
                 tokens[key.n_token] = o->sorted[key.n_token]->token;
+        key.max_wait_ms = tokens && o->replaces ? tokens + o->n_sorted : NULL;
+        for (; key.max_wait_ms && key.n_max_wait_ms < o->n_sorted; key.n_max_wait_ms++)
+                key.max_wait_ms[key.n_max_wait_ms] = o->sorted[key.n_max_wait_ms]->max_wait_ms;
         r = ids.failed || (o->until_finished && !tokens) ? -ENOMEM : once_pack(o);
         o->call.sent_body = o->body;
         if (r >= 0)
@@ -553,7 +566,7 @@ static bool once_take_known(struct once *o, const struct known_id *rows, size_t 
                 item->stored_fingerprint = le64_get(row->fingerprint) & ~PARTITION_BITS;
                 item->is_stored = item->is_duplicate = le64_get(row->end_offset) > 0;
                 item->offset = le64_get(row->end_offset) - 1;
-                if (item->is_pinned && !item->is_stored)
+                if (item->is_pinned && !item->is_stored && !o->replaces)
                         return false;
                 item->is_pinned = true;
         }
@@ -654,7 +667,7 @@ static void once_start(struct once *o, const struct once_config *config) {
                 return;
         }
         /* A leader cannot tell that a waiting job has expired, so it would go on rejecting the id. */
-        for (size_t i = 0; o->until_finished && i < config->n_messages; i++)
+        for (size_t i = 0; o->until_finished && !o->replaces && i < config->n_messages; i++)
                 if (config->messages[i].expires_at_ms > 0) {
                         once_fail(
                                 o,
@@ -665,6 +678,8 @@ static void once_start(struct once *o, const struct once_config *config) {
         r = once_copy(o, config->messages, config->ids, config->n_messages);
         for (size_t i = 0; o->until_finished && i < o->n_items; i++)
                 o->items[i].token = once_token(o->roster, config, i);
+        for (size_t i = 0; config->max_waits_ms && i < o->n_items; i++)
+                o->items[i].max_wait_ms = config->max_waits_ms[i];
         if (r < 0)
                 once_fail_locally(o, r);
         else
@@ -686,6 +701,7 @@ int once_new(struct roster *c, const struct once_config *config, struct once **r
         o->needs_topic = config->needs_topic;
         o->max_age_ms = config->max_age_ms;
         o->until_finished = config->until_finished;
+        o->replaces = config->max_waits_ms;
         o->origin = config->origin;
         o->on_done = config->on_done;
         o->userdata = config->userdata;

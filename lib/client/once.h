@@ -16,6 +16,9 @@
  * on, one request can carry many messages with an id each. An id that lasts until its job has finished cannot
  * identify a repetition, so each send of it has a token, which the shards store like an ordinary id.
  *
+ * A job that replaces another skips the home. It goes to its own partition, unless the shard names that of an
+ * unfinished job with its id.
+ *
  *  I1  The placement of messages depends only on the key, the messages and the partition count.
  *  I2  Nothing is sent to another shard until the home has confirmed the partition count.
  */
@@ -25,6 +28,7 @@
 
 #define ONCE_LEVEL_ID_LISTS 9u
 #define ONCE_LEVEL_UNTIL_FINISHED 11u
+#define ONCE_LEVEL_REPLACE 12u
 
 struct once;
 
@@ -49,6 +53,8 @@ struct once_config {
         const char *const *ids;
         /* With until_finished: a number for each message, which is the same when its send is repeated. Optional. */
         const uint64_t *tokens;
+        /* With until_finished: the jobs replace those with their ids. Each has its longest wait, or 0. Optional. */
+        const uint64_t *max_waits_ms;
         struct once_origin origin; /* of the only message */
         const char *other_senders; /* optional: as in ProduceKey */
         usec_t deadline_usec;

@@ -57,6 +57,8 @@ static void on_result(struct result_wait *w, const Drmq__Proto__ResultGetRespons
         const usec_t so_far = usec_sub(io_now(io), w->begin_usec);
         const usec_t pause = MIN(PAUSE_MIN_USEC + so_far / 8, PAUSE_MAX_USEC);
 
+        /* The leader forgets the earlier positions of a job that is replaced very often. */
+        w->offset = MAX(w->offset, m->offset);
         if ((unsigned) m->state > DRMQ__PROTO__RESULT_STATE__RESULT_GONE)
                 fail(w, -EPROTO, "invalid response from the node");
         else if (m->state != DRMQ__PROTO__RESULT_STATE__RESULT_PENDING || so_far >= w->wait_usec) {

@@ -34,6 +34,9 @@ enum field {
         FIELD_TTL_MS,
         FIELD_PRIORITY,
         FIELD_ID,
+        /* These two are ignored without an id. */
+        FIELD_REPLACE,
+        FIELD_MAX_WAIT,
         /* kcat's names for the value and the timestamp. */
         FIELD_PAYLOAD,
         FIELD_TS,
@@ -64,6 +67,8 @@ static const char *const field_names[N_FIELDS] = {
         [FIELD_TTL_MS] = "ttl_ms",
         [FIELD_PRIORITY] = "priority",
         [FIELD_ID] = "dedup_id",
+        [FIELD_REPLACE] = "replace",
+        [FIELD_MAX_WAIT] = "max_wait_ms",
         [FIELD_PAYLOAD] = "payload",
         [FIELD_TS] = "ts",
         [FIELD_OFFSET] = "offset",
@@ -543,12 +548,33 @@ static int read_id(struct json_message *m, struct json_text v) {
         return 0;
 }
 
+static int read_replace(struct json_message *m, const struct fields *f) {
+        const struct json_text v = f->of[FIELD_REPLACE], wait = f->of[FIELD_MAX_WAIT];
+
+        m->replace = m->default_replace;
+        if (m->id && is_set(v)) {
+                if (*v.p != 't' && *v.p != 'f')
+                        return reject(m, "\"replace\" must be true or false");
+                m->replace.replaces = *v.p == 't';
+        }
+        if (m->id && is_set(wait) &&
+            (!m->replace.replaces ||
+             read_duration(m, wait, FIELD_MAX_WAIT, &m->replace.max_wait_ms) < 0 ||
+             m->replace.max_wait_ms == 0))
+                return reject(
+                        m,
+                        "\"max_wait_ms\" needs \"replace\", and must be a whole number of milliseconds from 1 to 10 years");
+        return 0;
+}
+
 /* ---- Ignored fields ---- */
 
 /* Whether the user's data is lost by ignoring this field. */
 static bool is_dropped(const struct fields *f, enum field i) {
         if (i == N_FIELDS)
                 return true;
+        if (i == FIELD_REPLACE || i == FIELD_MAX_WAIT)
+                return !is_set(f->of[FIELD_ID]) && is_set(f->of[i]) && *f->of[i].p != 'f';
         if (i >= FIELD_OFFSET)
                 return !f->is_received;
         return i >= FIELD_PAYLOAD && i != f->value && i != f->timestamp;
@@ -560,7 +586,7 @@ static void check_dropped(struct json_message *m, struct json_text object, const
         size_t n = 0, n_more = 0;
         bool has_dropped = f->has_unknown;
 
-        for (enum field i = FIELD_PAYLOAD; i < N_FIELDS; i++)
+        for (enum field i = FIELD_REPLACE; i < N_FIELDS; i++)
                 has_dropped = has_dropped || (f->of[i].p && is_dropped(f, i));
         if (!has_dropped || m->has_warned_of_fields)
                 return;
@@ -616,6 +642,8 @@ static int read_fields(struct json_message *m, const struct fields *f, bool igno
                 r = read_priority(m, f);
         if (r >= 0)
                 r = read_id(m, f->of[FIELD_ID]);
+        if (r >= 0)
+                r = read_replace(m, f);
         return r < 0 ? r : read_headers(m, f->of[FIELD_HEADERS]);
 }
 

@@ -12,6 +12,7 @@
 
 #include "drmq.h"
 
+#include "api/send-id.h"
 #include "input/json-stream.h"
 #include "input/json-text.h"
 #include "input/times.h"
@@ -29,12 +30,14 @@ struct json_message {
         size_t headers_max;                 /* may be set to a lower limit than JSON_HEADERS_MAX */
         struct message_times default_times; /* may be set: for an object without its own */
         unsigned default_priority;          /* likewise */
-        bool tolerates_bad_priority;        /* may be set: use the default instead of failing */
-        bool is_value_optional;             /* may be set: use the default if it is missing */
+        struct replace_terms default_replace; /* likewise */
+        bool tolerates_bad_priority;          /* may be set: use the default instead of failing */
+        bool is_value_optional;               /* may be set: use the default if it is missing */
         struct drmq_outgoing outgoing;
         struct message_times times; /* the caller applies them to outgoing */
         unsigned priority;
         bool has_bad_priority;
+        struct replace_terms replace;
         const char *id; /* for de-duplication; NULL: none */
         /* The id of the cluster that the message was read from, if its "topic" field still names
          * the topic that it was read from. Otherwise absent. */

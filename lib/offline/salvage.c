@@ -34,6 +34,7 @@
 #include "state/state.h"
 #include "state/topics/producers.h"
 #include "state/topics/topic-configs.h"
+#include "state/groups/replacements.h"
 
 #define POSITIONS_BYTES ((size_t) 1 << 20)
 #define ACCESS_BYTES ((size_t) 256 << 10)
@@ -1186,14 +1187,18 @@ static int salvage_job_records(struct writer_log *l, const struct state *message
 
                 while (r >= 0 && listing.offset != UINT64_MAX) {
                         _cleanup_(byte_writer_done) struct byte_writer records = {};
+                        _cleanup_(byte_writer_done) struct byte_writer replacements = {};
                         struct byte_writer w = {};
 
+                        listing.replacements = &replacements;
                         job_records_list(&messages->groups.ids, &listing, &records);
-                        if (records.failed)
+                        if (records.failed || replacements.failed)
                                 return -ENOMEM;
                         if (records.size == 0)
                                 continue;
                         job_write_records(&w, listing.partition_id, records.data, records.size);
+                        replacements_write(
+                                &w, listing.partition_id, replacements.data, replacements.size);
                         r = append_operations(l, &w);
                 }
         }

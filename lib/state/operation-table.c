@@ -16,6 +16,7 @@
 #include "state/groups/starts.h"
 #include "state/operation-text.h"
 #include "state/topics/topic-configs.h"
+#include "state/groups/replacements.h"
 
 static int apply_access(struct state *s, struct operation *op) {
         return access_apply(&s->access, op->rest);
@@ -351,6 +352,8 @@ static const struct operation_type group_rows[] = {
                 .text = "partition {id}: {offset} has moved for group {group}", .has_result = true },
         [GROUP_OP_JOB_RECORDS] = { FEATURE_LEVEL_JOB_IDS, job_records_apply, { ULEB(id), BLOB },
                 .text = "partition {id}: ids of jobs, bytes {n}" },
+        [GROUP_OP_REPLACE] = { FEATURE_LEVEL_REPLACE, replacements_apply, { ULEB(id), BLOB },
+                .text = "partition {id}: jobs that replace or are replaced, bytes {n}" },
         [GROUP_OP_JOB_LINK] = { FEATURE_LEVEL_JOB_IDS, job_link_apply,
                 { ULEB(id), ULEB(offset), ULEB(number), NAME(group), U8(flag) },
                 .text = "partition {id}: {offset} goes on at {number} for group {group}" },

@@ -14,6 +14,7 @@
 #include "state/state.h"
 #include "state/groups/timer-clock.h"
 #include "state/topics/topic-configs.h"
+#include "state/groups/replacements.h"
 
 struct section {
         uint64_t tag;
@@ -91,6 +92,7 @@ static const struct section sections[] = {
         { 111, stalls_are_used, stalls_encode, stalls_decode },
         { 117, queue_limits_are_used, queue_limits_encode, queue_limits_decode },
         { 118, snoozes_are_used, snoozes_encode, snoozes_decode },
+        { 122, replacements_are_used, replacements_encode, replacements_decode },
         { 0 },
 };
 

@@ -61,11 +61,13 @@ static int check_job(struct step_check *k, const json_t *job, unsigned form) {
                       "ttl_ms",
                       "expires_at_ms",
                       "dedup_id",
+                      "replace",
+                      "max_wait_ms",
                       form & JOB_HAS_TOPIC ? "topic" : NULL))
                 return step_reject(
                         k,
                         -EINVAL,
-                        "a job must be an object with no other fields than value, key, headers, priority, delay_ms, deliver_at_ms, ttl_ms, expires_at_ms and dedup_id");
+                        "a job must be an object with no other fields than value, key, headers, priority, delay_ms, deliver_at_ms, ttl_ms, expires_at_ms, dedup_id, replace and max_wait_ms");
         if (!json_is_string(field(job, "value")) || (key && !json_is_string(key)))
                 return step_reject(
                         k, -EINVAL, "the \"value\" and the \"key\" of a job must be strings");
@@ -93,6 +95,17 @@ static int check_job(struct step_check *k, const json_t *job, unsigned form) {
                         k, -EINVAL, "the jobs and callbacks of a batch cannot have a \"dedup_id\"");
         if (id && (json_string_length(id) == 0 || json_string_length(id) > DRMQ_ID_MAX))
                 return step_reject(k, -EINVAL, "\"dedup_id\" must be a string of 1 to 255 bytes");
+        if ((field(job, "replace") && !json_is_boolean(field(job, "replace"))) ||
+            (step_job_replaces(job) && !id))
+                return step_reject(
+                        k, -EINVAL, "\"replace\" must be true or false, and needs a \"dedup_id\"");
+        if (!is_absent_or_within(
+                    field(job, "max_wait_ms"), 1, step_job_replaces(job) ? JOB_DELAY_MS_MAX : 0))
+                return step_reject(
+                        k,
+                        -EINVAL,
+                        "\"max_wait_ms\" must be an integer from 1 to 100 years, and needs \"replace\"");
+        k->replaces |= step_job_replaces(job);
         if (headers && (!json_is_object(headers) || json_object_size(headers) > JOB_HEADERS_MAX))
                 return step_reject(
                         k, -EINVAL, "\"headers\" must be an object with at most 1000 strings");

@@ -42,6 +42,15 @@ static inline uint64_t number_of(const json_t *object, const char *name) {
         return (uint64_t) json_integer_value(json_object_get(object, name));
 }
 
+static inline bool step_job_replaces(const json_t *job) {
+        return json_is_true(json_object_get(job, "replace"));
+}
+
+/* Follow-ups for which this is equal, and not NULL, are sent in order. */
+static inline const char *step_job_order_key(const json_t *job) {
+        return text_of(job, "key") ?: step_job_replaces(job) ? text_of(job, "dedup_id") : NULL;
+}
+
 /* Returns when a checked job is due and when it expires; 0: at once, never. Durations count from @time_ms. */
 void step_job_times(const json_t *job,
                     int64_t time_ms,
@@ -52,6 +61,7 @@ void step_job_times(const json_t *job,
 struct step_check {
         struct step_topics *topics; /* it borrows the names from the JSON */
         size_t n_jobs, n_bytes;
+        bool replaces; /* some job does */
         const char *problem;
 };
 

@@ -261,6 +261,12 @@ def job_ids(t: str) -> Probe:
 
 
 @kind
+def replacements(t: str) -> Probe:
+    sh(f"for value in old new; do drmq-send {t} --id a --replace --delay 1h $value; done")
+    return fields(f"jobs show {t} 0:0", "job state", "0:1")
+
+
+@kind
 def forgotten_job_ids(t: str) -> Probe:
     def knows_of_it() -> bool:
         try:

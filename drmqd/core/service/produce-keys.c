@@ -13,6 +13,7 @@
 #include "drmqd/core/service/produce-step.h"
 #include "proto/id-list.h"
 #include "proto/table.h"
+#include "drmqd/core/service/produce-replace.h"
 
 /* DRMQ's own programs use such ids to repeat requests. They name no job, unless they last until it has finished. */
 #define INTERNAL_ID_PREFIX "drmq-"
@@ -105,7 +106,7 @@ bool produce_keys_is_known(const struct produce_keys *ks,
                 const uint64_t fingerprint = k && !x->is_foreign ? k->fingerprint : x->fingerprint;
 
                 ret->fingerprint = le64_of((fingerprint & ~ID_PARTITION_BITS) | claim->partition);
-                ret->end_offset = le64_of(claim->offset + 1);
+                ret->end_offset = le64_of(ks->replaces ? 0 : claim->offset + 1);
                 return true;
         }
         if (k &&
@@ -139,12 +140,13 @@ static size_t task_length(const struct record *record) {
 }
 
 void produce_keys_write_jobs(const struct produce_keys *ks,
-                             const struct entry_slice *slices,
+                             const struct shard *shard,
+                             struct entry_slice *slices,
                              unsigned n_slices,
                              struct byte_writer *w) {
         const struct produce_key *x = ks->keys, *end = x + ks->n;
 
-        for (const struct entry_slice *s = slices; ks->is_id && s < slices + n_slices; s++) {
+        for (struct entry_slice *s = slices; ks->is_id && s < slices + n_slices; s++) {
                 _cleanup_(batch_iterator_done) struct batch_iterator it = {};
                 struct batch_view v = {};
                 const bool is_open = batch_view_init(s->batch, s->batch_bytes, &v) == 0 &&
@@ -168,6 +170,8 @@ void produce_keys_write_jobs(const struct produce_keys *ks,
                                              &x->job,
                                              n > 0 ? record.value + strlen(TASK_PREFIX) : NULL,
                                              n);
+                        if (ks->replaces)
+                                replace_write(w, shard, x, s, s->base_offset + (uint64_t) i);
                 }
         }
 }
@@ -430,6 +434,12 @@ int produce_keys_new(const struct request *r,
         } else if (add_list(ks, &h, q->ids, n_messages) < 0)
                 return -EBADMSG;
 
+        ks->replaces = q->n_max_wait_ms > 0;
+        if (ks->replaces && q->n_max_wait_ms != ks->n)
+                return -EBADMSG;
+        for (size_t i = 0; i < q->n_max_wait_ms; i++)
+                ks->keys[i].max_wait_ms = q->max_wait_ms[i];
+
         *ret = TAKE_PTR(ks);
         return 0;
 }
@@ -463,7 +473,9 @@ bool produce_keys_check_jobs(struct produce_keys *ks,
                              struct shard *s,
                              const Drmq__Proto__ProduceKey *q,
                              void (*handler)(struct request *r)) {
-        const struct id_guard guard = { s, ks->topic_id, .is_ordinary = !ks->until_finished };
+        const struct id_guard guard = {
+                s, ks->topic_id, .is_ordinary = !ks->until_finished, .replaces = ks->replaces
+        };
         size_t n;
 
         if (!ks->records_jobs || ks->ticket > 0)
@@ -480,6 +492,9 @@ bool produce_keys_check_jobs(struct produce_keys *ks,
                         if (ks->claims[i].is_held && !ks->claims[i % ks->n].is_held)
                                 ks->claims[i % ks->n] = ks->claims[i];
         }
+        for (size_t i = 0; ks->replaces && i < ks->n; i++)
+                ks->claims[i].is_held &=
+                        ks->claims[i].partition != (ks->keys[i].fingerprint & ID_PARTITION_BITS);
         for (size_t i = 0; i < ks->n; i++)
                 ks->has_holder |= ks->claims[i].is_held;
         /* If this leader has been replaced, the job may have finished. */

@@ -21,6 +21,7 @@ struct produce_key {
         /* The key of this send of an id that lasts until its job has finished. It recognizes a repeated request. */
         bool has_token;
         struct key_hash token;
+        uint64_t max_wait_ms; /* of a job that replaces; 0: none */
 };
 
 struct produce_keys {
@@ -29,7 +30,7 @@ struct produce_keys {
         uint64_t owner_flags; /* of all keys */
         bool is_id, is_list;
         bool until_finished, is_placed; /* as in the request */
-        bool records_jobs;
+        bool records_jobs, replaces;
         bool lacks_room; /* for the records of its jobs */
         struct broker *broker;
         uint64_t topic_id;
@@ -67,7 +68,8 @@ bool produce_keys_is_known(const struct produce_keys *ks,
                            struct known_id *ret);
 /* Writes the records of the jobs in @slices, which are the request's batches. */
 void produce_keys_write_jobs(const struct produce_keys *ks,
-                             const struct entry_slice *slices,
+                             const struct shard *shard,
+                             struct entry_slice *slices,
                              unsigned n_slices,
                              struct byte_writer *w);
 /* Each user or certificate has keys of its own. Other clients share the name "". */

@@ -12,6 +12,7 @@
 #include "drmqd/core/service/jobs/job-find.h"
 #include "drmqd/core/service/produce-step.h"
 #include "drmqd/core/service/service.h"
+#include "drmqd/core/service/produce-replace.h"
 
 /* A request that waits until its key is applied. */
 struct key_wait {
@@ -199,7 +200,7 @@ static int keys_propose(struct proposal *p,
                 job_write_rules(w,
                                 &s->state->groups.ids,
                                 broker_metadata_state(ks->broker)->cluster.feature_level);
-        produce_keys_write_jobs(ks, p->slices, n_slices, w);
+        produce_keys_write_jobs(ks, s, p->slices, n_slices, w);
         return 0;
 }
 
@@ -320,7 +321,8 @@ bool once_admit(struct request *r,
         struct shard *s = once_route(r, q);
         struct key_wait *w;
 
-        if (!s || !step_forward_admit(r, s, q->once))
+        if (!s || !step_forward_admit(r, s, q->once) ||
+            !replace_admit(r, s, q->once, produce_judge))
                 return false;
         if (produce_keys_new(r, s, q->once, &ks) == -EBADMSG) {
                 request_fail(r,

@@ -9,6 +9,7 @@
 #include "state/groups/group-keys.h"
 #include "state/groups/jobs-moved.h"
 #include "state/state.h"
+#include "state/groups/replacements.h"
 
 /* Limits for one entry, which keep applying it quick: pairs of a delayed batch and a group, and the due runs of each
  * touched group. The lower numbers apply to a fair shard, whose ticks do the rest (I4 of fairness.h). */
@@ -297,6 +298,11 @@ static int group_serve(struct groups *gs, struct group *g, struct member *m, uin
         for (;;) {
                 if (!group_pick_leasable(g, pending, room, &pick))
                         return 0;
+                r = replacements_withhold(g, pick.first, pick.last);
+                if (r < 0)
+                        return r;
+                if (r > 0)
+                        continue;
                 if (!is_exhausted(g, pick.waiting))
                         break;
                 group_dead_letter(g, pick.waiting);

@@ -15,6 +15,7 @@
 #include "state/groups/starts.h"
 #include "state/operation.h"
 #include "state/groups/timer-clock.h"
+#include "state/groups/replacements.h"
 
 struct name_key {
         uint64_t partition_id;
@@ -831,7 +832,7 @@ int lease_settle(struct lease *l, const struct group_settle *q, uint64_t n_held,
                         group_count_recent(g, n_held, /* is_dead= */ true);
         }
         member_check_turn(m);
-        return r;
+        return r < 0 ? r : replacements_on_settled(g, q->first, q->last);
 }
 
 int lease_finish(struct lease *l, uint64_t offset) {
@@ -842,7 +843,8 @@ int lease_finish(struct lease *l, uint64_t offset) {
         if (--l->n_held == 0)
                 lease_free(l);
         member_check_turn(m);
-        return group_finish(m->group, offset, offset);
+        return group_finish(m->group, offset, offset)
+                       ?: replacements_on_settled(m->group, offset, offset);
 }
 
 /* Of what is dying. */

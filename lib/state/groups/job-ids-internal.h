@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* What job-records.c, which encodes records, needs from job-ids.c. */
+/* What job-records.c and replacements.c need from job-ids.c. */
 
 #include "state/groups/job-ids.h"
 
@@ -11,9 +11,12 @@ struct job_table {
         struct packed_map records; /* struct job_record, by offset */
         struct packed_map index;   /* index_key() of each record with an id */
         uint64_t mark;             /* job_records_mark(); not stored */
+        struct packed_map replacements, replacement_index; /* replacements.c */
 };
 
 struct job_table *job_table_find(const struct job_ids *x, uint64_t partition_id);
+/* Notes a change for mirrors. */
+void job_table_mark(const struct job_ids *x, struct job_table *t);
 /* Returns the first record from @offset on, or NULL. @t may be NULL. */
 struct job_record *job_record_from(const struct job_table *t, uint64_t offset);
 /* Adds a record without a task or runs, in the place of any other at its offset. Returns NULL without memory.

@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "state/groups/attempts.h"
 #include "state/operation.h"
+#include "state/groups/replacements.h"
 
 /* Each entry examines this many records, and more for each one that it has added or changed. */
 #define SWEEP_MIN 4u
@@ -94,12 +95,17 @@ struct job_record *job_record_at(const struct job_ids *x, uint64_t partition_id,
         return record_at(job_table_find(x, partition_id), offset);
 }
 
-static void table_touch(struct job_ids *x, struct job_table *t) {
+void job_table_mark(const struct job_ids *x, struct job_table *t) {
         t->mark = MAX(t->mark + 1, x->now_ms << 16);
+}
+
+static void table_touch(struct job_ids *x, struct job_table *t) {
+        job_table_mark(x, t);
         x->n_changes++;
 }
 
-static void record_clear(struct job_ids *x, struct job_record *r) {
+static void record_clear(struct job_ids *x, struct job_table *t, struct job_record *r) {
+        replacement_remove(x, t, r->offset);
         for (struct job_run *run; (run = r->runs); x->n_runs--) {
                 r->runs = run->next;
                 (void) job_name_set(x, &run->group, NULL);
@@ -118,13 +124,15 @@ static struct packed_key index_key(const struct job_key *key, uint64_t offset) {
 static void record_remove(struct job_ids *x, struct job_table *t, struct job_record *r) {
         if (r->key.hash != 0)
                 packed_map_remove(&t->index, index_key(&r->key, r->offset));
-        record_clear(x, r);
+        record_clear(x, t, r);
         packed_map_remove(&t->records, (struct packed_key){ r->offset, r->key.hash });
 }
 
 static void table_free(struct job_ids *x, struct job_table *t) {
         for (struct job_record *r = job_record_from(t, 0); r; r = job_record_from(t, r->offset + 1))
-                record_clear(x, r);
+                record_clear(x, t, r);
+        packed_map_done(&t->replacements);
+        packed_map_done(&t->replacement_index);
         packed_map_done(&t->records);
         packed_map_done(&t->index);
         map_remove(&x->tables, &t->by_id);
@@ -220,6 +228,8 @@ struct job_record *job_record_put(struct job_ids *x,
                 if (!t)
                         return NULL;
                 t->partition_id = partition_id;
+                packed_map_init(&t->replacements, sizeof(struct replacement));
+                packed_map_init(&t->replacement_index, sizeof(struct packed_key));
                 packed_map_init(&t->records, sizeof(struct job_record));
                 packed_map_init(&t->index, sizeof(struct packed_key));
                 (void) map_insert(&x->tables, &partition_id, &t->by_id, /* ret_existing= */ NULL);
@@ -298,9 +308,15 @@ uint64_t job_last_offset(const struct groups *gs,
                          uint64_t partition_id,
                          uint64_t offset,
                          const char *group) {
-        const struct job_run *run = job_run_find(&gs->ids, partition_id, offset, group);
+        for (;;) {
+                const struct job_run *run = job_run_find(&gs->ids, partition_id, offset, group);
+                const uint64_t last = run ? run->last : offset,
+                               next = job_successor(gs, partition_id, last, group);
 
-        return run ? run->last : offset;
+                if (next <= MAX(last, offset))
+                        return last;
+                offset = next;
+        }
 }
 
 static bool is_finished(struct group *g, uint64_t offset) {

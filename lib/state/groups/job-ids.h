@@ -85,6 +85,7 @@ struct job_ids {
         struct map tables; /* by partition id; none is empty */
         struct map names;
         uint64_t n_records, n_runs;
+        uint64_t n_overtaken;            /* state/groups/replacements.h */
         uint64_t swept_id, swept_offset; /* where the search for records to remove goes on */
         uint64_t crowded_ms;             /* the last time at which I4 may have applied */
         uint64_t now_ms, n_changes;      /* of the entry that is being applied; not stored */
@@ -123,7 +124,7 @@ struct job_record *job_record_at(const struct job_ids *x, uint64_t partition_id,
  * If @group is NULL, it is the run that decides. */
 struct job_run *
 job_run_find(const struct job_ids *x, uint64_t partition_id, uint64_t offset, const char *group);
-/* These return @offset unless the job was retried. */
+/* These return @offset unless the job was retried. The second also follows a job that was replaced. */
 uint64_t job_first_offset(const struct groups *gs,
                           uint64_t partition_id,
                           uint64_t offset,
@@ -169,6 +170,7 @@ struct job_listing {
         uint64_t since_ms;   /* only records that have changed since then */
         uint64_t end;        /* only those whose offsets are below it */
         uint64_t skipped_ms; /* lowered to the change of each record that is left out for that */
+        struct byte_writer *replacements; /* optional: gets the items for replacements_write() */
         /* Only for another cluster, in which the places of dead letters mean nothing. */
         bool (*shows_group)(const char *group, void *userdata);
         void *userdata;

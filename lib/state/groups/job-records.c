@@ -4,6 +4,7 @@
 #include "base/text/parse.h"
 #include "state/groups/job-ids-internal.h"
 #include "state/operation.h"
+#include "state/groups/replacements.h"
 
 /* A listing ends at either of these. */
 #define LISTED_BYTES ((size_t) 512 << 10)
@@ -169,13 +170,18 @@ void job_records_list(const struct job_ids *x, struct job_listing *l, struct byt
 
         for (unsigned n = 0; r && n < LISTED_RECORDS && w->size < LISTED_BYTES;
              n++, r = job_record_from(t, r->offset + 1)) {
-                const uint64_t changed_ms = job_record_changed_ms(r);
+                const struct replacement *item =
+                        l->replacements ? replacement_at(t, r->offset) : NULL;
+                const uint64_t changed_ms =
+                        MAX(job_record_changed_ms(r), item ? item->changed_ms : 0);
                 uint64_t last = r->offset;
 
                 for (const struct job_run *run = r->runs; run; run = run->next)
                         last = MAX(last, run->last);
                 if (changed_ms < l->since_ms)
                         continue;
+                if (last < l->end && item)
+                        replacement_encode(l->replacements, item);
                 if (last < l->end)
                         write_record(w, r, l);
                 else

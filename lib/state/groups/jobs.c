@@ -313,7 +313,7 @@ bool dead_letter_is_left(const struct state *s, uint64_t partition_id, uint64_t 
 
 /* ---- Operations. Each returns an enum group_result, or -ENOMEM. ---- */
 
-static int apply_cancel(struct state *s, uint64_t partition_id, uint64_t offset) {
+int jobs_cancel(struct state *s, uint64_t partition_id, uint64_t offset) {
         const struct set_key key = { .partition_id = partition_id, .kind = MARK_CANCELLED };
         struct partition *p = state_partition(s, partition_id);
         struct jobs *js = &s->groups.jobs;
@@ -507,7 +507,7 @@ static int apply_moved(struct state *s, uint64_t partition_id, uint64_t offset, 
 int jobs_apply(struct state *s, struct operation *op) {
         switch (op->code) {
         case GROUP_OP_CANCEL:
-                return apply_cancel(s, op->id, op->offset);
+                return jobs_cancel(s, op->id, op->offset);
         case GROUP_OP_RUN:
                 return apply_run(groups_find_id(&s->groups, op->id), op->offset);
         case GROUP_OP_UNMARK:

@@ -110,6 +110,8 @@ bool job_search_next(struct job_search *search, struct job_cursor *ret);
 
 /* Restores I1 for the offsets from @first up to, but not including, @end. None of them is leased. */
 int jobs_sweep(struct group *g, uint64_t first, uint64_t end);
+/* Applies GROUP_OP_CANCEL, and returns its enum group_result. */
+int jobs_cancel(struct state *s, uint64_t partition_id, uint64_t offset);
 /* Acknowledges an offset for the group, wherever it is. */
 int jobs_acknowledge(struct group *g, uint64_t offset);
 /* Removes the marks of a partition from @first up to, but not including, @end. */

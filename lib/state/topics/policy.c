@@ -8,6 +8,7 @@
 #include "state/groups/starts.h"
 #include "state/operation.h"
 #include "state/topics/topic-configs.h"
+#include "state/groups/replacements.h"
 
 #define MARK_DISTANCE_BYTES (UINT64_C(64) << 10)
 
@@ -463,6 +464,19 @@ static uint64_t transactional_limit(const struct partition *p,
         return partition_stable_offset(p);
 }
 
+static bool next_cancelled(const struct state *s,
+                           const struct partition *p,
+                           uint64_t offset,
+                           struct offset_range *ret) {
+        struct offsets *cancelled = jobs_cancelled(&s->groups.jobs, p->id);
+
+        ret->first = cancelled ? offsets_next(cancelled, offset) : UINT64_MAX;
+        if (ret->first == UINT64_MAX)
+                return false;
+        ret->end = offsets_next_gap(cancelled, ret->first);
+        return true;
+}
+
 bool partition_next_acked(const struct state *s,
                           const struct partition *p,
                           uint64_t offset,
@@ -485,6 +499,8 @@ bool partition_next_acked(const struct state *s,
                         highest = MAX(highest, committed);
                 has_reader = true;
         }
+        if (!has_reader && partition_has_replacements(&s->groups.ids, p->id))
+                return next_cancelled(s, p, offset, ret);
         if (p->transactions.is_used && limit < stable)
                 limit = transactional_limit(p, limit, highest, &offset);
 

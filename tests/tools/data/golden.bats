@@ -527,6 +527,17 @@ serves_store() { # NODE
         jq -e '.result == "id-in-use"' <<<"$output"
 }
 
+@test "a directory remembers which job has replaced another" {
+        mkdir "$(drmqd_dir replacements)"
+        tar -C "$(drmqd_dir replacements)" -xzf "$golden/replacements/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir replacements)/data" | grep 'jobs that replace'
+        drmqctl log verify "$(drmqd_dir replacements)/data"
+        start_drmqd_as replacements
+        run_timeout drmqctl -b "unix:$(drmqd_dir replacements)/socket" jobs show jobs 0:0 --json
+        stop_drmqd replacements
+        jq -e '.job == "0:1"' <<<"$output"
+}
+
 @test "a directory in the middle of a split is read, and the split continues" {
         local dir socket
 

@@ -3,6 +3,9 @@
 #include "state/groups/job-ids-internal.h"
 
 #include "base/random.h"
+#include "batch/builder.h"
+#include "state/groups/group-keys.h"
+#include "state/groups/replacements.h"
 #include "state/state.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
@@ -270,5 +273,154 @@ TEST(corrupt_records_are_rejected_or_leave_a_valid_state) {
                 job_write_records(&w.body, JOBS, copy, records.size);
                 apply_body(&w, ENTRY_GROUP);
                 pass_time(&w, 1);
+        }
+}
+
+/* ---- Replacements ---- */
+
+#define N_IDS 4u
+#define N_STEPS 250u
+
+struct replacing {
+        struct world world;
+        struct random random;
+        uint64_t n_groups, n_sent;
+        uint64_t ids[N_STEPS], newest[N_IDS]; /* the latter is an offset plus 1 */
+        bool has_run[2][N_STEPS], is_running[2][N_STEPS];
+};
+
+static void send_replacing(struct replacing *x) {
+        _cleanup_(slice_done) struct slice batch = broker_batch(-1, -1, -1, 1, 1), operations = {};
+        const uint64_t id = x->ids[x->n_sent] = random_below(&x->random, N_IDS);
+        struct world *w = &x->world;
+        _cleanup_(builder_done) struct builder b;
+        struct job_key key = key_of(id);
+        struct entry_slice slices[2];
+
+        key.sender = (uint32_t) random_below(&x->random, 2);
+        job_write_id(&w->body, JOBS, x->n_sent, &key, "", 0);
+        replacement_write(
+                &w->body,
+                JOBS,
+                &(struct replacement){
+                        .key.major = x->n_sent,
+                        .since_ms = 1,
+                        .flags = REPLACEMENT_NEW |
+                                 (random_chance(&x->random, 1, 4) ? REPLACEMENT_OVERDUE : 0) });
+        builder_init(&b, 1024, 1024);
+        ASSERT_OK(builder_append(&b, NULL, 0, w->body.data, w->body.size, NULL, 0, w->time_ms));
+        ASSERT_OK(builder_seal(&b, &SEAL_INIT, &operations));
+        byte_writer_done(&w->body);
+        slices[0] = (struct entry_slice){ .partition_id = JOBS,
+                                          .base_offset = x->n_sent,
+                                          .not_before_ms = random_chance(&x->random, 1, 3)
+                                                                   ? w->time_ms + 5000
+                                                                   : 0,
+                                          .priority = (uint8_t) random_below(&x->random, 2),
+                                          .batch = batch.data,
+                                          .batch_bytes = (uint32_t) batch.size };
+        slices[1] = (struct entry_slice){ .base_offset = x->n_sent,
+                                          .batch = operations.data,
+                                          .batch_bytes = (uint32_t) operations.size };
+        x->newest[id] = ++x->n_sent;
+        apply(w, (struct entry){ .kind = ENTRY_PRODUCE, .n_slices = 2, .slices = slices });
+}
+
+/* The second group skips the earlier jobs, because it would also run those that the first has finished. */
+static void join_next(struct replacing *x) {
+        const uint64_t offset = x->n_groups * x->n_sent;
+
+        group_write_join(&x->world.body,
+                         &(struct group_join){ .group = x->n_groups++ ? "h" : "g",
+                                               .partition_id = JOBS,
+                                               .member = 7,
+                                               .name = "m",
+                                               .window = 3,
+                                               .offset = offset,
+                                               .settings.tries = 1000 });
+}
+
+/* Admits all keys, and ends some leases. */
+static void work(struct replacing *x, enum group_outcome outcome) {
+        for (uint64_t id = 1; id <= x->n_groups; id++)
+                for (uint64_t at = 0; at < x->n_sent; at++) {
+                        struct group *g = groups_find_id(&x->world.state->groups, id);
+                        const uint64_t hash = 1 + at % 3;
+
+                        if (job_state(g, at) == JOBS_READY && g->keys)
+                                group_write_admit(&x->world.body, g, at, &hash, 1);
+                        if (job_state(g, at) != JOBS_RUNNING || random_chance(&x->random, 1, 2))
+                                continue;
+                        x->has_run[id - 1][at] |= outcome == OUTCOME_ACK;
+                        x->is_running[id - 1][at] = false;
+                        group_write_settle(
+                                &x->world.body,
+                                &(struct group_settle){ outcome,
+                                                        id,
+                                                        0,
+                                                        at,
+                                                        at,
+                                                        .delivery = group_lease(g, at)->delivery,
+                                                        .delay_ms = 100 });
+                }
+}
+
+static void check_replacing(struct replacing *x) {
+        group_write_tick(&x->world.body);
+        apply_body(&x->world, ENTRY_GROUP);
+        for (uint64_t i = 0; i < x->n_groups; i++) {
+                struct group *g = groups_find_id(&x->world.state->groups, i + 1);
+                unsigned n_running[N_IDS] = {};
+
+                ASSERT_TRUE(group_is_complete(g));
+                for (uint64_t at = 0; at < x->n_sent; at++) {
+                        const uint64_t id = x->ids[at],
+                                       last = job_last_offset(g->groups, JOBS, at, g->name);
+
+                        ASSERT_TRUE(x->ids[last] == id && (last == at || !x->has_run[i][at]));
+                        if (job_state(g, at) != JOBS_RUNNING)
+                                continue;
+                        ASSERT_TRUE(x->is_running[i][at] || at + 1 == x->newest[id]);
+                        ASSERT_EQ(++n_running[id], 1);
+                        x->is_running[i][at] = true;
+                }
+        }
+}
+
+TEST(only_the_last_job_of_an_id_starts_and_never_beside_another) {
+        for (uint64_t seed = 0; seed < 40; seed++) {
+                struct replacing x = { .world = world_new(10000) };
+                struct world *w = &x.world;
+
+                random_init(&x.random, seed);
+                job_write_rules(&w->body, &w->state->groups.ids, FEATURE_LEVEL_REPLACE);
+                group_write_index_delays(&w->body);
+                if (seed % 2)
+                        byte_writer_bytes(
+                                &w->body,
+                                (uint8_t[]){ 0, GROUP_OP_INDEX_PRIORITIES, 0, GROUP_OP_FAIR },
+                                4);
+                group_write_limits(&w->body, "g", &(struct group_rules){ .per_key = seed % 3 });
+                for (unsigned step = 0; step < N_STEPS + 60; step++) {
+                        check_replacing(&x);
+                        if (step == seed || step == 100)
+                                join_next(&x);
+                        else if (step % 20 == 0)
+                                pass_time(w, step % 40 ? 6000 : 31000);
+                        else if (step >= N_STEPS)
+                                work(&x, OUTCOME_ACK);
+                        else if (random_chance(&x.random, 1, 2))
+                                send_replacing(&x);
+                        else
+                                work(&x,
+                                     (enum group_outcome) random_between(
+                                             &x.random, OUTCOME_ACK, OUTCOME_NACK));
+                }
+                check_replacing(&x);
+                for (size_t id = 0; id < N_IDS; id++)
+                        ASSERT_TRUE(x.has_run[0][x.newest[id] - 1] &&
+                                    x.has_run[1][x.newest[id] - 1]);
+                ASSERT_EQ(w->state->groups.ids.n_overtaken, 0);
+                world_done(w);
         }
 }

@@ -10,6 +10,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/jobs/job-call.h"
 #include "proto/table.h"
+#include "state/groups/replacements.h"
 
 #define INQUIRY_TIMEOUT_USEC (3 * USEC_PER_SEC)
 /* An unfinished job is among the newest jobs of its id, but each retry by another group adds a record after it. */
@@ -65,9 +66,11 @@ is_unfinished(const struct shard *s, uint64_t partition_id, struct group *g, uin
         const struct groups *gs = &s->state->groups;
         struct offsets *cancelled = jobs_cancelled(&gs->jobs, partition_id);
         uint64_t end;
+        const struct job_run *run =
+                g ? job_run_find(&gs->ids, partition_id, offset, g->name) : NULL;
 
-        if (g)
-                offset = job_last_offset(gs, partition_id, offset, g->name);
+        if (run)
+                offset = run->last;
         if (g && job_state(g, offset) == JOBS_RUNNING)
                 return true;
         if (offset >= p->next_offset ||
@@ -90,7 +93,9 @@ static void find_holder_in(const struct id_guard *guard,
         for (unsigned i = 0, n_jobs = 0;
              i < RECORDS_EXAMINED && n_jobs < JOBS_EXAMINED && !claim->is_held;
              i++) {
-                const struct job_record *r = job_record_before(&gs->ids, tp->id, &claim->key, end);
+                const struct job_record *r =
+                        guard->replaces ? job_predecessor(&gs->ids, tp->id, &claim->key, end)
+                                        : job_record_before(&gs->ids, tp->id, &claim->key, end);
                 struct group *other;
 
                 if (!r)
@@ -231,6 +236,7 @@ static void ask_shard(struct inquiry *q, const struct scope *x, uint64_t shard, 
         m.from_shard = q->shard;
         m.group = (char *) (x->guard->group ?: "");
         m.is_ordinary = q->is_ordinary;
+        m.replaces = x->guard->replaces;
         *question = (struct question){ .call.on_done = on_response, .inquiry = q };
         q->n_pending++;
         node_call_start(b,
@@ -400,7 +406,9 @@ void handle_job_ids(struct request *r) {
         if (!group_route(r, m->partition_id, m->n_partition_id, handle_job_ids, &s) ||
             (!m->is_ordinary && request_await(r, AWAITED_SHARDS, &s->number, 1, handle_job_ids)))
                 return;
-        guard = (struct id_guard){ s, m->topic_id, m->group[0] ? m->group : NULL, m->is_ordinary };
+        guard = (struct id_guard){
+                s, m->topic_id, m->group[0] ? m->group : NULL, m->is_ordinary, m->replaces
+        };
         if (!scope_init(&x, r, &guard))
                 return;
 

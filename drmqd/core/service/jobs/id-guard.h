@@ -36,6 +36,7 @@ struct id_guard {
                 *group; /* optional: its unfinished jobs count, as well as the deciding group's */
         /* The ids are ordinary ones. They are held only in queues, and a shard that does not respond holds none. */
         bool is_ordinary;
+        bool replaces; /* the jobs that other senders have sent to replace count too */
 };
 
 /* Sets the results of the claims. Returns false if the request has failed, or was deferred to @handler. */

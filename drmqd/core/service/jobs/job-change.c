@@ -21,6 +21,7 @@
 #include "drmqd/core/service/jobs/job-find.h"
 #include "proto/table.h"
 #include "state/groups/jobs-moved.h"
+#include "state/groups/replacements.h"
 
 /* The result of a cancellation names this many groups. The others are reported without a name. */
 #define NAMED_GROUPS_MAX 100u
@@ -156,6 +157,23 @@ results_add_retries(struct results *rs, struct job_call *call, const struct job_
         return is_added;
 }
 
+/* If the job has been replaced, this adds a row that names its successor, which the client then follows. */
+static bool
+results_add_successor(struct results *rs, struct job_call *call, const struct job_item *item) {
+        const struct groups *gs = &call->shard->state->groups;
+        const char *group = call->group[0] ? call->group : NULL;
+        const struct job_item moved = { .offset = item->offset,
+                                        .partition = call->partition,
+                                        .new_offset = job_last_offset(
+                                                gs, call->partition_id, item->offset, group) };
+
+        if (action_of(call) > DRMQ__PROTO__JOB_ACTION__JOB_RUN ||
+            job_successor(gs, call->partition_id, item->offset, group) == item->offset)
+                return false;
+        results_add(rs, &moved, call->group, "moved");
+        return true;
+}
+
 /* Reports the first n_read items, and frees the call. */
 static void respond(struct job_call *owned) {
         _cleanup_(job_call_freep) struct job_call *call = owned;
@@ -164,6 +182,8 @@ static void respond(struct job_call *owned) {
 
         for (const struct job_item *item = call->items; item < call->items + call->n_read; item++) {
                 rs.first = rs.n;
+                if (results_add_successor(&rs, call, item))
+                        continue;
                 if (streq(item->outcome, "cancelled"))
                         results_add_groups(&rs, call, item);
                 else if (streq(item->outcome, "limit") || !results_add_retries(&rs, call, item))

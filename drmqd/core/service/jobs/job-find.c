@@ -280,16 +280,17 @@ static void describe(struct job_call *owned) {
         const Drmq__Proto__JobFindRequest *q = call->message;
         const struct groups *gs = &call->shard->state->groups;
         const char *group = group_of(call);
-        const struct job_run *run = job_run_find(&gs->ids, call->partition_id, q->offset, group);
+        const uint64_t offset = job_last_offset(gs, call->partition_id, q->offset, group);
+        const struct job_run *run = job_run_find(&gs->ids, call->partition_id, offset, group);
         const struct job_record *record =
-                job_record_at(&gs->ids, call->partition_id, run ? run->first : q->offset);
+                job_record_at(&gs->ids, call->partition_id, run ? run->first : offset);
         struct group *g = groups_find(gs, call->partition_id, group);
         Drmq__Proto__FoundJob row = DRMQ__PROTO__FOUND_JOB__INIT, *rows = &row;
         const struct waiting *w;
         const struct lease *l;
 
-        row.first_offset = run ? run->first : q->offset;
-        row.offset = run ? run->last : q->offset;
+        row.first_offset = run ? run->first : offset;
+        row.offset = offset;
         row.sent_ms = (record ? record->sent_ms : 0)
                               ?: (uint64_t) MAX(call->items->row.time_ms, INT64_C(0));
         row.task = (char *) (record && record->task ? record->task : "");

@@ -143,6 +143,7 @@ static void respond_pending(struct job_call *call, struct group *g, uint64_t off
                 progress = slice_of(b, memcpy(b->data, l->progress, n), n);
                 buf_unref(b);
         }
+        answer.offset = offset;
         answer.attempt = 1 + (l ? l->n_failures : w ? waiting_n_failures(w) : 0);
         answer.n_snoozes = g ? snoozes_of(g, offset) : 0;
         if (g)

@@ -286,8 +286,10 @@ answer_records(struct request *r, const struct state *s, const Drmq__Proto__Mirr
         Drmq__Proto__MirrorPartition p = DRMQ__PROTO__MIRROR_PARTITION__INIT, *pointer = &p;
         Drmq__Proto__MirrorRecords records = DRMQ__PROTO__MIRROR_RECORDS__INIT;
         _cleanup_(byte_writer_done) struct byte_writer w = {};
+        _cleanup_(byte_writer_done) struct byte_writer replacements = {};
         struct reading x = { .request = r, .partition = &p };
         struct job_listing l = {
+                .replacements = &replacements,
                 .partition_id = p.partition_id = q->partition_id[0],
                 .offset = q->records->offset,
                 .since_ms = q->records->since_ms,
@@ -302,6 +304,9 @@ answer_records(struct request *r, const struct state *s, const Drmq__Proto__Mirr
         records.since_ms = MIN(l.skipped_ms, s->groups.ids.now_ms);
         records.has_skipped = l.skipped_ms != UINT64_MAX;
         records.data = (ProtobufCBinaryData){ .data = w.data, .len = w.size };
+        records.replacements =
+                (ProtobufCBinaryData){ .data = replacements.data, .len = replacements.size };
+        w.failed |= replacements.failed;
         p.records = &records;
         response.partition = &pointer;
         response.n_partition = 1;

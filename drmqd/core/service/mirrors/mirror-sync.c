@@ -13,6 +13,7 @@
 #include "state/groups/snoozes.h"
 #include "state/groups/jobs-moved.h"
 #include "state/groups/starts.h"
+#include "state/groups/replacements.h"
 
 /* A standalone consumer has no session, so it counts as active for this long after a commit. */
 #define ACTIVE_MS 10000
@@ -318,6 +319,12 @@ sync_records(struct sync *x, struct byte_writer *w, const Drmq__Proto__MirrorPar
                 return;
         job_write_rules(w, &s->groups.ids, level);
         job_write_records(w, m->partition_id, m->records->data.data, m->records->data.len);
+        if (level >= FEATURE_LEVEL_REPLACE &&
+            replacements_are_valid(m->records->replacements.data, m->records->replacements.len))
+                replacements_write(w,
+                                   m->partition_id,
+                                   m->records->replacements.data,
+                                   m->records->replacements.len);
 }
 
 static int64_t schedule_time(int64_t ms) {

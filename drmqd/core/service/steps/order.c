@@ -78,7 +78,7 @@ static size_t count_keys(json_t *sends) {
 
         json_object_foreach(sends, topic, jobs) {
                 for (size_t i = 0; i < json_array_size(jobs); i++)
-                        n += text_of(json_array_get(jobs, i), "key") != NULL;
+                        n += step_job_order_key(json_array_get(jobs, i)) != NULL;
         }
         return n;
 }
@@ -102,7 +102,7 @@ int order_enter(struct step_runner *y, struct step *step, json_t *sends) {
         y->n_turns += n;
         json_object_foreach(sends, topic, jobs) {
                 for (size_t i = 0; i < json_array_size(jobs); i++) {
-                        const char *key = text_of(json_array_get(jobs, i), "key");
+                        const char *key = step_job_order_key(json_array_get(jobs, i));
 
                         if (!key)
                                 continue;

@@ -10,6 +10,7 @@
 #include "batch/partitioner.h"
 #include "drmqd/core/conn/quota.h"
 #include "drmqd/core/conn/reserve.h"
+#include "drmqd/core/service/jobs/job-terms.h"
 #include "drmqd/core/service/jobs/results.h"
 #include "drmqd/core/service/steps/internal.h"
 #include "proto/id-list.h"
@@ -426,7 +427,8 @@ void send_jobs(struct run *x, const struct step_jobs *j) {
 
 static void on_id_done(struct step_call *c);
 
-/* The id first goes to its home, the shard of partition 0, which knows the partition of any earlier message with it. */
+/* The id first goes to its home, the shard of partition 0, which knows the partition of any earlier message with it.
+ * A job that replaces needs no home, because any shard leads it to its predecessor. */
 static void send_id(struct run *x,
                     const struct topic *t,
                     const json_t *job,
@@ -436,10 +438,15 @@ static void send_id(struct run *x,
                                      *to = is_placed ? tp : t->partitions[0];
         Drmq__Proto__ProduceKey key = key_of(text_of(job, "dedup_id"));
         struct step_call c = call_for(x, t, on_id_done);
+        uint64_t max_wait_ms = number_of(job, "max_wait_ms"),
+                 token = job_group_hash(text_of(x->json, "id") ?: "");
         struct parcel p;
 
         parcel_init(&p, x);
         key.is_id = true;
+        key.n_token = key.n_max_wait_ms = key.until_finished = step_job_replaces(job);
+        key.token = &token;
+        key.max_wait_ms = &max_wait_ms;
         key.is_placed = c.is_placed = is_placed;
         key.fingerprint = (parcel_add(&p, x, tp->id, job, /* extra= */ NULL) & ~ID_PARTITION_BITS) |
                           partition;
@@ -457,7 +464,7 @@ static void on_id_done(struct step_call *c) {
 
         if (c->has_offset)
                 return;
-        if (c->is_placed || !t || partition >= t->n_partitions)
+        if ((c->is_placed && !step_job_replaces(c->job)) || !t || partition >= t->n_partitions)
                 run_fail(c->run,
                          TROUBLE_PASSING,
                          "the partition for an id of topic %s is not known",
@@ -474,7 +481,7 @@ void send_job_with_id(struct run *x,
                 t,
                 job,
                 place(job, text_of(job, "dedup_id"), n_partitions),
-                /* is_placed= */ false);
+                /* is_placed= */ step_job_replaces(job));
 }
 
 void send_step(struct run *x,

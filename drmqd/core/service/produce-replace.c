@@ -1,0 +1,76 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/service/produce-replace.h"
+
+#include "base/queue-config.h"
+#include "drmqd/core/node/core.h"
+#include "drmqd/core/node/route.h"
+#include "state/groups/replacements.h"
+
+/* A replaced job keeps its mark until its message is deleted, which a queue does within seconds. Other topics can use a
+ * quarter of the shard's marks. Queues can use half of them, which leaves the rest for cancellations. */
+static bool has_marks(struct request *r, const struct shard *s, const struct topic *t) {
+        const uint64_t n = s->state->groups.jobs.n_marks;
+
+        if (t->policy.policy.values[POLICY_CLEANUP] != CLEANUP_ACKED && n >= JOB_MARKS_MAX / 4)
+                request_fail(
+                        r,
+                        DRMQ_ERROR_TOO_MANY,
+                        "The shard keeps too many replaced or cancelled jobs. Let topic %s delete them with: drmqctl topics alter %s --cleanup acked",
+                        t->name,
+                        t->name);
+        else if (n >= JOB_MARKS_MAX / 2)
+                request_fail(
+                        r,
+                        DRMQ_ERROR_BUSY,
+                        "The shard has too many replaced or cancelled jobs that are not deleted yet");
+        else
+                return true;
+        return false;
+}
+
+bool replace_admit(struct request *r,
+                   const struct shard *s,
+                   const Drmq__Proto__ProduceKey *q,
+                   void (*handler)(struct request *r)) {
+        const struct state *metadata = broker_metadata_state(r->broker);
+        const struct topic *t = state_topic_partition(metadata, q->topic_id)->topic;
+
+        if (q->n_max_wait_ms == 0)
+                return true;
+        if (!q->is_id || !q->until_finished || q->n_token != q->n_max_wait_ms ||
+            q->other_senders[0])
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The request to replace jobs is malformed");
+        else if (metadata->cluster.feature_level < FEATURE_LEVEL_REPLACE) {
+                if (!request_await_metadata(r, handler))
+                        request_fail(r, DRMQ_ERROR_NOT_PERMITTED, REPLACE_LEVEL_ERROR);
+        } else if (queue_name_is_fifo(t->name))
+                request_fail(r,
+                             DRMQ_ERROR_INVALID_ARGUMENT,
+                             "The jobs of the FIFO queue %s cannot be replaced",
+                             t->name);
+        else
+                return has_marks(r, s, t);
+        return false;
+}
+
+void replace_write(struct byte_writer *w,
+                   const struct shard *s,
+                   const struct produce_key *x,
+                   struct entry_slice *slice,
+                   uint64_t offset) {
+        const int64_t now_ms = shard_now_ms(s);
+        struct replacement item = {
+                .key.major = offset,
+                .flags = REPLACEMENT_NEW,
+                .since_ms = replacement_since_ms(
+                        s->state, slice->partition_id, &x->job, (uint64_t) now_ms),
+        };
+        const int64_t latest_ms = (int64_t) (item.since_ms + MIN(x->max_wait_ms, OFFSET_MAX));
+
+        if (x->max_wait_ms > 0 && latest_ms <= now_ms) {
+                item.flags |= REPLACEMENT_OVERDUE;
+                slice->not_before_ms = 0;
+        } else if (x->max_wait_ms > 0)
+                slice->not_before_ms = MIN(slice->not_before_ms, latest_ms);
+        replacement_write(w, slice->partition_id, &item);
+}

@@ -1,0 +1,170 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# A job that replaces the one with its id, through the tools and HTTP.
+
+load gateway
+load ../lib/access
+
+setup_file() { start_drmqd && drmqctl shards add && start_gateway; }
+teardown_file() { stop_gateway && stop_drmqd; }
+setup() {
+        topic=t$BATS_TEST_NUMBER
+        queue=/consumer-groups/g/topics/$topic
+        cd "$BATS_TEST_TMPDIR" || return
+        drmqctl topics create "$topic" --partitions 1 --cleanup acked
+}
+teardown() { [ ! -e "$(drmqd_dir "$topic")/pid" ] || stop_drmqd "$topic" KILL; }
+
+own_node() { # [OPTION]...
+        start_drmqd_as "$topic" "$@"
+        DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$topic/socket
+        # shellcheck disable=SC2034 # for as()
+        TCP=$(cat "$(drmqd_dir "$topic")/address")
+}
+put() { drmq-send "$topic" --id a --replace "$@"; }
+runs() { diff <(echo "$1") <(timeout 60 drmq-recv "$topic" -g "${2:-g}" -e | xargs); } # VALUES [GROUP]
+shows() { drmqctl jobs show "$topic" "$1" --json | tee /dev/stderr | jq -en "input | $2"; }
+receives() { # VALUE
+        http POST "$queue/receive" -d '{"wait_ms":20000,"lease_ms":600000,"max_messages":1}'
+        replies 200 ".messages[0].value == \"$1\""
+        lease=$(jq '.messages[0].lease' "$reply")
+}
+receives_nothing() { http POST "$queue/receive" -d '{"wait_ms":0}' && replies 200 '.messages == []'; }
+settle() { http POST "$queue/$1" -d "{\"lease\":$lease${2:+,$2}}"; }
+produce() { http POST "/topics/$topic/produce${query:-}" -H 'Content-Type: application/json' -d "$@"; }
+stream() { seq "$1" | awk -v n="$2" '{ printf "{\"dedup_id\":\"i%d\",\"value\":\"%d\"}\n", $1 % n, $1 }'; } # SENDS IDS
+
+@test "a waiting job is replaced with the data and the time of the last send, and passes on its result" {
+        drmq-send "$topic" --id a --keep-result 1h first
+        put --delay 1h second
+        runs ''
+        put --keep-result 1h third
+        shows 0:0 '.job == "0:2" and .state == "ready"'
+        [ "$(timeout 60 drmq-recv "$topic" -g g -e --exec 'tee -a ran' >/dev/null && cat ran)" = third ]
+        put --keep-result 1h --ttl 1h fourth
+        for offset in 0 1 2; do
+                http GET "/topics/$topic/partitions/0/results/$offset"
+                replies 200 '.state == "done" and (.value | startswith("third"))'
+        done
+        runs fourth
+}
+
+@test "a running job is followed by exactly one run, however it ends" {
+        for route in ack nack release; do
+                put one
+                receives one
+                put two
+                receives_nothing
+                put three
+                drmqctl jobs run g "$topic" a
+                receives_nothing
+                settle extend '"lease_ms":600000'
+                replies 200 '(.cancelled // []) == []'
+                settle $route
+                receives three
+                settle ack
+                [ "$(drmqctl jobs list g "$topic" --state retrying --json | jq -s 'flatten | length')" = 0 ]
+                receives_nothing
+        done
+}
+
+@test "a job in a back-off is replaced, and starts with new attempts" {
+        put one
+        receives one
+        settle nack '"delay_ms":3600000'
+        put two
+        receives two
+        shows 0:0 '.job == "0:1" and .attempts == 1'
+}
+
+@test "cancelling a replaced job cancels its successor" {
+        put one
+        put two
+        drmqctl jobs cancel "$topic" 0:0
+        shows a '.state == "cancelled"'
+        runs ''
+}
+
+@test "the longest wait counts from the first send, and overtakes a backlog" {
+        put --delay 5h --max-wait 1h one
+        due=$(drmqctl jobs show "$topic" a --json | jq .due_time)
+        put --delay 5h --max-wait 1h two
+        shows a ".job == \"0:1\" and .due_time == $due"
+        receives_nothing
+        seq 100 | drmq-send "$topic"
+        put --delay 5h --max-wait 1ms three
+        receives three
+}
+
+@test "a repeated request does not undo a later send" {
+        both='[{"dedup_id":"a","replace":true,"value":"one"},{"dedup_id":"a","replace":true,"value":"two"}]'
+        produce "$both" -H 'Idempotency-Key: k'
+        replies 200 '[.results[].offset] == [0, 1]'
+        query='?dedup_id=a&replace=true' produce '{"value":"three"}'
+        produce "$both" -H 'Idempotency-Key: k'
+        replies 200 '[.results[] | select(.duplicate).offset] == [0, 1]'
+        runs three
+}
+
+@test "a job and a follow-up go to their predecessor's shard" {
+        topic=wide
+        drmqctl topics create $topic --partitions 4 --cleanup acked
+        drmqctl topics describe $topic --json | jq -e '[.partitions[].shard] | unique | length == 2'
+        for partition in 3 0 1 2; do put --partition $partition "$partition"; done
+        shows a '.job == "3:3"'
+        for key in k l m n; do
+                drmq-send "t$BATS_TEST_NUMBER" parent
+                receives parent
+                job="\"topic\":\"$topic\",\"dedup_id\":\"a\",\"replace\":true,\"key\":\"$key\""
+                before=$(drmqctl jobs show $topic a --json | jq .job)
+                settle ack "\"follow_ups\":[{\"jobs\":[{$job,\"value\":\"stale\"},{$job,\"value\":\"$key\"}]}]"
+                replies 200
+                wait_until shows a ".job != $before"
+        done
+        runs n
+}
+
+@test "a queue deletes replaced jobs, with and without a group" {
+        is_small() { [ "$(drmqctl topics describe "$topic" --json | jq .live_messages)" = 101 ]; }
+        drmq-send "$topic" --delay 1h oldest
+        for _ in without with; do
+                stream 20000 100 | drmq-send "$topic" --json --replace --delay 1h
+                wait_until is_small
+                runs ''
+        done
+        stream 1000 100 | drmq-send "$topic" --json --replace
+        runs "$(seq 901 1000 | xargs)"
+}
+
+@test "users share the ids of jobs that replace, but no others" {
+        own_node
+        for user in anna bert; do
+                add_user $user
+                drmqctl acl allow $user write --topic "$topic"
+        done
+        drmqctl topics create "$topic" --partitions 2
+        as anna drmq-send "$topic" --partition 0 --id b private
+        as bert drmq-send "$topic" --partition 0 --id b --replace own
+        as anna drmq-send "$topic" --partition 0 --id a --replace old
+        as bert drmq-send "$topic" --partition 1 --id a --replace new
+        stop_drmqd "$topic"
+        own_node
+        runs 'private own new'
+}
+
+@test "mistakes are rejected" {
+        for options in --replace '--id a --max-wait 1s' '--id a --replace --until-finished' '--id a --replace --max-wait 0'; do
+                # shellcheck disable=SC2086
+                run -2 drmq-send "$topic" $options x
+        done
+        for fields in '"replace":true' '"dedup_id":"a","replace":1' '"dedup_id":"a","max_wait_ms":5' '"dedup_id":"a","replace":true,"max_wait_ms":0'; do
+                produce "{\"value\":\"x\",$fields}"
+                replies 400
+        done
+        query='?replace=true' produce '{"value":"x"}'
+        replies 400
+        run ! drmq-send q.fifo --id a --replace x
+        [[ $output == *'cannot be replaced'* ]]
+        runs ''
+}
