@@ -491,7 +491,7 @@ int sharer_settle(struct sharer *s,
         int r;
 
         if (run->last_offset < run->first_offset || run->last_offset > INT64_MAX ||
-            run->delivery == 0 || kind <= 0 || kind >= SETTLE_EXTEND) {
+            run->delivery == 0 || kind <= 0 || (kind >= SETTLE_EXTEND && kind != SETTLE_SNOOZE)) {
                 sharer_say(s, "invalid lease");
                 return -EINVAL;
         }

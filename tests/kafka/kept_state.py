@@ -225,6 +225,14 @@ def group_settings(t: str) -> Probe:
 
 
 @kind
+def queue_settings(t: str) -> Probe:
+    sh(f"drmqctl groups alter {t} --queue {t} --concurrency 7 --fair; seq 3 | drmq-send {t} -k key")
+    job, = post(f"/consumer-groups/{t}/topics/{t}/receive", dict(queue_rate="9/s", wait_ms=20000))["messages"]
+    post(f"/consumer-groups/{t}/topics/{t}/ack", dict(lease=job["lease"]))
+    return fields(f"groups describe {t}", "settings", "9/s", "7", "fair")
+
+
+@kind
 def share_groups(t: str) -> Probe:
     sh(f"drmq-send {t} a b")
     assert Admin().configure(t, {TRIES: "3"}) == 0 and Admin().reset(t, t, {0: 1}) == [0]
@@ -235,6 +243,14 @@ def share_groups(t: str) -> Probe:
 def failed_attempts(t: str) -> Probe:
     sh(f"drmq-send {t} a; drmq-recv {t} -g {t} -n 1 --backoff 1h:1h --exec 'echo no such user >&2; exit 3'", (0, 7))
     return prints(f"drmqctl jobs list {t} {t} --state retrying --json", "no such user")
+
+
+@kind
+def snoozes(t: str) -> Probe:
+    sh(f"drmq-send {t} a")
+    job, = post(f"/consumer-groups/{t}/topics/{t}/receive", dict(wait_ms=20000))["messages"]
+    post(f"/consumer-groups/{t}/topics/{t}/nack", dict(lease=job["lease"], snooze=True, delay_ms=3600000))
+    return prints(f"drmqctl jobs list {t} {t} --state delayed --json", '"snoozes":1')
 
 
 @kind

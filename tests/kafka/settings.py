@@ -167,7 +167,7 @@ def groups(file: str) -> None:
             shown = describe("groups", group)["settings"]
             assert [row["setting"] for row in shown] == [s["option"]]
             assert http("PATCH", path, {field: None})[field] is None
-            run("drmqctl", "groups", "alter", group, option, shown[0]["value"])
+            run("drmqctl", "groups", "alter", group, f"{option}={shown[0]['value']}")
             assert http("GET", path)[field] == value
 
         for value in (low - 1, high + 1) if "minimum" in s else ():

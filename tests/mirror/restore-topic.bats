@@ -45,12 +45,14 @@ fill() {
         [ "$(drmq-recv dlq.workers.jobs -e)" = dead ]
         [ "$(drmq-recv jobs -g reader --single -n 1)" = finished ]
         drmqctl schedules add tick jobs --every 20d --value tick
+        drmqctl groups alter workers --queue jobs --concurrency 7
         listing jobs >before
 }
 
 has_its_state() { # TOPIC
         listing "$1" | diff before -
         drmqctl topics describe "$1" --json | grep -F 2592000000
+        drmqctl groups describe workers --json | grep -F "\"$1/concurrency\""
         [ "$(drmq-recv "$1" -g workers -e)" = waiting ]
         [ "$(drmq-recv "$1" -g reader --single -n 1)" = dead ]
         drmqctl jobs list workers "$1" --state delayed --json | jq -es 'map(.offset) == [3]'

@@ -47,6 +47,7 @@ work() { a drmq-recv "$queue" -g "$group" -n "$n" --take 1 --idle 100ms --backof
 mock() { perl "$BATS_TEST_DIRNAME/../lib/mock-mirror.pl" "$(drmqd_dir "$1")/socket" "${@:2}"; }
 
 operations=(send send delay delay priority ttl id id commit abort keyed ack ack drain fail fail kill run run_retry cancel retry discard
+        snooze limit
         redrive pause resume resume reset alter config offset ordered forget purge setting grow create schedule schedule freeze)
 
 operate() { # OPERATION
@@ -75,6 +76,11 @@ operate() { # OPERATION
         drain) for group in "$topic"-{one,two,idle}; do queue=$topic-acked n=9 work; done ;;
         fail) work --tries 9 --exec "echo error $step >&2; exit $n" ;;
         kill) work --tries 1 --exec false ;;
+        snooze) work --snooze-status 75:1h --exec 'exit 75' ;;
+        limit)
+                pick --concurrency={5"$n",default,none} --rate={"${n}000/s",default}
+                a drmqctl groups alter "$group" --queue "$queue" "$picked"
+                ;;
         run) on_job delayed drmqctl jobs run "$group" "$queue" ;;
         run_retry) on_job retrying drmqctl jobs run "$group" "$queue" ;;
         cancel)

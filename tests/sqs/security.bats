@@ -67,3 +67,23 @@ log_in() {
         [[ $url = https:* ]]
         prints "$(queue_url remote)"
 }
+
+@test "the first MessageGroupId makes a standard queue fair, even from a user who may only send" {
+        send() { action SendMessage "{\"QueueUrl\":\"$(queue_url "$1")\",\"MessageBody\":\"x\"${2:-}}" && replies 200; }
+        is_fair() { [ "$(drmqctl groups describe sqs --json | jq -r '.settings[] | "\(.setting) \(.value)"')" = 'fair-a/fair on' ]; }
+
+        log_in owner 'fair-*'
+        create_queue fair-plain
+        create_queue fair-b.fifo '{"FifoQueue":"true","ContentBasedDeduplication":"true"}'
+        send fair-plain
+        send fair-b.fifo ',"MessageGroupId":"tenant"'
+        drmqctl users add sender --no-password
+        drmqctl acl allow sender write --topic fair-a
+        for _ in first again; do
+                create_queue fair-a
+                run ! is_fair
+                AWS_SESSION_TOKEN=$(drmqctl tokens create sender) send fair-a ',"MessageGroupId":"tenant"'
+                wait_until is_fair
+                action DeleteQueue "{\"QueueUrl\":\"$(queue_url fair-a)\"}"
+        done
+}

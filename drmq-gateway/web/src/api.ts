@@ -142,6 +142,7 @@ export async function listGroups(signal: AbortSignal) {
 }
 
 export const getGroup = (group: string, signal: AbortSignal) => request<Group>("GET", groupPath(group), { signal });
+export const getGroupSettings = (group: string, signal: AbortSignal) => request<Schemas["GroupSettings"]>("GET", `${groupPath(group)}/settings`, { signal });
 
 // ---- Work queues ----
 

@@ -19,6 +19,7 @@ await scenario("groups", async (page) => {
 
   await shows(page.getByRole("main"), /No consumer groups yet/);
   await shell("drmq-send jobs slow poison waiting");
+  await shell("drmqctl groups alter workers --queue jobs --concurrency 50");
   await receive();
   await post("nack", { lease: (await receive()).lease, reject: true, reason: "no such <b>customer</b>" });
   await shows(region(page, "Consumer groups"), /workers\s+jobs\s+Work queue\s+\D+\d+\s+1\s+1\s+2/);
@@ -27,6 +28,7 @@ await scenario("groups", async (page) => {
 
   await page.getByRole("link", { name: "workers" }).press("Enter");
   await shows(region(page, "Active leases"), /jobs\s+0\s+0\s+1\s+<b>worker<\/b>\s+1\s+9 min \d+ s/);
+  await shows(region(page, "Limits"), /jobs\s+concurrency\s+50\s+administrator/);
   await page.goBack();
   await eventually(async () => assert.equal(await page.getByLabel("Filter groups").inputValue(), "work"));
   await page.goForward();

@@ -538,6 +538,23 @@ serves_store() { # NODE
         jq -e '.job == "0:1"' <<<"$output"
 }
 
+@test "a directory keeps its snoozes and the settings of a queue" {
+        local dir
+
+        dir=$(drmqd_dir snoozes)
+        mkdir "$dir"
+        tar -C "$dir" -xzf "$golden/snoozes/stopped.tar.gz"
+        run -0 drmqctl log dump "$dir/data"
+        [[ $output == *'g/jobs: fair 2'*'g/jobs apply to partition'*snoozed* ]]
+        drmqctl log verify "$dir/data"
+        as_of "$dir/data" start_drmqd_as snoozes
+        job=$(drmqctl -b "unix:$dir/socket" jobs show jobs 0:0 --group g --json) || true
+        run_timeout drmqctl -b "unix:$dir/socket" groups why g jobs 1 --json
+        stop_drmqd snoozes
+        jq -e '.snoozes == 1 and .attempts == 0 and .state == "delayed"' <<<"$job"
+        [[ $output == *"the queue's rate limit of 1/d"* ]]
+}
+
 @test "a directory in the middle of a split is read, and the split continues" {
         local dir socket
 

@@ -24,7 +24,8 @@ struct scene {
         struct sim_process *process;
         struct roster *roster;
         struct sharer *sharer;
-        uint64_t id; /* of partition 0 */
+        uint64_t id;       /* of partition 0 */
+        const char *scope; /* that alter() changes; NULL: the whole group */
         uint32_t limit;
         uint32_t rate, period_ms;
         usec_t full_usec; /* when a single bucket for the group would be full again */
@@ -115,7 +116,7 @@ static void alter(struct scene *x, enum drmq_group_key key, uint32_t value, uint
         v.key = key;
         v.value = value;
         v.second = second;
-        q.group = (char *) "g";
+        q.group = (char *) (x->scope ?: "g");
         q.setting = &pointer;
         q.n_setting = 1;
         RUN_UNTIL(x, 1, ask(x, SHARD_METADATA, FRAME_GROUP_ALTER, &q) == DRMQ_ERROR_NONE);
@@ -471,6 +472,50 @@ TEST(the_rate_holds_through_splits_and_failovers, .timeout_sec = 300) {
                         begin_split(&x, i);
                         if (i > 1)
                                 disturb(&x, &random);
+                        await_split(&x);
+                        disturb(&x, &random);
+                }
+                RUN_UNTIL(&x, 90, is_drained(&x));
+                end(&x);
+        }
+}
+
+TEST(a_queue_and_its_group_never_wait_for_each_others_slots, .timeout_sec = 240) {
+        for (uint64_t seed = 0; seed < 8; seed++) {
+                static struct scene x;
+
+                begin(&x, seed + 1, seed & 1);
+                x.job_usec = 50 * USEC_PER_MSEC;
+                if (seed & 2)
+                        set_rate(&x, 5, 1000);
+                x.scope = "g/t";
+                set_limit(&x, 1);
+                if (seed & 4)
+                        set_rate(&x, 4, 1000);
+                spread(&x);
+                start_worker(&x);
+                for (unsigned i = 0; i < PARTITIONS; i++)
+                        send_jobs(&x, i, 20);
+                RUN_UNTIL(&x, seed < 2 ? 6 : 24, is_drained(&x));
+                end(&x);
+        }
+}
+
+TEST(the_limits_of_a_queue_hold_through_splits_and_faults, .timeout_sec = 240) {
+        for (uint64_t seed = 1; seed <= 2; seed++) {
+                static struct scene x;
+                struct random random;
+
+                random_init(&random, seed);
+                begin(&x, seed, seed > 1 ? 4 : 0);
+                x.scope = "g/t";
+                set_limit(&x, 3);
+                set_rate(&x, 20, 1000);
+                for (unsigned i = 0; i < PARTITIONS; i++)
+                        send_jobs(&x, i, 100);
+                start_worker(&x);
+                for (unsigned i = 1; i < PARTITIONS; i++) {
+                        begin_split(&x, i);
                         await_split(&x);
                         disturb(&x, &random);
                 }

@@ -345,3 +345,80 @@ TEST(slots_of_a_rate_are_parts_of_its_bucket_and_come_back_no_fuller) {
         tick(&l, 100);
         ASSERT_EQ(n_leased(&l), 5);
 }
+
+/* Partitions 1 and 2 form the topic. */
+static void limit_topic(struct log *l, struct group_rules rules) {
+        rules.weight = rules.total_weight = rules.rate > 0;
+        group_write_limits(&l->body, "g/t", &rules);
+        group_write_bind(&l->body, "g/t", 2);
+        group_write_bind(&l->body, "g/t", 1);
+        apply(l);
+}
+
+static uint64_t n_leased_of_topic(const struct log *l) {
+        return group(l, 1)->n_leased + group(l, 2)->n_leased;
+}
+
+TEST(the_rate_of_a_topic_is_reached_and_delays_no_other_topic) {
+        for (uint32_t concurrency = 0; concurrency <= 900; concurrency += 900) {
+                _cleanup_(log_done) struct log l = {};
+
+                log_init(&l,
+                         (struct group_rules){ .concurrency = concurrency, .fair = FAIR_OFF },
+                         0);
+                limit_topic(&l, (struct group_rules){ .rate = 2, .period_ms = 1000 });
+                for (uint64_t id = 1; id <= N_PARTITIONS; id++)
+                        produce(&l, id, 100);
+                ASSERT_EQ(n_leased(&l), 201);
+                ASSERT_EQ(group_throttle_of(group(&l, 1), l.time_ms), THROTTLE_TOPIC_RATE);
+                ASSERT_EQ(run_for(&l, 10000), 20);
+                ASSERT_EQ(n_leased_of_topic(&l), 21);
+                ASSERT_GE(group(&l, 2)->n_leased, 10);
+
+                limit_topic(&l, (struct group_rules){ .fair = FAIR_ON });
+                ASSERT_TRUE(group(&l, 1)->limits.is_fair && !group(&l, 3)->limits.is_fair);
+                limit_topic(&l, (struct group_rules){});
+                ASSERT_EQ(n_leased(&l), 400);
+        }
+}
+
+TEST(both_limits_hold_and_strand_nothing_while_they_change, .timeout_sec = 120) {
+        _cleanup_(log_done) struct log l = {};
+        struct group_rules rules[2] = {};
+        struct random random;
+
+        random_init(&random, 1);
+        log_init(&l, rules[0], 0);
+        for (unsigned i = 0; i < 3000; i++) {
+                const uint64_t n_before[] = { n_leased(&l), n_leased_of_topic(&l) };
+                const uint64_t what = random_below(&random, 12),
+                               id = 1 + random_below(&random, N_PARTITIONS);
+
+                if (what < 2) {
+                        rules[what].concurrency = (uint32_t) random_below(&random, 4);
+                        rules[what].rate = 5 * (uint32_t) random_below(&random, 3);
+                        rules[what].period_ms = rules[what].rate > 0 ? 1000 : 0;
+                        (what == 0 ? limit : limit_topic)(&l, rules[what]);
+                } else if (what < 4)
+                        produce(&l, id, 2);
+                else if (what < 6)
+                        tick(&l, 150);
+                else
+                        (void) settle(&l, id, what == 6 ? OUTCOME_SNOOZE : OUTCOME_ACK);
+
+                ASSERT_LE(n_leased(&l), MAX(n_before[0], rules[0].concurrency ?: UINT64_MAX));
+                ASSERT_LE(n_leased_of_topic(&l),
+                          MAX(n_before[1], rules[1].concurrency ?: UINT64_MAX));
+                ASSERT_FALSE(group_has_job(group(&l, id)) &&
+                             group_limits_room(group(&l, id), l.time_ms) > 0);
+                ASSERT_EQ(l.state->groups.n_failed, 0);
+        }
+
+        for (uint64_t id = 1; n_leased(&l) > 0 || run_for(&l, 2000) > 0; id = id % N_PARTITIONS + 1)
+                (void) settle(&l, id, OUTCOME_ACK);
+        for (uint64_t id = 1; id <= N_PARTITIONS; id++) {
+                ASSERT_EQ(group(&l, id)->n_acked, group(&l, id)->partition->next_offset);
+                ASSERT_EQ(group(&l, id)->snoozes.n_nodes, 0);
+        }
+        ASSERT_EQ(groups_n_delayed(&l.state->groups), 0);
+}

@@ -26,6 +26,7 @@ export function FoundJob({ topic, job }: { topic: string; job: string }) {
         facts={[
           data.group && `group ${data.group}`,
           plural(data.attempts, "attempt"),
+          !!data.snoozes && plural(data.snoozes, "snooze"),
           data.retries > 0 && `first at ${data.first_job}`,
           data.worker && `worker ${data.worker}`,
           ...times.map(([name, time]) => time !== null && `${name} ${dateTime(time)}`),

@@ -43,6 +43,7 @@ export function JobEntry({ group, topic, job, onChange }: Props) {
       facts={[
         !!key && `Key ${key}`,
         job.attempts > 0 && plural(job.attempts, "attempt"),
+        !!job.snoozes && plural(job.snoozes, "snooze"),
         job.member && `held by ${job.member}`,
         job.due_at !== null && `${job.state === "running" ? "lease ends" : "due"} ${dateTime(job.due_at)}`,
         job.dead_at !== null && `died ${dateTime(job.dead_at)}`,

@@ -14,6 +14,7 @@ import { color, count, plural, sum } from "../format";
 import { DeadLetters } from "../groups/DeadLetters";
 import { LagTable } from "../groups/LagTable";
 import { LeaseTable } from "../groups/LeaseTable";
+import { LimitsCard } from "../groups/LimitsCard";
 import { MemberTable } from "../groups/MemberTable";
 import { PauseButton } from "../groups/PauseButton";
 import { ResetButton } from "../groups/ResetButton";
@@ -92,6 +93,7 @@ export function GroupPage({ name, tab }: { name: string; tab: string | undefined
               <Card title="Lag by partition">
                 <LagTable partitions={group.partitions} />
               </Card>
+              {firstQueue && <LimitsCard group={name} />}
               <div className={firstQueue ? "columns" : "stack"}>
                 <Card title="Members">
                   <MemberTable members={group.members} command={firstQueue && `drmq-recv ${firstQueue} -g ${name}`} />
