@@ -40,6 +40,31 @@ END
         [[ $output != *shop.service* ]]
 }
 
+@test "the guide's job is replaced, limited and snoozed" {
+        app=$BATS_TEST_TMPDIR PYTHONPATH=$BATS_TEST_TMPDIR/site
+        install_python "$built"/drmq-*.whl
+        cd "$app"
+        block python 3 >search.py
+        "$python" -m mypy --strict --cache-dir "$built/mypy" search.py
+        cat >test_search.py <<'END'
+import contextlib, os, subprocess, sys, drmq, search
+from waiting import until
+def info():
+    with contextlib.suppress(drmq.JobNotFound):
+        return search.reindex.job(7).info()
+def test_search(drmq_node, request):
+    open("maintenance", "w").close()
+    sender = subprocess.Popen([sys.executable, "search.py"], stdout=subprocess.PIPE)
+    request.addfinalizer(sender.kill)
+    with search.app.worker():
+        until(lambda: (job := info()) and (job.job, job.snoozes) == ("0:1", 1))
+        os.remove("maintenance")
+        subprocess.run("drmqctl jobs run workers search search.reindex:7".split(), check=True)
+        assert sender.communicate(timeout=60)[0] == b"Indexed 7 as green tea\n"
+END
+        run_pytest test_search.py
+}
+
 @test "pytest ends with the status of a missed deadline only if every failure is one" {
         cd "$BATS_TEST_TMPDIR"
         cp "$root/clients/python/tests/support.py" .

@@ -99,3 +99,44 @@ END
                 --target es2022 --lib es2022 --skipLibCheck jobs.test.mts
         run_node_test jobs.test.mjs
 }
+
+# bats test_tags=not:d81e1626
+@test "the current libraries say that replace, Snooze and limits need a newer gateway" {
+        install_python "$built"/drmq-*.whl
+        install_node
+        cat >test_old.py <<'END'
+import drmq, pytest
+def test_errors(drmq_node):
+    def handle(job):
+        job.chain(queue, 1, id="a", replace=True)
+        if job.data == "Snooze":
+            raise drmq.Snooze(0)
+    queue = drmq.Queue("q")
+    with pytest.raises(drmq.GatewayError, match="replace needs a newer gateway"):
+        queue.send(1, id="a", replace=True)
+    with pytest.raises(drmq.GatewayError, match="limit of queue q needs a newer gateway"):
+        drmq.Queue("q", rate="1/s").work(handle)
+    with queue.worker(handle, attempts=1):
+        for word in "Snooze", "replace":
+            with pytest.raises(drmq.JobFailed, match="needs? a newer gateway"):
+                queue.send(word, keep_result="1h").result(100)
+END
+        cat >old.mjs <<'END'
+import assert from "node:assert/strict";
+import { Queue, Snooze } from "drmq";
+import { startNode } from "drmq/testing";
+const [node, queue, stop] = [await startNode(), new Queue("q"), new AbortController()];
+const handle = (job) => (job.data ? Promise.reject(new Snooze(0)) : job.chain(queue, 1, { id: "a", replace: true }));
+await assert.rejects(queue.send(1, { id: "a", replace: true }), /replace needs a newer gateway/);
+await assert.rejects(new Queue("q", { concurrency: 1 }).work(handle), /limit of queue q needs a newer gateway/);
+const worker = queue.work(handle, { attempts: 1, signal: stop.signal });
+for (const [data, error] of [[true, /Snooze needs a newer gateway/], [false, /may need a newer gateway/]])
+  await assert.rejects((await queue.send(data, { keepResult: "1h" })).result({ timeout: "100s" }), error);
+stop.abort();
+await worker;
+await node.close();
+END
+        PATH=$DRMQ_RELEASE/build/bin:$PATH
+        run_pytest test_old.py
+        timeout 300 node old.mjs 3>&-
+}

@@ -15,6 +15,8 @@ make_exceptions() {
                 "Its proxy expects a body in every request. A worker now also reads its group's settings."
         except a4424656 current tests/clients/outbox/test_outbox.py '/^    assert schema() == golden$/d' \
                 'A new table has the current schema. The other cases use the released one.'
+        except a4424656 current tests/clients/outbox/test_outbox.py "s/'future', 2/'future', 3/; s/newer format 2/newer format 3/" \
+                'Its example of an unknown format is now that of a row that replaces a job.'
         except a4424656 current tests/clients/outbox/echo.mts '/\.batch(.*take no connection/d' \
                 'It expects that a batch rejects a connection. A batch can now be a row of the outbox.'
         except c129406b current clients/python/tests/test_tasks.py 's/^def test\(_the_log_says_when_the_breaker\)/def skip\1/' \

@@ -13,7 +13,7 @@ import type { OutboxPool } from "./outbox.js";
 import type { Manifest } from "./pipe.js";
 import { Task } from "./task.js";
 import { type Headers, traced } from "./trace.js";
-import { type Duration, encode, printable } from "./values.js";
+import { type Duration, type Limits, type QueueLimits, encode, limitsOf, printable } from "./values.js";
 import type { Source, WorkerOptions } from "./worker.js";
 
 // Together these retry a job for about a day.
@@ -76,6 +76,7 @@ export class App {
   readonly #codec = new Codec();
   readonly #tasks = new Map<string, { queue: string; handler: TaskHandler; policy: Policy }>();
   readonly #queues = new Set<string>(); // also of the declared tasks
+  readonly #limits = new Map<string, Limits>();
   readonly #beforeSend: ((headers: Headers, task: string) => void)[] = [];
   readonly #before: ((job: TaskJob) => unknown)[] = [];
   readonly #after: ((job: TaskJob, error: unknown) => unknown)[] = [];
@@ -107,6 +108,11 @@ export class App {
     this.#client.message({ ...options, data: null }); // so that a wrong option fails now
     this.#queues.add(queue);
     return new Task({ client: this.#client, outbox: this.#outbox, codec: this.#codec, hooks: this.#beforeSend, running: currentJob as () => RunningJob, idsPerTask: this.#idsPerTask, call: this.#call }, name, queue, options);
+  }
+
+  /** Limits one of the App's queues. Call it before the worker starts. */
+  queue(name: string, limits: QueueLimits): void {
+    this.#limits.set(name, { ...this.#limits.get(name), ...limitsOf(limits) });
   }
 
   /** Lets arguments and results contain instances of a class. Python uses the names "date", "uuid" and "decimal". */
@@ -147,10 +153,11 @@ export class App {
     const attempts = new Map<string, number>();
     for (const { queue, policy } of this.#tasks.values()) attempts.set(queue, Math.max(attempts.get(queue) ?? ATTEMPTS, policy.attempts ?? 0));
     const fewest = (queue: string) => Math.min(...[...this.#tasks.values()].filter((task) => task.queue === queue).map((task) => task.policy.attempts ?? ATTEMPTS));
+    for (const name of this.#limits.keys()) if (!attempts.has(name)) process.emitWarning(`This worker ignores the limits of queue ${name}, because no task uses that queue`);
     const manifest: Manifest = {
       address: this.#client.connection.address,
       hasOutbox: !!this.#outbox,
-      sources: [...attempts].map(([name, attempts]) => ({ name, path: this.#client.queuePath(name), attempts, taskAttempts: fewest(name) })),
+      sources: [...attempts].map(([name, attempts]) => ({ name, path: this.#client.queuePath(name), attempts, taskAttempts: fewest(name), limits: this.#limits.get(name) ?? {} })),
       tasks: [...this.#tasks].map(([name, { policy }]) => [name, { ...policy, delays: undefined }]),
     };
     return { client: this.#client, outbox: this.#outbox, manifest, perform: (job) => runningJobs.run(job, () => this.#perform(job)) };

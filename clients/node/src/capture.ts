@@ -29,6 +29,7 @@ class Capture {
   readonly progress: Progress[] = [];
   /** Of the tasks that are called. */
   attempt = 1;
+  snoozes = 0;
   readonly #outer = { connection: capturing.connection, run: capturing.run, recordRows: capturing.recordRows };
   readonly #parts: Message[][] = [];
   readonly #results = new Map<string, object[]>();
@@ -82,7 +83,7 @@ class Capture {
   }
 
   readonly #run = async (client: Client, queue: string, data: unknown, call: (job: RunningJob) => Promise<unknown>): Promise<unknown> => {
-    const job = new RunningJob({ partition: 0, offset: 0, value: encode(data), headers: {}, delivery: this.attempt, lease: "" }, queue, client, () => {});
+    const job = new RunningJob({ partition: 0, offset: 0, value: encode(data), headers: {}, delivery: this.attempt, snoozes: this.snoozes, lease: "" }, queue, client, () => {});
     const check = job.progress; // it reports only now and then
     Object.assign(job, { progress: (progress: Progress) => (check(progress), void this.progress.push(JSON.parse(encode(progress)))) });
     const running = call(job);

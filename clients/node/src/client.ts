@@ -3,11 +3,12 @@
 import { randomUUID } from "node:crypto";
 import { resolve } from "node:path";
 import type { Codec } from "./codec.js";
-import { GatewayError, ignoring } from "./errors.js";
+import { GatewayError, explained, ignoring } from "./errors.js";
 import { type Address, type Call, Gateway } from "./gateway.js";
 import type { RunningJob } from "./job.js";
+import type { Sent } from "./results.js";
 import { type Headers, traceHeaders } from "./trace.js";
-import { type Duration, GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, asText, encode, epochMs, isDate, milliseconds, rejectOptions, takeBatch } from "./values.js";
+import { DELAY_MS_MAX, type Duration, GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, asText, encode, epochMs, isDate, milliseconds, rejectOptions, takeBatch } from "./values.js";
 
 export const REQUEST_BYTES = 1 << 20;
 export const SOCKETS_MAX = 128;
@@ -42,6 +43,10 @@ export interface SendOptions {
   id?: string;
   /** The id counts only while that job is unfinished. */
   untilFinished?: boolean;
+  /** This job takes the place of the one with its id if that waits, and runs after it if it is running. */
+  replace?: boolean;
+  /** With `replace`, the job is due at most this long after the first send that it has replaced. */
+  maxWait?: Duration;
   key?: string;
   delay?: Duration;
   /** When the job is due, in place of a delay. */
@@ -69,8 +74,8 @@ export interface ScheduleOptions extends Pick<SendOptions, "key" | "priority" | 
 }
 
 /** A job as the gateway takes it. */
-export type NewMessage = { value: string; dedup_id?: string; key?: string; priority?: number; headers?: object } &
-  Partial<Record<"delay_ms" | "deliver_at_ms" | "ttl_ms" | "expires_at_ms", number>>;
+export type NewMessage = { value: string; dedup_id?: string; replace?: true; key?: string; priority?: number; headers?: object } &
+  Partial<Record<"delay_ms" | "deliver_at_ms" | "ttl_ms" | "expires_at_ms" | "max_wait_ms", number>>;
 
 const connect = (address: Address) => ({ address, gateway: new Gateway(address, SOCKETS_MAX), created: new Map<string, Promise<void>>() });
 export const topicPath = (topic: string) => `/topics/${encodeURIComponent(topic)}`;
@@ -118,9 +123,12 @@ export class Client {
 
   message(job: NewJob<unknown>, trace = traceHeaders(), isSent = false): NewMessage {
     if (typeof job !== "object" || !("data" in job)) throw new TypeError('Each job must be an object with "data"');
-    const { data, id, untilFinished, key, delay, startAt, expires, priority, keepResult, headers: own = {}, ...unknown } = job;
+    const { data, id, untilFinished, replace, maxWait, key, delay, startAt, expires, priority, keepResult, headers: own = {}, ...unknown } = job;
     rejectOptions(unknown);
     if (untilFinished && (id === undefined || !isSent)) throw new TypeError("untilFinished needs an id, and cannot be used in chains and batches");
+    if (replace && (asText(id) === undefined || untilFinished)) throw new TypeError("replace needs an id, and cannot be used with untilFinished or in batches");
+    if (maxWait !== undefined && !replace) throw new TypeError("maxWait needs replace");
+    const replacing = replace ? { replace: true as const, max_wait_ms: maxWait === undefined ? undefined : milliseconds("maxWait", maxWait, 1, DELAY_MS_MAX) } : {};
     for (const [name, value] of Object.entries(own)) {
       if (/^drmq-/i.test(name)) throw new TypeError(`The header "${name}" is reserved, because it starts with "drmq-"`);
       if (typeof value !== "string") throw new TypeError(`The header "${name}" must be a string`);
@@ -132,10 +140,10 @@ export class Client {
     const deliver_at_ms = startAt === undefined ? undefined : epochMs("startAt", startAt);
     const expiry = expires === undefined ? {} : isDate(expires) ? { expires_at_ms: epochMs("expires", expires) } : { ttl_ms: milliseconds("expires", expires, 1) };
     if ((expiry.expires_at_ms ?? Infinity) <= (deliver_at_ms ?? 0)) throw new RangeError("expires must be later than startAt");
-    return { value: encode(data), dedup_id: asText(id), key: asText(key), priority, delay_ms, deliver_at_ms, ...expiry, headers: Object.keys(headers).length > 0 ? headers : undefined };
+    return { value: encode(data), dedup_id: asText(id), ...replacing, key: asText(key), priority, delay_ms, deliver_at_ms, ...expiry, headers: Object.keys(headers).length > 0 ? headers : undefined };
   }
 
-  async send(topic: string, jobs: readonly NewJob<unknown>[]): Promise<{ id: string; duplicate: boolean }[]> {
+  async send(topic: string, jobs: readonly NewJob<unknown>[]): Promise<Sent[]> {
     // Ordinary ids make a request safe to repeat. Any other request needs an idempotency key.
     const hasIds = jobs.some((job) => job.id !== undefined);
     const trace = traceHeaders();
@@ -144,12 +152,12 @@ export class Client {
       if (hasIds) message.dedup_id ??= `drmq-auto-${randomUUID()}`; // this prefix keeps it from evicting real ids
       return encode(message);
     });
-    const sent: { id: string; duplicate: boolean }[] = [];
+    const sent: Sent[] = [];
     for (const run: string[] = []; messages.length > 0 || run.length > 0; ) {
-      // The option untilFinished belongs to a request, so a change of it begins a new one.
-      const untilFinished: boolean = !!jobs[sent.length].untilFinished;
+      // The jobs of a request must agree in these options.
+      const { untilFinished, replace }: SendOptions = jobs[sent.length];
       if (run.length === 0) {
-        const end = jobs.findIndex((job, i) => i > sent.length && !!job.untilFinished !== untilFinished);
+        const end = jobs.findIndex((job, i) => i > sent.length && (!job.untilFinished !== !untilFinished || !job.replace !== !replace));
         for (const message of messages.splice(0, end < 0 ? Infinity : end - sent.length)) run.push(message);
       }
       await this.#create(topic);
@@ -157,13 +165,14 @@ export class Client {
       const body = `[${takeBatch(run, REQUEST_BYTES, String).join()}]`;
       const post = (headers?: Record<string, string>) =>
         this.request<{ results: { partition: number; offset: number; duplicate?: true }[] }>({ method: "POST", path, body, headers });
-      const { results } = await post(hasIds && !untilFinished ? undefined : { "Idempotency-Key": randomUUID() }).catch((error: unknown) => {
+      const { results } = await post(hasIds && !untilFinished && !replace ? undefined : { "Idempotency-Key": randomUUID() }).catch((error: unknown) => {
+        if (replace) throw explained("The option replace", error);
         if (!(untilFinished && error instanceof GatewayError && error.status === 400 && error.message.includes("Idempotency-Key"))) throw error;
         if (!this.#hasOldGateway) process.emitWarning("Until the gateway is upgraded, a job with untilFinished can be stored twice");
         this.#hasOldGateway = true;
         return post();
       });
-      for (const { partition, offset, duplicate = false } of results) sent.push({ id: `${partition}:${offset}`, duplicate });
+      for (const { partition, offset, duplicate = false } of results) sent.push({ id: `${partition}:${offset}`, duplicate, replaces: replace ? asText(jobs[sent.length].id) : undefined });
     }
     return sent;
   }

@@ -45,6 +45,17 @@ export class Retry extends DrmqError {
   }
 }
 
+/** Throw it in a handler to run the job again after this time. It is not a failure, and uses no attempt. */
+export class Snooze extends DrmqError {
+  /** In milliseconds. */
+  readonly after: number;
+
+  constructor(after: Duration) {
+    super("The handler has put its job off");
+    this.after = milliseconds("Snooze", after, 0, DELAY_MS_MAX);
+  }
+}
+
 /** A worker has stopped without waiting for its running jobs. They are back in their queues. */
 export class Interrupted extends DrmqError {}
 
@@ -56,4 +67,10 @@ export function ignoring(...statuses: number[]): (error: unknown) => undefined {
 
 export function isRetriable(error: unknown): boolean {
   return error instanceof GatewayError && error.retriable;
+}
+
+/** Names the feature if the error says that the gateway or the cluster lacks it. */
+export function explained<T>(feature: string, error: T): T | GatewayError {
+  if (!(error instanceof GatewayError && (error.status === 501 || (error.status === 400 && /unknown field/i.test(error.message))))) return error;
+  return new GatewayError(`${feature} needs a newer gateway or cluster: ${error.message}`, error.status, error.problem);
 }

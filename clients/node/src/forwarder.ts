@@ -4,16 +4,17 @@ import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, REQUEST_BYTES, topicPath } from "./client.js";
 import { Election, FOLLOW_MS, REGISTER_MS, addSender, otherSenders, secret } from "./election.js";
-import { GatewayError } from "./errors.js";
+import { GatewayError, explained } from "./errors.js";
 import { backoff } from "./gateway.js";
 import { BY_INDEX, Database, NOW, type Raw, lenient, raw } from "./outbox-table.js";
-import { JOB_BYTES_MAX, NAME_RULE, type OutboxPool, WAKE_MS, isQueueName } from "./outbox.js";
+import { JOB_BYTES_MAX, NAME_RULE, type OutboxPool, VERSION, WAKE_MS, isQueueName } from "./outbox.js";
 import { otherTask } from "./results.js";
 import { encode } from "./values.js";
 
 export const CLAIM_MS = 5000;
 export const LATE_MS = 60_000; // older rows are a backlog
 const [CLAIM_ROWS, CLAIM_QUEUES] = [1000, 50];
+const DEFER_MS = 250; // for rule 5
 const DENIED_MS = 10_000;
 const [POLL_MS, OLD_POLL_MS] = [80, 500]; // the earlier schema has a trigger, and no index
 const [REPORT_MS, REPORT_MS_MAX] = [5000, 60_000];
@@ -21,18 +22,20 @@ const SCAN_SHARE = 0.002; // of the time, for the scans that count the rows
 const HOUR_MS = 3_600_000;
 const ROW_ERRORS = [400, 413, 422]; // the other statuses concern the whole queue
 const UNKNOWN = "An interrupted attempt may have stored this job, and the cluster cannot tell any more";
-const DUE = `FROM drmq_outbox WHERE version = 1 AND due_ms <= ${NOW}`;
+const DUE = `FROM drmq_outbox WHERE version BETWEEN 1 AND ${VERSION} AND due_ms <= ${NOW}`;
 const SIZE = "octet_length(data) + octet_length(options::text)";
 
 type Found = { job?: string; sent_at?: number | null; status?: number; complete_ms?: number };
 type Row = Record<"seq" | "jobId" | "data" | "message", string> & Record<"id" | "queue", Raw> & {
-  claimedMs: number; sentMs: number | null; dueMs: 0 | null; untilFinished?: boolean; hasChosenId?: boolean; error?: string; isStored?: true; duplicateOf?: string;
+  claimedMs: number; sentMs: number | null; dueMs: number | null; untilFinished?: boolean; replaces?: boolean; hasChosenId?: boolean; error?: string; isStored?: true; duplicateOf?: string;
 };
 type Summary = Record<"waiting" | "held" | "waiting_age_ms" | "held_age_ms" | "failed", number>;
 
 export const unicodeEscape = (character: string) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
 /** Names and errors quote the rows, and go to the log and to a database in any encoding. */
 const oneLine = (text: unknown) => String(text).slice(0, 1000).replace(/[^ -~]/g, unicodeEscape);
+/** With an equality, PostgreSQL could get the order from the primary key, and read the other queues' rows. */
+const inOrder = (database: Database, queue: Raw) => `queue BETWEEN ${database.literal(queue)} AND ${database.literal(queue)} ORDER BY queue, seq`;
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** JSON.parse would round a large id, so such numbers become strings. No other option can be so large. */
@@ -192,9 +195,10 @@ export class Forwarder {
     const row: Row = { ...names, jobId: "", data: "", message: "", claimedMs, sentMs: sentMs === claimedMs ? null : sentMs, dueMs: 0 };
     if (!columns.data) return (this.#hold(row, `The row has more than ${JOB_BYTES_MAX} bytes`), row);
     try {
-      const options: Record<string, number | string | undefined> = parseOptions(utf8.decode(columns.options as Buffer));
+      const options: Record<string, number | string | boolean | undefined> = parseOptions(utf8.decode(columns.options as Buffer));
       if (Object.prototype.toString.call(options) !== "[object Object]") throw new TypeError();
       if ((row.untilFinished = options.dedup_until === "finished")) options.dedup_until = undefined;
+      row.replaces = options.replace === true;
       row.hasChosenId = !!options.dedup_id || options.dedup_id === 0;
       [row.jobId, row.data] = [row.hasChosenId ? String(options.dedup_id) : utf8.decode(columns.id as Buffer), utf8.decode(columns.data as Buffer)];
       // Durations count from the insertion. The gateway rejects those that are not numbers.
@@ -223,8 +227,7 @@ export class Forwarder {
         SELECT ${database.bytesOf("name")} AS name FROM q WHERE name IS NOT NULL`, BY_INDEX)).map(({ name }) => raw(name));
     const names = named.filter((name) => !paused.includes(name) && this.#election.serves(name));
     while (names.length > CLAIM_QUEUES) names.splice(Math.floor(Math.random() * names.length), 1);
-    // With an equality, PostgreSQL could get the order from the primary key, and read the other queues' rows.
-    return names.map((name) => `SELECT * FROM (${rows} AND queue BETWEEN ${database.literal(name)} AND ${database.literal(name)} ORDER BY queue, seq
+    return names.map((name) => `SELECT * FROM (${rows} AND ${inOrder(database, name)}
       LIMIT ${this.#pauses.has(name) ? 1 : Math.floor(CLAIM_ROWS / names.length)} FOR UPDATE SKIP LOCKED) q`).join(" UNION ALL ");
   }
 
@@ -293,11 +296,12 @@ export class Forwarder {
       if (!this.#created.has(name) || rows.some((row) => row.sentMs)) await this.#create(name); // the topic may have been deleted
       const senders = await this.#shareIds(database, rows);
       const headers = senders.length > 1 ? { "Drmq-Other-Senders": senders.slice(1).join() } : undefined;
-      for (const row of rows) {
+      for (const row of await this.#withoutOvertaking(database, name, rows)) {
         if (row.sentMs && row !== rows[0] && this.#elapsed > CLAIM_MS / 2) break;
-        if (row.sentMs && !(await this.#wasNotStored(row, row.sentMs, senders))) continue;
+        if (row.sentMs && !row.replaces && !(await this.#wasNotStored(row, row.sentMs, senders))) continue;
         // A request cannot be repeated in parts if its ids end with their jobs.
-        if (row.untilFinished || !batches.at(-1) || batches.at(-1)?.[0].untilFinished) batches.push([]);
+        const first = batches.at(-1)?.[0];
+        if (row.untilFinished || !first || first.untilFinished || first.replaces !== row.replaces) batches.push([]);
         batches.at(-1)?.push(row);
       }
       for (const batch of batches) await this.#send(batch, headers);
@@ -310,6 +314,16 @@ export class Forwarder {
       this.#expectPauses();
       for (const row of rows) row.error ??= oneLine(error.message);
     }
+  }
+
+  /** Rule 5. Defers the rows that come after one which another forwarder has claimed or deferred. */
+  async #withoutOvertaking(database: Database, name: Raw, rows: Row[]): Promise<Row[]> {
+    const replacing = rows.filter((row) => row.replaces);
+    if (replacing.length === 0) return rows;
+    const [other] = await database.query(`SELECT seq, due_ms FROM drmq_outbox WHERE version = ${VERSION} AND due_ms IS NOT NULL
+      AND seq < ${replacing.at(-1)?.seq} AND seq NOT IN (${rows.map((row) => row.seq).join()}) AND ${inOrder(database, name)} LIMIT 1`, BY_INDEX);
+    for (const row of replacing) if (other && BigInt(row.seq) > BigInt(String(other.seq))) row.dueMs = Math.max(1, Math.min(Number(other.due_ms), row.claimedMs + DEFER_MS));
+    return rows.filter((row) => !row.dueMs);
   }
 
   /** Rule 3. Otherwise the row is stored or held. An unrelated user's job with the same id must not count. */
@@ -337,6 +351,8 @@ export class Forwarder {
     const path = `${topicPath(rows[0].queue)}/produce${rows[0].untilFinished ? "?dedup_until=finished" : ""}`;
     const body = `[${rows.map((row) => row.message).join()}]`;
     if (this.#elapsed > CLAIM_MS) return;
+    const [{ replaces }] = rows;
+    if (replaces) headers = { "Idempotency-Key": randomUUID() }; // the job of another sender must not make these duplicates
     try {
       type Reply = { results: { partition: number; offset: number; duplicate?: true }[] };
       const { results } = await this.client.connection.gateway.once<Reply>({ method: "POST", path, body, headers, timeout: CLAIM_MS });
@@ -345,8 +361,8 @@ export class Forwarder {
     } catch (error) {
       const { status, message } = error as GatewayError;
       if (status !== 401 && status !== 403 && !(status === 0 && message.includes("ECONNREFUSED"))) for (const row of rows) row.sentMs = row.claimedMs;
-      if (!(error instanceof GatewayError) || !ROW_ERRORS.includes(status)) throw error;
-      if (rows.length === 1) return this.#hold(Object.assign(rows[0], { sentMs: null }), message);
+      if (!(error instanceof GatewayError) || !(ROW_ERRORS.includes(status) || (replaces && status === 501))) throw error;
+      if (rows.length === 1) return this.#hold(Object.assign(rows[0], { sentMs: null }), replaces ? explained("The option replace", error).message : message);
       await this.#send(rows.slice(0, rows.length >> 1), headers);
       await this.#send(rows.slice(rows.length >> 1), headers);
     }

@@ -3,7 +3,7 @@
 import { inspect, types } from "node:util";
 import type { Client, SendOptions } from "./client.js";
 import type { Class } from "./codec.js";
-import { DrmqError, PermanentFailure, Retry } from "./errors.js";
+import { DrmqError, PermanentFailure, Retry, Snooze } from "./errors.js";
 import { isFromStop } from "./programs.js";
 import type { Queue } from "./queue.js";
 import { describe } from "./reason.js";
@@ -34,6 +34,8 @@ export interface Job<Data> {
   readonly attempt: number;
   /** Counts from 1, and also rises if a worker has returned the job without running it. */
   readonly delivery: number;
+  /** The number of times that a handler has put it off. */
+  readonly snoozes: number;
   /** Aborted if the lease has ended or could not be extended in time, at a time limit, or if the job is cancelled. */
   readonly signal: AbortSignal;
   /** Reports up to 1024 bytes of JSON to the sender and the dashboard. It is cheap to call often. */
@@ -62,6 +64,7 @@ export interface Message {
   headers: Record<string, unknown>;
   delivery: number;
   attempt?: number;
+  snoozes?: number;
   crashed?: boolean;
   /** The broker must know of the start before the job runs. */
   confirm?: boolean;
@@ -70,7 +73,7 @@ export interface Message {
 
 /** The strings are JSON. Jobs with the same route and fields share a request. */
 export type Outcome = {
-  route: "ack" | "nack" | "release"; fields?: string; result?: string; followUps?: string; log?: string; isDeclined?: boolean;
+  route: "ack" | "nack" | "release"; fields?: string; result?: string; followUps?: string; log?: string; isDeclined?: boolean; snoozeMs?: number;
   /** A stop signal has reached the job's programs or its process. */
   isExcusable?: boolean;
 };
@@ -125,6 +128,7 @@ export class RunningJob implements Job<unknown> {
   readonly key: string | null;
   readonly attempt: number;
   readonly delivery: number;
+  readonly snoozes: number;
   data: unknown;
   /** The name of the task, if the job has one. */
   task = "";
@@ -144,6 +148,7 @@ export class RunningJob implements Job<unknown> {
     this.key = message.key ?? null;
     this.attempt = message.attempt ?? message.delivery;
     this.delivery = message.delivery;
+    this.snoozes = message.snoozes ?? 0;
     this.#client = client;
     this.#report = report;
   }
@@ -214,6 +219,7 @@ export class RunningJob implements Job<unknown> {
     } catch (error) {
       this.#hasEnded = true;
       if (error instanceof UnknownTask) return decline(this.policy, this.message, error);
+      if (error instanceof Snooze) return { route: "nack", fields: `,"snooze":true,"delay_ms":${error.after}`, snoozeMs: error.after, log: `is snoozed for ${error.after / 1000} s` };
       const isPlanned = error instanceof Retry && error.cause === undefined;
       return failure(this.policy, this.message, isPlanned ? error.message : inspect(error), error);
     }

@@ -11,7 +11,7 @@ const EXTEND_MS = 2000;
 
 /** Leases are not extended while the last call of `beat` is longer ago than `patience`. */
 export type KeeperOptions = { address: Address; lease: number; patience: number; confirmFrom: number };
-export type Received = { messages: Message[]; paused?: string; warning?: string };
+export type Received = { messages: Message[]; limited?: boolean; paused?: string; warning?: string };
 export type KeeperEvent = { path: string; lost: string[] } | { path: string; cancelled: string[] } | { warning: string };
 export type Keeper = Omit<LeaseKeeper, "options" | "notify">;
 

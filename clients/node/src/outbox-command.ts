@@ -9,6 +9,7 @@ import { SERVICE, findApp } from "./app.js";
 import { DrmqError } from "./errors.js";
 import { CLAIM_MS, Forwarder, LATE_MS, describe, summarize, unicodeEscape } from "./forwarder.js";
 import { Database, NOW, SCHEMA } from "./outbox-table.js";
+import { VERSION } from "./outbox.js";
 import { encode } from "./values.js";
 
 type Log = (message: string) => void;
@@ -29,7 +30,7 @@ async function listRows(database: Database): Promise<number> {
   const rows = await database.query(`SELECT seq::text AS number, version, (${NOW} - created_ms)::float8 AS age_ms, due_ms IS NULL AS is_held, ${texts.join()}
     FROM drmq_outbox WHERE error IS NOT NULL OR created_ms <= ${NOW} - ${LATE_MS} ORDER BY due_ms IS NULL DESC, seq LIMIT 100`);
   const lines = rows.map(({ number, version, age_ms, is_held, queue, error, data }) => {
-    const reason = version === 1 ? error && String(error) : `The row has the newer format ${version}`;
+    const reason = version === 1 || version === VERSION ? error && String(error) : `The row has the newer format ${version}`;
     const line = encode({ queue: String(queue), state: is_held ? "held" : "waiting", age_ms, error: reason, data: String(data) });
     return `{"row":${number},${line.slice(1).replace(/[\x7f-\x9f\u2028-\u202e\u2066-\u2069]/g, unicodeEscape)}\n`;
   });

@@ -9,6 +9,7 @@ import { encode } from "./values.js";
 
 const ID_BYTES_MAX = 255;
 const READ_MS = 5000;
+export const VERSION = 2; // only a row that replaces a job needs it, because forwarders of version 1 could lose or reorder those
 export const JOB_BYTES_MAX = 8 << 20; // of a row's data and options
 export const WAKE_MS = 10; // the least time between two notifications of a process
 export const NAME_RULE = "A queue's name must have 1 to 249 letters, digits and characters of ._-";
@@ -92,7 +93,7 @@ export async function insertRows(connection: Connection, pool: OutboxPool, queue
   if (typeof connection?.query !== "function" || "idleCount" in connection) throw new TypeError("connection must be a client of pg, such as that of pool.connect()");
   wakeAfter(connection, pool, queue);
   await connection.query(
-    "INSERT INTO drmq_outbox (queue, id, data, options) SELECT $1, * FROM unnest($2::text[], $3::text[], $4::json[])",
+    `INSERT INTO drmq_outbox (version, queue, id, data, options) SELECT ${messages[0]?.replace ? VERSION : 1}, $1, * FROM unnest($2::text[], $3::text[], $4::json[])`,
     [queue, ids, messages.map((message) => message.value), options],
   );
   return ids;

@@ -5,6 +5,7 @@ import { CLIENT, type Job, type RetryOptions, type RunningJob, policyOf } from "
 import { workHere } from "./local.js";
 import { type SentJob, jobName, sentJob } from "./results.js";
 import { traced } from "./trace.js";
+import { type Limits, type QueueLimits, limitsOf } from "./values.js";
 import type { WorkerOptions } from "./worker.js";
 
 export type Handler<Data, Result> = (job: Job<Data>) => Result | Promise<Result>;
@@ -18,8 +19,10 @@ export interface WorkOptions extends WorkerOptions, RetryOptions {
 export class Queue<Data = unknown, Result = unknown> {
   readonly group: string;
   readonly #client: Client;
+  readonly #limits: Limits;
 
-  constructor(readonly name: string, options: QueueOptions = {}) {
+  constructor(readonly name: string, { rate, concurrency, ...options }: QueueOptions & QueueLimits = {}) {
+    this.#limits = limitsOf({ rate, concurrency });
     this.#client = new Client(options);
     this.group = this.#client.group;
   }
@@ -36,17 +39,17 @@ export class Queue<Data = unknown, Result = unknown> {
   /** After an error, some of the jobs may be stored. */
   async sendMany(jobs: readonly NewJob<Data>[]): Promise<SentJob<Result>[]> {
     const sent = await traced(this.name, this.name, undefined, () => this.#client.send(this.name, jobs));
-    return sent.map(({ id, duplicate }) => sentJob(this.#client, this.name, id, duplicate));
+    return sent.map((one) => sentJob(this.#client, this.name, one));
   }
 
   /** Returns the job with this `SentJob.id`, or with the id that it is sent with. It makes no request. */
   job(id: string | number): SentJob<Result> {
-    return sentJob(this.#client, this.name, jobName(id));
+    return sentJob(this.#client, this.name, { id: jobName(id) });
   }
 
   /** Adds a recurring job, or changes this queue's of that name. The same definition changes nothing. */
   async schedule(name: string, data: Data, options: ScheduleOptions): Promise<void> {
-    for (const option of ["id", "untilFinished", "delay", "startAt"]) if (Object(options)[option]) throw new TypeError(`A schedule takes no option "${option}"`);
+    for (const option of ["id", "untilFinished", "replace", "maxWait", "delay", "startAt"]) if (Object(options)[option]) throw new TypeError(`A schedule takes no option "${option}"`);
     return this.#client.schedule(this.name, name, data, options);
   }
 
@@ -63,7 +66,7 @@ export class Queue<Data = unknown, Result = unknown> {
       job.policy = policy;
       return job.run(() => traced(this.name, this.name, job, async () => handler(job.parse() as Job<Data>)));
     };
-    const source = { name: this.name, path: this.#client.queuePath(this.name), attempts };
+    const source = { name: this.name, path: this.#client.queuePath(this.name), attempts, limits: this.#limits };
     await workHere({ client: this.#client, perform }, [source], [policy], options);
   }
 }

@@ -20,6 +20,8 @@ export interface JobStatus {
   state: "pending" | "ready" | "delayed" | "running" | "retrying" | "done" | "dead" | "cancelled" | "expired" | "gone";
   /** The running attempt, or else the next one. */
   attempt?: number;
+  /** The number of times that a handler has put it off, unless that is 0. */
+  snoozes?: number;
   /** The latest report of the running attempt. */
   progress?: unknown;
   /** The error of the last attempt that failed. */
@@ -34,6 +36,8 @@ export interface JobInfo {
   state: JobStatus["state"];
   attempts: number;
   retries: number;
+  /** The number of times that a handler has put it off, unless that is 0. */
+  snoozes?: number;
   task?: string;
   worker?: string;
   error?: string;
@@ -59,7 +63,7 @@ export interface SentJob<Result> {
 }
 
 type State = JobStatus["state"];
-export type ResultReply = { state: State; status?: State; value: Bytes; error?: Bytes; exit_status?: number; attempt?: number; progress?: string };
+export type ResultReply = { state: State; status?: State; value: Bytes; error?: Bytes; exit_status?: number; attempt?: number; snoozes?: number; progress?: string };
 
 async function poll<T>(client: Client, path: string, left: number, signal?: AbortSignal): Promise<T> {
   const wait = client.longPolls < LONG_POLLS_MAX ? Math.ceil(Math.min(POLL_MS, left)) : 0;
@@ -73,18 +77,24 @@ async function poll<T>(client: Client, path: string, left: number, signal?: Abor
 }
 
 type Requester = <T>(call: Call) => Promise<T>;
+type PathFinder = (request: Requester) => Promise<string | undefined>;
 
-/** Polls `path` until its response has a final state. A function finds the path first, within the same timeout. */
-export async function awaitEnd<T extends { state: string }>(client: Client, name: string, path: string | ((request: Requester) => Promise<string | undefined>), options: WaitOptions): Promise<T> {
+/** Polls `path` until its response has a final state. A function finds the path first, within the same timeout. If the job is gone, `findOther` can name another. */
+export async function awaitEnd<T extends { state: string }>(client: Client, name: string, path: string | PathFinder, options: WaitOptions, findOther?: PathFinder): Promise<T> {
   if (typeof options !== "object") throw new TypeError('Pass options such as { timeout: "30s" }');
   const { timeout, signal, ...unknown } = options;
   rejectOptions(unknown);
   const deadline = timeout === undefined ? Infinity : performance.now() + milliseconds("timeout", timeout);
   const left = () => Math.max(0, deadline - performance.now());
   const once: Requester = (call) => client.connection.gateway.once({ ...call, timeout: Math.min(RESPONSE_MS, left() + 5000), signal });
-  const ask = async () => {
+  const ask = async (): Promise<T> => {
     if (typeof path !== "string") path = (await path(once)) ?? path;
-    return typeof path === "string" ? poll<T>(client, path, left(), signal) : ({ state: "pending" } as T);
+    if (typeof path !== "string") return { state: "pending" } as T;
+    const reply = await poll<T>(client, path, left(), signal);
+    const other = ["gone", "cancelled"].includes(reply.state) && (await findOther?.(once));
+    if (!other || other === path) return reply;
+    path = other;
+    return ask();
   };
   for (let round = 0; ; round++) {
     signal?.throwIfAborted();
@@ -114,7 +124,7 @@ export function jobName(given: string | number, prefix = ""): string {
   return isPosition(id) || id.startsWith("id:") ? id : `id:${prefix}${id}`;
 }
 
-type FoundReply = Pick<JobInfo, "job" | "state" | "attempts" | "retries"> & { first_job: string } &
+type FoundReply = Pick<JobInfo, "job" | "state" | "attempts" | "retries" | "snoozes"> & { first_job: string } &
   Record<"task" | "worker" | "error", string | null> & Record<`${"sent" | "due" | "started" | "ended"}_at`, number | null>;
 
 async function findJob(client: Client, topic: string, id: string, request: Requester = (call) => client.request(call)): Promise<JobInfo> {
@@ -122,10 +132,10 @@ async function findJob(client: Client, topic: string, id: string, request: Reque
   const found = await request<FoundReply>({ method: "GET", path }).catch((error: GatewayError) => {
     throw error.status === 404 ? new JobNotFound(`Job ${id} of queue ${topic} was not found: ${error.message}`) : error;
   });
-  const { job, first_job: firstJob, state, attempts, retries, task, worker, error } = found;
+  const { job, first_job: firstJob, state, attempts, retries, snoozes, task, worker, error } = found;
   const [sentAt, dueAt, startedAt, endedAt] = [found.sent_at, found.due_at, found.started_at, found.ended_at].map((ms) => (ms ? new Date(ms) : undefined));
   const texts = { task: task ? (JSON.parse(`"${task}"`) as string) : undefined, worker: worker ?? undefined, error: error ?? undefined };
-  return { job, firstJob, state, attempts, retries, ...texts, sentAt, dueAt, startedAt, endedAt };
+  return { job, firstJob, state, attempts, retries, ...(snoozes ? { snoozes } : {}), ...texts, sentAt, dueAt, startedAt, endedAt };
 }
 
 /** Returns the job's task if that is known not to be `task`. The user may only be allowed to send, or the brokers may be older. */
@@ -149,13 +159,15 @@ export async function cancelJobs(client: Client, topic: string, jobs: string[]):
 
 /** The row of a job in the outbox. It has `isWaiting` if the job's id is not unique. */
 type OutboxRow = { isWaiting?: () => Promise<boolean> };
+/** `replaces` is the id of a job that was sent with `replace`. */
+export type Sent = { id: string; duplicate?: boolean; replaces?: string };
 
 /** With `task`, it neither returns the result of another task nor cancels its job. With `row`, the job may not exist yet. */
-export function sentJob<Result>(client: Client, topic: string, id: string, duplicate = false, decode = (json: unknown) => json, task?: string, row?: OutboxRow): SentJob<Result> {
+export function sentJob<Result>(client: Client, topic: string, { id, duplicate = false, replaces }: Sent, decode = (json: unknown) => json, task?: string, row?: OutboxRow): SentJob<Result> {
   const find = async (request?: Requester) => {
     const info = await findJob(client, topic, id, request);
-    if (!row?.isWaiting || ["ready", "delayed", "running", "retrying"].includes(info.state)) return info;
-    // A finished job may be an earlier one with the same id. A row is deleted only after its job is stored.
+    if (!row?.isWaiting || (replaces === undefined && ["ready", "delayed", "running", "retrying"].includes(info.state))) return info;
+    // It may be an earlier job with the same id. A row is deleted only after its job is stored.
     if (await row.isWaiting()) throw new JobNotFound(`${name} has not been forwarded`);
     return findJob(client, topic, id, request);
   };
@@ -172,12 +184,15 @@ export function sentJob<Result>(client: Client, topic: string, id: string, dupli
     if (other) throw new NoResult(`${name} belongs to task ${other}, not to ${task}`);
     return position;
   };
+  // The cluster forgets in time where a replaced position leads.
+  const findNewest: PathFinder = (request) =>
+    findJob(client, topic, `id:${replaces}`, request).then(({ job }) => path(job), (error: unknown) => (error instanceof JobNotFound ? undefined : Promise.reject(error)));
   return {
     id,
     duplicate,
     async result(options = {}) {
       const findPath = (request: Requester) => locateOwn(request).then(path, unlessInOutbox);
-      const { state, status, value, error = "", exit_status } = await awaitEnd<ResultReply>(client, name, findPath, options);
+      const { state, status, value, error = "", exit_status } = await awaitEnd<ResultReply>(client, name, findPath, options, replaces === undefined ? undefined : findNewest);
       if (state === "done") {
         const json = decodeResult(value);
         if (unstored(json)) throw new NoResult(`${name} has succeeded, but has no result: ${unstored(json)}`);
@@ -189,8 +204,8 @@ export function sentJob<Result>(client: Client, topic: string, id: string, dupli
     async status() {
       const position = await locate().catch(unlessInOutbox);
       if (!position) return { state: "pending" };
-      const { state, status = state, attempt, progress, error } = await client.request<ResultReply>({ method: "GET", path: path(position) });
-      return { state: status, attempt, progress: progress ? decodeResult(progress) : undefined, error: error ? decodeText(error) : undefined };
+      const { state, status = state, attempt, snoozes, progress, error } = await client.request<ResultReply>({ method: "GET", path: path(position) });
+      return { state: status, attempt, ...(snoozes ? { snoozes } : {}), progress: progress ? decodeResult(progress) : undefined, error: error ? decodeText(error) : undefined };
     },
     info: () => find(),
     async cancel() {

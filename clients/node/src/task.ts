@@ -70,19 +70,19 @@ export class Task<Args extends unknown[], Result> {
   async sendMany(calls: readonly Readonly<Args>[]): Promise<SentJob<Result>[]> {
     const { client, outbox } = this.#owner;
     if (this.#options.id !== undefined && calls.length > 1) throw new TypeError("Several jobs cannot have the same id");
-    const { connection, untilFinished } = this.#options;
+    const { connection, untilFinished, replace } = this.#options;
     if (connection !== undefined) {
       if (!outbox) throw new TypeError("No worker would forward this job. Pass the connection's pool to new App({ outbox })");
       const messages = () => calls.map((args) => client.message(this.#job(args, true), undefined, true));
       const ids = await traced(this.name, this.queue, undefined, async () => insertRows(connection, outbox, this.queue, messages(), untilFinished));
       const rowOf = (id: string) => ({ isWaiting: this.#id === undefined ? undefined : () => hasRow(outbox, id) });
-      return ids.map((id) => sentJob(client, this.queue, `id:${this.#id ?? id}`, false, this.#decode, this.name, rowOf(id)));
+      return ids.map((id) => sentJob(client, this.queue, { id: `id:${this.#id ?? id}`, replaces: replace ? this.#id : undefined }, this.#decode, this.name, rowOf(id)));
     }
     const sent = await traced(this.name, this.queue, undefined, async () => client.send(this.queue, calls.map((args) => this.#job(args))));
     // The send has succeeded, so a failure of this check must not look like its own.
     const other = this.#id !== undefined && sent[0]?.duplicate && (await otherTask(client, this.queue, sent[0].id, this.name).catch(() => undefined));
     if (other) process.emitWarning(`Task ${this.name} was not sent, because task ${other} has used the id "${this.#id}". To keep them apart, use new App({ idsPerTask: true })`);
-    return sent.map(({ id, duplicate }) => sentJob(client, this.queue, id, duplicate, this.#decode, duplicate ? this.name : undefined));
+    return sent.map((one) => sentJob(client, this.queue, one, this.#decode, one.duplicate ? this.name : undefined));
   }
 
   /** In a task, sends a job if that task succeeds, atomically with its acknowledgement. */
@@ -126,7 +126,7 @@ export class Task<Args extends unknown[], Result> {
   /** Returns the job with this `SentJob.id`, or with the id that it is sent with. It makes no request. */
   job(id: string | number): SentJob<Result> {
     const name = jobName(id, this.#prefix);
-    return sentJob(this.#owner.client, this.queue, name, false, this.#decode, isPosition(name) ? undefined : this.name);
+    return sentJob(this.#owner.client, this.queue, { id: name }, this.#decode, isPosition(name) ? undefined : this.name);
   }
 
   /** Returns the batch with this id, for example `summary.batch` in a callback. */

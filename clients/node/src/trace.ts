@@ -3,6 +3,7 @@
 //
 // Every 1.x version of @opentelemetry/api publishes the application's tracer and propagator in one global object. They
 // are read from there, so that this package imports nothing, and does no work unless tracing has been set up.
+import { Snooze } from "./errors.js";
 
 export type Headers = Record<string, string>;
 
@@ -53,6 +54,7 @@ export function traced<T>(name: string, queue: string, job: { id: string; header
   const attributes = { "messaging.system": "drmq", "messaging.destination.name": queue, "messaging.message.id": job?.id };
   const span = trace.getTracer("drmq").startSpan(`${job ? "process" : "send"} ${name}`, { kind: job ? CONSUMER : PRODUCER, attributes }, parent);
   const fail = (error: unknown) => {
+    if (error instanceof Snooze) throw error;
     span.recordException(error);
     span.setStatus({ code: STATUS_ERROR, message: error instanceof Error ? error.message : "" });
     throw error;

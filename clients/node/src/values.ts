@@ -22,6 +22,24 @@ export function milliseconds(name: string, value: Duration, low = 0, high = Numb
   return Math.ceil(ms);
 }
 
+/** These limit a queue's jobs on all workers together. A worker stores them in the cluster, where they stay until it passes other values, or 0 for no limit. */
+export interface QueueLimits {
+  /** Such as "10/s". */
+  rate?: string | 0;
+  concurrency?: number;
+}
+
+/** Fields of a receive request. */
+export type Limits = { queue_rate?: string; queue_concurrency?: number };
+
+/** The gateway checks the rate's period and the upper bounds. */
+export function limitsOf({ rate, concurrency, ...unknown }: QueueLimits): Limits {
+  rejectOptions(unknown);
+  if (rate !== undefined && !/^(0|[1-9]\d*\/.+)$/.test(String(rate))) throw new RangeError(`rate must look like "10/s" or "100/5min", or be 0 for no limit, not ${rate}`);
+  if (concurrency !== undefined && !(Number.isInteger(concurrency) && concurrency >= 0)) throw new RangeError(`concurrency must be a whole number, or 0 for no limit, not ${concurrency}`);
+  return { ...(rate !== undefined && { queue_rate: String(rate) }), ...(concurrency !== undefined && { queue_concurrency: concurrency }) };
+}
+
 /** Also for a Date of another realm, which is where Jest runs tests. */
 export const isDate = (value: unknown): value is Date => Object.prototype.toString.call(value) === "[object Date]";
 

@@ -6,13 +6,13 @@
 // other job an attempt if it ends this worker too.
 import { hostname } from "node:os";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
-import { Interrupted, isRetriable } from "./errors.js";
+import { GatewayError, Interrupted, Retry, explained, isRetriable } from "./errors.js";
 import { type Address, Gateway, backoff } from "./gateway.js";
 import { type Message, type Outcome, type Policy, RELEASE, RESULT_BYTES_MAX, failure } from "./job.js";
 import { keeperInThread } from "./lease-thread.js";
 import { type Keeper, type KeeperEvent, LEASES_MAX, LeaseKeeper, type Received } from "./leases.js";
 import { watchPrograms } from "./programs.js";
-import { type Duration, milliseconds, rejectOptions, takeBatch, printable } from "./values.js";
+import { type Duration, type Limits, milliseconds, rejectOptions, takeBatch, printable } from "./values.js";
 
 export const LEASE_RANGE = [1000, 12 * 3_600_000] as const;
 // A worker fetches the jobs for this much time ahead, or for two requests if those are slow. It returns jobs that have
@@ -39,7 +39,7 @@ const SPARE_ATTEMPTS = 3;
 const draining = new Set<Worker>();
 
 /** `taskAttempts` is the fewest attempts that any task of the queue has. A plain queue lacks it. */
-export type Source = { name: string; path: string; attempts?: number; taskAttempts?: number };
+export type Source = { name: string; path: string; attempts?: number; taskAttempts?: number; limits: Limits };
 
 export interface Runner {
   /** The number of jobs that it can run at once now. */
@@ -124,6 +124,7 @@ export class Worker {
   readonly #outcomes = new Map<string, HeldJob[]>(); // by the request that they can share
   readonly #notices = new Map<string, string | undefined>();
   readonly #passedOver = new Set<Source>(); // queues whose jobs were returned, because others came first
+  readonly #limited = new Set<Source>(); // the queues that have a concurrency
   readonly #doubtful: [HeldJob, Outcome][] = []; // failures that wait for a signal until #doubtEnd
   #doubtEnd = -Infinity;
   #keeper?: Keeper;
@@ -231,16 +232,26 @@ export class Worker {
     this.#keeper?.progress(job.source.path, job.message.lease, text);
   }
 
-  /** Warns if an administrator has overridden the attempts. */
+  /** Warns of stored settings that differ from the code. */
   async #checkSettings(): Promise<void> {
-    type Settings = { group: string; max_attempts: number; set_by: Record<string, string> };
+    type Stored = { topic: string; rate: unknown; concurrency: unknown; set_by: Record<string, string> };
+    type Settings = { group: string; max_attempts: number; set_by: Record<string, string>; queues?: Stored[] };
     const [{ path, taskAttempts }] = this.sources;
     const call = { method: "GET", path: path.replace(/topics\/[^/]*$/, "settings"), timeout: 5000, signal: this.#stopper.signal };
-    const { group, max_attempts: tries, set_by } = await new Gateway(this.address, 1).once<Settings>(call);
+    const { group, max_attempts: tries, set_by, queues = [] } = await new Gateway(this.address, 1).once<Settings>(call);
     const attempts = Math.max(...this.sources.map((source) => source.attempts ?? 0));
     // Tasks count their own attempts, so only a lower limit affects them.
     if (set_by.max_attempts === "administrator" && tries && attempts && (taskAttempts ? tries < attempts : tries !== attempts)) {
       this.options.log(`The option attempts is overridden: drmqctl groups alter has set it to ${tries} for group ${group}`);
+    }
+    for (const { name: queue, limits } of this.sources) {
+      const stored = queues.find(({ topic }) => topic === queue);
+      for (const name of ["rate", "concurrency"] as const) {
+        const [author, text] = `queue_${name}` in limits
+          ? ["administrator", "because drmqctl groups alter overrides the code"]
+          : ["worker", "which another or an earlier worker has set. To remove it, pass 0"];
+        if (stored?.set_by[name] === author) this.options.log(`Queue ${queue} has the ${name} ${stored[name]}, ${text}`);
+      }
     }
   }
 
@@ -304,6 +315,7 @@ export class Worker {
       this.options.log(`Job ${job.id} of queue ${job.source.name} has been running for ${SLOW_MS / 60_000} minutes`);
     }
     this.runner.sweep(now);
+    this.hasRoom.notify(); // the runner may have taken the jobs that had waited too long for #roomIn
     if (this.isSignalled || now > this.#doubtEnd) for (const [job, outcome] of this.#doubtful.splice(0)) this.#conclude(job, outcome);
     this.#advanceSuspect();
     if (now > this.#interruptAt) this.interrupt();
@@ -357,6 +369,17 @@ export class Worker {
     return room > Math.min(this.ahead / 2, LEASES_MAX - 1) && this.#held.size - unfinished <= wanted ? Math.min(room, LEASES_MAX) : 0;
   }
 
+  /**
+   * Keeps fetching ahead from undoing a limit. Jobs that collect behind a slow one would start together, whatever their rate.
+   * A waiting job also takes up its queue's concurrency, which an idle worker could use.
+   */
+  #roomIn(source: Source): number {
+    if (performance.now() > (this.waiting.at(0)?.received ?? Infinity) + 2 * this.#aheadMs) return 0;
+    const room = this.#room();
+    if (room === 0 || !this.#limited.has(source)) return room;
+    return Math.max(0, Math.min(room, this.runner.capacity - [...this.#held].filter((job) => job.source === source).length));
+  }
+
   /** Whether the jobs of a round trip need several requests. These can overtake each other. */
   #isDistant(): boolean {
     return this.ahead > LEASES_MAX && this.#aheadMs > AHEAD_MS;
@@ -367,7 +390,7 @@ export class Worker {
   }
 
   async #receive(keeper: Keeper, source: Source): Promise<void> {
-    const request = { max_attempts: source.attempts, consumer_id: `${hostname().slice(0, 64)}:${process.pid}` };
+    const request = { max_attempts: source.attempts, consumer_id: `${hostname().slice(0, 64)}:${process.pid}`, ...source.limits };
     const further: Promise<void>[] = [];
     let [failures, hadSuspect, hasBacklog] = [0, false, false];
     const receiveOnce = async (count: number, isFurther: boolean) => {
@@ -385,7 +408,7 @@ export class Worker {
       } catch (error) {
         hasBacklog = false;
         if (this.#isStopping) return;
-        if (!isRetriable(error)) throw error;
+        if (!isRetriable(error)) throw Object.keys(source.limits).length > 0 ? explained(`The limit of queue ${source.name}`, error) : error;
         this.#warn(`Cannot receive jobs, and will try again: ${error}`);
         failures++;
       } finally {
@@ -398,15 +421,16 @@ export class Worker {
       if (failures > 0) await backoff(failures - 1, this.#stopper.signal);
     };
     while (!this.#isStopping) {
-      await this.hasRoom.until(() => this.#isStopping || this.#room() > 0);
+      await this.hasRoom.until(() => this.#isStopping || this.#roomIn(source) > 0);
       // Without a head start for the others, a queue with a backlog of long jobs would win every time.
       const rank = [...this.#passedOver, source].indexOf(source);
       if (rank > 0) await sleep(rank * AHEAD_MS);
-      if (this.#isStopping || this.#room() === 0) continue;
+      const room = this.#roomIn(source);
+      if (this.#isStopping || room === 0) continue;
       if (this.#passedOver.has(source)) setTimeout(() => this.#passedOver.delete(source), AHEAD_MS);
       // A dead worker leaves many suspects, and all but one of a response would have to be returned.
-      if (hasBacklog && !hadSuspect && this.#isDistant()) await this.#startBeside(further, receiveOnce(this.#room(), true));
-      else await receiveOnce(hadSuspect ? 1 : this.#room(), false).catch(this.abort);
+      if (hasBacklog && !hadSuspect && this.#isDistant()) await this.#startBeside(further, receiveOnce(room, true));
+      else await receiveOnce(hadSuspect ? 1 : room, false).catch(this.abort);
     }
     await Promise.all(further);
   }
@@ -422,8 +446,9 @@ export class Worker {
     return this.#ranAlone < Math.max(ALONE_JOBS, 2 * this.runner.capacity) || attempt >= Math.min(job.source.attempts ?? 3, SPARE_ATTEMPTS + 1);
   }
 
-  #accept(source: Source, { messages, paused, warning }: Received): void {
+  #accept(source: Source, { messages, paused, warning, limited = !!source.limits.queue_concurrency }: Received): void {
     const now = performance.now();
+    if (messages.length > 0) this.#limited[limited ? "add" : "delete"](source);
     for (const message of messages) {
       const job = new HeldJob(message, source, now);
       this.#held.add(job);
@@ -488,7 +513,7 @@ export class Worker {
 
   async #deliver(keeper: Keeper, jobs: HeldJob[]): Promise<void> {
     const { log, lease } = this.options;
-    const [{ source, outcome: { route, result, followUps } }] = jobs;
+    const [{ source, outcome: { route, result, followUps, snoozeMs } }] = jobs;
     try {
       await this.#post(keeper, jobs);
       [this.#reportFailures, this.#giveUp] = [0, Infinity];
@@ -501,9 +526,15 @@ export class Worker {
         return;
       }
       if ((result || followUps) && !isRetriable(error)) {
+        const hint = followUps && (error as GatewayError).status === 400 ? " They may need a newer gateway." : "";
         // Nothing was stored, and the fault may lie with only one of the jobs.
         if (jobs.length > 1) for (const job of jobs) this.#settle(job, job.outcome, true);
-        else this.#settle(jobs[0], failure(jobs[0].policy ?? {}, jobs[0].message, `Cannot store the result or the further jobs: ${error}`));
+        else this.#settle(jobs[0], failure(jobs[0].policy ?? {}, jobs[0].message, `Cannot store the result or the further jobs: ${error}${hint}`));
+        return;
+      }
+      if (snoozeMs !== undefined && error instanceof GatewayError && [400, 501].includes(error.status)) {
+        const retry = new Retry({ after: snoozeMs, message: explained("Snooze", error).message });
+        for (const job of jobs) this.#settle(job, failure({ attempts: this.runner.attemptsOf?.(job), ...job.policy }, job.message, retry.message, retry));
         return;
       }
       log(`Cannot ${route} ${jobs.length} jobs, so they will run again: ${error}`);

@@ -248,6 +248,7 @@ describe("tasks", { concurrency: 4 }, () => {
       "process first > process second, CONSUMER, ERROR",
       "process first > query, INTERNAL, UNSET",
       "request > send first, PRODUCER, UNSET",
+      "send first > process first, CONSUMER, UNSET", // it was snoozed
       "send first > process first, CONSUMER, UNSET",
       "undefined > request, INTERNAL, UNSET",
     ]);

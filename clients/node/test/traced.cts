@@ -3,7 +3,7 @@
 import { appendFileSync } from "node:fs";
 import { SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
 import { BatchSpanProcessor, NodeTracerProvider, type SpanExporter } from "@opentelemetry/sdk-trace-node";
-import { App } from "drmq";
+import { App, Snooze, currentJob } from "drmq";
 
 const exporter: SpanExporter = {
   export(spans, done) {
@@ -23,6 +23,7 @@ const tracer = trace.getTracer("shop");
 export const app = new App();
 const second = app.task("second", { queue: "traced", attempts: 1 }, () => Promise.reject(new Error("second failed")));
 const first = app.task("first", { queue: "traced" }, () => {
+  if (currentJob().snoozes === 0) throw new Snooze(0);
   tracer.startSpan("query").end();
   second.chain();
 });

@@ -2,7 +2,7 @@
 // Unit tests with a capture, expiry, and the text of stored errors.
 import assert from "node:assert/strict";
 import { it } from "node:test";
-import { App, type BatchSummary, JobExpired, NoResult, Queue, currentJob } from "drmq";
+import { App, type BatchSummary, JobExpired, NoResult, Queue, Snooze, currentJob } from "drmq";
 import { startCapture } from "drmq/testing";
 import { keep, range, until, wait } from "./support.mjs";
 
@@ -102,4 +102,31 @@ it("a result that cannot be stored fails only a job that asks for it", async (t)
   for await (const result of batch.results()) outcomes.push(result.ok ? result.value : await task.job(result.job).result(wait).catch(String));
   assert.match(outcomes.join("\n"), /^NoResult: .* has succeeded, .* not JSON.*\nNoResult: .* the limit is 200000\n2$/);
   assert.equal((await (await task.options(keep).batch(range(3))).wait(wait)).failed, 2);
+});
+
+it("a capture passes a snooze on, and wrong limits and replacements fail at once", async (t) => {
+  const capture = startCapture();
+  t.after(() => capture.close());
+  const task = new App().task("polls", () => currentJob().snoozes || Promise.reject(new Snooze("5min")));
+  await assert.rejects(task.call(), { name: "Snooze", after: 300_000 });
+  capture.snoozes = 2;
+  assert.equal(await task.call(), 2);
+  for (const after of ["5", -1, "31d", undefined]) assert.throws(() => new Snooze(after as never), /Snooze/);
+  for (const limits of [{ rate: 10 }, { rate: "0/s" }, { concurrency: 1.5 }, { concurency: 1 }]) assert.throws(() => app.queue("echo", limits as never), /must|Unknown/);
+  for (const options of [{ replace: true }, { id: "a", maxWait: 1 }, { id: "a", replace: true, untilFinished: true }]) await assert.rejects(task.options(options).send(), /needs/);
+});
+
+it("one call can mix replacing jobs with others", async () => {
+  const sent = await new Queue("mixed").sendMany([{ data: 0, id: "a" }, { data: 1, id: "a", replace: true }, { data: 2 }]);
+  assert.deepEqual(await Promise.all(sent.map(async (job) => (await job.info()).job)), ["0:1", "0:1", "0:2"]);
+});
+
+it("a result is found after the cluster has forgotten the replaced position", async (t) => {
+  const [queue, stop, options] = [new Queue("forgotten"), new AbortController(), { ...keep, id: "a", replace: true }];
+  const first = await queue.send(0, { ...options, delay: "1h" });
+  const worker = queue.work((job) => job.data, { signal: stop.signal });
+  t.after(() => (stop.abort(), worker));
+  await until(async () => (await queue.sendMany(range(200).map((data) => ({ ...options, data, delay: "1h" })))) && (await first.status()).state !== "delayed");
+  await queue.send("last", options);
+  assert.equal(await first.result(wait), "last");
 });

@@ -13,6 +13,7 @@ from ._errors import (
     PermanentFailure,
     ResultTimeout,
     Retry,
+    Snooze,
 )
 from ._job import Job, current_job
 from ._queue import JobInfo, JobStatus, NewJob, Queue, SentJob
@@ -20,6 +21,6 @@ from ._worker import Worker
 
 __all__ = [
     "App", "Batch", "Error", "GatewayError", "Job", "JobExpired", "JobFailed", "JobInfo", "JobNotFound", "JobStatus",
-    "NewJob", "NoResult", "PermanentFailure", "Queue", "ResultTimeout", "Retry", "SentJob", "SentTask", "Task",
-    "Worker", "current_job",
+    "NewJob", "NoResult", "PermanentFailure", "Queue", "ResultTimeout", "Retry", "SentJob", "SentTask", "Snooze",
+    "Task", "Worker", "current_job",
 ]

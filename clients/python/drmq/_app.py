@@ -22,7 +22,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, cast
 from . import _batch, _orm, _outbox, _trace
 from ._batch import STARTER, SUMMARY_HEADER, Batch, OutboxBatch
 from ._codec import Codec
-from ._errors import Error, GatewayError, JobNotFound, NoResult, PermanentFailure, ResultTimeout, Retry
+from ._errors import Error, GatewayError, JobNotFound, NoResult, PermanentFailure, ResultTimeout, Retry, Snooze
 from ._forwarder import Forwarder
 from ._job import Backoff, Job, Policy, Process, UnknownTask, current, current_job
 from ._leases import Source
@@ -30,7 +30,7 @@ from ._log import log
 from ._models import InvalidValue, Parameters, Typed
 from ._outbox_table import connector
 from ._queue import Capturing, JobInfo, JobStatus, NewJob, Queue, SentJob, is_position, message_of
-from ._values import KEEP_MS_MAX, Duration, Id, as_text, encode, milliseconds
+from ._values import KEEP_MS_MAX, Duration, Id, Limits, Rate, as_text, encode, limits_of, milliseconds
 from ._worker import Worker
 
 # The 34 delays between these attempts add up to 24 hours.
@@ -100,10 +100,10 @@ class SentTask(SentJob, Generic[R]):
 
     def _info(self, seconds: float) -> JobInfo:
         info = super()._info(seconds)
-        is_unfinished = info.state in ("ready", "delayed", "running", "retrying")
-        if not self._has_row or not self._is_id_chosen or is_position(self.id) or is_unfinished:
+        is_same = info.state in ("ready", "delayed", "running", "retrying") and self._replaces is None
+        if not self._has_row or not self._is_id_chosen or is_position(self.id) or is_same:
             return info
-        # A finished job may be an earlier one with the same id. A row is deleted only after its job is stored.
+        # It may be an earlier job with the same id. A row is deleted only after its job is stored.
         if self._has_row():
             raise JobNotFound(f"Job {self.id} of queue {self.queue.name} has not been forwarded")
         return super()._info(seconds)
@@ -180,7 +180,8 @@ class Task(Generic[P, R]):
         self, *, id: Id | None = None, key: str | None = None, delay: Duration | None = None,
         priority: int | None = None, keep_result: Duration | None = None, headers: Mapping[str, str] | None = None,
         until_finished: bool | None = None, start_at: datetime | None = None,
-        expires: Duration | datetime | None = None, connection: object = None,
+        expires: Duration | datetime | None = None, connection: object = None, replace: bool | None = None,
+        max_wait: Duration | None = None,
     ) -> "Task[P, R]":
         """Returns a copy that sends with these options of `Queue.send`.
 
@@ -190,6 +191,7 @@ class Task(Generic[P, R]):
         given = dict(
             id=self._own_id(id), key=key, delay=delay, priority=priority, keep_result=keep_result,
             headers=headers, until_finished=until_finished, start_at=start_at, expires=expires, connection=connection,
+            replace=replace, max_wait=max_wait,
         )
         task = copy.copy(self)
         task._options = self._options | {name: value for name, value in given.items() if value is not None}
@@ -362,7 +364,8 @@ class Task(Generic[P, R]):
         sent = self.app.queue(self.queue)._send(self.name, [NewJob(data, **options) for data in jobs])
         codec = self._result
         tasks: list[SentTask[R]] = [
-            SentTask(job.queue, job.id, job.duplicate, codec, self.name if job.duplicate else None) for job in sent
+            SentTask(j.queue, j.id, j.duplicate, codec, self.name if j.duplicate else None, _replaces=j._replaces)
+            for j in sent
         ]
         # The send has succeeded, so a failure of this check must not look like its own.
         with contextlib.suppress(GatewayError):
@@ -436,6 +439,7 @@ class App:
             url=url, token=token, token_file=token_file, group=group, timeout=timeout, ca=ca
         )
         self._queues: dict[str, Queue] = {}
+        self._limits: dict[str, Limits] = {}
         self._codec = Codec(convert_dicts)
         self._policy = Policy.parse(ATTEMPTS, BACKOFF, TIMEOUT, None)  # for a job whose task is unknown
         self._before_job: list[Callable[[Job], object]] = []
@@ -495,9 +499,13 @@ class App:
         self._before_send.append(hook)
         return hook
 
-    def queue(self, name: str) -> Queue:
+    def queue(self, name: str, *, rate: Rate | None = None, concurrency: int | None = None) -> Queue:
+        """Returns one of the app's queues. Set its limits, which are those of `Queue`, when the app is imported."""
+        if limits := limits_of(rate, concurrency):
+            self._limits.setdefault(name, {}).update(limits)
         if name not in self._queues:
             queue = self._new_queue(name)
+            queue._limits = self._limits.setdefault(name, {})
             queue._exempt_in, queue._has_tasks = None, True
             self._queues[name] = queue
         return self._queues[name]
@@ -523,7 +531,13 @@ class App:
         queue = self.queue(next(iter(attempts)))
         served = {name: attempts[name] for name in queues or attempts}
         fewest = min(task._policy.attempts or ATTEMPTS for task in self.tasks.values() if task.queue in served)
-        return Source(queue._gateway, queue.group, served, fewest)
+        return Source(queue._gateway, queue.group, served, self._limits_for(served), fewest)
+
+    def _limits_for(self, served: Container[str]) -> dict[str, Limits]:
+        for name, limits in self._limits.items():
+            if limits and name not in served and name not in self._known_queues():
+                log.warning("This worker ignores the limits of queue %s, because no task uses that queue", name)
+        return self._limits
 
     def _in_outbox(self, sent: SentTask[R], jobs: list[NewJob], ids: list[str]) -> list[SentTask[R]]:
         """Returns a copy of `sent` for each row."""
@@ -532,6 +546,7 @@ class App:
             replace(
                 sent, id=f"id:{id if job.id is None else job.id}", _is_id_chosen=job.id is not None,
                 _was_in_outbox=not Capturing.gateway, _has_row=functools.partial(_outbox.has_row, self._outbox, id),
+                _replaces=job.id if job.replace else None,
             ) for job, id in zip(jobs, ids, strict=True)
         ]
 
@@ -572,7 +587,7 @@ class App:
         try:
             for before in self._before_job:
                 before(job)
-        except (PermanentFailure, Retry):
+        except (PermanentFailure, Retry, Snooze):
             raise
         except Exception as error:
             try:

@@ -57,7 +57,7 @@ class Capture:
     def __init__(self) -> None:
         self.jobs: list[CapturedJob] = []
         self.progress: list[dict[str, Any]] = []
-        self.attempt = 1  # of the tasks that are called
+        self.attempt, self.snoozes = 1, 0  # of the tasks that are called
         self.tasks: dict[str, Task[..., Any]] = {}
         self._parts: list[list[dict[str, Any]]] = []
 
@@ -116,7 +116,7 @@ class Capture:
         value = encode(task._data(args[len(batch):], kwargs, [None] * len(batch)))
         headers = {KEEP_HEADER: "1"} if task._options.get("keep_result") is not None else {}
         message = {"partition": 0, "offset": 0, "delivery": self.attempt, "value": value, "headers": headers}
-        job = CapturingJob(task.queue, message)._begin()
+        job = CapturingJob(task.queue, message | {"snoozes": self.snoozes})._begin()
         values, named = task._arguments(job.data, len(batch))
 
         def finish(result: object) -> object:

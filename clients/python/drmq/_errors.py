@@ -18,6 +18,13 @@ class GatewayError(Error):
         self.retriable = status in (0, 408, 429) or (status >= 500 and status != 501)
 
 
+def explained(feature: str, error: GatewayError) -> GatewayError:
+    """Names the feature if the error says that the gateway or the cluster lacks it."""
+    if error.status != 501 and not (error.status == 400 and "unknown field" in str(error).lower()):
+        return error
+    return GatewayError(f"{feature} needs a newer gateway or cluster: {error}", error.status, error.problem)
+
+
 class JobFailed(Error):
     """The job is a dead letter. The message has the error of its last attempt."""
 
@@ -48,3 +55,11 @@ class Retry(Error):
     def __init__(self, message: str = "The handler asked for a retry", *, after: Duration | None = None) -> None:
         super().__init__(message)
         self.after_ms = None if after is None else milliseconds("after", after, 0, DELAY_MS_MAX)
+
+
+class Snooze(Error):
+    """Raise it in a handler to run the job again after this time. It is not a failure, and uses no attempt."""
+
+    def __init__(self, after: Duration) -> None:
+        super().__init__(after)
+        self.after_ms = milliseconds("Snooze", after, 0, DELAY_MS_MAX)

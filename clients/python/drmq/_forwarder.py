@@ -7,6 +7,8 @@
 3. Such a row is sent again only if the brokers prove that they did not store it. If they have forgotten too many ids
    for that, the row is held for an operator. Its `due_ms` is then NULL.
 4. Rows are named by their random ids, because their numbers can repeat after a restore.
+5. The rows of a queue that replace jobs are sent in order, so that the last one wins. Rule 3 does not apply to them:
+   a job with the id may be that of another row, and sending them again costs at most further runs.
 """
 
 import contextlib
@@ -25,7 +27,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from ._election import FOLLOW_SECONDS, REGISTER_SECONDS, Election, add_sender, other_senders, secret
-from ._errors import GatewayError
+from ._errors import GatewayError, explained
 from ._gateway import backoff
 from ._log import log
 from ._outbox import JOB_BYTES_MAX, NAME_RULE, WAKE_SECONDS, is_queue_name
@@ -35,6 +37,7 @@ from ._values import encode
 
 CLAIM_MS = 5000
 CLAIM_QUEUES = 50
+DEFER_MS = 250  # for rule 5
 DENIED_SECONDS = 10.0
 POLL_SECONDS, OLD_POLL_SECONDS = 0.08, 0.5  # the earlier schema has a trigger, and no index
 REPORT_SECONDS, REPORT_SECONDS_MAX = 5.0, 60.0
@@ -56,6 +59,12 @@ def one_line(text: object) -> str:
     return re.sub("[^ -~]", lambda match: ascii(match[0])[1:-1], str(text)[:1000])
 
 
+def in_order(database: Database, queue: bytes) -> str:
+    """With an equality, PostgreSQL could get the order from the primary key, and read the other queues' rows."""
+    test = "= {0}" if database.is_sqlite else "BETWEEN {0} AND {0}"
+    return f"queue {test.format(database.literal(queue))} ORDER BY queue, seq"
+
+
 class Row:
     def __init__(self, columns: Sequence[Any]) -> None:
         self.seq, self.id, self.queue, self.data, self._options, self._created_ms, sent_ms, self.claim = columns
@@ -73,6 +82,7 @@ class Row:
         try:
             options = json.loads(self._options.decode(), parse_float=whole_if_possible)
             self.until_finished = options.get("dedup_until") == "finished" and bool(options.pop("dedup_until"))
+            self.replaces = options.get("replace") is True
             id = options.pop("dedup_id", None)
             self.has_chosen_id = id is not None and id != "" and id is not False
             self.job_id = str(id) if self.has_chosen_id else self.id.decode()
@@ -246,7 +256,7 @@ class Forwarder:
     def _due_rows(self, database: Database, named: list[bytes]) -> str | None:
         """Returns the query for the rows to claim, or None if there are none."""
         paused = {name for name, (end, _) in self._pauses.items() if end > time.monotonic()}
-        due = f"FROM drmq_outbox WHERE version = {VERSION} AND due_ms <= {database.now}"
+        due = f"FROM drmq_outbox WHERE version BETWEEN 1 AND {VERSION} AND due_ms <= {database.now}"
         rows = f"SELECT seq, {database.size_of('data')} + {database.size_of('CAST(options AS text)')} AS size {due}"
         lock = "" if database.is_sqlite else "FOR UPDATE SKIP LOCKED"
         if not database.is_current:
@@ -262,10 +272,8 @@ class Forwarder:
             )]
         names = [name for name in named if name not in paused and self._election.serves(name)]
         names = random.sample(names, min(len(names), CLAIM_QUEUES))
-        # With an equality, PostgreSQL could get the order from the primary key, and read the other queues' rows.
-        test = "= {0}" if database.is_sqlite else "BETWEEN {0} AND {0}"
         return " UNION ALL ".join(
-            f"SELECT * FROM ({rows} AND queue {test.format(database.literal(name))} ORDER BY queue, seq "
+            f"SELECT * FROM ({rows} AND {in_order(database, name)} "
             f"LIMIT {1 if name in self._pauses else BATCH_JOBS // len(names)} {lock}) q" for name in names
         ) or None
 
@@ -350,13 +358,13 @@ class Forwarder:
             queue._create()
             senders = self._share_ids(database, rows)
             headers = {"Drmq-Other-Senders": ",".join(senders[1:])} if senders[1:] else {}
-            for row in rows:
+            for row in self._without_overtaking(database, name, rows):
                 if row.sent_ms and row is not rows[0] and self._elapsed_ms() > CLAIM_MS / 2:
                     break
-                if not row.sent_ms or self._was_not_stored(queue, row, senders):
+                if not row.sent_ms or row.replaces or self._was_not_stored(queue, row, senders):
                     ready.append(row)
             # A request cannot be repeated in parts if its ids end with their jobs.
-            for _, batch in itertools.groupby(ready, lambda row: row.until_finished and row):
+            for _, batch in itertools.groupby(ready, lambda row: row if row.until_finished else row.replaces):
                 self._send(queue, list(batch), headers)
             if self._pauses.pop(name, (0, 0))[1]:
                 log.info("The outbox reaches queue %s again", queue.name)
@@ -366,6 +374,19 @@ class Forwarder:
             self._expect_pauses()
             for row in rows:
                 row.error = row.error or one_line(error)
+
+    def _without_overtaking(self, database: Database, name: bytes, rows: list[Row]) -> list[Row]:
+        """Rule 5. Defers the rows that come after one which another forwarder has claimed or deferred."""
+        if not (replacing := [row for row in rows if row.replaces]):
+            return rows
+        for seq, due_ms in database.query(
+            f"SELECT seq, due_ms FROM drmq_outbox WHERE version = {VERSION} AND due_ms IS NOT NULL AND seq < "
+            f"{replacing[-1].seq} AND seq NOT {database.among(row.seq for row in rows)} AND "
+            f"{in_order(database, name)} LIMIT 1", BY_INDEX,
+        ):
+            for row in (row for row in replacing if row.seq > seq):
+                row.due_ms = max(1, min(due_ms, row.claimed_ms + DEFER_MS))
+        return [row for row in rows if not row.due_ms]
 
     def _was_not_stored(self, queue: Queue, row: Row, senders: list[str]) -> bool:
         """Rule 3. Otherwise the row is stored or held. An unrelated user's job with the same id must not count."""
@@ -402,17 +423,19 @@ class Forwarder:
         body, sent_ms = f"[{','.join(row.message for row in rows)}]", rows[0].claimed_ms
         if self._elapsed_ms() > CLAIM_MS:
             return
+        if replaces := rows[0].replaces:  # the job of another sender must not make these duplicates
+            headers = {"Idempotency-Key": uuid.uuid4().hex}
         try:
             reply = queue._gateway.once("POST", path, body, timeout=CLAIM_MS / 1000, headers=headers)
         except GatewayError as error:
             if error.status not in (401, 403) and not isinstance(error.__cause__, ConnectionRefusedError):
                 for row in rows:
                     row.sent_ms = sent_ms
-            if error.status not in ROW_ERRORS:
+            if error.status not in ROW_ERRORS and not (replaces and error.status == 501):
                 raise
             if len(rows) == 1:
                 rows[0].sent_ms = None
-                return rows[0].hold(error)
+                return rows[0].hold(explained("The option replace", error) if replaces else error)
             half = len(rows) // 2
             self._send(queue, rows[:half], headers)
             return self._send(queue, rows[half:], headers)

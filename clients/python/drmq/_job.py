@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from . import _trace
-from ._errors import Error, PermanentFailure, Retry
+from ._errors import Error, PermanentFailure, Retry, Snooze
 from ._log import log
 from ._reason import describe, headline
 from ._signals import is_from_stop
@@ -84,6 +84,7 @@ class Outcome(NamedTuple):
     is_single: bool = False  # after a rejected request, to find the job that caused it
     is_declined: bool = False  # a nack that uses no attempt
     is_excusable: bool = False  # a stop signal has reached the job's programs or its process
+    snooze_ms: int | None = None
 
 
 ACK, RELEASE = Outcome("ack"), Outcome("release")
@@ -98,6 +99,7 @@ class Job:
     """The argument of a handler. `id` is PARTITION:OFFSET.
 
     `attempt` counts from 1. `delivery` also counts the times that a worker returned the job without running it.
+    `snoozes` is the number of times that a handler has put it off.
     """
 
     data: Any
@@ -118,6 +120,7 @@ class Job:
         self.key: str | None = message.get("key")
         self.delivery: int = message["delivery"]
         self.attempt: int = message.get("attempt", self.delivery)
+        self.snoozes: int = message.get("snoozes") or 0
         self._message, self._serial = message, serial or next(serials)
 
     def __str__(self) -> str:
@@ -211,6 +214,9 @@ class Job:
             return RELEASE  # the broker ends a cancelled job when it is returned
         if error is None:
             return self._success()
+        if isinstance(error, Snooze):
+            log.info("Job %s is snoozed for %g s", self, error.after_ms / 1000)
+            return Outcome("nack", f',"snooze":true,"delay_ms":{error.after_ms}', snooze_ms=error.after_ms)
         is_deliberate = isinstance(error, Retry | PermanentFailure | UnknownTask)
         return self._failure(error)._replace(is_excusable=not is_deliberate and is_from_stop(error))
 

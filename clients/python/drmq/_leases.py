@@ -18,13 +18,13 @@ from collections.abc import Callable, Iterator
 from typing import ClassVar, NamedTuple
 from urllib.parse import quote
 
-from ._errors import GatewayError
+from ._errors import GatewayError, Retry, explained
 from ._gateway import POLL_SECONDS, RESPONSE_SECONDS, Gateway, backoff
 from ._job import RELEASE, Job, Outcome, Policy
 from ._keeper import EXTENDED_UNTIL, HEARTBEAT, LEASES_MAX, Board, Keeper, now_ms, tick_seconds
 from ._log import log
 from ._signals import handle
-from ._values import Duration, encode, milliseconds
+from ._values import Duration, Limits, encode, milliseconds
 
 REPORT_SIZE_MAX = 400_000  # characters of results and follow-ups in a request for several jobs
 # A worker fetches the jobs for this much time ahead, or for two round trips. It returns those that wait much longer.
@@ -43,6 +43,10 @@ EXTEND_SECONDS = 2.0  # the longest time between two extensions, whose responses
 # own signal. To keep frequent failures fast, the next wait begins only after a pause.
 SIGNAL_SECONDS, SIGNAL_PAUSE_SECONDS = 0.5, 5.0
 LAST_REPORT_SECONDS = 3.0  # after the limit for stopping, if the gateway is away
+LIMIT_WARNINGS = {  # by who has stored a limit, and whether this worker has its own value
+    ("administrator", True): "because drmqctl groups alter overrides the code",
+    ("worker", False): "which another or an earlier worker has set. To remove it, pass 0",
+}
 
 
 class Source(NamedTuple):
@@ -51,6 +55,7 @@ class Source(NamedTuple):
     gateway: Gateway
     group: str
     attempts: dict[str, int | None]
+    limits: dict[str, Limits]
     task_attempts: int | None = None  # the fewest that any of their tasks has; None: the jobs are not tasks
 
 
@@ -89,6 +94,7 @@ class LeaseHolder:
         self._is_alone_due = False
         self._ran_alone, self._last_crash = 0, -math.inf
         self._passed_over: str | None = None  # a queue whose job was returned because others took too long
+        self._limited: set[str] = set()  # the queues that have a concurrency
         self._running = self._ahead = self._interrupted = 0
         self._job_seconds = self._next_warning = self._stall_end = 0.0
         self._ahead_seconds, self._stop_deadline = AHEAD_SECONDS, math.inf
@@ -217,7 +223,7 @@ class LeaseHolder:
         self._keeper.close()
 
     def _check_settings(self) -> None:
-        """Warns if an administrator has overridden the attempts. The worker may lack the right to see that."""
+        """Warns of stored settings that differ from the code. The worker may lack the right to see them."""
         group, has_tasks = self._source.group, self._source.task_attempts is not None
         attempts = max(count or 0 for count in self._source.attempts.values())
         with contextlib.suppress(GatewayError):
@@ -226,6 +232,11 @@ class LeaseHolder:
             if tries and attempts and (tries < attempts if has_tasks else tries != attempts):  # tasks count their own
                 text = "The option attempts is overridden: drmqctl groups alter has set it to %s for group %s"
                 log.warning(text, tries, group)
+            for stored in settings.get("queues", []):
+                for name in ("rate", "concurrency") if stored["topic"] in self._source.attempts else ():
+                    is_declared = f"queue_{name}" in self._source.limits.get(stored["topic"], {})
+                    if cause := LIMIT_WARNINGS.get((stored["set_by"].get(name), is_declared)):
+                        log.warning("Queue %s has the %s %s, %s", stored["topic"], name, stored[name], cause)
 
     def _is_stalled(self) -> bool:
         return now_ms() - self._board.cells[HEARTBEAT] > self._lease_ms / 3
@@ -248,6 +259,18 @@ class LeaseHolder:
         is_worthwhile = room > min(self._ahead // 2, LEASES_MAX - 1)
         return min(room, LEASES_MAX) if is_worthwhile and not is_lagging and not self._alone else 0
 
+    def _room_in(self, queue: str) -> int:
+        """Keeps fetching ahead from undoing a limit.
+
+        Jobs that collect behind a slow one would start together, whatever their rate. A waiting job also takes up its
+        queue's concurrency, which an idle worker could use.
+        """
+        if self._waiting and time.monotonic() > self._waiting[0]._since + 2 * self._ahead_seconds:
+            return 0
+        if (room := self._room()) and queue in self._limited:
+            return max(0, min(room, self._concurrency - sum(job.queue == queue for job in self._held)))
+        return room
+
     def _is_distant(self) -> bool:
         """Whether the jobs of a round trip need several requests. These can overtake each other."""
         return self._ahead > LEASES_MAX and self._ahead_seconds > AHEAD_SECONDS
@@ -260,11 +283,11 @@ class LeaseHolder:
     def _await_room(self, queue: str) -> int:
         with self._lock:
             while True:
-                self._has_room.wait_for(lambda: self._stopping.is_set() or self._room() > 0)
+                room = self._has_room.wait_for(lambda: self._stopping.is_set() or self._room_in(queue))
                 if self._stopping.is_set():
                     return 0
                 if self._passed_over in (None, queue):
-                    return self._room()
+                    return room
                 if not self._has_room.wait_for(lambda: self._room() == 0, 0.25):
                     self._passed_over = None
 
@@ -272,9 +295,10 @@ class LeaseHolder:
         failures, most, has_backlog, path = 0, LEASES_MAX, False, f"{self._path(queue)}/receive"
         notices: dict[str, str | None] = {}
         further: deque[threading.Thread] = deque()
+        limits = self._source.limits.get(queue, {})
         request = {
             "lease_ms": self._lease_ms, "max_attempts": self._source.attempts[queue], "wait_for_topic": True,
-            "consumer_id": f"{socket.gethostname()[:64]}:{os.getpid()}",
+            "consumer_id": f"{socket.gethostname()[:64]}:{os.getpid()}", **limits,
         }
 
         def receive_once(count: int, wait_ms: float) -> None:
@@ -287,12 +311,15 @@ class LeaseHolder:
                 if self._stopping.is_set():
                     return
                 if not error.retriable:
-                    raise
+                    raise (explained(f"The limit of queue {queue}", error) if limits else error) from error.__cause__
                 self._warn("receive", error)
                 self._stopping.wait(backoff(failures))
                 failures += 1
                 return
             failures, messages = 0, reply["messages"]
+            if messages:
+                is_limited = reply.get("limited", limits.get("queue_concurrency"))
+                (self._limited.add if is_limited else self._limited.discard)(queue)
             if has_backlog := len(messages) == count > 1:  # the jobs were there, so this was the time of a round trip
                 self._ahead_seconds = min(max(AHEAD_SECONDS, 2 * (time.monotonic() - begin)), WAITING_SECONDS / 2)
             self._log_notices(queue, notices, reply.get("paused"), reply.get("warning"))
@@ -503,6 +530,8 @@ class LeaseHolder:
                 again, self._report_failures = outcome, self._report_failures + 1
             elif (outcome.has_results or outcome.has_follow_ups) and not error.retriable:
                 again = outcome._replace(is_single=True) if len(jobs) > 1 else self._unstored(jobs[0], error)
+            elif outcome.snooze_ms is not None and error.status in (400, 501):
+                again = outcome._replace(is_single=True) if len(jobs) > 1 else self._unsnoozed(jobs[0], outcome, error)
             else:
                 log.error("Cannot %s %d jobs, so they will run again: %s", outcome.route, len(jobs), error)
                 self._fail(error)
@@ -526,6 +555,11 @@ class LeaseHolder:
         if job._follow_up and error.status == 400:
             what += ", which may need a newer gateway"
         return job._failure(GatewayError(f"Cannot store {what}: {error}", error.status, error.problem))
+
+    def _unsnoozed(self, job: Job, outcome: Outcome, error: GatewayError) -> Outcome:
+        job._policy = self._policy_of(job)
+        log.error("Job %s uses an attempt: %s", job, reason := str(explained("Snooze", error)))
+        return job._failure(Retry(reason, after=f"{outcome.snooze_ms}ms"))
 
     def _extend(self, queue: str, jobs: list[Job]) -> bool:
         now, lease, fields = time.monotonic(), self._lease_ms / 1000, f',"lease_ms":{self._lease_ms}'

@@ -16,7 +16,7 @@ from typing import Any
 
 from . import _trace
 from ._log import log
-from ._outbox_table import Connector, Database, vendor_of
+from ._outbox_table import VERSION, Connector, Database, vendor_of
 from ._queue import Capturing, NewJob, Queue, message_of
 from ._values import encode
 
@@ -70,9 +70,10 @@ def prepare(queue: Queue, name: str, jobs: list[NewJob], id: str | None = None) 
 
     def statements() -> Iterator[Statement]:
         for first in range(0, len(rows), INSERT_ROWS):
-            some = rows[first:first + INSERT_ROWS]
-            values = ",".join(["(%s,%s,%s,%s)"] * len(some))
-            yield f"INSERT INTO drmq_outbox (id, queue, data, options) VALUES {values}", [v for r in some for v in r]
+            some = slice(first, first + INSERT_ROWS)
+            values = ",".join(f"({VERSION if job.replace else 1},%s,%s,%s,%s)" for job in jobs[some])
+            text = f"INSERT INTO drmq_outbox (version, id, queue, data, options) VALUES {values}"
+            yield text, [value for row in rows[some] for value in row]
 
     return ids, list(statements())
 

@@ -41,7 +41,7 @@ def list_rows(database: Database) -> int:
         f"FROM drmq_outbox WHERE error IS NOT NULL OR created_ms <= {database.now} - {LATE_MS} "
         f"ORDER BY due_ms IS NULL DESC, seq LIMIT {LISTED_ROWS}"
     ):
-        reason = error and lenient(error) if version == VERSION else f"The row has the newer format {version}"
+        reason = error and lenient(error) if 1 <= version <= VERSION else f"The row has the newer format {version}"
         row = {"row": seq, "queue": lenient(queue), "state": "held" if is_held else "waiting", "age_ms": age_ms}
         line = encode(row | {"error": reason or None, "data": lenient(data)})
         print(re.sub("[\x7f-\x9f\u2028-\u202e\u2066-\u2069]", lambda match: f"\\u{ord(match[0]):04x}", line))

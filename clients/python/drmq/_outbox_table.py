@@ -12,7 +12,7 @@ from typing import Any
 from ._errors import Error
 from ._gateway import detect_vanishing
 
-VERSION = 1
+VERSION = 2  # only a row that replaces a job needs it, because forwarders of version 1 could lose or reorder those
 NOW = "(extract(epoch FROM statement_timestamp()) * 1000)::bigint"
 SQLITE_NOW = "CAST(round((julianday('now') - 2440587.5) * 86400000) AS integer)"
 TABLE = """CREATE TABLE IF NOT EXISTS drmq_outbox (

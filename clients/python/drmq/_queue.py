@@ -13,14 +13,14 @@ import time
 import traceback
 import uuid
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import KW_ONLY, dataclass
+from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any, cast
 from urllib.parse import quote
 
 from . import _trace, _values
-from ._errors import Error, GatewayError, JobExpired, JobFailed, JobNotFound, NoResult, ResultTimeout
+from ._errors import Error, GatewayError, JobExpired, JobFailed, JobNotFound, NoResult, ResultTimeout, explained
 from ._gateway import POLL_SECONDS, Gateway
 from ._job import Backoff, Job, Policy
 from ._leases import Source
@@ -32,6 +32,7 @@ from ._values import (
     UNSTORED,
     Duration,
     Id,
+    Rate,
     as_text,
     decode_result,
     decode_text,
@@ -60,6 +61,8 @@ class NewJob:
     headers: Mapping[str, str] | None = None
     start_at: datetime | None = None
     expires: Duration | datetime | None = None
+    replace: bool = False
+    max_wait: Duration | None = None
 
 
 def message_of(
@@ -70,6 +73,14 @@ def message_of(
         raise ValueError("until_finished needs an id, and cannot be used in chains and batches")
     if needs_id or job.id is not None:  # the brokers keep ids with this prefix apart, so that they evict no others
         message["dedup_id"] = f"drmq-auto-{uuid.uuid4().hex}" if job.id is None else as_text(job.id)
+    if job.replace:
+        if job.id is None or job.until_finished:
+            raise ValueError("replace needs an id, and cannot be used with until_finished or in batches")
+        message["replace"] = True
+    if job.max_wait is not None:
+        if not job.replace:
+            raise ValueError("max_wait needs replace=True")
+        message["max_wait_ms"] = milliseconds("max_wait", job.max_wait, 1, _values.DELAY_MS_MAX)
     if job.key is not None:
         message["key"] = as_text(job.key)
     if job.priority:
@@ -142,6 +153,7 @@ class JobStatus:
     attempt: int | None = None
     progress: Any = None
     error: str | None = None
+    snoozes: int = 0
 
 
 @dataclass(frozen=True)
@@ -160,6 +172,7 @@ class JobInfo:
     due_at: datetime | None
     started_at: datetime | None
     ended_at: datetime | None
+    snoozes: int = 0
 
 
 def is_position(id: str) -> bool:
@@ -173,6 +186,7 @@ class SentJob:
     queue: "Queue"
     id: str
     duplicate: bool = False
+    _replaces: Id | None = field(default=None, repr=False, compare=False, kw_only=True)  # its id, if it has replace
 
     def result(self, timeout: Duration | None = None) -> Any:
         """Waits for the handler's return value. Raises JobFailed, NoResult, ResultTimeout or GatewayError."""
@@ -194,7 +208,7 @@ class SentJob:
         has_error = reply.get("error") is not None and reply["state"] in ("pending", "dead")
         return JobStatus(
             reply.get("status") or reply["state"], reply.get("attempt"), json.loads(reply.get("progress") or "null"),
-            decode_text(reply["error"]) if has_error else None,
+            decode_text(reply["error"]) if has_error else None, reply.get("snoozes") or 0,
         )
 
     def cancel(self) -> bool:
@@ -216,6 +230,7 @@ class SentJob:
             if error.status == 404:
                 raise JobNotFound(f"Job {self.id} of queue {self.queue.name} was not found: {error}") from error
             raise
+        reply["snoozes"] = reply.get("snoozes") or 0
         fields = {name: reply[name] for name in JobInfo.__dataclass_fields__}
         for name in "sent_at", "due_at", "started_at", "ended_at":
             fields[name] = fields[name] and datetime.fromtimestamp(fields[name] / 1000, timezone.utc)
@@ -238,6 +253,11 @@ class SentJob:
             wait = max(0, min(wait, deadline - time.monotonic()))
             path = f"{found[0]}?wait_ms={math.ceil(wait * 1000)}"
             reply = self.queue._gateway.retry("GET", path, seconds=wait, wait=wait)
+            if reply["state"] in ("gone", "cancelled") and self._replaces is not None:
+                with contextlib.suppress(JobNotFound):  # the cluster forgets in time where a replaced position leads
+                    if (path := SentJob(self.queue, f"id:{as_text(self._replaces)}")._result_path(wait)) != found[0]:
+                        found[0] = path
+                        return None
         except GatewayError as error:
             if error.retriable and time.monotonic() < deadline:
                 return None
@@ -282,13 +302,18 @@ class Capturing:
 
 
 class Queue:
-    """A topic, and the consumer group of its workers. A failed send is repeated until `timeout`."""
+    """A topic, and the consumer group of its workers. A failed send is repeated until `timeout`.
+
+    `rate`, such as "10/s", and `concurrency` limit the queue's jobs on all workers together. A worker stores them in
+    the cluster, where they stay until it passes other values, or 0 for no limit.
+    """
 
     def __init__(
         self, name: str, *, url: str | Sequence[str] | None = None, token: str | None = None,
         group: str | None = None, timeout: Duration = 30, ca: str | None = None,
-        token_file: str | os.PathLike[str] | None = None,
+        token_file: str | os.PathLike[str] | None = None, rate: Rate | None = None, concurrency: int | None = None,
     ) -> None:
+        self._limits = _values.limits_of(rate, concurrency)
         self.name, self.group = name, "workers" if group is None else group
         self._result_group = group  # None leaves the choice to the broker
         self._own_gateway = default_gateway(url, default_token(token, token_file), ca)
@@ -316,15 +341,18 @@ class Queue:
         self, data: Any, *, id: Id | None = None, key: str | None = None, delay: Duration | None = None,
         priority: int = 0, keep_result: Duration | None = None, headers: Mapping[str, str] | None = None,
         until_finished: bool = False, start_at: datetime | None = None, expires: Duration | datetime | None = None,
+        replace: bool = False, max_wait: Duration | None = None,
     ) -> SentJob:
         """Stores a job. If one with the same `id` was sent before, it returns that one instead.
 
         With `until_finished`, it does so only while that job is unfinished.
+        With `replace`, this job takes the place of that one if it waits, and runs after it if it is running.
+        The job is then due at most `max_wait` after the first send that it has replaced.
         No attempt starts after `expires`, which is a time, or a duration that counts from when the job is due.
         """
         job = NewJob(
             data, id=id, key=key, delay=delay, priority=priority, keep_result=keep_result, headers=headers,
-            until_finished=until_finished, start_at=start_at, expires=expires,
+            until_finished=until_finished, start_at=start_at, expires=expires, replace=replace, max_wait=max_wait,
         )
         return self.send_many([job])[0]
 
@@ -340,27 +368,32 @@ class Queue:
     def _send(self, name: str, new: list[NewJob]) -> list[SentJob]:
         # Ordinary ids make a request safe to repeat. Any other request needs an idempotency key.
         has_ids = any(job.id is not None for job in new)
-        sent = []
+        sent: list[SentJob] = []
         with _trace.sending(name, self.name) as trace:
-            # The option until_finished belongs to a request, so a change of it begins a new one.
+            # The jobs of a request must agree in the options until_finished and replace.
             requests = [
-                ("?dedup_until=finished" if until_finished else "", batch)
-                for until_finished, jobs in itertools.groupby(new, lambda job: job.until_finished)
+                ("?dedup_until=finished" if until_finished else "", replace, batch)
+                for (until_finished, replace), jobs in itertools.groupby(new, lambda j: (j.until_finished, j.replace))
                 for batch in batches([encode(message_of(job, has_ids, self._result_group, trace)) for job in jobs])
             ]
-            for query, batch in requests:
+            for query, replace, batch in requests:
                 self._create()
                 path, body = f"{self._path}/produce{query}", f"[{','.join(batch)}]"
+                key = uuid.uuid4().hex if query or replace or not has_ids else None
                 try:
-                    reply = self._request("POST", path, body, None if has_ids and not query else uuid.uuid4().hex)
+                    reply = self._request("POST", path, body, key)
                 except GatewayError as error:
+                    if replace:
+                        raise explained("The option replace", error) from None
                     if not query or error.status != 400 or "Idempotency-Key" not in str(error):
                         raise
                     if not self._has_old_gateway:
                         self._has_old_gateway = True
                         log.warning("Until the gateway is upgraded, a job with until_finished can be stored twice")
                     reply = self._request("POST", path, body)
-                sent += [SentJob(self, f"{r['partition']}:{r['offset']}", "duplicate" in r) for r in reply["results"]]
+                for r in reply["results"]:
+                    id = new[len(sent)].id if replace else None
+                    sent.append(SentJob(self, f"{r['partition']}:{r['offset']}", "duplicate" in r, _replaces=id))
         return sent
 
     def _chain(self, parent: Job, name: str, data: Any, options: Mapping[str, Any]) -> None:
@@ -409,7 +442,7 @@ class Queue:
     ) -> Worker:
         """Returns a worker that has not started. `attempts` applies to the whole group."""
         return Worker(
-            lambda: Source(self._gateway, self.group, {self.name: attempts}), handler,
+            lambda: Source(self._gateway, self.group, {self.name: attempts}, {self.name: self._limits}), handler,
             Policy.parse(None, backoff, timeout, delays), concurrency, lease, prefetch, stop_timeout,
         )
 

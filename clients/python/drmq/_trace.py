@@ -7,6 +7,8 @@ import importlib
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from ._errors import Snooze
+
 NOTHING = contextlib.nullcontext()
 
 
@@ -52,8 +54,13 @@ def _processing(modules: Any, name: str, queue: str, id: str, headers: Mapping[s
     trace, propagate, context = modules
     token = context.attach(propagate.extract(headers, context.Context()))  # this also makes the baggage current
     try:
-        fields = attributes(queue) | {"messaging.message.id": id}
+        fields, snooze = attributes(queue) | {"messaging.message.id": id}, None
         with tracer(trace).start_as_current_span(f"process {name}", None, trace.SpanKind.CONSUMER, fields):
-            yield
+            try:
+                yield
+            except Snooze as raised:  # the span would record it as an error
+                snooze = raised
+        if snooze:
+            raise snooze
     finally:
         context.detach(token)

@@ -6,11 +6,13 @@ import json
 import math
 import re
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Any, Literal
 from uuid import UUID
 
 Duration = float | str | timedelta
 Id = str | int | UUID
+Rate = str | Literal[0]
+Limits = dict[str, str | int]  # fields of a receive request
 BATCH_HEADER = "drmq-batch"
 UNSTORED = "drmq.unstored"  # the $type that takes the place of a result; its value is the reason
 GROUP_HEADER = "drmq-result-group"
@@ -45,6 +47,20 @@ def milliseconds(name: str, value: Duration, low: int = 0, high: int = 2**53) ->
     if not low <= ms <= high:
         raise ValueError(f"{name} must be between {low} and {high} ms, not {value!r}")
     return math.ceil(ms)
+
+
+def limits_of(rate: Rate | None, concurrency: int | None) -> Limits:
+    """The gateway checks the rate's period and the upper bounds."""
+    limits: Limits = {}
+    if rate is not None:
+        if not re.fullmatch("0|[1-9][0-9]*/.+", str(rate)):
+            raise ValueError(f'rate must look like "10/s" or "100/5min", or be 0 for no limit, not {rate!r}')
+        limits["queue_rate"] = str(rate)
+    if concurrency is not None:
+        if type(concurrency) is not int or concurrency < 0:
+            raise ValueError(f"concurrency must be a whole number, or 0 for no limit, not {concurrency!r}")
+        limits["queue_concurrency"] = concurrency
+    return limits
 
 
 def epoch_ms(name: str, value: datetime) -> int:

@@ -20,12 +20,12 @@ from typing import Any, TypeVar
 from . import _app, _outbox
 from ._batch import STARTER
 from ._django_api import HAS_METADATA, PACKAGE, SUCCESSFUL, backends, base, exceptions, normalize_json, signals
-from ._errors import GatewayError, JobNotFound, PermanentFailure
+from ._errors import GatewayError, JobNotFound, PermanentFailure, Snooze
 from ._job import Job, Policy, UnknownTask, current_job
 from ._leases import Source
 from ._log import log
 from ._queue import Capturing, JobInfo, NewJob, Queue, SentJob
-from ._values import decode_result, decode_text, encode, milliseconds
+from ._values import decode_result, decode_text, encode, limits_of, milliseconds
 
 db, transaction, timezone, caching, loading, conf, checks = (
     importlib.import_module(f"django.{name}")
@@ -36,7 +36,7 @@ BaseTaskBackend: Any = backends.BaseTaskBackend
 
 APP_OPTIONS = {"url", "token", "token_file", "ca", "group", "convert_dicts", "ids_per_task"}
 OPTIONS = APP_OPTIONS | {"attempts", "backoff", "delays", "timeout", "keep_result", "database"}
-OPTIONS |= {"outbox", "send_timeout"}
+OPTIONS |= {"limits", "outbox", "send_timeout"}
 ID_HEADER, ENQUEUED_HEADER = "django-task-id", "django-enqueued-at"
 ARGUMENT_BYTES_MAX = 20_000  # larger arguments are not copied into the result
 SEND_TIMEOUT = "5s"  # a view waits for this long
@@ -121,6 +121,10 @@ class DjangoApp(_app.App):
             options.get("attempts", _app.ATTEMPTS), options.get("backoff", _app.BACKOFF),
             options.get("timeout", _app.TIMEOUT), options.get("delays"),
         )
+        for name, limits in options.get("limits", {}).items():
+            if not isinstance(limits, dict) or limits.keys() - {"rate", "concurrency"}:
+                raise ValueError('The option limits must look like {"mail": {"rate": "10/s", "concurrency": 4}}')
+            self._limits[name] = limits_of(limits.get("rate"), limits.get("concurrency"))
 
     def _new_queue(self, name: str) -> Queue:
         queue = TransactionalQueue(name, **self._settings)
@@ -164,8 +168,8 @@ class DjangoApp(_app.App):
         if self._backend.queues and (unknown := used - self._backend.queues):
             raise ValueError(f"The queue {min(unknown)} is not among the QUEUES of the setting TASKS")
         attempts = [policy.attempts or 1 for policy in (self._policy, *(t._policy for t in self.tasks.values()))]
-        queue = self.queue(names[0])
-        return Source(queue._gateway, queue.group, dict.fromkeys(names, max(_app.ATTEMPTS, *attempts)), min(attempts))
+        queue, most = self.queue(names[0]), max(_app.ATTEMPTS, *attempts)
+        return Source(queue._gateway, queue.group, dict.fromkeys(names, most), self._limits_for(names), min(attempts))
 
     def _find(self, name: str) -> _app.Task[..., Any]:
         if name not in self.tasks and name != STARTER:
@@ -295,6 +299,8 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
                 return self._succeed(result, normalize_json(value), len(job._message["value"]) <= ARGUMENT_BYTES_MAX)
             except Exception as error:  # a further attempt would repeat a task that has finished
                 raise PermanentFailure(f"The task has finished, but its result cannot be stored: {error!r}") from error
+        except Snooze:  # the task has neither finished nor failed
+            raise
         except BaseException as error:
             assign(result, status=Status.FAILED, finished_at=timezone.now(), errors=[task_error(error)])
             signals.task_finished.send_robust(type(self), task_result=result)

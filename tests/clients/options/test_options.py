@@ -27,6 +27,7 @@ def has_duration(message, duration, end):
 OPTIONS = {
     "id": ({"id": 77}, lambda m: m["dedup_id"] == "77"),
     "until_finished": ({"id": "77", "until_finished": True}, lambda m: m["dedup_until"] == "finished"),
+    "replace": ({"id": "77", "replace": True, "delay": "5h", "max_wait": "1h"}, lambda m: m["max_wait_ms"] == HOUR),
     "key": ({"key": 7}, lambda m: m["key"] == "7"),
     "delay": ({"delay": "1h"}, lambda m: has_duration(m, "delay_ms", "deliver_at_ms")),
     "start_at": ({"start_at": NOON}, lambda m: m["deliver_at_ms"] == NOON),
@@ -40,21 +41,21 @@ OPTIONS = {
 
 # y: honored, w: a warning, e: an error, b: it is the batch's id, -: does not apply. A pair is for Python and Node.
 TABLE = """
-                 id  until_finished key delay start_at expires expires_at priority keep_result headers url
-queue.send       y   y              y   y     y        y       y          y        y           y       -
-queue.send_many  y   y              y   y     y        y       y          y        y           y       -
-queue.schedule   e   e              y   e     e        y       e          y        y           y       -
-job.chain        y   e              y   y     y        y       y          y        y           y       we
-send             y   y              y   y     y        y       y          y        y           y       -
-send_async       y   y              y   y     y        y       y          y        y           y       -
-send_many        ey  ey             y   y     y        y       y          y        y           y       -
-bind             y   y              y   y     y        y       y          y        y           y       -
-schedule         w   w              y   w     w        y       e          y        y           y       -
-chain            y   e              y   y     y        y       y          y        y           y       we
-batch            eb  e              y   y     y        y       y          y        y           y       -
-chain_batch      e   e              y   y     y        y       y          y        y           y       we
-then             e   e              y   y     y        y       y          y        y           y       w
-on_failure       e   e              y   y     y        y       y          y        y           y       w
+                 id  until_finished replace key delay start_at expires expires_at priority keep_result headers url
+queue.send       y   y              y       y   y     y        y       y          y        y           y       -
+queue.send_many  y   y              y       y   y     y        y       y          y        y           y       -
+queue.schedule   e   e              e       y   e     e        y       e          y        y           y       -
+job.chain        y   e              y       y   y     y        y       y          y        y           y       we
+send             y   y              y       y   y     y        y       y          y        y           y       -
+send_async       y   y              y       y   y     y        y       y          y        y           y       -
+send_many        ey  ey             ey      y   y     y        y       y          y        y           y       -
+bind             y   y              y       y   y     y        y       y          y        y           y       -
+schedule         w   w              w       y   w     w        y       e          y        y           y       -
+chain            y   e              y       y   y     y        y       y          y        y           y       we
+batch            eb  e              e       y   y     y        y       y          y        y           y       -
+chain_batch      e   e              e       y   y     y        y       y          y        y           y       we
+then             e   e              e       y   y     y        y       y          y        y           y       w
+on_failure       e   e              e       y   y     y        y       y          y        y           y       w
 """
 COLUMNS, *ROWS = (line.split() for line in TABLE.strip().splitlines())
 CELLS = [(call, *cell) for call, *cells in ROWS for cell in zip(COLUMNS, cells, strict=True) if cell[1] != "-"]
@@ -95,7 +96,7 @@ def test_a_call(server, library, name, option, cell):
         assert ("error" in one) == (expected == "e"), one
         assert expected == "e" or len(one["warnings"]) == (expected == "w"), one
         if expected in "ew":
-            words = option.removesuffix("_at").replace("until_finished", "id until").split()
+            words = option.removesuffix("_at").replace("until_finished", "until").split() + ["id"] * ("id" in options)
             assert any(word in str(one.get("error") or one["warnings"]).lower() for word in words), one
     if expected not in "yb":
         return
@@ -107,6 +108,10 @@ def test_a_call(server, library, name, option, cell):
         assert expected == "b" or queue.job(77).info().job == "0:0"
         call(name, queue.name, options, False)
         assert len(stored(queue)) == 1
+    elif option == "replace":
+        call(name, queue.name, options, False)
+        until(lambda: queue.job("0:0").info().job == "0:1")
+        assert abs(queue.job(77).info().due_at.timestamp() - time.time() - 3600) < 1800
     elif option == "until_finished":
         assert queue.job(77).cancel()
         call(name, queue.name, options, False)

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The twin of echo.py. With the argument "send", "early" or "wake", it is a test of the sender.
+// The twin of echo.py. With the argument "send", "early", "replace" or "wake", it is a test of the sender.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { App, ResultTimeout } from "drmq";
@@ -56,6 +56,14 @@ if (process.argv[2] === "early") {
   await assert.rejects((await new App({ outbox: pool, timeout: 0 }).declare("echo").options({ connection }).send()).cancel(), /not cancelled/);
   const cancelling = later.cancel();
   await working(async () => assert.deepEqual([await second.result({ timeout: "120s" }), await cancelling], ["second", true]));
+  connection.release();
+  await pool.end();
+}
+
+if (process.argv[2] === "replace") {
+  const connection = await pool.connect();
+  const sent = await echo.options({ connection, id: "same", replace: true, delay: "1h" }).send("node");
+  await assert.rejects(sent.info(), /not been forwarded/);
   connection.release();
   await pool.end();
 }

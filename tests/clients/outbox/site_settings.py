@@ -17,4 +17,5 @@ TASKS = {
     "default": backend(), "hasty": backend(send_timeout=0), "sqlite": backend(outbox=True),
     "postgres": backend(outbox=True, database="postgres"),
     "all_sqlite": backend(outbox="all", ids_per_task=True), "all_postgres": backend(outbox="all", database="postgres"),
+    "limited": backend(attempts=1, limits={"default": {"rate": "100/s", "concurrency": 2}}),
 }

@@ -2,6 +2,7 @@
 import importlib
 import os
 
+from drmq import Snooze, current_job
 from drmq.django import PACKAGE, app
 
 api = importlib.import_module(os.environ.get("TASKS_API", PACKAGE))  # an application may use the backport on Django 6
@@ -30,6 +31,12 @@ def fail():
 def unstorable():
     note("unstorable")
     return object()
+
+
+@api.task()
+def snooze():
+    if current_job().snoozes < 2:
+        raise Snooze(0)
 
 
 def triple(number):

@@ -157,6 +157,21 @@ def test_failed_results_have_times_and_a_finished_task_is_not_repeated(site, wor
     assert Path("runs").read_text() == "unstorable\n"
 
 
+def test_a_snooze_is_no_failure_and_the_settings_limit_a_queue(site, drmq_node):
+    def on_finished(task_result, **_):
+        statuses.append(task_result.status)
+
+    app, statuses = drmq.django.app("limited"), []
+    drmq.django.signals.task_finished.connect(on_finished)
+    with app.worker("default"):
+        result = finished(site.snooze.using(backend="limited").enqueue())
+    assert (statuses, result.attempts) == ([drmq.django.SUCCESSFUL], 1)
+    settings = app.queue("default")._request("GET", "/consumer-groups/workers/topics/default/settings")
+    assert (settings["rate"], settings["concurrency"]) == ("100/s", 2)
+    with pytest.raises(ValueError, match="limits must look like"):
+        drmq.django.Backend("wrong", {"OPTIONS": {"limits": {"rate": "1/s"}}})
+
+
 def test_the_ids_of_earlier_versions_resolve_and_older_clusters_work(site, work, monkeypatch):
     monkeypatch.setattr(drmq.django, "has_job_ids", lambda queue: False)
     work("default")

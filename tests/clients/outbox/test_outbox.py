@@ -363,6 +363,60 @@ def test_an_earlier_job_with_the_same_id_does_not_count_as_the_killed_send(forwa
         assert ran + tool("drmq-recv q -g workers -e") == f"{data}\n"
 
 
+def insert_replacing(sql, data, due_ms=0):
+    sql("INSERT INTO drmq_outbox (version, queue, data, options, due_ms) VALUES (2, 'q', %s, %s, %s)",
+        data, '{"dedup_id":"reindex","replace":true}', due_ms)
+
+
+@on("postgres", "sqlite")
+def test_the_last_replacing_row_wins_if_a_killed_forwarder_has_sent_only_the_first(forwarder, proxy, sql):
+    insert_replacing(sql, "first")
+    insert(sql, "q", "plain")
+    insert_replacing(sql, "last")
+    interrupt(forwarder, proxy, sql, "after")
+    forwarder()
+    drained(sql)
+    assert tool("drmq-recv q -g workers -e").split() == ["plain", "last"]
+
+
+@on("postgres", "sqlite")
+def test_a_replacing_row_waits_for_an_earlier_one_that_is_claimed(forwarder, sql):
+    insert_replacing(sql, "claimed", 2**50)
+    insert_replacing(sql, "last")
+    insert(sql, "q", "plain")
+    forwarder()
+    drained(sql, 2)
+    sql("UPDATE drmq_outbox SET due_ms = 0 WHERE data = 'claimed'")
+    drained(sql)
+    assert tool("drmq-recv q -g workers -e").split() == ["plain", "last"]
+
+
+@direct
+def test_the_golden_replacing_rows_are_held_until_the_cluster_is_upgraded(forwarder, postgres, proxy, sql, command):
+    postgres.psql((ROOT / "tests/golden/outbox/replace.sql").read_text())
+    proxy.fault = 501
+    forwarder(proxy.url)
+    until(lambda: sql("SELECT count(due_ms) FROM drmq_outbox") == [(0,)], WAIT)
+    assert ["replace needs a newer" in row["error"] for row in listed(command)] == [True, True]
+    proxy.fault = None
+    assert run(*command, "--outbox", "retry").returncode == 0
+    drained(sql)
+    assert tool("drmq-recv golden -g workers -n 1") == '"last"\n'
+
+
+def test_a_replacing_row_of_both_libraries_is_not_taken_for_the_earlier_job(start, node, sql):
+    earlier = echo.options(id="same", delay="1h").send("earlier")
+    assert start("node", NODE_APP, "replace").wait(WAIT) == 0
+    with psycopg.connect(autocommit=True) as connection:
+        last = echo.options(connection=connection, id="same", replace=True).send("last")
+        echo.options(connection=connection).send("plain")
+    with pytest.raises(drmq.JobNotFound, match="not been forwarded"):
+        last.info()
+    assert sql("SELECT version FROM drmq_outbox ORDER BY seq") == [(2,), (2,), (1,)]
+    with app.worker():
+        assert last.result(WAIT) == earlier.result(WAIT) == "last"
+
+
 @on("pgbouncer", "sqlite")
 @small_window
 def test_a_killed_send_whose_job_may_be_forgotten_is_held(forwarder, proxy, node, sql, command):
@@ -415,7 +469,7 @@ def test_rows_that_cannot_be_sent_block_no_others_and_are_reported(forwarder, sq
         insert(sql, "q", "poison", options)
     insert(sql, "q", "x" * 20_000_000)
     insert(sql, "no such/name", "poison")
-    sql("INSERT INTO drmq_outbox (queue, data, version, created_ms) VALUES ('q', 'future', 2, 0)")
+    sql("INSERT INTO drmq_outbox (queue, data, version, created_ms) VALUES ('q', 'future', 3, 0)")
     insert_many(sql, "denied", 1500)
     insert(sql, "q", "good")
     forwarder(DRMQ_TOKEN=token)
@@ -426,7 +480,7 @@ def test_rows_that_cannot_be_sent_block_no_others_and_are_reported(forwarder, sq
     until(lambda: sql("SELECT count(error) FROM drmq_outbox WHERE seq <= 9") == [(8,)], WAIT)
     rows = listed(command)
     assert [row["state"] for row in rows[:9]] == ["held"] * 6 + ["waiting"] * 3
-    assert "newer format 2" in rows[7]["error"] and rows[8]["queue"] == "denied"
+    assert "newer format 3" in rows[7]["error"] and rows[8]["queue"] == "denied"
     assert run(*command, "--outbox", "drop").returncode == 2
     assert run(*command, "--outbox", "drop", *"123456789").returncode == 0
     assert run(*command, "--outbox", "retry", "1").returncode == 1

@@ -5,11 +5,13 @@ import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { appendFileSync, existsSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { App, Queue, currentJob } from "drmq";
+import { App, Queue, Snooze, currentJob } from "drmq";
 
 export const app = new App();
 const { QUEUE: queue, ATTEMPTS, LEASE: lease, LIMIT: timeout, STOP: stopTimeout } = process.env;
 const limits = { attempts: Number(ATTEMPTS), backoff: "1ms" };
+const queueLimits = JSON.parse(process.env.QUEUE_LIMITS ?? "{}");
+app.queue(queue, queueLimits);
 const command = (job) => ["sh", ["-c", job.headers.script], { stdio: "inherit" }];
 const run = async (job, signal) => assert.equal((await once(spawn(...command(job)), "exit", { signal }))[0], 0);
 
@@ -25,6 +27,13 @@ const handlers = {
     while (!existsSync("go")) await sleep(50);
     throw new Error("its own error");
   },
+  snoozing(job) {
+    if (job.snoozes === 2) return;
+    job.chain(new Queue(queue), "must not be sent");
+    throw new Snooze(job.snoozes ? "1h" : 0);
+  },
+  // A worker fetches many of these ahead.
+  quick() {},
   async forking() {
     const child = spawn(process.execPath, ["-e", "setTimeout(() => {}, 300_000)"]);
     child.kill();
@@ -37,5 +46,5 @@ for (const [name, handler] of Object.entries(handlers)) {
   app.task(`limited-${name}`, { queue, timeout: "2s", ...limits }, () => handler(currentJob()));
 }
 
-const work = (name) => name && new Queue(name).work((job) => handlers[job.data.task.replace("limited-", "")](job), { lease, timeout, stopTimeout, ...limits });
+const work = (name) => name && new Queue(name, queueLimits).work((job) => handlers[job.data.task.replace("limited-", "")](job), { lease, timeout, stopTimeout, ...limits });
 if (process.argv[1].endsWith("jobs.mjs")) await Promise.all([queue, process.env.SECOND].map(work));

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Handlers that run the shell script in a job's header, as in jobs.mjs. As a program, it is a plain worker."""
 import asyncio
+import json
 import multiprocessing
 import os
 import signal
@@ -13,6 +14,8 @@ import drmq
 app = drmq.App()
 queue = os.environ["QUEUE"]
 limits = {"attempts": int(os.environ["ATTEMPTS"]), "backoff": "1ms"}
+queue_limits = json.loads(os.environ.get("QUEUE_LIMITS", "{}"))
+app.queue(queue, **queue_limits)
 
 
 def command():
@@ -59,13 +62,23 @@ def forking():
     assert child.exitcode == -signal.SIGTERM
 
 
+def snoozing():
+    if (job := drmq.current_job()).snoozes < 2:
+        job.chain(app.queue(queue), "must not be sent")
+        raise drmq.Snooze("1h" if job.snoozes else 0)
+
+
+def quick():
+    """A worker fetches many of these ahead."""
+
+
 def work(name):
-    drmq.Queue(name).work(
+    drmq.Queue(name, **queue_limits).work(
         lambda job: app.tasks[job.data["task"]](), lease=os.environ["LEASE"], timeout=os.environ.get("LIMIT"),
         stop_timeout=os.environ["STOP"], **limits)
 
 
-for function in stubborn, polite, blocking, printing, failing, forking:
+for function in stubborn, polite, blocking, printing, failing, forking, snoozing, quick:
     app.task(name=function.__name__, queue=queue, **limits)(function)
     app.task(name=f"limited-{function.__name__}", queue=queue, timeout="2s", **limits)(function)
 

@@ -33,6 +33,7 @@ SHARED = ["python_shared", "node_shared"]
 TASKS = ["python", "node", *SHARED]
 SUPERVISED = ["shell", *TASKS]
 LIBRARIES = ALL[1:]
+SERIAL = [name for name in LIBRARIES if name not in SHARED]
 
 # Notes its start, and waits for the file "go".
 WAIT = "echo $$ >>pids; until [ -e go ]; do sleep 0.1; done"
@@ -89,9 +90,9 @@ class Worker:
             f"exec env --default-signal {COMMANDS[self.name]}", shell=True, env=os.environ | defaults | settings,
             stdin=subprocess.PIPE, stdout=stdout, start_new_session=True)
 
-    def send(self, script, task=None):
+    def send(self, script, task=None, **options):
         task = task or ("polite" if self.name in SHARED else "stubborn")
-        return self.queue.send({"task": task}, headers={"script": script}, keep_result="1h")
+        return self.queue.send({"task": task}, headers={"script": script}, keep_result="1h", **options)
 
     def run(self, script, programs=1, task=None, **settings):
         job = self.send(script, task)
@@ -105,6 +106,15 @@ class Worker:
 
     def still_works(self):
         self.send("true").result(60)
+
+    def request(self, method, route, body=""):
+        return self.queue._request(method, f"/consumer-groups/workers{self.queue._path}/{route}", body)
+
+    def warm_up(self, **settings):
+        """Makes the worker fetch ahead."""
+        if not self.process:
+            self.start(ATTEMPTS="5", **settings)
+        self.queue.send_many([drmq.NewJob({"task": "quick"}, keep_result="1h")] * 100)[-1].result(60)
 
 
 def keeps_its_attempt(job):
@@ -300,6 +310,93 @@ def test_a_worker_says_which_options_the_group_overrides(w, capfd):
         assert "option lease" not in "".join(log)
     finally:
         w.queue._request("PATCH", "/consumer-groups/workers/settings", '{"max_attempts":null,"lease_ms":null}')
+
+
+@case(SERIAL)
+def test_a_worker_says_which_limits_differ_from_its_code(w, capfd):
+    w.request("POST", "receive", '{"queue_rate":"5/s"}')
+    w.request("PATCH", "settings", '{"concurrency":9}')
+    w.start(QUEUE_LIMITS='{"concurrency":2}')
+    log = []
+    for text in "rate 5/s, which another or an earlier worker", "concurrency 9, because drmqctl":
+        until(lambda: log.append(capfd.readouterr().err) or text in "".join(log))
+
+
+@case(LIBRARIES)
+def test_a_snooze_uses_no_attempt_and_chains_nothing(w):
+    job = w.send("", "snoozing")
+    w.start()
+    until(lambda: job.status().snoozes == 2)
+    assert job.status() == drmq.JobStatus("delayed", 1, snoozes=2) and job.info().snoozes == 2
+    w.request("POST", "jobs/run", '{"jobs":["0:0"]}')
+    job.result(60)
+    assert w.send("true").id == "0:1"
+
+
+@case(ALL)
+def test_one_run_follows_a_running_job_that_is_replaced(w):
+    first = w.send(f"{WAIT}; echo first >>runs", id="same")
+    w.start()
+    until(lambda: lines("pids"))
+    later = [w.send(f"echo {name} >>runs", id="same", replace=True) for name in ("second", "last")]
+    let_time_pass(3 * (w.name in SHARED), "an extension must not report the job as cancelled")
+    Path("go").touch()
+    for job in first, *later:
+        job.result(60)
+    assert lines("runs") == ["first", "last"]
+
+
+@case(SERIAL)
+def test_a_job_that_was_fetched_behind_a_slow_one_is_still_replaced(w):
+    w.warm_up()
+    w.run(WAIT)
+    old, new = (w.send(f"echo {name} >>runs", id="same", replace=True) for name in ("old", "new"))
+    until(lambda: old.info().job == new.id)
+    Path("go").touch()
+    old.result(60)
+    assert lines("runs") == ["new"]
+
+
+@case(SERIAL)
+@pytest.mark.parametrize("is_operators", [False, True])
+def test_a_busy_worker_leaves_a_queues_concurrency_to_others(w, is_operators):
+    if is_operators:
+        w.request("PATCH", "settings", '{"concurrency":9}')
+    w.warm_up(QUEUE_LIMITS="{}" if is_operators else '{"concurrency":9}')
+    w.run(WAIT)
+    job = w.send("true")
+    let_time_pass(0.25, "the worker would have fetched the job")
+    assert job.status().state == "ready" and w.request("GET", "settings")["concurrency"] == 9
+
+
+@case(SERIAL)
+def test_a_busy_worker_does_not_collect_the_jobs_that_a_rate_has_spaced(w):
+    def fetches_few():
+        w.warm_up(QUEUE_LIMITS='{"rate":"1000/s"}')
+        w.run(f"{WAIT}; rm go pids")
+        for _ in range(4):
+            last = w.send("true")
+            let_time_pass(0.15, "the worker would have fetched the job")
+        state = last.status().state
+        Path("go").touch()
+        last.result(60)
+        return state == "ready"
+
+    until(fetches_few)  # a worker that stalls gets them in one response
+    assert w.request("GET", "settings")["rate"] == "1000/s"
+
+
+@case(SERIAL)
+def test_fetching_ahead_keeps_the_turns_of_keys(w):
+    """Even over a slow network, a worker fetches at most half a second ahead."""
+    w.request("PATCH", "settings", '{"fair":true}')
+    backlog = drmq.NewJob({"task": "stubborn"}, key="large", headers={"script": "sleep 0.01; echo large >>runs"})
+    w.queue.send_many([backlog] * 2000)
+    w.start(ATTEMPTS="5")
+    until(lambda: len(lines("runs")) > 50)
+    job, before = w.send("echo small >>runs", key="small"), len(lines("runs"))
+    job.result(60)
+    assert lines("runs").index("small") < before + 100
 
 
 def is_cancelled(job):
