@@ -255,7 +255,12 @@ static int take_settings(struct lease_group *g, const Drmq__Proto__GroupAlterRes
                 return r;
         if (!g->topic->group_problem)
                 g->topic->group_problem = mem_asprintf(
-                        "the settings of group %s cannot be copied: %s", g->name, target->error);
+                        "the settings of group %s cannot be copied: %s",
+                        g->name,
+                        scope_topic(g->name) && roster_feature_level(native_roster(target)) <
+                                                        FEATURE_LEVEL_QUEUE_SETTINGS
+                                ? QUEUE_SETTINGS_LEVEL_ERROR
+                                : target->error);
         target->error[0] = '\0';
         return 0;
 }

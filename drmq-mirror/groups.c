@@ -13,6 +13,8 @@
 #include "base/logging.h"
 #include "drmq-mirror/mirror.h"
 #include "state/groups/dead-letter.h"
+#include "state/groups/group-progress.h"
+#include "state/groups/snoozes.h"
 
 #define RESULT(name) DRMQ__PROTO__MIRROR_SYNC_RESULT__MIRROR_SYNC_##name
 #define SYNC_BYTES_MAX ((size_t) 2 << 20)
@@ -30,6 +32,21 @@ static bool needs_warning(struct mirrored *t, const char *group) {
         return true;
 }
 
+/* An older target would reject the whole progress. The jobs still keep their times and attempts. */
+static void adapt_progress(struct mirrored *t, Drmq__Proto__MirrorGroup *g) {
+        const size_t n = g->progress.len;
+
+        if (n == 0 ||
+            roster_feature_level(native_roster(t->mirror->target)) >= FEATURE_LEVEL_SNOOZES)
+                return;
+        g->progress.len = group_progress_size_without_snoozes(g->progress.data, n);
+        if (g->progress.len < n && needs_warning(t, g->name))
+                log_warning(
+                        "The target is below feature level 12, so the snoozed jobs of group %s in topic %s are copied as delayed jobs",
+                        g->name,
+                        t->name);
+}
+
 static int collect(struct source_partition *p, Drmq__Proto__MirrorPartition *groups) {
         struct pair *pair = p->userdata;
         Drmq__Proto__MirrorPartition selected = *groups;
@@ -45,6 +62,7 @@ static int collect(struct source_partition *p, Drmq__Proto__MirrorPartition *gro
                     patterns_match(&pair->topic->mirror->groups_wanted, g->name)) {
                         groups->group[i] = groups->group[n];
                         groups->group[n++] = g;
+                        adapt_progress(pair->topic, g);
                         if (g->is_partial && needs_warning(pair->topic, g->name))
                                 log_warning(
                                         "Group %s has too many unfinished jobs in topic %s to copy the retries and errors of all",

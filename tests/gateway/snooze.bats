@@ -42,7 +42,7 @@ snooze() { nack "snooze: true, delay_ms: $1" && replies 200; }
         [ "$(drmqctl groups list --json | jq -c '[.delayed, .retrying]')" = '[1,0]' ]
         drmqctl metrics | grep -E '^drmq_.*failed_messages\{shard="1"\} 0$'
         run -0 drmqctl status --json
-        [[ $output != *unknown-jobs* ]]
+        [[ $output != *task-unknown* ]]
 
         drmqctl jobs run g "$topic" 0:0
         take

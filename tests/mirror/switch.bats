@@ -188,11 +188,11 @@ views_agree() { diff -U 5 -F ^== <(view a 2>&1) <(view b 2>&1) >views.diff; }
         done
 }
 
-# differs_until_copied TEXT: --check names a difference, which a copy removes.
+# differs_until_copied NAME [WORDS BEFORE IT]: --check names a difference, which a copy removes.
 differs_until_copied() {
         mirror --check
         expect 1
-        says "differs in the state of $1"
+        says "${2:-differs in the state of} $1"
         mirror -e
         expect 0
         mirror --check
@@ -209,6 +209,10 @@ differs_until_copied() {
         differs_until_copied "$topic"
         a drmqctl groups pause "$topic"
         differs_until_copied "$topic"
+        for rate in 5 default; do
+                a drmqctl groups alter "$topic" --queue "$topic" --rate "$rate"
+                differs_until_copied "$topic/$topic" Group
+        done
         a drmqctl groups delete gone --yes
         differs_until_copied gone
         a drmqctl schedules add nightly "$topic" --cron '0 3 29 2 *' --zone UTC

@@ -200,6 +200,10 @@ struct demand {
 static struct demand pool_demand(struct round *x, struct group_pool *p, const struct ledger *l) {
         const bool has_job = (l->is_contended || l->own.n_slots < l->limit) && pool_has_job(x, p);
         const uint32_t n_slots = p->slots[l->kind].n;
+        /* Between two tokens it keeps an equal part of the concurrency, which would otherwise move for each job. */
+        const uint64_t n_kept = has_job && p->slots[SLOT_RATE].n > 0
+                                        ? MIN((uint64_t) n_slots, (uint64_t) l->limit / (l->n + 1))
+                                        : 0;
         uint32_t n_needed;
         bool keeps_turn;
 
@@ -209,7 +213,7 @@ static struct demand pool_demand(struct round *x, struct group_pool *p, const st
         keeps_turn = has_job && p->notes.n_spent == p->notes.n_spent_before_turn[l->kind];
         if (l->kind == SLOT_CONCURRENCY)
                 return (struct demand){
-                        .n_busy = (uint32_t) MIN(p->n_leased, (uint64_t) UINT32_MAX),
+                        .n_busy = (uint32_t) MIN(MAX(p->n_leased, n_kept), (uint64_t) UINT32_MAX),
                         .is_short =
                                 has_job && group_pool_has_token(p, shard_timer_ms(x->slots->shard)),
                         .keeps_turn = keeps_turn && scope_topic(p->name),

@@ -243,7 +243,6 @@ struct member {
         bool has_departed;      /* I2 */
         struct member **owner;  /* the leader's: what names it there, NULL once it has gone */
         const void *joining;    /* the leader's: the last request to join that has no answer */
-        uint64_t sent_offset;   /* the leader's: where sending continues, in a fair group */
 };
 
 struct lease {

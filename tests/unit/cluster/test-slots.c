@@ -523,3 +523,22 @@ TEST(the_limits_of_a_queue_hold_through_splits_and_faults, .timeout_sec = 240) {
                 end(&x);
         }
 }
+
+TEST(the_concurrency_does_not_move_with_each_token, .timeout_sec = 120) {
+        static struct scene x;
+        uint64_t index;
+
+        begin(&x, 1, 4);
+        x.job_usec = 50 * USEC_PER_MSEC;
+        set_rate(&x, 10, 1000);
+        begin_split(&x, 1);
+        await_split(&x);
+        start_worker(&x);
+        send_jobs(&x, 0, 100);
+        send_jobs(&x, 1, 100);
+        run(&x, 4 * USEC_PER_SEC);
+        index = metadata(&x)->index;
+        run(&x, 10 * USEC_PER_SEC);
+        ASSERT_LT(metadata(&x)->index - index, 20);
+        end(&x);
+}
