@@ -39,6 +39,7 @@ stream() { seq "$1" | awk -v n="$2" '{ printf "{\"dedup_id\":\"i%d\",\"value\":\
         drmq-send "$topic" --id a --keep-result 1h first
         put --delay 1h second
         runs ''
+        runs '' lagging
         put --keep-result 1h third
         shows 0:0 '.job == "0:2" and .state == "ready"'
         [ "$(timeout 60 drmq-recv "$topic" -g g -e --exec 'tee -a ran' >/dev/null && cat ran)" = third ]
@@ -48,6 +49,7 @@ stream() { seq "$1" | awk -v n="$2" '{ printf "{\"dedup_id\":\"i%d\",\"value\":\
                 replies 200 '.state == "done" and (.value | startswith("third"))'
         done
         runs fourth
+        runs fourth lagging
 }
 
 @test "a running job is followed by exactly one run, however it ends" {
@@ -151,6 +153,17 @@ stream() { seq "$1" | awk -v n="$2" '{ printf "{\"dedup_id\":\"i%d\",\"value\":\
         stop_drmqd "$topic"
         own_node
         runs 'private own new'
+
+        as anna drmq-send "$topic" --id c --replace dead
+        timeout 60 drmq-recv "$topic" -g g -e --exec 'exit 100'
+        wait_until shows c '.state == "dead"'
+        as bert drmq-send "$topic" --id c --replace waiting
+        run_timeout drmqctl dlq retry g "$topic" --json
+        jq -e '.result == "id-in-use"' <<<"$output"
+        runs waiting
+        drmqctl dlq retry g "$topic"
+        as bert drmq-send "$topic" --id c --replace last
+        runs last
 }
 
 @test "mistakes are rejected" {

@@ -429,7 +429,7 @@ static int pass_id_on(struct job_ids *x, uint64_t partition_id, uint64_t from, u
         if (!retry)
                 return -ENOMEM;
         retry->sent_ms = x->now_ms;
-        return 0;
+        return replacement_pass_on(x, job_table_find(x, partition_id), from, to);
 }
 
 int job_link_apply(struct state *s, struct operation *op) {

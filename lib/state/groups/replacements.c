@@ -9,15 +9,15 @@
 
 /* I3. The end of the predecessor's lease normally ends this delay early. */
 #define WITHHOLD_MS INT64_C(30000)
-#define STORED_FLAGS ((unsigned) (REPLACEMENT_OVERTAKEN | REPLACEMENT_REPLACED))
+#define STORED_FLAGS ((unsigned) (REPLACEMENT_OVERTAKEN | REPLACEMENT_REPLACED | REPLACEMENT_ENDED))
 #define ALL_FLAGS (STORED_FLAGS | REPLACEMENT_NEW | REPLACEMENT_OVERDUE)
 
 /* ---- Items ---- */
 
-/* The lists that job_table.replacement_index has for each id. The first two leave out the replaced jobs. */
+/* The lists that job_table.replacement_index has for each id. */
 enum id_list {
-        LIST_NEWEST_FIRST,
-        LIST_OLDEST_FIRST,
+        LIST_NEWEST_FIRST, /* the jobs that are not replaced */
+        LIST_OLDEST_FIRST, /* the jobs that some group has run or may run */
         LIST_OVERTAKEN,
         _LIST_MAX,
 };
@@ -37,6 +37,8 @@ list_from(const struct job_table *t, enum id_list list, uint64_t hash, uint64_t 
 }
 
 static bool is_in_list(enum id_list list, unsigned flags) {
+        if (list == LIST_OLDEST_FIRST)
+                return flags != REPLACEMENT_REPLACED;
         return list == LIST_OVERTAKEN ? flags & REPLACEMENT_OVERTAKEN
                                       : !(flags & REPLACEMENT_REPLACED);
 }
@@ -81,6 +83,16 @@ static int item_put(struct job_ids *x, struct job_table *t, struct replacement v
         item->changed_ms = value.changed_ms;
         job_table_mark(x, t);
         return set_flags(x, t, item, value.flags & STORED_FLAGS);
+}
+
+int replacement_pass_on(struct job_ids *x, struct job_table *t, uint64_t from, uint64_t to) {
+        const struct replacement *item = replacement_at(t, from);
+
+        return item ? item_put(x,
+                               t,
+                               (struct replacement){ .key = { to, item->key.minor },
+                                                     .since_ms = MIN(x->now_ms, OFFSET_MAX) })
+                    : 0;
 }
 
 void replacement_remove(struct job_ids *x, struct job_table *t, uint64_t offset) {
@@ -150,7 +162,7 @@ job_successor(const struct groups *gs, uint64_t partition_id, uint64_t offset, c
         if (run && (run->outcome == JOB_RUN_DONE || run->outcome == JOB_RUN_DEAD ||
                     (run->outcome == JOB_RUN_STARTED && (item->flags & REPLACEMENT_OVERTAKEN))))
                 return offset;
-        next = list_from(t, LIST_OLDEST_FIRST, item->key.minor, offset);
+        next = list_from(t, LIST_OLDEST_FIRST, item->key.minor, offset + 1);
         return next == UINT64_MAX ? offset : next;
 }
 
@@ -242,7 +254,7 @@ static int supersede(struct state *s, struct job_table *t, const struct job_reco
                         group_touch(&s->groups, g);
                         r = reach(g, offset);
                 }
-        if (r >= 0 && item.flags == REPLACEMENT_REPLACED) {
+        if (r >= 0 && (item.flags & ~(unsigned) REPLACEMENT_ENDED) == REPLACEMENT_REPLACED) {
                 r = jobs_cancel(s, p->id, offset);
                 if (r == GROUP_FULL || offset >= partition_stable_offset(p))
                         item.flags |= REPLACEMENT_OVERTAKEN;
@@ -251,6 +263,10 @@ static int supersede(struct state *s, struct job_table *t, const struct job_reco
              g = group_next_of(g))
                 if (waits_in(g, offset))
                         r = drop(g, offset);
+        for (const struct job_run *run = record->runs; run && (item.flags & REPLACEMENT_REPLACED);
+             run = run->next)
+                if (run->outcome == JOB_RUN_DONE || run->outcome == JOB_RUN_DEAD)
+                        item.flags |= REPLACEMENT_ENDED;
         item.changed_ms = s->groups.ids.now_ms;
         return r < 0 || item.flags == (old ? old->flags : 0) ? MIN(r, 0)
                                                              : item_put(&s->groups.ids, t, item);

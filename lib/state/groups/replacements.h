@@ -27,6 +27,8 @@ enum replacement_flag {
         REPLACEMENT_NEW = 1 << 2,
         REPLACEMENT_OVERDUE =
                 1 << 3, /* its longest wait has passed, so it goes before the backlog */
+
+        REPLACEMENT_ENDED = 1 << 4, /* it is replaced, but another group has run it to its end */
 };
 
 struct replacement {
@@ -66,6 +68,8 @@ bool replacements_are_valid(const void *items, size_t n);
 
 struct replacement *replacement_at(const struct job_table *t, uint64_t offset);
 void replacement_encode(struct byte_writer *w, const struct replacement *item);
+/* Lets any sender replace the retry of a dead letter, if that held for its job. */
+int replacement_pass_on(struct job_ids *x, struct job_table *t, uint64_t from, uint64_t to);
 void replacement_remove(struct job_ids *x, struct job_table *t, uint64_t offset);
 /* I2, I3. The group is about to lease these offsets. Returns 1 if it has to choose again, and otherwise 0. */
 int replacements_withhold(struct group *g, uint64_t first, uint64_t last);

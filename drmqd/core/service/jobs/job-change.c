@@ -473,13 +473,14 @@ static bool check_ids(struct job_call *call, struct id_claim *claims) {
                         claims[i] = job_retry_claim(
                                 call->shard, source_of(call, item), item->origin, call->group);
         }
-        return !t ||
-               id_guard_check(call->request,
-                              &(struct id_guard){
-                                      call->shard, t->partitions[0]->id, .group = call->group },
-                              claims,
-                              call->n_read,
-                              handle_job_change);
+        return !t || id_guard_check(call->request,
+                                    &(struct id_guard){ call->shard,
+                                                        t->partitions[0]->id,
+                                                        .group = call->group,
+                                                        .replaces = true },
+                                    claims,
+                                    call->n_read,
+                                    handle_job_change);
 }
 
 /* Gives an outcome to each letter that cannot be retried. It stops before one that must wait, which the client

@@ -126,11 +126,13 @@ bool job_redrive_admit(struct request *r,
                 return true;
         for (size_t i = 0; i < q->n_origin; i++)
                 claims[i] = job_retry_claim(s, tp->id, q->origin[i], group);
-        if (!id_guard_check(r,
-                            &(struct id_guard){ s, tp->topic->partitions[0]->id, .group = group },
-                            claims,
-                            q->n_origin,
-                            handler))
+        if (!id_guard_check(
+                    r,
+                    &(struct id_guard){
+                            s, tp->topic->partitions[0]->id, .group = group, .replaces = true },
+                    claims,
+                    q->n_origin,
+                    handler))
                 return false;
         for (size_t i = 0; i < q->n_origin; i++)
                 if (claims[i].is_held || job_retry_has_rival(claims, i)) {
