@@ -94,7 +94,7 @@ snooze() { nack "snooze: true, delay_ms: $1" && replies 200; }
         cd "$BATS_TEST_TMPDIR"
         printf '%s\n' "topic = $topic" 'group = exec' 'tries = 1' 'snooze_status = 75:10ms' \
                 'command = echo >>runs; wc -l <runs | grep -qx 4 || exit 75' >conf
-        run -0 timeout 60 drmq-recv --config conf -e
+        run -0 timeout 60 drmq-recv --config conf -n 4
         [ "$(wc -l <runs)" = 4 ]
         [[ $output != *failed* ]]
         [ "$(drmqctl groups describe exec --json | jq .acknowledged)" = 1 ]
