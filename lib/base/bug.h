@@ -65,6 +65,7 @@
         X(SKIP_TOMBSTONE, "skip-tombstone") /* a tombstone supersedes nothing */                   \
         X(COMPACT_LATEST, "compact-latest") /* a message supersedes itself */                      \
         X(LOWEST_FIRST, "lowest-first")     /* the lowest priority is leased first */              \
+        X(KEEP_TURN, "keep-turn")           /* a key of a fair group keeps its turn */             \
         X(KEY_OVERRUN, "key-overrun")       /* a key may exceed its limit by one */                \
         X(DELAYED_AS_READY, "delayed-as-ready") /* a delayed job counts as ready */                \
         X(FREE_RETRY, "free-retry")             /* a retry takes no token of the rate */           \

@@ -41,6 +41,7 @@ static int share_take_delivery(struct share *sh, const Drmq__Proto__GroupDeliver
                 sh->n_resets = d->n_resets;
                 *n = 0;
         }
+        sh->is_fair = d->is_fair;
         if (d->delivery > 1)
                 sh->n_losses++; /* it may have been here before */
         while (first <= d->last_offset) {

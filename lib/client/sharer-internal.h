@@ -107,6 +107,8 @@ struct share {
         usec_t round_usec;
         uint64_t n_round;
         bool has_run_dry;
+        bool is_fair;     /* the group, according to the last delivery */
+        usec_t idle_usec; /* in a fair group: since when nothing is left to settle; 0: something is */
 };
 
 struct seat {
@@ -195,6 +197,7 @@ struct pace {
         usec_t credit_usec;
         usec_t held_usec; /* when is_holding was set */
         bool is_holding;  /* acknowledgements were held back since the last push */
+        bool is_parallel; /* the caller has taken messages before it had settled the previous ones */
         bool is_urgent;   /* something that must not be held back was settled since then */
 };
 

@@ -23,6 +23,7 @@
 void pace_on_take(struct sharer *s) {
         if (s->pace.is_holding)
                 sharer_push(s); /* I1 */
+        s->pace.is_parallel |= s->pace.n_open > 0;
         s->pace.n_open = s->n_messages;
         if (s->n_messages > 0)
                 s->pace.resumed_usec = io_now(s->io);

@@ -540,11 +540,19 @@ void seat_move_shares(struct seat *t) {
 void share_on_settled(struct share *sh, uint64_t n) {
         struct seat *t = sh->seat;
         struct sharer *s = t->sharer;
-        const usec_t quick_usec = t->has_priorities ? SHARER_URGENT_QUICK_USEC : SHARER_QUICK_USEC;
-        const usec_t slow_usec = t->has_priorities ? SHARER_URGENT_SLOW_USEC : SHARER_SLOW_USEC;
+        const usec_t quick_usec = sh->is_fair         ? SHARER_FAIR_QUICK_USEC
+                                  : t->has_priorities ? SHARER_URGENT_QUICK_USEC
+                                                      : SHARER_QUICK_USEC;
+        const usec_t slow_usec = sh->is_fair         ? SHARER_FAIR_SLOW_USEC
+                                 : t->has_priorities ? SHARER_URGENT_SLOW_USEC
+                                                     : SHARER_SLOW_USEC;
+        const uint32_t window_min =
+                sh->is_fair && !s->pace.is_parallel ? SHARER_FAIR_WINDOW_MIN : SHARER_WINDOW_MIN;
         uint32_t window = t->window;
         usec_t now, took;
 
+        if (sh->is_fair && sh->holdings.n_kept == 0)
+                sh->idle_usec = io_now(s->io);
         sh->n_round += n;
         if (s->config.window > 0 || s->is_stopped || sh->n_round < window)
                 return;
@@ -555,8 +563,10 @@ void share_on_settled(struct share *sh, uint64_t n) {
                 took = usec_sub(took, WINDOW_ROUND_TRIPS * session_round_trip_usec(t->session));
         if (took <= quick_usec && sh->has_run_dry)
                 window *= 2;
-        window = MIN(window, t->has_priorities ? SHARER_URGENT_WINDOW_MAX : SHARER_WINDOW_MAX);
-        for (; took > slow_usec && window > SHARER_WINDOW_MIN; took /= 2)
+        window = MIN(MAX(window, window_min),
+                     t->has_priorities || sh->is_fair ? SHARER_URGENT_WINDOW_MAX
+                                                      : SHARER_WINDOW_MAX);
+        for (; took > slow_usec && window > window_min; took /= 2)
                 window /= 2;
         sh->n_round = 0;
         sh->round_usec = now;

@@ -178,6 +178,9 @@ int share_add_parcel(struct share *sh,
         memcpy(p->runs, runs, n * sizeof(runs[0]));
         if (sh->n_round == 0 && list_is_empty(&sh->parcels))
                 sh->round_usec = io_now(s->io); /* there was nothing to be settled */
+        else if (sh->idle_usec > 0)
+                sh->round_usec += io_now(s->io) - sh->idle_usec;
+        sh->idle_usec = 0;
         parcel_enqueue(p);
         if (list_is_empty(&sh->in_ready))
                 list_append(&s->ready, &sh->in_ready); /* I6 */

@@ -35,6 +35,11 @@
 #define SHARER_URGENT_WINDOW_MAX 4096u
 #define SHARER_URGENT_QUICK_USEC (50 * USEC_PER_MSEC)
 #define SHARER_URGENT_SLOW_USEC (200 * USEC_PER_MSEC)
+/* In a fair group, every prefetched message delays the next key, so these apply. The lower minimum is only for a caller
+ * that settles its messages before it takes more. */
+#define SHARER_FAIR_WINDOW_MIN 4u
+#define SHARER_FAIR_QUICK_USEC (25 * USEC_PER_MSEC)
+#define SHARER_FAIR_SLOW_USEC (60 * USEC_PER_MSEC)
 /* Under way at a shard's leader, each for other partitions. */
 #define SHARER_FETCHES_MAX 4u
 /* Requests that settle, under way at a shard's leader; what comes then waits, and goes together. */

@@ -90,6 +90,7 @@ static const struct section sections[] = {
         { 96, job_rules_are_used, job_rules_encode, job_rules_decode },
         { 110, step_marks_are_used, step_marks_encode, step_marks_decode },
         { 111, stalls_are_used, stalls_encode, stalls_decode },
+        { 114, group_turns_are_used, group_turns_encode, group_turns_decode },
         { 117, queue_limits_are_used, queue_limits_encode, queue_limits_decode },
         { 118, snoozes_are_used, snoozes_encode, snoozes_decode },
         { 122, replacements_are_used, replacements_encode, replacements_decode },

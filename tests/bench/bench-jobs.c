@@ -8,6 +8,8 @@
  * nack:   the same, but each job is left to be retried in an hour.
  * urgent: sends N jobs of the highest priority, one at a time. Prints the median time in microseconds from
  *         when a worker has room until it has the job.
+ * turn:   4 workers with the default window take 10 ms for each job. Sends N jobs with a key of their own, one at a time.
+ *         Prints the median time in microseconds from the send to the start.
  * ready, delayed, retrying: lists N consecutive pages of 100 jobs. Prints the median time of a page.
  */
 #include <stdatomic.h>
@@ -167,6 +169,68 @@ static double measure_urgent(const struct plan *p) {
         return median(samples, p->n);
 }
 
+static void work_slowly(const struct plan *p, struct tally *t, usec_t deadline) {
+        drmq_client *c = open_client(p);
+        drmq_member *m;
+
+        check(c, drmq_member_new(c, p->group, &m));
+        check(c, drmq_member_subscribe(m, p->topic, DRMQ_FROM_BEGINNING, 0));
+        while (atomic_load(&t->n_settled) < p->n && now_monotonic_usec() < deadline) {
+                struct drmq_lease lease;
+                size_t size;
+
+                if (check(c, drmq_member_poll(m, 1, POLL_USEC)) == 0)
+                        continue;
+                if (drmq_message_value(drmq_member_message(m, 0), &size) && size == 1) {
+                        atomic_store(&t->end_usec, now_monotonic_usec());
+                        atomic_fetch_add(&t->n_settled, 1);
+                }
+                (void) usleep(10000);
+                drmq_member_lease(m, 0, &lease);
+                check(c, drmq_member_ack(m, &lease, 1));
+        }
+        check(c, drmq_member_flush(m));
+        drmq_member_free(m);
+        drmq_client_free(c);
+}
+
+static double measure_turn(const struct plan *p) {
+        const struct drmq_outgoing job = {
+                .topic = p->topic, .key = "quiet", .key_size = 5, .value = "x", .value_size = 1
+        };
+        struct tally *t =
+                mmap(NULL, sizeof(*t), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+        const usec_t deadline = now_monotonic_usec() + TIMEOUT_USEC;
+        usec_t samples[SAMPLES_MAX];
+        drmq_producer *producer;
+        drmq_client *c;
+
+        if (t == MAP_FAILED)
+                die("out of memory");
+        for (unsigned i = 0; i < 4; i++)
+                if (fork() == 0) {
+                        work_slowly(p, t, deadline);
+                        exit(EXIT_SUCCESS);
+                }
+        c = open_client(p);
+        check(c, drmq_producer_new(c, &producer));
+        for (size_t i = 0; i < p->n; i++) {
+                const usec_t begin = now_monotonic_usec();
+
+                check(c, drmq_producer_send(producer, &job));
+                check(c, drmq_producer_flush(producer));
+                while (atomic_load(&t->n_settled) <= i)
+                        if (usleep(20000) < 0 || now_monotonic_usec() > deadline)
+                                die("the job did not start in time");
+                samples[i] = atomic_load(&t->end_usec) - begin;
+        }
+        while (wait(NULL) > 0)
+                ;
+        drmq_producer_free(producer);
+        drmq_client_free(c);
+        return median(samples, p->n);
+}
+
 static double measure_list(const struct plan *p, enum drmq_job_state state) {
         struct drmq_job_cursor cursor = {};
         drmq_client *c = open_client(p);
@@ -194,6 +258,8 @@ static double measure(const struct plan *p) {
                 die("N is too large for this mode");
         if (streq(p->mode, "urgent"))
                 return measure_urgent(p);
+        if (streq(p->mode, "turn"))
+                return measure_turn(p);
         if (streq(p->mode, "ready"))
                 return measure_list(p, DRMQ_JOB_READY);
         if (streq(p->mode, "delayed"))
@@ -209,7 +275,7 @@ int main(int argc, char **argv) {
         if (argc != 6 || parse_uint64_range(argv[4], 1, UINT32_MAX, &n) < 0) {
                 (void) fprintf(
                         stderr,
-                        "Usage: bench-jobs BROKERS TOPIC GROUP N ack|nack|urgent|ready|delayed|retrying\n");
+                        "Usage: bench-jobs BROKERS TOPIC GROUP N ack|nack|urgent|turn|ready|delayed|retrying\n");
                 return 2;
         }
         printf("%.0f\n",

@@ -8,10 +8,10 @@ messages=300000
 rounds=5
 bench_begin jobs "$@"
 shift $((OPTIND - 1))
-[ $# -gt 0 ] || set -- baseline rates urgent list schedules
+[ $# -gt 0 ] || set -- baseline rates urgent fair keys list schedules
 for part; do
-        [[ $part == @(baseline|rates|urgent|list|schedules) ]] ||
-                die "unknown part $part. The parts are: baseline rates urgent list schedules"
+        [[ $part == @(baseline|rates|urgent|fair|keys|list|schedules) ]] ||
+                die "unknown part $part. The parts are: baseline rates urgent fair keys list schedules"
 done
 bench_program bench-jobs
 declare -A results
@@ -133,6 +133,48 @@ part_urgent() {
         absolute "leasing an urgent job, empty queue" empty us
         absolute "leasing an urgent job, behind a million" backlog us
         ratio "behind a million / empty queue" "<=2" backlog empty
+}
+
+# send_keys TOPIC N RUN — short jobs, whose key changes after every RUN of them.
+send_keys() {
+        drmqctl topics create "$1" --partitions 1 >/dev/null
+        awk -v n="$2" -v run="$3" 'BEGIN { for (i = 0; i < n; i++) printf "{\"key\":\"%d\",\"value\":\"k%d\"}\n", i / run, i / run }' |
+                drmq-send "$1" --json
+}
+
+start_turn() { bench-jobs "$DRMQ_BROKERS" "$1" work 15 turn; }
+keys_turn() { bench-jobs "$DRMQ_BROKERS" keys "$1" "$messages" ack && drmqctl groups reset --yes "$1" keys --to beginning >/dev/null 2>&1; }
+part_fair() {
+        start_node fair
+        { drmqctl groups alter work --fair && drmqctl groups alter limited --per-key 1; } >/dev/null 2>&1 || die "cannot alter the groups"
+        send_jobs keys "$messages" key 0 100000
+        turns "$rounds" keys_turn work limited
+        absolute "--fair, 100,000 keys" work jobs/s
+        ratio "--fair / --per-key 1" ">=0.8" work limited
+
+        send_jobs empty 0
+        send_keys backlog 1000000 1000000
+        turns "$rounds" start_turn empty backlog
+        absolute "from send to start, empty queue" empty us
+        # shellcheck disable=SC2086 # one number per round
+        figure "added by another key's million" "<=100" "$(calc "($(median ${results[backlog]}) - $(median ${results[empty]})) / 1000")" ms
+
+        send_keys shares 1000000 1000
+        bench-jobs "$DRMQ_BROKERS" shares work 1 turn >/dev/null # all keys have been read when this job starts
+        figure "1,000 keys: furthest from an equal share" "<=20" "$(drmq-recv shares -g work -n 100000 | awk '{ n[$1]++ } END {
+                for (i = 0; i < 1000; i++)
+                        if ((d = (n["k" i] - 100) ^ 2) > most) most = d
+                print sqrt(most) }')" %
+}
+
+part_keys() {
+        start_node keys
+        send_keys keys 10000000 1
+        kill_node
+        started=()
+        start_node keys
+        drmq-recv keys -g work --fair -n 10000000 >/dev/null || die "drmq-recv failed"
+        figure "--fair, ten million keys: peak memory" - "$(calc "$(memory "$node_pid" VmHWM) * 1024 / 1e6")" MB
 }
 
 list_turn() { bench-jobs "$(socket_of "$1")" "$state" work 50 "$state"; }

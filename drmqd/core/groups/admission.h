@@ -2,8 +2,8 @@
 #pragma once
 
 /*
- * The leader's part of the limit per key (state/groups/group-keys.h): it reads a group's next messages in a job, and
- * logs the hashes of their keys. One job runs at a time, and the groups take turns.
+ * The leader's part of the limit per key and of fair turns (state/groups/group-keys.h): it reads a group's next messages
+ * in a job, and logs the hashes of their keys. One job runs at a time, and the groups take turns.
  *
  *  I1  Within a priority level, messages are admitted in the order of their offsets.
  *  I2  A group is not read again until its last admission has been applied, or has failed a while ago.

@@ -38,6 +38,7 @@ struct fetch_item {
         int64_t time_ms; /* when it was begun: what is due then is sent, however long the rest takes */
         int64_t wall_ms; /* the same by the clock: what has expired then is not; 0: that is in doubt */
         bool has_crashed; /* of a receive: the worker of the previous attempt died */
+        bool is_fair;
         bool skips_empty; /* empty batches count as expired */
         bool reads_span;  /* its read goes beyond the run, to be cached (excerpts.h) */
         bool has_removed; /* the group has removed messages to report */

@@ -451,6 +451,30 @@ size_t fetch_member_n_short_runs(struct broker *b, const struct group_want *want
         return m ? (size_t) m->n_leased : 0;
 }
 
+/* A fair group keeps leasing low offsets, so the leases of a level are sent in the order of their turns instead.
+ * That also decides which ones a receive returns as surplus. */
+static struct map_node *
+next_unsent(const struct fetch *f, const struct fetch_item *item, const struct member *m) {
+        struct map_node *first = map_first(&m->unsent);
+        const unsigned level = first ? CONTAINER_OF(first, struct lease, in_unsent)->level : 0;
+        const struct lease *previous;
+
+        if (!first || !m->group->limits.is_fair)
+                return first;
+        previous = item > f->items && item[-1].read && item[-1].partition_id == item->partition_id
+                           ? group_lease(m->group, item[-1].offset)
+                           : NULL;
+        if (previous && (previous->member != m || previous->level != level))
+                previous = NULL;
+        /* The list is circular, and @first is in it. */
+        for (const struct list *i = previous ? &previous->of_member : &m->leases;; i = i->next) {
+                struct lease *l = i == &m->leases ? NULL : CONTAINER_OF(i, struct lease, of_member);
+
+                if (l && l->is_unsent && l->level == level)
+                        return &l->in_unsent;
+        }
+}
+
 bool fetch_member_item_check(struct fetch *f,
                              struct fetch_item *item,
                              struct shard **ret_shard,
@@ -475,7 +499,7 @@ bool fetch_member_item_check(struct fetch *f,
         if (f->is_superseded || !m)
                 return false;
         item->has_removed = g->unreported.n > 0 && !f->is_receive;
-        while ((n = map_first(&m->unsent))) {
+        while ((n = next_unsent(f, item, m))) {
                 struct lease *l = CONTAINER_OF(n, struct lease, in_unsent);
 
                 if (!lease_next_run(l, &item->offset, &item->last)) {
@@ -488,6 +512,7 @@ bool fetch_member_item_check(struct fetch *f,
                         item->n_snoozes = snoozes_of(g, l->first);
                         item->is_limited = group_has_concurrency(g);
                 }
+                item->is_fair = g->limits.is_fair;
                 item->n_resets = g->n_resets;
                 item->delivery = l->delivery;
                 item->n_failures = l->n_failures;
@@ -536,6 +561,7 @@ size_t fetch_member_fill_deliveries(const struct fetch *f,
                         d->last_offset = last;
                         d->delivery = item->delivery;
                         d->n_failures = item->n_failures;
+                        d->is_fair = item->is_fair;
                         d->awaits_start = item->awaits_start;
                         d->has_crashed = item->has_crashed;
                         d->n_snoozes = item->n_snoozes;

@@ -66,6 +66,8 @@ uint64_t fetch_receive_run_last(const struct lease *l, uint64_t limit) {
                             snoozes_of(l->member->group, l->first) ||
                     fetch_receive_has_crashed(next) != has_crashed)
                         break;
+                if (l->member->group->limits.is_fair && l->of_member.next != &next->of_member)
+                        break; /* another key has its turn between them */
                 l = next;
         }
         return l->last;

@@ -3,7 +3,8 @@
 
 /*
  * Fairness between retries and new messages. Every replica picks messages while it applies an entry, so a shard follows
- * these rules only after a GROUP_OP_FAIR. Before that, the lowest offset always wins.
+ * these rules only after a GROUP_OP_FAIR. Before that, the lowest offset always wins. If the keys of a group take
+ * turns, state/groups/turns.h decides the order instead.
  *
  *  I1  A "retry" is a waiting run that is ready and has a due time. Within a priority level, retries are leased in the
  *      order in which they fell due.

@@ -16,6 +16,8 @@
 #define RELEASES_MAX (UINT64_C(1) << 17)
 #define FAIR_RELEASES_MAX UINT64_C(2048)
 #define FAIR_RUNS_MAX UINT64_C(64)
+/* A key may take one turn in advance for each multiple of this by which a member's window exceeds it. */
+#define WINDOW_PER_ADVANCE 16u
 
 /* A group that was created or reset below a dead range is done with that range when it gets there. */
 static int group_skip_dead(struct group *g) {
@@ -167,7 +169,7 @@ static bool group_pick(struct group *g, struct offsets *pending, uint64_t room, 
                 return false;
 
         for (unsigned level = g->partition->priorities ? PRIORITY_LEVELS : 1; level-- > 0;) {
-                struct waiting *retry = group_first_retry(g, level);
+                struct waiting *retry = group_keys_are_fair(g) ? NULL : group_first_retry(g, level);
                 const bool has_others = g->keys ? pick_by_key(g, level, room, ret)
                                                 : pick_by_offset(g, pending, level, room, ret);
 
@@ -285,6 +287,23 @@ static int member_lease_sequences(struct member *m, uint64_t room) {
         return 0;
 }
 
+/* Leases the message whose turn it is, in one run with those after it that the turns allow. */
+static int member_lease_turns(struct member *m, uint64_t room, struct pick *pick) {
+        const unsigned n_advance = MAX(m->window / WINDOW_PER_ADVANCE, 1u) - 1;
+        struct group *g = m->group;
+        const unsigned level = priority_of(g->partition, pick->first);
+        int r = 0;
+
+        group_keys_on_taken(g, pick->first);
+        while (!pick->waiting && pick->n_held < room &&
+               group_keys_allow(g, level, pick->last + 1, n_advance) &&
+               (r = replacements_withhold(g, pick->last + 1, pick->last + 1)) == 0) {
+                group_keys_on_taken(g, ++pick->last);
+                pick->n_held++;
+        }
+        return r < 0 ? r : member_lease(m, /* pending= */ NULL, pick);
+}
+
 /* Gives a member what comes first, as far as it has room. Return: 1; 0 there is nothing; -ENOMEM. */
 static int group_serve(struct groups *gs, struct group *g, struct member *m, uint64_t n_max) {
         const uint64_t room = MIN(m->window - m->n_leased, n_max);
@@ -310,6 +329,8 @@ static int group_serve(struct groups *gs, struct group *g, struct member *m, uin
 
         if (member_takes_sequences(m))
                 r = member_lease_sequences(m, room);
+        else if (group_keys_are_fair(g))
+                r = member_lease_turns(m, room, &pick);
         else {
                 group_count_turn(g, &pick);
                 r = member_lease(m, pending, &pick);
@@ -379,7 +400,7 @@ static int group_assign(struct groups *gs, struct group *g, int64_t time_ms) {
         group_make_ready(g, time_ms, FAIR_RUNS_MAX);
         list_remove(&g->hungry);
         /* The leader admits messages even while no member has room for them. */
-        if (g->limits.per_key > 0)
+        if (g->limits.per_key > 0 || g->limits.is_fair)
                 r = group_take_new(g, delays_pending(&gs->delays, g->partition->id));
         if (r >= 0)
                 r = group_keys_update(g);

@@ -7,6 +7,7 @@
 #include "state/groups/fairness.h"
 #include "state/groups/group-internal.h"
 #include "state/groups/parked.h"
+#include "state/groups/turns.h"
 #include "state/id-table.h"
 #include "state/operation.h"
 
@@ -27,16 +28,18 @@ struct key_queue {
 
 struct admitted {
         struct id_item by_offset;
-        struct key_queue *key;    /* NULL if the message has none */
+        struct key_queue *key;    /* NULL if the message has none, or the group has no limit */
         struct map_node in_queue; /* or in key_queue.leased */
         uint8_t level;
         bool is_leased;
         bool is_placed; /* only while it is not leased */
         bool is_leasable;
+        struct turn turn[]; /* one in a fair group */
 };
 
 struct group_keys {
-        uint32_t limit;
+        uint32_t limit; /* 0: none */
+        bool is_fair;
         bool admits_delayed;  /* I1 */
         bool is_prompt;       /* I7 of queues.h */
         uint64_t delayed_end; /* the delayed offsets below it are unread or admitted */
@@ -47,6 +50,7 @@ struct group_keys {
         uint64_t n_admitted[PRIORITY_LEVELS], n_leasable[PRIORITY_LEVELS];
         uint64_t n_leased, n_blocked;
         bool is_out_of_memory;
+        struct turns turns[]; /* in a fair group, one for each level replaces the leasable set */
 };
 
 /* FNV-1a. Its weak low bits do not matter, because struct id_table mixes them. */
@@ -88,10 +92,15 @@ static bool is_ready(const struct group *g, uint64_t offset, bool may_be_retry) 
                  : !pending || !offsets_has(pending, offset);
 }
 
+static enum turn_kind turn_kind_of(const struct waiting *w) {
+        return !w ? TURN_NEW : waiting_is_retry(w) ? TURN_RETRY : TURN_RETURNED;
+}
+
 /* I2 */
 static void update_leasable(struct group *g, struct admitted *a) {
         const uint64_t offset = a->by_offset.id;
-        const bool is_leasable = a->is_placed && is_ready(g, offset, /* may_be_retry= */ false);
+        const bool is_leasable =
+                a->is_placed && is_ready(g, offset, /* may_be_retry= */ g->keys->is_fair);
         struct group_keys *k = g->keys;
 
         if (is_leasable == a->is_leasable)
@@ -99,11 +108,18 @@ static void update_leasable(struct group *g, struct admitted *a) {
         a->is_leasable = is_leasable;
         if (is_leasable) {
                 k->n_leasable[a->level]++;
-                check(k, offsets_add(&k->leasable[a->level], offset, offset));
-        } else {
-                k->n_leasable[a->level]--;
-                check(k, offsets_remove(&k->leasable[a->level], offset, offset));
+                check(k,
+                      k->is_fair ? turns_add(k->turns + a->level,
+                                             a->turn,
+                                             turn_kind_of(group_waiting(g, offset)))
+                                 : offsets_add(&k->leasable[a->level], offset, offset));
+                return;
         }
+        k->n_leasable[a->level]--;
+        if (k->is_fair)
+                turns_remove(k->turns + a->level, a->turn);
+        else
+                check(k, offsets_remove(&k->leasable[a->level], offset, offset));
 }
 
 static void set_placed(struct group *g, struct admitted *a, bool is_placed) {
@@ -190,16 +206,20 @@ static void admitted_unlink(struct group *g, struct admitted *a) {
 /* ---- Admitted messages ---- */
 
 /* The caller adds the offset to the admitted set, and balances @key, which may be NULL. Returns 0 or -ENOMEM. */
-static int admitted_new(struct group *g, uint64_t offset, unsigned level, struct key_queue *key) {
+static int
+admitted_new(struct group *g, uint64_t offset, struct parked_key id, struct key_queue *key) {
         struct group_keys *k = g->keys;
-        struct admitted *a = id_table_add(&k->messages, offset, sizeof(*a));
+        struct admitted *a = id_table_add(
+                &k->messages, offset, sizeof(*a) + (k->is_fair ? sizeof(struct turn) : 0));
 
         if (!a)
                 return -ENOMEM;
 
         a->key = key;
-        a->level = (uint8_t) level;
-        k->n_admitted[level]++;
+        a->level = (uint8_t) id.level;
+        if (k->is_fair)
+                *a->turn = (struct turn){ .offset = offset, .hash = id.hash };
+        k->n_admitted[id.level]++;
         g->groups->n_admitted++;
         admitted_link(g, a, g->n_leased > k->n_leased && group_lease(g, offset));
         return 0;
@@ -214,7 +234,7 @@ static void admitted_remove(struct group *g, struct admitted *a) {
 }
 
 static uint64_t queued_max(const struct group_keys *k) {
-        return (uint64_t) k->limit + KEY_QUEUED_EXTRA;
+        return (uint64_t) k->limit + (k->is_fair ? KEY_FAIR_QUEUED : KEY_QUEUED_EXTRA);
 }
 
 /* The key must have a queued message of that level. */
@@ -224,27 +244,27 @@ static struct admitted *last_queued(const struct key_queue *key, unsigned level)
         return CONTAINER_OF(map_find_le(&key->queue, &end), struct admitted, in_queue);
 }
 
+static int park_range(struct group_keys *k, struct parked_key id, uint64_t first, uint64_t last) {
+        return offsets_remove(&k->admitted, first, last) ?: parked_add(&k->parked, id, first, last);
+}
+
+static void park(struct group *g, struct admitted *a, uint64_t hash) {
+        const struct parked_key id = { hash, a->level };
+        const uint64_t offset = a->by_offset.id;
+
+        admitted_remove(g, a);
+        check(g->keys, park_range(g->keys, id, offset, offset));
+}
+
 static void park_excess(struct group *g, struct key_queue *key, unsigned level) {
-        struct group_keys *k = g->keys;
-
-        while (key->n_queued[level] > queued_max(k)) {
-                struct admitted *a = last_queued(key, level);
-                const uint64_t offset = a->by_offset.id;
-
-                admitted_remove(g, a);
-                check(k, offsets_remove(&k->admitted, offset, offset));
-                check(k,
-                      parked_add(&k->parked,
-                                 (struct parked_key){ key->by_hash.id, level },
-                                 offset,
-                                 offset));
-        }
+        while (key->n_queued[level] > queued_max(g->keys))
+                park(g, last_queued(key, level), key->by_hash.id);
 }
 
 static void unpark(struct group *g, struct parked_set *set, uint64_t offset) {
         struct group_keys *k = g->keys;
 
-        check(k, admitted_new(g, offset, set->key.level, id_table_find(&k->keys, set->key.hash)));
+        check(k, admitted_new(g, offset, set->key, id_table_find(&k->keys, set->key.hash)));
         check(k, offsets_add(&k->admitted, offset, offset));
         check(k, parked_take(&k->parked, set, offset));
 }
@@ -280,9 +300,22 @@ static void key_balance(struct group *g, struct key_queue *key) {
                 key_place(g, key);
 }
 
+/* Unparks a message to replace @a, which is about to leave its lane. A limit leaves that to key_balance(). */
+static void lane_refill(struct group *g, const struct admitted *a) {
+        const struct turn_lane *lane = g->keys->is_fair && !a->key ? a->turn->lane : NULL;
+        struct parked_set *set;
+
+        if (!lane || lane->kind != TURN_NEW || lane->n_messages != KEY_FAIR_QUEUED)
+                return;
+        set = parked_find(&g->keys->parked, (struct parked_key){ a->turn->hash, a->level });
+        if (set)
+                unpark(g, set, offsets_next(&set->offsets, 0));
+}
+
 static void admitted_free(struct group *g, struct admitted *a) {
         struct key_queue *key = a->key;
 
+        lane_refill(g, a);
         admitted_remove(g, a);
         key_balance(g, key);
 }
@@ -292,11 +325,14 @@ static void admitted_drop_key(struct group *g, struct admitted *a) {
 
         admitted_unlink(g, a);
         a->key = NULL;
+        if (g->keys->is_fair)
+                a->turn->hash = KEY_HASH_NONE;
         admitted_link(g, a, a->is_leased);
         key_balance(g, key);
 }
 
 static void admitted_move(struct group *g, struct admitted *a, bool is_leased) {
+        lane_refill(g, a);
         admitted_unlink(g, a);
         admitted_link(g, a, is_leased);
         key_balance(g, a->key);
@@ -304,6 +340,10 @@ static void admitted_move(struct group *g, struct admitted *a, bool is_leased) {
 
 static void admitted_return(struct group *g, struct admitted *a) {
         admitted_move(g, a, /* is_leased= */ false);
+}
+
+static void admitted_balance(struct group *g, struct admitted *a) {
+        key_balance(g, a->key);
 }
 
 /* Calls @visit for each admitted message from @first to @last. It may free that message. */
@@ -325,14 +365,41 @@ static void for_each_admitted(struct group *g,
         }
 }
 
+/* Like admit_run(), for messages of a fair group that need no place. Only new ones are parked. */
+static int admit_to_lane(struct group *g, struct parked_key id, uint64_t first, uint64_t end) {
+        struct group_keys *k = g->keys;
+        int r = 0;
+
+        for (uint64_t next; r >= 0 && first < end; first = next) {
+                struct turn *last = turns_last_new(k->turns + id.level, id.hash, KEY_FAIR_QUEUED);
+                const uint64_t new_end =
+                        last ? offsets_next_gap(&g->ready[id.level], first) : first;
+
+                if (last && new_end > first && last->offset < first) {
+                        next = MIN(end, new_end);
+                        r = park_range(k, id, first, next - 1);
+                        continue;
+                }
+                next = first + 1;
+                r = admitted_new(g, first, id, /* key= */ NULL);
+                if (last && new_end > first)
+                        park(g, id_table_find(&k->messages, last->offset), id.hash);
+        }
+        return r;
+}
+
 /* Admits the offsets from @first up to, but not including, @end. The caller has moved them from the unread set to the
  * admitted set. Returns 0 or -ENOMEM. */
 static int
 admit_run(struct group *g, struct parked_key id, uint64_t first, uint64_t end, bool may_park) {
         struct group_keys *k = g->keys;
-        struct key_queue *key = id.hash == KEY_HASH_NONE ? NULL : id_table_find(&k->keys, id.hash);
+        const bool needs_place = k->limit > 0 && id.hash != KEY_HASH_NONE;
+        struct key_queue *key = needs_place ? id_table_find(&k->keys, id.hash) : NULL;
 
-        if (!key && id.hash != KEY_HASH_NONE) {
+        if (k->is_fair && !needs_place && !k->admits_delayed &&
+            (may_park || parked_find(&k->parked, id)))
+                return admit_to_lane(g, id, first, end);
+        if (!key && needs_place) {
                 key = id_table_add(&k->keys, id.hash, sizeof(*key));
                 if (!key)
                         return -ENOMEM;
@@ -342,9 +409,8 @@ admit_run(struct group *g, struct parked_key id, uint64_t first, uint64_t end, b
         for (; first < end; first++) {
                 if (key && may_park && key->n_queued[id.level] == queued_max(k) &&
                     g->n_leased == k->n_leased && last_queued(key, id.level)->by_offset.id < first)
-                        return offsets_remove(&k->admitted, first, end - 1)
-                                       ?: parked_add(&k->parked, id, first, end - 1);
-                if (admitted_new(g, first, id.level, key) < 0)
+                        return park_range(k, id, first, end - 1);
+                if (admitted_new(g, first, id, key) < 0)
                         return -ENOMEM;
                 if (key && may_park)
                         park_excess(g, key, id.level);
@@ -549,6 +615,8 @@ void group_keys_on_taken(struct group *g, uint64_t offset) {
         a = g->keys ? id_table_find(&g->keys->messages, offset) : NULL;
         if (!a)
                 return;
+        if (g->keys->is_fair && !BUG(KEEP_TURN))
+                turns_charge(g->keys->turns + a->level, a->turn);
         admitted_move(g, a, /* is_leased= */ true);
         notify_leader(g);
 }
@@ -579,6 +647,19 @@ void group_keys_on_finished(struct group *g, uint64_t first, uint64_t last) {
                 check(k, offsets_remove(&k->unread[level], first, last));
 }
 
+void member_sort_leases(struct member *m) {
+        if (!group_keys_are_fair(m->group) || m->n_leased < 2)
+                return;
+        MAP_FOREACH(&m->group->leases, n) {
+                struct lease *l = CONTAINER_OF(n, struct lease, by_offset);
+
+                if (l->member == m) {
+                        list_remove(&l->of_member);
+                        list_append(&m->leases, &l->of_member);
+                }
+        }
+}
+
 void group_keys_free(struct group *g) {
         struct group_keys *k = g->keys;
 
@@ -593,6 +674,8 @@ void group_keys_free(struct group *g) {
         for (unsigned level = 0; level < PRIORITY_LEVELS; level++) {
                 offsets_done(&k->unread[level]);
                 offsets_done(&k->leasable[level]);
+                if (k->is_fair)
+                        turns_done(k->turns + level);
         }
         list_remove(&g->keyed);
         list_remove(&g->unread);
@@ -609,8 +692,9 @@ static void add_delayed(struct group *g) {
 }
 
 /* Starts with everything unread that the group has in flight. Returns 0 or -ENOMEM. */
-static int group_keys_new(struct group *g, uint32_t limit, bool admits_delayed) {
-        struct group_keys *k = new0(struct group_keys, 1);
+static int group_keys_new(struct group *g, uint32_t limit, bool admits_delayed, bool is_fair) {
+        struct group_keys *k =
+                mem_alloc0(sizeof(*k) + (is_fair ? PRIORITY_LEVELS * sizeof(struct turns) : 0));
 
         if (!k)
                 return -ENOMEM;
@@ -619,6 +703,7 @@ static int group_keys_new(struct group *g, uint32_t limit, bool admits_delayed) 
         list_append(&g->partition->keyed_groups, &g->keyed);
         notify_leader(g);
         k->limit = limit;
+        k->is_fair = is_fair;
         k->admits_delayed = admits_delayed;
         k->is_prompt = g->queue.is_prompt;
         offsets_init(&k->admitted);
@@ -626,6 +711,8 @@ static int group_keys_new(struct group *g, uint32_t limit, bool admits_delayed) 
         for (unsigned level = 0; level < PRIORITY_LEVELS; level++) {
                 offsets_init(&k->unread[level]);
                 offsets_init(&k->leasable[level]);
+                if (is_fair)
+                        turns_init(k->turns + level);
                 check(k, offsets_add_all(&k->unread[level], &g->ready[level]));
         }
         MAP_FOREACH(&g->leases, n) {
@@ -648,13 +735,14 @@ int group_keys_update(struct group *g) {
         const bool admits_delayed = g->queue.is_fifo && g->queue.is_exact;
         struct group_keys *k = g->keys;
 
-        if (limit == 0) {
+        if (limit == 0 && !g->limits.is_fair) {
                 group_keys_free(g);
                 return 0;
         }
-        if (!k || k->admits_delayed != admits_delayed) {
+        if (!k || k->admits_delayed != admits_delayed || k->is_fair != g->limits.is_fair ||
+            (k->limit == 0) != (limit == 0)) {
                 group_keys_free(g);
-                return group_keys_new(g, limit, admits_delayed);
+                return group_keys_new(g, limit, admits_delayed, g->limits.is_fair);
         }
 
         add_delayed(g);
@@ -662,9 +750,8 @@ int group_keys_update(struct group *g) {
         if (k->limit != limit || k->is_prompt != g->queue.is_prompt) {
                 k->is_prompt = g->queue.is_prompt;
                 k->limit = limit;
-                for (struct key_queue *key = id_table_next(&k->keys, NULL); key;
-                     key = id_table_next(&k->keys, &key->by_hash))
-                        key_balance(g, key);
+                /* The order of the turns depends on this order, so it must not be that of a hash table. */
+                for_each_admitted(g, 0, OFFSET_MAX, admitted_balance);
         }
         return k->is_out_of_memory ? -ENOMEM : 0;
 }
@@ -672,7 +759,7 @@ int group_keys_update(struct group *g) {
 /* ---- Queries ---- */
 
 bool group_keys_have_unread_leases(const struct group *g) {
-        return g->keys && g->n_leased > g->keys->n_leased;
+        return g->keys && g->keys->limit > 0 && g->n_leased > g->keys->n_leased;
 }
 
 uint64_t group_keys_n_leasable(const struct group *g) {
@@ -689,12 +776,29 @@ bool group_keys_have_place(const struct group *g, uint64_t offset) {
         return a ? a->is_placed : !g->keys;
 }
 
+bool group_keys_are_fair(const struct group *g) {
+        return g->keys && g->keys->is_fair;
+}
+
+bool group_keys_allow(const struct group *g, unsigned level, uint64_t offset, unsigned n_advance) {
+        const struct admitted *a = id_table_find(&g->keys->messages, offset);
+
+        return a && a->level == level && turns_allow(g->keys->turns + level, a->turn, n_advance);
+}
+
 bool group_keys_next_run(const struct group *g,
                          unsigned level,
                          uint64_t *ret_first,
                          uint64_t *ret_last) {
         struct group_keys *k = g->keys;
 
+        if (k->is_fair) {
+                const struct turn *x = turns_first(k->turns + level);
+
+                if (x)
+                        *ret_first = *ret_last = x->offset;
+                return x;
+        }
         if (k->n_leasable[level] == 0)
                 return false;
         *ret_first = offsets_next(&k->leasable[level], g->first_offset);
@@ -748,23 +852,37 @@ static uint64_t room_to_admit(const struct group *g, unsigned level) {
         uint64_t n_max = n_total < SHARD_ADMITTED_MAX ? GROUP_ADMITTED_MAX : GROUP_ADMITTED_MIN;
 
         if (n_total < SHARD_WAITING_KEYS_MAX)
-                n_max += (g->n_failed + g->n_leased) * WAITING_KEY_ROOM;
+                n_max += (g->n_failed + g->n_leased) * (g->keys->limit > 0 ? WAITING_KEY_ROOM : 1);
         return n_max - MIN(n_max, g->keys->n_admitted[level] + g->keys->parked.n_chunks[level]);
 }
 
-uint64_t group_keys_n_wanted(const struct group *g, unsigned level) {
-        const uint64_t n_enough = MAX(LEASABLE_MIN, g->n_leased);
+/* A key gets turns only once it has been read, so a fair group reads as far ahead as it can. It does that in large steps,
+ * and leaves half of the shard's room to groups that lack leasable messages. */
+static uint64_t n_to_read_ahead(const struct group *g, unsigned level) {
+        const uint64_t room = room_to_admit(g, level);
 
-        if (!has_unread(g, level) ||
-            (g->keys->n_leasable[level] >= n_enough && !group_keys_have_unread_leases(g)))
+        return g->keys->is_fair && room >= LEASABLE_MIN &&
+                               g->groups->n_admitted < SHARD_ADMITTED_MAX / 2
+                       ? room
+                       : 0;
+}
+
+uint64_t group_keys_n_wanted(const struct group *g, unsigned level) {
+        const uint64_t n_enough = MAX(LEASABLE_MIN, g->n_leased) +
+                                  (group_keys_are_fair(g) ? g->n_waiting[WAITING_READY] : 0);
+
+        if (!has_unread(g, level))
                 return 0;
+        if (g->keys->n_leasable[level] >= n_enough && !group_keys_have_unread_leases(g))
+                return n_to_read_ahead(g, level);
         /* The steps grow while the leader reads through a backlog. */
         return MIN(MAX(n_enough, g->keys->parked.n_messages), room_to_admit(g, level));
 }
 
 static bool is_stalled(const struct group *g, unsigned level) {
         return has_unread(g, level) && (g->keys->n_blocked > 0 || g->n_failed > 0) &&
-               room_to_admit(g, level) == 0;
+               room_to_admit(g, level) == 0 &&
+               !(g->keys->is_fair && g->keys->n_leasable[level] > 0);
 }
 
 bool group_keys_are_stalled(const struct group *g) {
@@ -775,7 +893,9 @@ bool group_keys_are_stalled(const struct group *g) {
 }
 
 uint64_t group_keys_n_blocked(const struct group *g) {
-        return g->keys ? g->keys->n_blocked + g->keys->parked.n_messages : 0;
+        const struct group_keys *k = g->keys;
+
+        return k && k->limit > 0 ? k->n_blocked + k->parked.n_messages - k->parked.n_keyless : 0;
 }
 
 bool group_keys_are_held(const struct group *g, uint64_t first, uint64_t last) {
@@ -820,7 +940,7 @@ bool group_keys_find_blocker(const struct group *g, uint64_t offset, uint64_t *r
         const struct parked_set *set = k ? parked_find_offset(&k->parked, offset) : NULL;
         const unsigned level = priority_of(g->partition, offset);
 
-        if (set) {
+        if (set && k->limit > 0 && set->key.hash != KEY_HASH_NONE) {
                 *ret_blocker = key_first_placed(id_table_find(&k->keys, set->key.hash));
                 return true;
         }
@@ -838,23 +958,30 @@ bool group_keys_find_blocker(const struct group *g, uint64_t offset, uint64_t *r
 
 /* ---- Checkpoint ---- */
 
-static uint64_t count_groups(const struct state *s) {
+/* Returns the keys of a group in groups.by_id if they are of that kind, or NULL. */
+static struct group_keys *keys_of(const struct map_node *n, bool is_fair) {
+        struct group_keys *k = CONTAINER_OF(n, struct group, by_id)->keys;
+
+        return k && k->is_fair == is_fair ? k : NULL;
+}
+
+static uint64_t count_groups(const struct state *s, bool is_fair) {
         uint64_t n_groups = 0;
 
         MAP_FOREACH(&s->groups.by_id, n)
-                n_groups += !!CONTAINER_OF(n, struct group, by_id)->keys;
+                n_groups += !!keys_of(n, is_fair);
         return n_groups;
 }
 
 bool group_keys_are_used(const struct state *s) {
-        return count_groups(s) > 0;
+        return count_groups(s, /* is_fair= */ false) > 0;
 }
 
-void group_keys_encode(const struct state *s, struct byte_writer *w) {
-        byte_writer_uleb(w, count_groups(s));
+static void encode_groups(const struct state *s, bool is_fair, struct byte_writer *w) {
+        byte_writer_uleb(w, count_groups(s, is_fair));
         MAP_FOREACH(&s->groups.by_id, n) {
                 const struct group *g = CONTAINER_OF(n, struct group, by_id);
-                struct group_keys *k = g->keys;
+                struct group_keys *k = keys_of(n, is_fair);
 
                 if (!k)
                         continue;
@@ -866,12 +993,19 @@ void group_keys_encode(const struct state *s, struct byte_writer *w) {
                 for (uint64_t at = 0; (at = offsets_next(&k->admitted, at)) != UINT64_MAX; at++) {
                         const struct admitted *a = id_table_find(&k->messages, at);
 
-                        byte_writer_le64(w, a->key ? a->key->by_hash.id : KEY_HASH_NONE);
+                        byte_writer_le64(w,
+                                         is_fair  ? a->turn->hash
+                                         : a->key ? a->key->by_hash.id
+                                                  : KEY_HASH_NONE);
                 }
         }
 }
 
-static int decode_group(struct state *s, struct byte_reader *b) {
+void group_keys_encode(const struct state *s, struct byte_writer *w) {
+        encode_groups(s, /* is_fair= */ false, w);
+}
+
+static int decode_group(struct state *s, bool is_fair, struct byte_reader *b) {
         struct group *g = groups_find_id(&s->groups, byte_reader_uleb(b));
         const uint64_t stored = byte_reader_uleb(b),
                        limit = stored & ~(LIMIT_ADMITS_DELAYED | LIMIT_IS_PROMPT);
@@ -879,9 +1013,9 @@ static int decode_group(struct state *s, struct byte_reader *b) {
         int r;
 
         offsets_init(&admitted);
-        if (!g || g->keys || limit == 0 || limit > UINT32_MAX)
+        if (!g || g->keys || (limit == 0 && !is_fair) || limit > UINT32_MAX)
                 return -EBADMSG;
-        r = group_keys_new(g, (uint32_t) limit, stored & LIMIT_ADMITS_DELAYED);
+        r = group_keys_new(g, (uint32_t) limit, stored & LIMIT_ADMITS_DELAYED, is_fair);
         if (r >= 0)
                 r = offsets_decode(&admitted, g->first_offset, g->next_offset, b);
         if (r < 0)
@@ -906,15 +1040,15 @@ int group_keys_decode(struct state *s, struct byte_reader *b) {
         int r = 0;
 
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
-                r = decode_group(s, b);
+                r = decode_group(s, /* is_fair= */ false, b);
         return r;
 }
 
-static uint64_t count_parked_sets(const struct state *s) {
+static uint64_t count_parked_sets(const struct state *s, bool is_fair) {
         uint64_t n_sets = 0;
 
         MAP_FOREACH(&s->groups.by_id, n) {
-                const struct group_keys *k = CONTAINER_OF(n, struct group, by_id)->keys;
+                const struct group_keys *k = keys_of(n, is_fair);
 
                 n_sets += k ? k->parked.sets.n_nodes : 0;
         }
@@ -922,15 +1056,15 @@ static uint64_t count_parked_sets(const struct state *s) {
 }
 
 bool group_parked_are_used(const struct state *s) {
-        return count_parked_sets(s) > 0;
+        return count_parked_sets(s, /* is_fair= */ false) > 0;
 }
 
-void group_parked_encode(const struct state *s, struct byte_writer *w) {
-        byte_writer_uleb(w, count_parked_sets(s));
+static void encode_parked(const struct state *s, bool is_fair, struct byte_writer *w) {
+        byte_writer_uleb(w, count_parked_sets(s, is_fair));
         MAP_FOREACH(&s->groups.by_id, n) {
                 const struct group *g = CONTAINER_OF(n, struct group, by_id);
 
-                if (!g->keys)
+                if (!keys_of(n, is_fair))
                         continue;
                 MAP_FOREACH(&g->keys->parked.sets, i) {
                         struct parked_set *set = CONTAINER_OF(i, struct parked_set, by_key);
@@ -943,16 +1077,32 @@ void group_parked_encode(const struct state *s, struct byte_writer *w) {
         }
 }
 
+void group_parked_encode(const struct state *s, struct byte_writer *w) {
+        encode_parked(s, /* is_fair= */ false, w);
+}
+
+/* I5. Returns the offset after which a key may have parked messages, or UINT64_MAX. */
+static uint64_t parks_after(const struct group_keys *k, struct parked_key id) {
+        const struct key_queue *key = id_table_find(&k->keys, id.hash);
+        const struct turn *last =
+                k->is_fair ? turns_last_new(k->turns + id.level, id.hash, KEY_FAIR_QUEUED) : NULL;
+
+        if (!key)
+                return last ? last->offset : UINT64_MAX;
+        return key->n_queued[id.level] < queued_max(k) - k->limit
+                       ? UINT64_MAX
+                       : last_queued(key, id.level)->by_offset.id;
+}
+
 static int decode_parked_set(struct state *s, struct byte_reader *b) {
         const struct group *g = groups_find_id(&s->groups, byte_reader_uleb(b));
         const uint64_t hash = byte_reader_le64(b);
         const struct parked_key id = { hash, byte_reader_u8(b) };
-        const struct key_queue *key = g && g->keys ? id_table_find(&g->keys->keys, hash) : NULL;
         _cleanup_(offsets_done) struct offsets set;
         int r;
 
         offsets_init(&set);
-        if (!key || id.level >= PRIORITY_LEVELS || key->n_queued[id.level] < KEY_QUEUED_EXTRA)
+        if (!g || !g->keys || id.level >= PRIORITY_LEVELS)
                 return -EBADMSG;
         r = offsets_decode(&set, g->first_offset, g->next_offset, b);
         for (uint64_t at = 0, end; r >= 0 && (at = offsets_next(&set, at)) != UINT64_MAX;
@@ -960,8 +1110,7 @@ static int decode_parked_set(struct state *s, struct byte_reader *b) {
                 struct offsets *unread = &g->keys->unread[id.level];
 
                 end = offsets_next_gap(&set, at);
-                if (offsets_count(unread, at, end - 1) != end - at ||
-                    at < last_queued(key, id.level)->by_offset.id)
+                if (offsets_count(unread, at, end - 1) != end - at || at < parks_after(g->keys, id))
                         return -EBADMSG; /* I5 */
                 r = offsets_remove(unread, at, end - 1)
                             ?: parked_add(&g->keys->parked, id, at, end - 1);
@@ -974,5 +1123,42 @@ int group_parked_decode(struct state *s, struct byte_reader *b) {
 
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
                 r = decode_parked_set(s, b);
+        return r;
+}
+
+bool group_turns_are_used(const struct state *s) {
+        return count_groups(s, /* is_fair= */ true) > 0;
+}
+
+void group_turns_encode(const struct state *s, struct byte_writer *w) {
+        encode_groups(s, /* is_fair= */ true, w);
+        encode_parked(s, /* is_fair= */ true, w);
+        MAP_FOREACH(&s->groups.by_id, n) {
+                const struct group_keys *k = keys_of(n, /* is_fair= */ true);
+
+                for (unsigned level = 0; k && level < PRIORITY_LEVELS; level++)
+                        turns_encode(k->turns + level, w);
+        }
+}
+
+static struct turn *find_turn(void *messages, uint64_t offset) {
+        struct admitted *a = id_table_find(messages, offset);
+
+        return a ? a->turn : NULL;
+}
+
+int group_turns_decode(struct state *s, struct byte_reader *b) {
+        int r = 0;
+
+        for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
+                r = decode_group(s, /* is_fair= */ true, b);
+        if (r >= 0)
+                r = group_parked_decode(s, b);
+        MAP_FOREACH(&s->groups.by_id, n) {
+                struct group_keys *k = keys_of(n, /* is_fair= */ true);
+
+                for (unsigned level = 0; r >= 0 && k && level < PRIORITY_LEVELS; level++)
+                        r = turns_decode(k->turns + level, b, find_turn, &k->messages);
+        }
         return r;
 }

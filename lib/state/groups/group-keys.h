@@ -16,6 +16,10 @@
  * Only the front of a long queue is kept message by message. The rest is "parked" (state/groups/parked.h), which changes
  * nothing but the memory that it takes, so the leader can read past it to the messages of other keys.
  *
+ * A fair group has keys even without a limit, and leases in the order of state/groups/turns.h, which includes its retries.
+ * Its messages that need no place are parked behind the first KEY_FAIR_QUEUED new ones of their key, and are not blocked.
+ * I3 holds for it only with a limit, and its checkpoint also stores the order of the turns.
+ *
  *  I1  An unfinished offset below the group's next offset is either unread or admitted, unless its own delay
  *      has not passed. Then it is neither, except in an exact FIFO queue (I5 of queues.h).
  *  I2  An admitted offset is "leasable" if and only if it has a place, and is ready or in a waiting run that
@@ -38,6 +42,8 @@
 #define KEY_HASH_NONE UINT64_C(0)
 /* A key queues this many messages of a level, in addition to its limit. All replicas must agree on it. */
 #define KEY_QUEUED_EXTRA 64u
+/* A fair group uses this number instead, so that it has room for more keys. */
+#define KEY_FAIR_QUEUED 8u
 /* The leader admits at most this many unfinished messages of each priority level of a group. A chunk of parked
  * messages counts as one. */
 #define GROUP_ADMITTED_MAX 65536u
@@ -92,11 +98,16 @@ bool group_keys_find_blocker(const struct group *g, uint64_t offset, uint64_t *r
 int group_keys_update(struct group *g);
 /* Forgets all keys. group_keys_update() starts again. */
 void group_keys_free(struct group *g);
+/* Call it before returning all leases of a member. Their order affects the turns, but is in no checkpoint. */
+void member_sort_leases(struct member *m);
 /* I3 */
 bool group_keys_have_unread_leases(const struct group *g);
 /* Whether the limit allows a lease of this unleased message. */
 bool group_keys_have_place(const struct group *g, uint64_t offset);
-/* Finds the first run of leasable offsets of a level. Returns false if there is none. */
+bool group_keys_are_fair(const struct group *g);
+/* Whether a fair group may add this message to a run of new messages of @level. See turns_allow(). */
+bool group_keys_allow(const struct group *g, unsigned level, uint64_t offset, unsigned n_advance);
+/* Finds the first run of leasable offsets of a level, or the message whose turn it is. Returns false if there is none. */
 bool group_keys_next_run(const struct group *g,
                          unsigned level,
                          uint64_t *ret_first,
@@ -122,3 +133,7 @@ int group_keys_decode(struct state *s, struct byte_reader *b);
 bool group_parked_are_used(const struct state *s);
 void group_parked_encode(const struct state *s, struct byte_writer *w);
 int group_parked_decode(struct state *s, struct byte_reader *b);
+/* The section of fair groups, which both of those leave out. */
+bool group_turns_are_used(const struct state *s);
+void group_turns_encode(const struct state *s, struct byte_writer *w);
+int group_turns_decode(struct state *s, struct byte_reader *b);

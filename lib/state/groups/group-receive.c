@@ -29,7 +29,8 @@ uint64_t group_n_leasable(struct group *g) {
         if (g->keys)
                 return group_keys_have_unread_leases(g)
                                ? 0
-                               : group_keys_n_leasable(g) + (has_retry(g) ? n : 0);
+                               : group_keys_n_leasable(g) +
+                                         (!group_keys_are_fair(g) && has_retry(g) ? n : 0);
 
         for (unsigned level = 0; level < PRIORITY_LEVELS; level++) {
                 first = offsets_next(&g->ready[level], g->first_offset);

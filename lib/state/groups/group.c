@@ -974,6 +974,7 @@ static int group_leave(struct group *g, struct member *m, enum group_leave how, 
         int r = 0;
 
         m->window = 0;
+        member_sort_leases(m);
         if (l && how == LEAVE_DEPARTED) {
                 m->has_departed = true;
                 member_check_turn(m);

@@ -25,6 +25,12 @@ static void set_on_changed(struct parked *p, struct parked_set *set, uint64_t n_
         mem_free(set);
 }
 
+/* @n wraps around to subtract. */
+static void count(struct parked *p, struct parked_key key, uint64_t n) {
+        p->n_messages += n;
+        p->n_keyless += key.hash == 0 ? n : 0;
+}
+
 static int set_remove(struct parked *p, struct parked_set *set, uint64_t first, uint64_t last) {
         const uint64_t n_before = set->offsets.chunks.n_nodes;
         const int r = offsets_remove(&set->offsets, first, last);
@@ -78,24 +84,29 @@ int parked_add(struct parked *p, struct parked_key key, uint64_t first, uint64_t
         n_before = set->offsets.chunks.n_nodes;
         r = offsets_add(&set->offsets, first, last);
         set_on_changed(p, set, n_before);
-        p->n_messages += last - first + 1;
+        count(p, key, last - first + 1);
         return r < 0 ? r : offsets_add(&p->all, first, last);
 }
 
 int parked_take(struct parked *p, struct parked_set *set, uint64_t offset) {
-        p->n_messages--;
+        count(p, set->key, -UINT64_C(1));
         return set_remove(p, set, offset, offset) ?: offsets_remove(&p->all, offset, offset);
 }
 
 int parked_remove(struct parked *p, uint64_t first, uint64_t last) {
-        const uint64_t n_removed = offsets_count(&p->all, first, last);
+        uint64_t n_left = offsets_count(&p->all, first, last);
 
-        if (n_removed == 0)
+        if (n_left == 0)
                 return 0;
-        p->n_messages -= n_removed;
-        MAP_FOREACH(&p->sets, n)
-                if (offsets_next(&set_of(n)->offsets, first) <= last &&
-                    set_remove(p, set_of(n), first, last) < 0)
+        MAP_FOREACH(&p->sets, i) {
+                const uint64_t n = offsets_count(&set_of(i)->offsets, first, last);
+
+                count(p, set_of(i)->key, -n);
+                if (n > 0 && set_remove(p, set_of(i), first, last) < 0)
                         return -ENOMEM;
+                n_left -= n;
+                if (n_left == 0)
+                        break;
+        }
         return offsets_remove(&p->all, first, last);
 }

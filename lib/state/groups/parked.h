@@ -25,6 +25,7 @@ struct parked {
         struct map sets;
         struct offsets all;
         uint64_t n_messages;
+        uint64_t n_keyless;                 /* those of them with the hash 0 */
         uint64_t n_chunks[PRIORITY_LEVELS]; /* each takes about the memory of a queued message */
         uint64_t *shard_total;              /* the chunks are also counted here */
 };

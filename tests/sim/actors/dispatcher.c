@@ -22,7 +22,7 @@
 #define LONG_MS (INT64_C(3600) * 1000)
 
 /* The keys of enum drmq_group_key. */
-enum { LEASE, TRIES, BACKOFF, BREAKER, PER_KEY, RATE, CONCURRENCY, N_SETTINGS };
+enum { LEASE, TRIES, BACKOFF, BREAKER, PER_KEY, RATE, CONCURRENCY, FAIR, N_SETTINGS };
 
 enum stage { CREATE, LOOK_UP, LIMIT_FIRST, LIMIT_SECOND, SCHEDULE, WORK, UNSCHEDULE, DRAIN };
 
@@ -241,6 +241,7 @@ static void limit(struct control *c, unsigned group) {
         rows[BACKOFF].value = 50;
         rows[BACKOFF].second = 1000;
         rows[PER_KEY].value = (uint32_t) random_below(&d->random, 3);
+        rows[FAIR].value = (uint32_t) random_below(&d->random, 2);
         rows[RATE].value = d->rates[group];
         rows[RATE].second = d->rates[group] > 0 ? 1000 : 0;
         rows[CONCURRENCY].value = 2 * (uint32_t) random_below(&d->random, 3);

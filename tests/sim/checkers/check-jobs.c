@@ -48,6 +48,9 @@ struct progress {
         bool is_new;       /* the last operation, or the end of the entry, assigned that lease */
         bool is_received;  /* under that lease */
         bool is_done, may_be_acked, has_letter;
+        bool was_waiting; /* before that operation, for another delivery */
+        uint32_t
+                overtaken_by; /* a bit for each key that has had a turn since the job's key had one */
 };
 
 struct letter {
@@ -341,6 +344,35 @@ static void check_lease(const struct view *v, uint64_t offset, uint64_t n_leased
         check_priority(v, offset);
 }
 
+/* While a new job can be leased in a fair group, no other key has two turns in a row before its key has one. */
+static void check_turns(const struct view *v, uint64_t offset) {
+        struct progress *p = v->m->jobs + offset;
+        const struct job *jobs = v->c->jobs;
+        uint32_t once = p->overtaken_by, twice = 0;
+
+        p->overtaken_by = 0;
+        if (!v->g->limits.is_fair || !group_keys_are_fair(v->g) || v->g->limits.per_key > 0 ||
+            group_count_ready(v->g, offset, offset) == 0 || !is_eligible(v, offset))
+                return;
+        for (uint64_t at = v->g->first_offset; at < v->c->progress.next_offset; at++) {
+                const uint32_t bit = UINT32_C(1) << jobs[at].key % 32;
+
+                if (!v->m->jobs[at].is_new || v->m->jobs[at].was_waiting ||
+                    jobs[at].level != jobs[offset].level)
+                        continue;
+                /* A job that the leader cannot read has no key. */
+                if (jobs[at].key == jobs[offset].key || is_foreign(v->c, v->number, at) ||
+                    jobs[at].may_expire)
+                        return;
+                checked(v->c, "turns");
+                twice |= once & bit;
+                once |= bit;
+        }
+        p->overtaken_by = once;
+        if (twice != 0)
+                violation(v->c, "turns", v->number, offset, "another key has had two turns");
+}
+
 static void add_credit(struct group_model *m, int64_t credit) {
         m->credit = MIN(m->credit + credit, TOKEN + (int64_t) GROUP_BURST_MS * m->rate);
 }
@@ -395,6 +427,10 @@ static void follow_group(const struct view *v) {
         for (uint64_t at = *first; at < end; at++)
                 if (v->m->jobs[at].is_new)
                         check_lease(v, at, n_leased);
+                else
+                        check_turns(v, at);
+        for (uint64_t at = *first; at < end; at++)
+                v->m->jobs[at].was_waiting = group_waiting(v->g, at);
 }
 
 /* ---- Reports ---- */

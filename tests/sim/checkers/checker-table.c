@@ -11,6 +11,7 @@ static const struct sim_checker checkers[] = {
         /* check-jobs.h */
         { "priority", "job-restarts", false },
         { "per-key", "job-restarts", false },
+        { "turns", "job-restarts", false },
         { "state", "job-restarts", false },
         { "rate", "job-restarts", false },
         { "concurrency", "job-restarts", false },

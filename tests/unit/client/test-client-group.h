@@ -73,7 +73,8 @@ static struct {
         unsigned n_messages_max; /* in one answer; 0: no bound */
         const char *why_paused;  /* NULL: they are not */
         bool adds_excerpts;      /* each batch follows an excerpt of its own end */
-        uint64_t urgent_offset;  /* the batch that begins here has a priority; 0: none has */
+        bool is_fair;
+        uint64_t urgent_offset; /* the batch that begins here has a priority; 0: none has */
 } world;
 
 static inline struct node_group *group_find(uint64_t partition_id) {
@@ -192,6 +193,7 @@ group_collect(struct node_group *g, struct group_member *m, struct group_answer 
                         d->n_resets = g->n_resets;
                         d->first_offset = d->last_offset = o;
                         d->delivery = x->delivery;
+                        d->is_fair = world.is_fair;
                         d->n_failures = x->n_failures;
                         a->pointers[a->n++] = d;
                 }

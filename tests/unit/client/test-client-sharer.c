@@ -273,6 +273,29 @@ TEST(who_is_slow_takes_little) {
         run_end(&t);
 }
 
+TEST(a_member_of_a_fair_group_prefetches_little_unless_it_works_in_parallel) {
+        struct run t;
+
+        run_begin(&t, 4, NULL);
+        world.is_fair = true;
+        (void) group_fill(&t.topic->partitions[0], 300, CODEC_NONE);
+        ASSERT_EQ(run_subscribe(&t, "t", CONSUMER_FROM_BEGINNING, 0), 1);
+        for (unsigned i = 0; i < 100; i++) {
+                struct sharer_run run;
+
+                while (sharer_take(t.sharer, 1) == 0)
+                        scene_run(&t.scene, USEC_PER_MSEC);
+                scene_run(&t.scene, 10 * USEC_PER_MSEC);
+                sharer_token(t.sharer, 0, &run);
+                if (i % 50 == 49)
+                        ASSERT_EQ(group_find(run.partition_id)->members[0].window,
+                                  i < 50 ? SHARER_FAIR_WINDOW_MIN : SHARER_WINDOW_MIN);
+                if (i != 50)
+                        ASSERT_OK(sharer_settle(t.sharer, &run, SETTLE_ACK, 0));
+        }
+        run_end(&t);
+}
+
 TEST(an_urgent_message_overtakes_prefetched_ones_and_limits_the_window) {
         struct node_partition *p;
         struct run t;

@@ -15,6 +15,7 @@
 #include "tests/lib/test.h"
 
 #define N_SEEDS 32u
+#define N_FAIR_SEEDS 24u
 #define N_GROUPS 2u
 #define N_MEMBERS 3u
 #define N_KEYS 40u /* key 0 stands for none */
@@ -150,6 +151,7 @@ struct model {
         struct log log;
         struct random random;
         unsigned n_keys, n_levels;
+        bool may_be_fair;
         struct message messages[N_MESSAGES];
         uint64_t end;
         struct model_group groups[N_GROUPS];
@@ -180,6 +182,10 @@ struct ranking {
         bool is_blocked[N_MESSAGES];
 };
 
+static bool has_keys(const struct group_rules *rules) {
+        return rules->per_key > 0 || rules->fair == FAIR_ON;
+}
+
 /* These are the rules. */
 static void rank(const struct model *m, const struct model_group *g, struct ranking *ret) {
         const uint32_t per_key = g->rules.per_key;
@@ -201,7 +207,7 @@ static void rank(const struct model *m, const struct model_group *g, struct rank
                         const unsigned key = m->messages[i].key;
 
                         if (m->messages[i].level != level || j->stage == JOB_DONE ||
-                            j->stage == JOB_LEASED || (per_key > 0 && !j->is_admitted))
+                            j->stage == JOB_LEASED || (has_keys(&g->rules) && !j->is_admitted))
                                 continue;
                         ret->is_blocked[i] = per_key > 0 && key > 0 && n_taken[key]++ >= per_key;
                         ret->n_blocked += ret->is_blocked[i];
@@ -264,6 +270,25 @@ static void check_counts(const struct model *m, const struct model_group *g) {
         ASSERT_MEM(&counts, &expected, sizeof(counts));
 }
 
+/* A fair group may lease any messages of the highest levels. This moves the @n that it has chosen to the front. */
+static void
+follow_turns(const struct model *m, const struct model_group *g, struct ranking *r, size_t n) {
+        for (size_t i = 0, k = 0; i < n; i++, k++) {
+                uint64_t offset;
+
+                while (!group_lease(real(m, g), r->offsets[k]))
+                        ASSERT_LT(++k, r->n);
+                offset = r->offsets[k];
+                for (const uint64_t *passed = r->offsets + i; passed < r->offsets + k; passed++) {
+                        ASSERT_EQ(m->messages[*passed].level, m->messages[offset].level);
+                        ASSERT_TRUE(m->messages[*passed].key != m->messages[offset].key ||
+                                    g->jobs[*passed].was_leased || g->jobs[offset].was_leased);
+                }
+                r->offsets[k] = r->offsets[i];
+                r->offsets[i] = offset;
+        }
+}
+
 /* Compares a group with the model, which has followed the last entry but has not leased anything yet. */
 static void check_group(struct model *m, struct model_group *g) {
         struct group *actual = real(m, g);
@@ -277,6 +302,8 @@ static void check_group(struct model *m, struct model_group *g) {
         ASSERT_GE(actual->n_leased, r.n_leased);
         n = (size_t) (actual->n_leased - r.n_leased);
         ASSERT_LE(n, r.n);
+        if (g->rules.fair)
+                follow_turns(m, g, &r, n);
         for (size_t i = 0; i < n; i++) {
                 const struct lease *l = group_lease(actual, r.offsets[i]);
                 struct job *j = g->jobs + r.offsets[i];
@@ -346,7 +373,7 @@ static void write_admit(struct model *m, struct model_group *g, uint64_t first, 
                 struct job *j = g->jobs + i;
 
                 hashes[i - first] = m->messages[i].key;
-                j->is_admitted |= g->rules.per_key > 0 && !is_before_its_time(m, j);
+                j->is_admitted |= has_keys(&g->rules) && !is_before_its_time(m, j);
         }
         (pick(m, 8) > 0 ? group_write_admit_runs : group_write_admit)(
                 &m->log.body, real(m, g), first, hashes, (size_t) (end - first));
@@ -468,7 +495,7 @@ static void step_join(struct model *m, struct model_group *g) {
 /* A member that crashes fails the message that it would have processed first. */
 static void step_leave(struct model *m, struct model_group *g) {
         const uint64_t member = 1 + pick(m, N_MEMBERS);
-        const enum group_leave how = pick(m, 2) == 0 ? LEAVE_GONE : LEAVE_CLEAN;
+        const enum group_leave how = pick(m, 2) == 0 && !g->rules.fair ? LEAVE_GONE : LEAVE_CLEAN;
         enum group_outcome outcome = how == LEAVE_GONE ? OUTCOME_ABANDON : OUTCOME_RELEASE;
 
         for (unsigned level = PRIORITY_LEVELS; level-- > 0;)
@@ -489,7 +516,10 @@ static void step_tick(struct model *m, unsigned ms) {
 }
 
 static void set_rules(struct model *m, struct model_group *g, struct group_rules rules) {
-        for (uint64_t i = 0; rules.per_key == 0 && i < m->end; i++)
+        const bool forgets_keys =
+                !rules.per_key != !g->rules.per_key || rules.fair != g->rules.fair;
+
+        for (uint64_t i = 0; forgets_keys && i < m->end; i++)
                 g->jobs[i].is_admitted = false;
         rules.breaker = BREAKER_OFF;
         g->rules = rules;
@@ -502,6 +532,10 @@ static void set_rules(struct model *m, struct model_group *g, struct group_rules
 static void step_rules(struct model *m, struct model_group *g) {
         struct group_rules rules = { .per_key = pick(m, 4) };
 
+        if (m->may_be_fair && pick(m, 5) > 0) {
+                rules.fair = FAIR_ON;
+                rules.per_key *= pick(m, 2);
+        }
         if (pick(m, 4) == 0)
                 rules.concurrency = 1 + pick(m, 10);
         if (pick(m, 4) == 0) {
@@ -611,7 +645,7 @@ static void step(struct model *m) {
 /* Whatever has happened, a group can finish every message. */
 static void drain(struct model *m, struct model_group *g) {
         set_paused(m, g, false);
-        set_rules(m, g, (struct group_rules){ .per_key = g->rules.per_key });
+        set_rules(m, g, (struct group_rules){ .per_key = g->rules.per_key, .fair = g->rules.fair });
         step_tick(m, 1000);
         write_join(&m->log, g->name, 1, 100);
         write_admit(m, g, 0, m->end);
@@ -630,6 +664,7 @@ static void run_history(uint64_t seed) {
         log_init(&m->log);
         m->n_keys = seed % 3 == 0 ? 2 : 3 + pick(m, N_KEYS - 2);
         m->n_levels = seed % 4 == 0 ? 1 : PRIORITY_LEVELS;
+        m->may_be_fair = seed > N_SEEDS;
         m->groups[0].name = "a";
         m->groups[1].name = "b";
         policy_write_partition(&m->log.body,
@@ -654,7 +689,7 @@ static void run_history(uint64_t seed) {
 }
 
 TEST(leases_follow_the_model) {
-        for (uint64_t seed = 1; seed <= N_SEEDS; seed++)
+        for (uint64_t seed = 1; seed <= N_SEEDS + N_FAIR_SEEDS; seed++)
                 run_history(seed);
 
         ASSERT_GT(seen.n_overtaking, 100);
@@ -1098,4 +1133,126 @@ TEST(a_declined_job_keeps_its_attempts_and_its_key_and_is_reported) {
                 tick(&l, 100);
                 ASSERT_EQ(group_lease(the_group(&l), 0)->n_failures, 0);
         }
+}
+
+/* ---- Fair turns ---- */
+
+static void log_init_turns(struct log *l, uint32_t per_key) {
+        log_init_fair(l);
+        group_write_limits(
+                &l->body,
+                "g",
+                &(struct group_rules){ .per_key = per_key, .tries = 100, .fair = FAIR_ON });
+        (void) start_group(l, 0, 0);
+}
+
+/* Admits what the leader would. The key changes after @run messages, and repeats after @n_keys. */
+static void read_ahead(struct log *l, uint64_t run, uint64_t n_keys) {
+        static uint64_t hashes[16384];
+
+        for (uint64_t n; (n = group_keys_n_wanted(the_group(l), 0)) > 0;) {
+                const uint64_t first = offsets_next(group_keys_unread(the_group(l), 0), 0);
+
+                n = MIN(n, ELEMENTSOF(hashes));
+                for (size_t i = 0; i < n; i++)
+                        hashes[i] = 1 + (first + i) / run % n_keys;
+                group_write_admit_runs(&l->body, the_group(l), first, hashes, n);
+                apply_body(l, ENTRY_GROUP);
+        }
+}
+
+static struct lease *lowest_lease(const struct log *l) {
+        ASSERT_GT(the_group(l)->n_leased, 0);
+        return CONTAINER_OF(map_first(&the_group(l)->leases), struct lease, by_offset);
+}
+
+TEST(keys_take_turns) {
+        /* The key "-" is none. Each step is the expected offset and its outcome: done (.), retry (!), long back-off (z) or released (<). */
+        static const struct {
+                uint32_t per_key;
+                const char *keys, *steps;
+        } cases[] = {
+                { 0, "aaaabbc", "0.4.6.1.5.2.3." },
+                { 1, "aaaabbc", "0.4.6.1.5.2.3." },
+                { 2, "---aab", "0.3.5.1.4.2." },
+                { 0, "aaabb", "0.3<3<3.1.4.2." },
+                { 0, "aaaaaaaaaa", "0z1z2z3z4z5z6z7z8z9." },
+                { 1, "aabb", "0z2.3." },
+                { 0, "aaabbb", "0!3.1!4.0!2.5.1.0." },
+        };
+
+        for (size_t i = 0; i < ELEMENTSOF(cases); i++) {
+                _cleanup_(log_done) struct log l;
+
+                log_init_turns(&l, cases[i].per_key);
+                produce(&l, (uint32_t) strlen(cases[i].keys), 0, 0);
+                for (size_t k = 0; cases[i].keys[k]; k++)
+                        group_write_admit_runs(&l.body,
+                                               the_group(&l),
+                                               k,
+                                               &(uint64_t){ (uint64_t) (cases[i].keys[k] - '-') },
+                                               1);
+                (void) start_group(&l, 1, 0);
+                for (const char *s = cases[i].steps; *s; s += 2) {
+                        reload(&l);
+                        ASSERT_EQ(lowest_lease(&l)->first, s[0] - '0');
+                        l.time_ms++;
+                        settle(&l,
+                               lowest_lease(&l)->first,
+                               s[1] == '.'   ? OUTCOME_ACK
+                               : s[1] == '<' ? OUTCOME_RELEASE
+                                             : OUTCOME_NACK,
+                               s[1] == 'z' ? 1000 : 1);
+                }
+                ASSERT_EQ(the_group(&l)->n_leased, 0);
+        }
+}
+
+TEST(a_lone_key_fills_a_window_and_its_million_do_not_delay_the_next_key) {
+        _cleanup_(log_done) struct log l;
+
+        log_init_turns(&l, 0);
+        produce(&l, 1000000, 0, 0);
+        read_ahead(&l, 1000000, 2);
+        ASSERT_LT(l.state->groups.n_admitted, 20);
+        ASSERT_EQ(start_group(&l, 1000, 0)->leases.n_nodes, 1);
+        ASSERT_EQ(the_group(&l)->n_leased, 1000);
+        ASSERT_EQ(group_keys_n_blocked(the_group(&l)), 0);
+        produce(&l, 1, 0, 0);
+        read_ahead(&l, 1000000, 2);
+        write_join(&l, "g", 2, 2);
+        apply_body(&l, ENTRY_GROUP);
+        ASSERT_TRUE(group_lease(the_group(&l), 1000000));
+}
+
+TEST(a_thousand_keys_get_equal_shares_of_a_large_window) {
+        for (uint64_t run = 1; run <= 1000; run *= 1000) {
+                _cleanup_(log_done) struct log l;
+                unsigned n_leased[1000] = {};
+
+                log_init_turns(&l, 0);
+                produce(&l, 1000000, 0, 0);
+                read_ahead(&l, run, 1000);
+                (void) start_group(&l, 50000, 0);
+                reload(&l);
+                MAP_FOREACH(&the_group(&l)->leases, n) {
+                        const struct lease *x = CONTAINER_OF(n, struct lease, by_offset);
+
+                        for (uint64_t at = x->first; at <= x->last; at++)
+                                n_leased[at / run % 1000]++;
+                }
+                for (size_t i = 0; i < 1000; i++)
+                        ASSERT_TRUE(n_leased[i] >= 42 && n_leased[i] <= 58);
+                ASSERT_LT(the_group(&l)->leases.n_nodes, 10000);
+        }
+}
+
+TEST(ten_million_keys_take_bounded_memory) {
+        _cleanup_(log_done) struct log l;
+
+        log_init_turns(&l, 0);
+        produce(&l, 10000000, 0, 0);
+        read_ahead(&l, 1, 10000000);
+        ASSERT_EQ(l.state->groups.n_admitted, GROUP_ADMITTED_MAX);
+        ASSERT_FALSE(group_keys_are_stalled(the_group(&l)));
 }

@@ -400,7 +400,10 @@ TEST(only_the_last_job_of_an_id_starts_and_never_beside_another) {
                                 &w->body,
                                 (uint8_t[]){ 0, GROUP_OP_INDEX_PRIORITIES, 0, GROUP_OP_FAIR },
                                 4);
-                group_write_limits(&w->body, "g", &(struct group_rules){ .per_key = seed % 3 });
+                group_write_limits(
+                        &w->body,
+                        "g",
+                        &(struct group_rules){ .per_key = seed % 3, .fair = seed % 5 < 2 });
                 for (unsigned step = 0; step < N_STEPS + 60; step++) {
                         check_replacing(&x);
                         if (step == seed || step == 100)

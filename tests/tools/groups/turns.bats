@@ -1,0 +1,59 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# The keys of a fair group take turns.
+
+load ../../lib/drmq
+topic=t$BATS_TEST_NUMBER
+group=g$BATS_TEST_NUMBER
+
+setup_file() { start_drmqd; }
+teardown_file() { stop_drmqd; }
+setup() {
+        cd "$BATS_TEST_TMPDIR" || return
+        drmqctl topics create "$topic" --partitions 1 >/dev/null
+}
+
+receive() { timeout 60 drmq-recv "$topic" -g "$group" "$@" | xargs; }
+# Sends each argument with its first letter as the key.
+send_keyed() { printf '%s\n' "$@" | jq -Rc '{key: .[:1], value: .}' | drmq-send "$topic" --json; }
+receives() { [[ " $(receive -n 4) " == *" $1 "* ]]; }
+
+@test "keys take turns within a priority, also within a worker's prefetch" {
+        send_keyed a1 a2 a3 a4 b1 b2 c1
+        drmq-send "$topic" --key a --priority 1 urgent1 urgent2
+        [ "$(receive --fair -n 9)" = "urgent1 urgent2 a1 b1 c1 a2 b2 a3 a4" ]
+}
+
+@test "turning it on and off over a backlog neither repeats nor strands a job" {
+        seq 100000 | drmq-send "$topic" --key import
+        drmq-send "$topic" --key other quiet
+        [ "$(receive -n 2)" = "1 2" ]
+        drmqctl groups alter "$group" --fair
+        wait_until receives quiet
+        drmqctl groups why "$group" "$topic" 99999 --json | jq -e '.state == "new"'
+        drmqctl groups alter "$group" --fair=off
+        timeout 60 drmq-recv "$topic" -g "$group" -e | sort -n >rest
+        [ "$(head -n 1 rest)" -lt 50000 ]
+        seq "$(head -n 1 rest)" 100000 | cmp - rest
+}
+
+@test "stored turns are read, salvaged, and restored from a backup" {
+        local node
+
+        mkdir "$(drmqd_dir golden)" "$(drmqd_dir salvaged)" "$(drmqd_dir restored)"
+        tar -C "$(drmqd_dir golden)" -xzf "$BATS_TEST_DIRNAME/../../golden/turns/stopped.tar.gz"
+        drmqctl log salvage "$(drmqd_dir golden)/data" --to "$(drmqd_dir salvaged)/data"
+        drmq-snapshot create --dir "$(drmqd_dir golden)/data" --to backup.tar
+        drmq-snapshot restore backup.tar --data-dir "$(drmqd_dir restored)/data"
+        for node in golden salvaged restored; do
+                start_drmqd_as $node
+                timeout 60 drmq-recv -b "unix:$BATS_FILE_TMPDIR/$node/socket" jobs -g workers --take 1 -n 59 >received
+                stop_drmqd $node
+                if [ $node = salvaged ]; then # it reads the keys again, and begins a new round
+                        [ "$(head -n 4 received | xargs) $(sort -u received | wc -l)" = "a2 b1 c1 a3 59" ]
+                else
+                        seq 20 | sed 's/.*/a&\nb&\nc&/' | tail -n +2 | diff - received
+                fi
+        done
+}
