@@ -170,7 +170,7 @@ part_fair() {
 part_keys() {
         start_node keys
         send_keys keys 10000000 1
-        kill_node
+        kill_node TERM
         started=()
         start_node keys
         drmq-recv keys -g work --fair -n 10000000 >/dev/null || die "drmq-recv failed"

@@ -1247,6 +1247,35 @@ TEST(a_thousand_keys_get_equal_shares_of_a_large_window) {
         }
 }
 
+TEST(corrupt_turns_are_rejected_or_can_be_leased) {
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+        _cleanup_(log_done) struct log l;
+        unsigned n_rejected = 0;
+
+        log_init_turns(&l, 0);
+        produce(&l, 30, 0, 0);
+        read_ahead(&l, 1, 3);
+        group_turns_encode(l.state, &w);
+        for (size_t bit = 0; bit < 8 * w.size; bit++) {
+                _cleanup_(log_done) struct log other;
+                struct byte_reader b;
+
+                log_init_turns(&other, 0);
+                produce(&other, 30, 0, 0);
+                group_keys_free(the_group(&other));
+                w.data[bit / 8] ^= 1u << bit % 8;
+                byte_reader_init(&b, w.data, w.size);
+                if (group_turns_decode(other.state, &b) < 0)
+                        n_rejected++;
+                else {
+                        (void) start_group(&other, 30, 0);
+                        ASSERT_EQ(group_keys_n_leasable(the_group(&other)), 0);
+                }
+                w.data[bit / 8] ^= 1u << bit % 8;
+        }
+        ASSERT_GT(n_rejected, 7 * w.size);
+}
+
 TEST(ten_million_keys_take_bounded_memory) {
         _cleanup_(log_done) struct log l;
 
