@@ -475,12 +475,13 @@ static int producer_put(drmq_producer *p, const struct drmq_outgoing *m) {
                         return r;
         }
 
-        /* Some milliseconds' precision is what a timestamp has anyway, and it is much cheaper than
-         * the exact clock. */
+        /* The coarse clock is cheap, but lags by some milliseconds. The first message after a tick or a flush
+         * reads the exact clock, so that a search from just before its send finds it. */
         (void) clock_gettime(CLOCK_REALTIME_COARSE, &now);
         is_tick = now.tv_nsec != p->tick.tv_nsec || now.tv_sec != p->tick.tv_sec;
-        if (is_tick) {
+        if (is_tick || !p->has_new) {
                 p->tick = now;
+                (void) clock_gettime(CLOCK_REALTIME, &now);
                 p->tick_ms = (int64_t) now.tv_sec * 1000 + now.tv_nsec / 1000000;
         }
 

@@ -328,3 +328,8 @@ teardown_file() { stop_drmqd; }
                 says 'drmq-send --help'
         done
 }
+
+@test "a message's timestamp is never before its send" {
+        for _ in {1..50}; do drmq-send "$topic" "$((${EPOCHREALTIME/[.,]/} / 1000))"; done
+        all_of "$topic" --json | jq -es 'length == 50 and all(.timestamp >= (.value | tonumber))'
+}
