@@ -4,7 +4,7 @@ import { inspect, types } from "node:util";
 import type { Client, SendOptions } from "./client.js";
 import type { Class } from "./codec.js";
 import { DrmqError, PermanentFailure, Retry } from "./errors.js";
-import { isFromStop } from "./programs.js";
+import { isFromStop, signalsAreKnown } from "./programs.js";
 import type { Queue } from "./queue.js";
 import { describe } from "./reason.js";
 import type { Headers } from "./trace.js";
@@ -215,6 +215,7 @@ export class RunningJob implements Job<unknown> {
       this.#hasEnded = true;
       if (error instanceof UnknownTask) return decline(this.policy, this.message, error);
       const isPlanned = error instanceof Retry && error.cause === undefined;
+      await signalsAreKnown();
       return failure(this.policy, this.message, isPlanned ? error.message : inspect(error), error);
     }
   }

@@ -3,17 +3,35 @@
 // program in this way keeps its attempt. Any other failure during a stop is the handler's own.
 import type { ChildProcess } from "node:child_process";
 import { channel } from "node:diagnostics_channel";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 
 export const STOP_SIGNALS = ["SIGTERM", "SIGINT", "SIGHUP"];
 // A shell reports these for the signals.
 const STOP_STATUSES = [143, 130, 129];
 // For a handler to fail after its program has ended.
 const BLAME_MS = 5000;
+// Node can report the end of a program before the signal that was sent to both.
+const LATE_SIGNAL_MS = 200;
 
 const spawned = channel("child_process");
 let isWatching = false;
 let signals = 0;
 let stoppedAt = -Infinity;
+let failedAt = -Infinity;
+let lateSignal: Promise<void> | undefined;
+
+/** To keep frequent failures fast, the next wait begins only after a pause. */
+function onProgramFailed(): void {
+  if (performance.now() < failedAt + BLAME_MS) return;
+  failedAt = performance.now();
+  const before = signals;
+  lateSignal = sleep(LATE_SIGNAL_MS).then(() => nextTurn()).then(() => {
+    if (signals > before) stoppedAt = performance.now();
+  });
+}
+
+/** Await it before calling isFromStop(). */
+export const signalsAreKnown = () => lateSignal;
 
 export const isStop = (status: unknown, signal: unknown) => STOP_SIGNALS.includes(signal as string) || STOP_STATUSES.includes(status as number);
 
@@ -24,6 +42,7 @@ export function watchPrograms(): void {
     const [program, before] = [(message as { process: ChildProcess }).process, signals];
     program.once("exit", (status, signal) => {
       if (signals > before || (!program.killed && isStop(status, signal))) stoppedAt = performance.now();
+      else if (status && process.listeners("SIGTERM").includes(onSignalToAll)) onProgramFailed();
     });
   });
 }

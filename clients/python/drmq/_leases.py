@@ -6,6 +6,7 @@ A job is in `_held` from its receipt until its outcome is reported, and its leas
 """
 
 import contextlib
+import itertools
 import functools
 import math
 import os
@@ -134,7 +135,12 @@ class LeaseHolder:
             for number, handler in previous.items():
                 signal.signal(number, replacement or handler or signal.SIG_DFL)
 
-        def on_signal(*_: object) -> None:
+        count = itertools.count()
+
+        def on_signal(number: int, _: object) -> None:
+            if next(count):  # a second signal has interrupted the handler of the first
+                restore(second)
+                return signal.raise_signal(number)
             Workers.is_signalled = True
             restore(second)
             for worker in {self, *Workers.running.copy()}:

@@ -33,7 +33,7 @@ def reaped() -> int:
 class Programs:
     """Those of a child of drmq-tasks. It gets a stop signal only if they get it too."""
 
-    signalled = -math.inf
+    signalled = received = -math.inf  # the time of the last signal that found a program, and of any
     _reaped: int | None = None
 
     @classmethod
@@ -43,6 +43,7 @@ class Programs:
 
     @classmethod
     def on_signal(cls, *_: object) -> None:
+        cls.received = time.monotonic()
         try:
             if hasattr(os, "waitid"):  # macOS has it from Python 3.13
                 os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
@@ -54,8 +55,11 @@ class Programs:
 
 def is_from_stop(error: BaseException) -> bool:
     """Whether the error seems to come from a program that a stop signal has ended."""
-    return time.monotonic() < Programs.signalled + BLAME_SECONDS or any(
+    since = time.monotonic() - BLAME_SECONDS
+    return Programs.signalled > since or any(
         isinstance(one, BrokenExecutor) or vars(one).get("returncode") in STOP_STATUSES
+        # A wait can reap its program just before the signal's handler looks for one.
+        or (Programs.received > since and vars(one).get("returncode"))
         for _, one in related(error, "", set())
     )
 
