@@ -172,8 +172,9 @@ received_more() { # NODE
 
         # In a file that nobody writes any more, first a follower's, then the leader's.
         for victim in "$follower" "$leader"; do
-                file=$(find "$(cluster_data "$victim")/shard-1" -maxdepth 1 -name '*.log' | sort | head -n 1)
-                rot "$file" 500000
+                # A fixed position could hit padding, which nobody reads.
+                file=$(grep -al 23456 "$(cluster_data "$victim")"/shard-1/*.log | head -n 1)
+                rot "$file" "$(LC_ALL=C grep -abo 23456 "$file" | sed -n '1s/:.*//p')"
                 brokers=$(cluster_address "$victim")
                 drmq-recv numbers -e -b "$brokers" >"$out"
                 cmp "$out" <(seq 300000)
