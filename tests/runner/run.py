@@ -55,7 +55,7 @@ class Attempt:
         self.reports.chmod(0o1733)
         self.environment = INHERITED | test.settings | {"DRMQ_CRASH_LOG": str(self.files[2])}
         self.limit = float(self.environment.get("DRMQ_FILE_TIMEOUT", 900))
-        self.is_stopped = False
+        self.is_stopped, self.output = False, ""
         self.pid = supervise.start([str(Path(__file__).with_name("start.sh")), test.path], self.environment, directory,
                                    self.limit)
 
@@ -81,6 +81,7 @@ class Attempt:
         for line in stdout.splitlines() + stderr.splitlines():
             if not line.startswith(("ok ", "1..")):
                 print("    ", line)
+        self.output = stdout + stderr
         values = (self.test.name, f"{wall:.1f}", f"{cpu:.1f}", verdict.passed, verdict.skipped, len(verdict.failures),
                   self.test.first_failures, "; ".join(verdict.failures))
         return verdict, {column: " ".join(str(value).split()) for column, value in zip(COLUMNS, values)}
@@ -122,6 +123,12 @@ def update_results(path: Path, *new: Row) -> dict[str, Row]:
     return rows
 
 
+def excerpt(output: str) -> list[str]:
+    """Returns the first lines that name a failed case, command or assertion, also of nested suites."""
+    pattern = r"^[# ]*(?:not ok|FAILED|ERROR|E {3}|`|\(?in test file|tests/\S+:\d+:).{0,200}"
+    return re.findall(pattern, output, re.M)[:8]
+
+
 def run(tests: list[Test], jobs: int, extra_jobs: int, results: Path) -> list[tuple[Test, Verdict, Row]]:
     stop_signals = {number for number in supervise.STOP_SIGNALS if signal.getsignal(number) != signal.SIG_IGN}
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
@@ -141,6 +148,9 @@ def run(tests: list[Test], jobs: int, extra_jobs: int, results: Path) -> list[tu
             attempt = running.pop(pid)
             verdict, row = attempt.finish(abs(os.waitstatus_to_exitcode(status)), usage.ru_utime + usage.ru_stime)
             update_results(results, row)
+            if verdict.failures:
+                with results.with_suffix(".failures").open("a") as file:
+                    print(attempt.test.name, *excerpt(attempt.output), sep="\n    ", file=file)
             finished.append((attempt.test, verdict, row))
         elif (event := signal.sigtimedwait(stop_signals | {signal.SIGCHLD}, 0.5)) and event.si_signo in stop_signals:
             for pid in running:
