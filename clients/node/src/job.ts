@@ -4,7 +4,7 @@ import { inspect, types } from "node:util";
 import type { Client, SendOptions } from "./client.js";
 import type { Class } from "./codec.js";
 import { DrmqError, PermanentFailure, Retry, Snooze } from "./errors.js";
-import { isFromStop } from "./programs.js";
+import { isFromStop, signalsAreKnown } from "./programs.js";
 import type { Queue } from "./queue.js";
 import { describe } from "./reason.js";
 import type { Headers } from "./trace.js";
@@ -221,6 +221,7 @@ export class RunningJob implements Job<unknown> {
       if (error instanceof UnknownTask) return decline(this.policy, this.message, error);
       if (error instanceof Snooze) return { route: "nack", fields: `,"snooze":true,"delay_ms":${error.after}`, snoozeMs: error.after, log: `is snoozed for ${error.after / 1000} s` };
       const isPlanned = error instanceof Retry && error.cause === undefined;
+      await signalsAreKnown();
       return failure(this.policy, this.message, isPlanned ? error.message : inspect(error), error);
     }
   }
