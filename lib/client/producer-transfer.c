@@ -145,9 +145,12 @@ size_t outlet_grown_bytes(const struct outlet *o) {
         const size_t limit = MIN(MIN(p->node_batch_bytes, PRODUCER_GROWN_BYTES_MAX),
                                  p->config.buffer_bytes / (PRODUCER_IN_FLIGHT_MAX + 1));
 
-        return p->config.has_fixed_batches
-                       ? 0
-                       : (size_t) MIN(usec * PRODUCER_GROWN_BYTES_PER_USEC, (uint64_t) limit);
+        if (p->config.has_fixed_batches)
+                return 0;
+        /* While the window is full, a larger batch delays nothing. */
+        if (o->n_transfers >= PRODUCER_REQUESTS_MAX)
+                return limit;
+        return (size_t) MIN(usec * PRODUCER_GROWN_BYTES_PER_USEC, (uint64_t) limit);
 }
 
 /* Updates the shard's delay with an acknowledgement. */
