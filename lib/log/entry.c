@@ -90,7 +90,8 @@ static size_t encode_front(const struct entry *e, uint8_t *p) {
                 le64_store(h + 24, (uint64_t) s->expires_at_ms);
                 le32_store(h + 32, s->batch_bytes);
                 h[36] = s->priority;
-                memset(h + 37, 0, 3);
+                h[37] = s->continues_run;
+                memset(h + 38, 0, 2);
                 n += s->batch_bytes;
         }
         if (e->n_slices == 0 && e->body_bytes > 0)
@@ -215,6 +216,7 @@ int entry_decode(const uint8_t *p,
                         .expires_at_ms = (int64_t) le64_load(h + 24),
                         .batch_bytes = le32_load(h + 32),
                         .priority = h[36],
+                        .continues_run = h[37] & 1,
                         .batch = p + pos,
                 };
                 pos += slices[i].batch_bytes;

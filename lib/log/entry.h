@@ -15,6 +15,7 @@ struct entry_slice {
         int64_t not_before_ms; /* 0: at once */
         int64_t expires_at_ms; /* 0: never */
         uint8_t priority;
+        bool continues_run;   /* of the previous slice; see struct producer_window */
         const uint8_t *batch; /* borrows */
         uint32_t batch_bytes;
 };

@@ -64,7 +64,8 @@
  *    24    8  expires at, ms since 1970; 0: never
  *    32    4  length of the batch
  *    36    1  priority
- *    37    3  zero
+ *    37    1  1 if it continues the run of the previous slice, otherwise 0
+ *    38    2  zero
  *
  * Footer of a closed segment, 512 bytes on a boundary, written once all that it names is synced;
  * the file ends behind it, but for zeroes that are cut off a second later, or at the next start
