@@ -28,6 +28,7 @@
  * Earlier ones are hashed with the id. */
 struct hasher {
         struct hmac by_name, by_id, others[SENDERS_MAX];
+        struct key_hash named; /* of the next id of a list */
         const struct shard *shard;
         uint64_t topic_id;
         int64_t now_ms;
@@ -172,6 +173,13 @@ void produce_keys_write_jobs(const struct produce_keys *ks,
         }
 }
 
+static struct key_hash hash_by_name(const struct hasher *h, const void *text, size_t n) {
+        uint8_t digest[AUTH_PROOF_BYTES];
+
+        hmac_compute(&h->by_name, text, n, digest);
+        return key_hash_bind(digest, h->topic_id);
+}
+
 /* Sets the hash of the next key, and returns whether it is a duplicate. */
 static bool try_hash(struct produce_keys *ks,
                      const struct hasher *h,
@@ -183,11 +191,12 @@ static bool try_hash(struct produce_keys *ks,
         struct known_id known;
         uint64_t ticket;
 
-        hmac_compute(is_named ? &h->by_name : &h->by_id, text, n, digest);
         if (is_named)
-                *hash = key_hash_bind(digest, h->topic_id);
-        else
+                *hash = ks->is_list ? h->named : hash_by_name(h, text, n);
+        else {
+                hmac_compute(&h->by_id, text, n, digest);
                 memcpy(hash, digest, sizeof(*hash));
+        }
         ticket = head_key_ticket(&h->shard->head, hash);
         ks->ticket = MAX(ks->ticket, ticket);
         return ticket > 0 || produce_keys_is_known(ks, ks->n, h->shard, h->now_ms, &known);
@@ -297,16 +306,31 @@ static int64_t scan_messages(const struct request *r, struct hasher *h) {
         return n;
 }
 
+/* Hashes all ids before any is looked up, so that the stored keys are loaded from memory meanwhile. */
+static void hash_list(struct produce_keys *ks, const struct hasher *h, struct byte_reader b) {
+        const struct keys *stored = &h->shard->state->keys;
+        struct listed_id id;
+
+        for (size_t i = 0; i < PRODUCE_IDS_MAX && listed_id_read(&b, &id); i++) {
+                ks->keys[i].hash = hash_by_name(h, id.text, id.length);
+                keys_prefetch(stored, &ks->keys[i].hash, /* is_second= */ false);
+                if (i >= 4)
+                        keys_prefetch(stored, &ks->keys[i - 4].hash, /* is_second= */ true);
+        }
+}
+
 static int
 add_list(struct produce_keys *ks, struct hasher *h, ProtobufCBinaryData ids, int64_t n_messages) {
         struct byte_reader b;
 
         byte_reader_init(&b, ids.data, ids.len);
+        hash_list(ks, h, b);
         while (byte_reader_left(&b) > 0) {
                 struct listed_id id;
 
                 if (!listed_id_read(&b, &id) || ks->n == PRODUCE_IDS_MAX)
                         return -EBADMSG;
+                h->named = ks->keys[ks->n].hash;
                 ks->keys[ks->n] = (struct produce_key){ .fingerprint = id.fingerprint,
                                                         .has_message = id.has_message };
                 n_messages -= id.has_message;
@@ -438,10 +462,11 @@ int produce_keys_new(const struct request *r,
 static bool
 must_ask_others(const struct produce_keys *ks, size_t i, const struct request *r, struct shard *s) {
         const struct produce_key *x = ks->keys + i;
-        const struct key *k = produce_keys_find(ks, i, s, shard_append_time_ms(s));
+        const struct key *k;
 
-        if (!ks->until_finished)
-                return !k && !ks->is_placed;
+        if (!ks->until_finished) /* a stored key would have made it a duplicate */
+                return !ks->is_placed;
+        k = produce_keys_find(ks, i, s, shard_append_time_ms(s));
         return (ks->is_list ? x->has_message : r->frame.table.size > 0) || !k ||
                ((k->fingerprint ^ x->fingerprint) & ID_PARTITION_BITS) != 0;
 }

@@ -5,14 +5,22 @@
 #include "base/bug.h"
 #include "state/operation.h"
 
-#define BUCKETS 32768u
+#define BUCKETS 262144u
+#define PREFETCH_DISTANCE 4u
 
 static int key_compare(const void *hash, const struct map_node *n) {
         return key_hash_compare(hash, &CONTAINER_OF(n, struct key, by_hash)->hash);
 }
 
-static struct map *bucket_of(const struct keys *ks, const struct key_hash *hash) {
+static struct map_node **bucket_of(const struct keys *ks, const struct key_hash *hash) {
         return ks->buckets + le64_load(hash->bytes + 8) % BUCKETS;
+}
+
+/* A bucket stores only the root, so that many of them fit in the cache. Their counts are not used. */
+static struct map tree_of(const struct keys *ks, const struct key_hash *hash) {
+        return (struct map){ .root = ks->buckets ? *bucket_of(ks, hash) : NULL,
+                             .n_nodes = 1,
+                             .compare = key_compare };
 }
 
 static size_t class_of(uint64_t owner) {
@@ -27,11 +35,14 @@ void keys_init(struct keys *ks) {
 }
 
 static void key_remove(struct keys *ks, struct key *k) {
+        struct map tree = tree_of(ks, &k->hash);
+
         ks->n_results -= k->n_results;
         ks->n_keys--;
         ks->n_owned -= k->owner != KEY_OWNER_UNKNOWN;
         key_shares_remove(k);
-        map_remove(bucket_of(ks, &k->hash), &k->by_hash);
+        map_remove(&tree, &k->by_hash);
+        *bucket_of(ks, &k->hash) = tree.root;
         list_remove(&k->by_age);
         mem_free(k);
 }
@@ -47,10 +58,33 @@ static bool key_has_expired(const struct keys *ks, const struct key *k, int64_t 
 }
 
 const struct key *keys_find(const struct keys *ks, const struct key_hash *hash, int64_t time_ms) {
-        const struct map_node *n = ks->buckets ? map_find(bucket_of(ks, hash), hash) : NULL;
+        const struct map tree = tree_of(ks, hash);
+        const struct map_node *n = map_find(&tree, hash);
         const struct key *k = n ? CONTAINER_OF(n, struct key, by_hash) : NULL;
 
         return k && !key_has_expired(ks, k, time_ms) ? k : NULL;
+}
+
+void keys_prefetch(const struct keys *ks, const struct key_hash *hash, bool is_second) {
+        if (!ks->buckets)
+                return;
+        if (!is_second)
+                __builtin_prefetch(bucket_of(ks, hash));
+        else if (*bucket_of(ks, hash))
+                __builtin_prefetch(&CONTAINER_OF(*bucket_of(ks, hash), struct key, by_hash)->hash);
+}
+
+/* The next victims are probably the keys after @k. */
+static void evict(struct keys *ks, struct key *k) {
+        const struct list *l = k->in_share.next;
+
+        for (unsigned i = 1; i <= PREFETCH_DISTANCE && l != &k->share->keys; i++, l = l->next)
+                if (i == PREFETCH_DISTANCE)
+                        keys_prefetch(ks,
+                                      &CONTAINER_OF(l, struct key, in_share)->hash,
+                                      /* is_second= */ false);
+        key_remove(ks, k);
+        ks->n_evicted++;
 }
 
 void keys_expire(struct keys *ks, int64_t time_ms) {
@@ -62,10 +96,8 @@ void keys_expire(struct keys *ks, int64_t time_ms) {
                 key_remove(ks, k);
         }
         for (const struct key_share *s = ks->shares; s < ks->shares + ELEMENTSOF(ks->shares); s++)
-                while (s->n_keys > ks->window.n_max || s->n_results > n_results_max) {
-                        key_remove(ks, key_shares_victim(s));
-                        ks->n_evicted++;
-                }
+                while (s->n_keys > ks->window.n_max || s->n_results > n_results_max)
+                        evict(ks, key_shares_victim(s));
 }
 
 uint64_t keys_room(const struct keys *ks, uint64_t owner, uint64_t topic_id) {
@@ -138,18 +170,18 @@ void key_write(struct byte_writer *w, const struct key *k) {
 /* Takes @k, and adds it as the newest key. It replaces one with the same hash. Return: 0; -ENOMEM. */
 static int key_insert(struct keys *ks, struct key *k) {
         struct map_node *old;
+        struct map tree;
 
-        if (!ks->buckets) {
-                ks->buckets = new (struct map, BUCKETS);
-                for (size_t i = 0; ks->buckets && i < BUCKETS; i++)
-                        map_init(ks->buckets + i, key_compare);
-        }
+        if (!ks->buckets)
+                ks->buckets = new0(struct map_node *, BUCKETS);
         if (!ks->buckets || key_shares_add(ks->shares + class_of(k->owner), k) < 0) {
                 mem_free(k);
                 return -ENOMEM;
         }
-        while (map_insert(bucket_of(ks, &k->hash), &k->hash, &k->by_hash, &old) < 0)
+        for (tree = tree_of(ks, &k->hash); map_insert(&tree, &k->hash, &k->by_hash, &old) < 0;
+             tree = tree_of(ks, &k->hash))
                 key_remove(ks, CONTAINER_OF(old, struct key, by_hash));
+        *bucket_of(ks, &k->hash) = tree.root;
         list_append(&ks->by_age, &k->by_age);
         ks->n_keys++;
         ks->n_owned += k->owner != KEY_OWNER_UNKNOWN;

@@ -99,7 +99,8 @@ struct key_window {
 };
 
 struct keys {
-        struct map *buckets; /* by hash; trees, because a client can choose colliding ids */
+        struct map_node *
+                *buckets; /* by hash; roots of trees, because a client can choose colliding ids */
         struct list by_age;
         struct key_share shares[2]; /* without and with KEY_OWNER_REQUESTS */
         uint64_t n_keys, n_owned, n_results;
@@ -117,6 +118,8 @@ void keys_init(struct keys *ks);
 void keys_clear(struct keys *ks);
 /* Returns NULL if the key is unknown, or has expired at @time_ms. */
 const struct key *keys_find(const struct keys *ks, const struct key_hash *hash, int64_t time_ms);
+/* Starts to load what a lookup will need: the bucket, or in a second call its first key. Lookups mostly wait for memory. */
+void keys_prefetch(const struct keys *ks, const struct key_hash *hash, bool is_second);
 /* The number of keys that one entry can add for a topic without evicting any of those same keys. */
 uint64_t keys_room(const struct keys *ks, uint64_t owner, uint64_t topic_id);
 /* Overwrites the start of a hash with the id of a topic's partition 0. Whatever hash a mirror supplies, the result

@@ -41,6 +41,28 @@ TEST(it_agrees_with_an_array_while_it_grows_and_shrinks) {
                         next++;
                 ASSERT_EQ(found ? found->value : N_KEYS, next);
                 ASSERT_EQ(m.n_items, n);
-                ASSERT_TRUE(m.blocks.n_nodes <= n / 12 + 2);
+                ASSERT_TRUE(!m.index || m.index->n_items <= n / 12 + 1);
         }
+}
+
+TEST(three_levels_keep_replaced_items_and_lowered_keys) {
+        _cleanup_(packed_map_done) struct packed_map m;
+        const uint64_t n = 20011; /* a prime, so that each stride visits every key */
+
+        packed_map_init(&m, sizeof(struct item));
+        for (uint64_t i = 0; i < 2 * n; i++)
+                ASSERT_NOT_NULL(
+                        packed_map_insert(&m, &(struct item){ { i * 7919 % n, 5 }, i / n }));
+        ASSERT_EQ(m.n_items, n);
+        ASSERT_NOT_NULL(m.index->index);
+        for (uint64_t i = 0; i < n; i++) {
+                const struct packed_key key = { i * 4001 % n, 0 };
+                struct item *found = packed_map_from(&m, key);
+
+                ASSERT_EQ(found->key.major, key.major);
+                ASSERT_EQ(found->value, 1);
+                found->key.minor = 0;
+                packed_map_remove(&m, key);
+        }
+        ASSERT_TRUE(packed_map_from(&m, key_of(0)) == NULL);
 }

@@ -133,8 +133,8 @@ TEST(a_waiting_job_takes_under_100_bytes_and_one_without_an_id_none) {
                 send_jobs(&w, 1000);
         t = job_table_find(&w.state->groups.ids, JOBS);
         /* A block has room for 64 items, and about one more in overhead. */
-        ASSERT_TRUE((t->records.blocks.n_nodes * 66 * t->records.item_size +
-                     t->index.blocks.n_nodes * 68 * t->index.item_size) /
+        ASSERT_TRUE(((t->records.index->n_items + 1) * 66 * t->records.item_size +
+                     (t->index.index->n_items + 1) * 70 * t->index.item_size) /
                             20000 <
                     80);
         pass_time(&w, 3600000);
