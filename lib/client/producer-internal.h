@@ -20,6 +20,7 @@
  *  I7  Atomic: one transfer at a time, with all batches; they end together.
  *  I8  All transfers of an outlet are under way in one session, outlet->session: who leads next
  *      is sent nothing before they have come back, or have been given up.
+ *  I9  A run that is sent again never gains batches.
  */
 
 #include "batch/builder.h"
@@ -62,8 +63,10 @@ struct pending_batch {
         usec_t deadline_usec;
         bool in_doubt; /* it went out, and what came of it is not known (I5) */
         bool was_sent;
-        usec_t sent_usec; /* the first time */
-        int64_t sent_ms;  /* the same by the wall clock */
+        bool is_in_run;     /* it has been sent with another batch of its lane */
+        bool continues_run; /* it was last sent directly after such a batch */
+        usec_t sent_usec;   /* the first time */
+        int64_t sent_ms;    /* the same by the wall clock */
         /* ENDED */
         int error;
         char *text;
@@ -95,6 +98,7 @@ struct lane {
         struct list in_queue;       /* outlet->ready, or producer->delayed where is_delayed */
         struct list batches;
         unsigned n_ready, n_sent, n_ended;
+        unsigned n_continuing; /* of the last two, those with continues_run */
         int64_t producer_id;
         int16_t producer_epoch; /* of the id, in this partition */
         int32_t next_sequence;
@@ -119,6 +123,7 @@ struct route {
         struct producer *producer;
         struct call *call; /* while it is being asked for */
         usec_t asked_usec;
+        bool has_runs; /* according to the last response */
         char name[];
 };
 
@@ -134,7 +139,7 @@ struct outlet {
         uint64_t shard;
         struct list ready;
         struct list transfers;
-        size_t n_transfers, n_out; /* batches in them */
+        size_t n_transfers, n_out; /* runs in them */
         struct session *session;   /* I8; of no meaning where there are none */
         uint64_t connection;       /* of it, that the last request went over */
         usec_t round_trip_usec;    /* of that connection; 0: none yet */
@@ -153,7 +158,7 @@ struct transfer {
         struct producer *producer;
         struct outlet *outlet;
         usec_t sent_usec;
-        size_t n;
+        size_t n, n_runs;
         struct lane **touched;           /* room for n */
         struct pending_batch *batches[]; /* NULL: ended meanwhile */
 };
@@ -293,7 +298,7 @@ void producer_pump(struct producer *p);
 void producer_look(struct producer *p);
 /* The one of the shard. NULL: no memory. */
 struct outlet *outlet_get(struct producer *p, uint64_t shard);
-/* The size to which its batches, and its requests, may grow; 0: they do not. */
+/* The size to which its batches may grow; 0: they do not. */
 size_t outlet_grown_bytes(const struct outlet *o);
 /* Its transfers are dropped; no lane is in its list. */
 void outlet_free(struct outlet *o);

@@ -13,6 +13,9 @@
 #include "base/alloc.h"
 #include "base/crc32c.h"
 
+/* A struct pending_batch, and the unused part of a builder's smallest buffer. */
+#define BATCH_OVERHEAD_BYTES 640u
+
 static struct pending_batch *batch_free(struct pending_batch *b) {
         struct producer *p = b->lane->route->producer;
 
@@ -33,7 +36,8 @@ static void producer_recharge(struct producer *p, struct pending_batch *b, size_
 
 bool lane_has_work(const struct lane *lane) {
         const struct producer *p = lane->route->producer;
-        unsigned in_flight_max = p->in_flight_max, n_out = lane->n_sent + lane->n_ended;
+        unsigned in_flight_max = p->in_flight_max,
+                 n_out = lane->n_sent + lane->n_ended - lane->n_continuing;
 
         if (lane->is_rewinding)
                 return false;
@@ -104,6 +108,7 @@ static void lane_deliver(struct lane *lane) {
 
                 list_remove(&b->link);
                 lane->n_ended--;
+                lane->n_continuing -= b->continues_run;
                 producer_recharge(p, b, 0);
                 if (b->error < 0) {
                         p->sums.n_failed += b->n_messages;
@@ -176,6 +181,7 @@ static void batch_detach(struct pending_batch *b) {
                 break;
         case BATCH_SENT:
                 lane->n_sent--; /* I2 */
+                lane->n_continuing -= b->continues_run;
                 b->transfer->batches[b->slot] = NULL;
                 b->transfer = NULL;
                 break;
@@ -184,13 +190,18 @@ static void batch_detach(struct pending_batch *b) {
         }
 }
 
+static void batch_end(struct pending_batch *b) {
+        batch_detach(b);
+        b->state = BATCH_ENDED;
+        b->lane->n_ended++;
+        b->lane->n_continuing += b->continues_run;
+}
+
 /* To be followed by lane_settle(). */
 void batch_succeed(struct pending_batch *b, uint64_t base_offset) {
         struct lane *lane = b->lane;
 
-        batch_detach(b);
-        b->state = BATCH_ENDED;
-        lane->n_ended++;
+        batch_end(b);
         b->base_offset = base_offset;
         buf_spares_add(&lane->route->producer->spares, TAKE_PTR(b->bytes.buf));
         slice_done(&b->bytes);
@@ -205,9 +216,7 @@ static void batch_fail_alone(struct pending_batch *b, int error, const char *tex
 
         if (b->state != BATCH_OPEN && lane->producer_id >= 0)
                 lane->needs_id = lane->is_rewinding = true;
-        batch_detach(b);
-        b->state = BATCH_ENDED;
-        lane->n_ended++;
+        batch_end(b);
         b->error = error;
         lane->is_stopped = lane->route->producer->config.is_gapless;
         if (was_in_doubt)
@@ -266,12 +275,9 @@ void batch_return(struct pending_batch *b, bool in_doubt) {
 }
 
 bool batch_is_first(const struct pending_batch *b) {
-        LIST_FOREACH(&b->lane->batches, other, struct pending_batch, link) {
-                if (other == b)
-                        return true;
-                if (other->state != BATCH_ENDED)
+        for (const struct list *l = b->link.prev; l != &b->lane->batches; l = l->prev)
+                if (CONTAINER_OF(l, struct pending_batch, link)->state != BATCH_ENDED)
                         return false;
-        }
         return true;
 }
 
@@ -550,7 +556,12 @@ int lane_seal(struct lane *lane) {
         b->sequence = lane->next_sequence;
         if (lane->producer_id >= 0)
                 lane->next_sequence = sequence_add(lane->next_sequence, n_messages);
-        producer_recharge(p, b, b->bytes.size);
+        /* Runs allow so many small batches that their overhead has to count. */
+        producer_recharge(p,
+                          b,
+                          b->bytes.size + (lane->route->has_runs && lane->n_ready > 0
+                                                   ? BATCH_OVERHEAD_BYTES
+                                                   : 0));
         b->state = BATCH_READY;
         lane->n_ready++;
 
@@ -617,7 +628,7 @@ void lane_set_due(struct lane *lane) {
 /* Partitions that are written together fill the link together, so they share the growth. Smaller batches cost a
  * group less, because a node reads a whole batch for each lease that it has not cached. */
 bool lane_grow(struct lane *lane) {
-        const size_t total_bytes = outlet_grown_bytes(lane->outlet);
+        const size_t total_bytes = lane->route->has_runs ? 0 : outlet_grown_bytes(lane->outlet);
         size_t n_bytes = total_bytes, n_busy = 1;
 
         LIST_FOREACH(&lane->route->producer->lanes, other, struct lane, all) {

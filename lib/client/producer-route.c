@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/text/job-result.h"
 #include "base/text/parse.h"
 
 static void route_drop_call(struct route *route) {
@@ -141,6 +142,8 @@ static void on_metadata(
                 return;
         }
 
+        /* A user's request for a topic of steps may have only one batch. */
+        route->has_runs = m->feature_level >= FEATURE_LEVEL_RUNS && !step_origin(route->name);
         p->node_batch_bytes = m->batch_bytes_max;
         p->round_trip_usec = session_round_trip_usec(route->call->session);
         topic = m->n_topic == 1 ? m->topic[0] : NULL;

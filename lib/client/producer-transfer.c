@@ -12,6 +12,8 @@
 #include "base/alloc.h"
 
 #define TRANSFER_BATCHES_MAX 16384u
+/* What a batch adds to a log entry besides its own bytes. */
+#define SLICE_BYTES 40u
 /* Batches up to this size are copied together, so that the socket is not given thousands of small
  * pieces. */
 #define SMALL_BATCH_BYTES 4096u
@@ -98,7 +100,9 @@ static void batch_on_answer(struct pending_batch *b,
                         lane_delay(lane);
                 if (p->config.on_refused && code != DRMQ_ERROR_NOT_LEADER)
                         p->config.on_refused(lane->error, text, p->config.userdata);
-                if (code == DRMQ_ERROR_UNKNOWN_PARTITION)
+                /* A node takes only the start of a run if its feature level is too low. */
+                if (code == DRMQ_ERROR_UNKNOWN_PARTITION ||
+                    (code == DRMQ_ERROR_BUSY && !is_whole && b->continues_run))
                         (void) route_ask(lane->route,
                                          /* create= */ false,
                                          ROSTER_SHARD_METADATA); /* else after the next answer */
@@ -110,7 +114,7 @@ static void batch_on_answer(struct pending_batch *b,
 
 static void transfer_free(struct transfer *t) {
         t->outlet->n_transfers--;
-        t->outlet->n_out -= t->n;
+        t->outlet->n_out -= t->n_runs;
         list_remove(&t->link);
         mem_free(t);
 }
@@ -138,15 +142,20 @@ static uint32_t transfer_cause(const struct transfer *t, const struct produce_re
         return cause;
 }
 
+/* The most that a partition may send at once instead of config.batch_bytes. */
+static size_t growth_limit(const struct producer *p) {
+        return p->config.has_fixed_batches
+                       ? 0
+                       : MIN(MIN(p->node_batch_bytes, PRODUCER_GROWN_BYTES_MAX),
+                             p->config.buffer_bytes / (PRODUCER_IN_FLIGHT_MAX + 1));
+}
+
 size_t outlet_grown_bytes(const struct outlet *o) {
         const struct producer *p = o->producer;
         /* An acknowledgement takes two round trips, of which the leader's may be the longer one. */
         const usec_t usec = MAX(o->ack_usec / 2, o->round_trip_usec ?: p->round_trip_usec);
-        const size_t limit = MIN(MIN(p->node_batch_bytes, PRODUCER_GROWN_BYTES_MAX),
-                                 p->config.buffer_bytes / (PRODUCER_IN_FLIGHT_MAX + 1));
+        const size_t limit = growth_limit(p);
 
-        if (p->config.has_fixed_batches)
-                return 0;
         /* While the window is full, a larger batch delays nothing. */
         if (o->n_transfers >= PRODUCER_REQUESTS_MAX)
                 return limit;
@@ -286,7 +295,8 @@ static void transfer_finish(struct transfer *t, int r, const struct frame *answe
         /* While the transfer still names them. None of them goes meanwhile: only lane_dismiss()
          * ends a lane, and that is not called from here. */
         for (size_t i = 0; i < t->n; i++)
-                if (t->batches[i])
+                if (t->batches[i] &&
+                    (n_touched == 0 || t->touched[n_touched - 1] != t->batches[i]->lane))
                         t->touched[n_touched++] = t->batches[i]->lane;
 
         transfer_end(t, r, answer);
@@ -308,11 +318,48 @@ on_transfer_done(struct session_request *q, int r, const struct frame *answer, v
         producer_pump(p); /* a lane may have moved to another outlet */
 }
 
-/* Takes what goes into one request, one batch a lane; of an atomic producer all there is, or nothing (I7):
+/* Returns the batch that follows @b in its run, or NULL. A new run has @room_bytes left. */
+static struct pending_batch *run_next(struct pending_batch *b, size_t room_bytes) {
+        struct lane *lane = b->lane;
+        struct pending_batch *next;
+
+        if (b->link.next == &lane->batches &&
+            (b->was_sent || !lane->is_due || builder_size(&lane->builder) > room_bytes ||
+             lane_seal(lane) < 0))
+                return NULL;
+        next = CONTAINER_OF(b->link.next, struct pending_batch, link);
+        if (next->state != BATCH_READY)
+                return NULL;
+        return (b->was_sent ? next->continues_run : next->bytes.size <= room_bytes) ? next
+                                                                                    : NULL; /* I9 */
+}
+
+/* Stores the next run of @lane in p->gathered, from index @at on. Return: its number of batches; -ENOMEM. */
+static int lane_gather(struct lane *lane, size_t at, size_t room_bytes, size_t *ret_bytes) {
+        struct producer *p = lane->route->producer;
+        const size_t max_bytes = MIN(MAX(growth_limit(p), p->config.batch_bytes), room_bytes);
+        const size_t n_max =
+                lane->route->has_runs && !p->config.is_atomic ? PRODUCER_RUN_BATCHES_MAX : 1;
+        size_t n = 0, n_bytes = 0;
+
+        for (struct pending_batch *b = lane_next_batch(lane); b;) {
+                if (!grow(p->gathered, p->n_gathered_allocated, at + n + 1))
+                        return -ENOMEM;
+                p->gathered[at + n++] = b;
+                n_bytes += b->bytes.size + SLICE_BYTES;
+                if (n > 1)
+                        b->is_in_run = p->gathered[at]->is_in_run = true;
+                b = n < n_max ? run_next(b, max_bytes - MIN(n_bytes, max_bytes)) : NULL;
+        }
+        *ret_bytes = n_bytes;
+        return (int) n;
+}
+
+/* Takes what goes into one request, one run a lane; of an atomic producer all there is, or nothing (I7):
  * producer_append() sees to it that it fits. Return: how many; -ENOMEM. */
 static int outlet_gather(struct outlet *o) {
         struct producer *p = o->producer;
-        const size_t request_bytes = MAX(outlet_grown_bytes(o), PRODUCER_REQUEST_BYTES);
+        const size_t request_bytes = MAX(growth_limit(p), PRODUCER_REQUEST_BYTES);
         bool is_atomic = p->config.is_atomic;
         size_t n = 0, n_bytes = 0;
         struct list later;
@@ -321,7 +368,8 @@ static int outlet_gather(struct outlet *o) {
         list_init(&later);
         while (is_atomic || (n < TRANSFER_BATCHES_MAX && n_bytes < request_bytes)) {
                 struct lane *lane = list_first(&o->ready, struct lane, in_queue);
-                struct pending_batch *b;
+                size_t run_bytes;
+                int n_run;
 
                 if (!lane)
                         break;
@@ -331,17 +379,16 @@ static int outlet_gather(struct outlet *o) {
                         if (r < 0)
                                 break;
                 }
-                b = lane_next_batch(lane);
-                if (!is_atomic && n > 0 &&
-                    n_bytes + b->bytes.size + (n + 1) * sizeof(struct produce_slice) >
-                            PRODUCER_BATCH_BYTES_MAX)
-                        break;
-                if (!grow(p->gathered, p->n_gathered_allocated, n + 1)) {
-                        r = -ENOMEM;
+                n_run = lane_gather(
+                        lane, n, request_bytes - MIN(n_bytes, request_bytes), &run_bytes);
+                if (n_run < 0) {
+                        r = n_run;
                         break;
                 }
-                p->gathered[n++] = b;
-                n_bytes += b->bytes.size;
+                if (!is_atomic && n > 0 && n_bytes + run_bytes > PRODUCER_GROWN_BYTES_MAX)
+                        break;
+                n += (size_t) n_run;
+                n_bytes += run_bytes;
                 list_remove(&lane->in_queue);
                 list_append(&later, &lane->in_queue);
         }
@@ -379,6 +426,7 @@ static int producer_fill(struct producer *p, size_t n, struct slice *ret_small) 
                         .expires_at_ms = le64_of((uint64_t) b->expires_at_ms),
                         .batch_bytes = le32_of((uint32_t) b->bytes.size),
                         .priority = b->priority,
+                        .flags = b->is_in_run ? PRODUCE_IN_RUN : 0,
                 };
                 if (!small || b->bytes.size > SMALL_BATCH_BYTES) {
                         p->slices[n_slices++] = b->bytes;
@@ -496,7 +544,6 @@ static int outlet_send_one(struct outlet *o) {
         o->n_transfers++;
         o->sent_usec = t->sent_usec;
         o->is_urgent = false;
-        o->n_out += (size_t) n;
         for (int i = 0; i < n; i++) {
                 struct pending_batch *b = p->gathered[i];
                 struct lane *lane = b->lane;
@@ -514,11 +561,15 @@ static int outlet_send_one(struct outlet *o) {
                                 b->deadline_usec = usec_add(t->sent_usec, p->config.timeout_usec);
                 }
                 b->was_sent = true;
+                b->continues_run = i > 0 && p->gathered[i - 1]->lane == lane;
+                lane->n_continuing += b->continues_run;
+                t->n_runs += !b->continues_run;
                 lane->n_ready--;
                 lane->n_sent++;  /* I2 */
                 lane->error = 0; /* what was refused is being asked again */
                 lane_enqueue(lane);
         }
+        o->n_out += t->n_runs;
         p->sums.n_retries += is_repeated;
         outlet_watch_silence(o, t->sent_usec);
         return 1;

@@ -370,8 +370,8 @@ int producer_append(struct producer *p, const struct producer_message *m) {
                 producer_say(p, PRODUCER_STOPPED_ERROR);
                 return -EILSEQ;
         }
-        if (lane->n_ready >= PRODUCER_QUEUED_MAX && m->may_wait && !p->config.is_atomic &&
-            !lane_has_times_of(lane, m)) {
+        if (lane->n_ready >= PRODUCER_QUEUED_MAX && m->may_wait && !route->has_runs &&
+            !p->config.is_atomic && !lane_has_times_of(lane, m)) {
                 p->crowded_lane = lane;
                 return -EAGAIN;
         }

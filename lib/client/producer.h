@@ -6,9 +6,12 @@
  *
  * Each partition has one open batch. It is sealed when it is full, when it has lingered, or when
  * the producer is flushed; with no linger and nothing under way, at once. Sealed batches of any
- * number of partitions travel together in produce requests of about PRODUCER_REQUEST_BYTES, of
+ * number of partitions travel together in produce requests of up to PRODUCER_GROWN_BYTES_MAX, of
  * which a few are under way at a time; of one partition up to PRODUCER_IN_FLIGHT_MAX batches, each
  * in a request of its own.
+ *
+ * From FEATURE_LEVEL_RUNS on, the batches that wait in a partition are sent as a *run*, which counts as one batch in that
+ * window, here and on the node. Each still has its own priority, times and result. Below that level, batches grow instead.
  *
  * A shard's delay is the shortest time that an acknowledgement takes. If it is short, a producer without linger keeps
  * one batch of a partition in flight, because the next one then grows at little cost. If it is long, all
@@ -48,16 +51,18 @@
 
 #define PRODUCER_REQUEST_BYTES ((size_t) 1 << 20)
 #define PRODUCER_IN_FLIGHT_MAX 5u
+#define PRODUCER_RUN_BATCHES_MAX 2048u
 /* A batch that cannot be sent yet grows by this much for each microsecond of the round trip, up to the maximum. */
 #define PRODUCER_GROWN_BYTES_PER_USEC 128u
-#define PRODUCER_GROWN_BYTES_MAX ((size_t) 2 << 20)
-/* Of a shard: requests, and batches in them, that are under way. Past either, batches
+/* It also limits runs and requests. Two entries of this size fit in a group commit of 4 MiB. */
+#define PRODUCER_GROWN_BYTES_MAX ((size_t) 2040 << 10)
+/* Of a shard: requests, and runs in them, that are under way. Past either, batches
  * stay open and fill: so thousands of partitions are written to in larger batches the busier the
  * node is. */
 #define PRODUCER_REQUESTS_MAX 5u
 #define PRODUCER_BATCHES_MAX 1024u
-/* Each change of priority or times starts a batch. The buffer would hold so many of these small batches that
- * they time out behind each other, so a caller that can wait does so at this many in one partition. */
+/* Without runs, the buffer would hold so many small batches that they time out behind each other. A caller that
+ * can wait therefore does so at this many in one partition. */
 #define PRODUCER_QUEUED_MAX 256u
 /* Nodes forget a producer after 24 h: one idle for half of that takes a new id. */
 #define PRODUCER_IDLE_USEC (12 * USEC_PER_HOUR)

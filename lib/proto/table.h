@@ -15,9 +15,14 @@ struct produce_slice {
         le64_t expires_at_ms; /* 0: never */
         le32_t batch_bytes;
         uint8_t priority;
-        uint8_t zero[3];
+        uint8_t flags;
+        uint8_t zero[2];
 };
 static_assert(sizeof(struct produce_slice) == 32, "layout");
+
+/* Adjacent slices of one partition that have this flag are a run, which the node remembers as one batch. */
+#define PRODUCE_IN_RUN 1u
+#define FEATURE_LEVEL_RUNS 12u
 
 /* The longest idempotency key. */
 #define PRODUCE_KEY_BYTES_MAX 255u

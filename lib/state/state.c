@@ -35,6 +35,8 @@
 #define STATE_VERSION_WITHOUT_SETTINGS 4u
 #define STATE_VERSION_WITHOUT_GROUPS 3u
 #define STATE_VERSION_MIN 1u
+/* No sequence number can be in two runs of one window. */
+#define RUN_MESSAGES_MAX (INT32_MAX / (PRODUCER_BATCHES + 1))
 
 struct partition_key {
         uint64_t partition_id;
@@ -353,6 +355,43 @@ enum producer_verdict producer_judge(const struct producer_window *w,
                        : PRODUCER_OUT_OF_SEQUENCE;
 }
 
+/* The position of @sequence in @b. Sequence numbers wrap around after INT32_MAX. */
+static uint64_t position_in(const struct producer_batch *b, int32_t sequence) {
+        return ((uint32_t) sequence - (uint32_t) b->base_sequence) & INT32_MAX;
+}
+
+bool producer_window_contains(const struct producer_window *w,
+                              const struct batch_view *v,
+                              struct producer_batch *ret) {
+        for (unsigned i = 0; w->epoch == v->producer_epoch && i < w->n_batches; i++) {
+                const struct producer_batch *b = w->batches + i;
+                const uint64_t first = position_in(b, v->base_sequence);
+
+                if (first + (uint64_t) v->last_offset_delta > position_in(b, b->last_sequence))
+                        continue;
+                *ret = (struct producer_batch){ .base_sequence = v->base_sequence,
+                                                .last_sequence = batch_last_sequence(v),
+                                                .base_offset = b->base_offset + first,
+                                                .append_time_ms = b->append_time_ms };
+                return true;
+        }
+        return false;
+}
+
+bool producer_window_extend(struct producer_window *w,
+                            const struct batch_view *v,
+                            uint64_t base_offset) {
+        struct producer_batch *last = w->batches + MAX(w->n_batches, 1u) - 1;
+        const uint64_t n = position_in(last, last->last_sequence) + 1;
+
+        if (w->n_batches == 0 || w->epoch != v->producer_epoch ||
+            position_in(last, v->base_sequence) != n || base_offset != last->base_offset + n ||
+            n + (uint64_t) v->last_offset_delta > RUN_MESSAGES_MAX)
+                return false;
+        last->last_sequence = batch_last_sequence(v);
+        return true;
+}
+
 void producer_window_add(struct producer_window *w,
                          const struct batch_view *v,
                          uint64_t base_offset,
@@ -594,7 +633,8 @@ static int apply_producer(struct state *s,
                 if (r < 0)
                         return r;
         }
-        producer_window_add(&p->window, v, slice->base_offset, e->append_time_ms);
+        if (!slice->continues_run || !producer_window_extend(&p->window, v, slice->base_offset))
+                producer_window_add(&p->window, v, slice->base_offset, e->append_time_ms);
         p->last_append_ms = e->append_time_ms;
         producer_unlink(s, p);
         list_append(&s->producers_by_age, &p->by_age);

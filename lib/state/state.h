@@ -162,7 +162,8 @@ static inline uint64_t partition_stable_offset(const struct partition *p) {
         return oldest ? MAX(oldest->first, p->first_offset) : p->next_offset;
 }
 
-/* The last batches of one producer in one partition, oldest first. */
+/* The last batches of one producer in one partition, oldest first. A run, whose batches have consecutive sequence
+ * numbers and offsets in one entry, counts as one batch. */
 struct producer_window {
         int16_t epoch;
         unsigned n_batches;
@@ -338,6 +339,14 @@ enum producer_verdict {
 enum producer_verdict producer_judge(const struct producer_window *w,
                                      const struct batch_view *v,
                                      struct producer_batch *ret_duplicate);
+/* Returns whether @v is a part of a run that was appended, and where that part is. */
+bool producer_window_contains(const struct producer_window *w,
+                              const struct batch_view *v,
+                              struct producer_batch *ret);
+/* Adds @v to the last batch. Returns false, and changes nothing, if it does not follow that directly. */
+bool producer_window_extend(struct producer_window *w,
+                            const struct batch_view *v,
+                            uint64_t base_offset);
 /* Notes an appended batch. */
 void producer_window_add(struct producer_window *w,
                          const struct batch_view *v,

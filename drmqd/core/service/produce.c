@@ -14,6 +14,8 @@
  *      batches does not depend on another's.
  *  I3  Requests of one connection are judged in the order in which they came, also where one has to wait
  *      until its topic is known here.
+ *  I4  A batch of a run is appended only in one entry with all batches before it in that run. So a run keeps its
+ *      order, and takes one place in its producer's window however often it is repeated.
  */
 #include <inttypes.h>
 #include <limits.h>
@@ -59,6 +61,7 @@ struct produce_part {
         unsigned first;          /* of its batches */
         bool is_below_majority;  /* it was told of before a majority had it */
         bool must_confirm;       /* something is out of sequence: that is said by who still leads */
+        bool has_expiry;         /* policy_prepare_expiry() has been called */
         struct shard_read read;
 };
 
@@ -329,7 +332,15 @@ struct judged {
         unsigned part;
         bool is_mirrored;
         bool needs_mark; /* jobs/steps.h */
+        bool is_in_run;
+        bool continues_run; /* of the previous batch */
 };
+
+/* Sets j->duplicate and j->ticket. @v is the batch of @j. */
+static enum producer_verdict find_in_head(struct judged *j, const struct batch_view *v) {
+        return (j->is_in_run ? head_judge_in_run : head_judge)(
+                &j->shard->head, j->partition_id, v, &j->duplicate, &j->ticket);
+}
 
 /* Clients could not forward or redrive such a message. @v is uncompressed and has been verified. */
 static bool has_oversized_message(const struct batch_view *v) {
@@ -401,14 +412,15 @@ static enum drmq_error check_settings(struct produce *p, unsigned i, struct judg
                 j->batch = p->stamped.data;
                 (void) batch_view_init(j->batch, p->stamped.size, &j->view);
         }
-        if (error == DRMQ_ERROR_NONE && le64_get(row->expires_at_ms) != 0)
+        if (error == DRMQ_ERROR_NONE && le64_get(row->expires_at_ms) != 0 &&
+            !p->parts[j->part].has_expiry) {
+                p->parts[j->part].has_expiry = true;
                 policy_prepare_expiry(b, j->shard);
-        if (error == DRMQ_ERROR_NONE &&
+        }
+        if (error == DRMQ_ERROR_NONE && !j->continues_run &&
             policy_reset_offsets(r->broker, j->shard, j->partition_id) < 0)
                 return DRMQ_ERROR_NO_MEMORY;
-        if (error != DRMQ_ERROR_NONE &&
-            head_judge(&j->shard->head, j->partition_id, &j->view, &j->duplicate, &j->ticket) ==
-                    PRODUCER_DUPLICATE)
+        if (error != DRMQ_ERROR_NONE && find_in_head(j, &j->view) == PRODUCER_DUPLICATE)
                 return DRMQ_ERROR_NONE;
         return error;
 }
@@ -422,7 +434,7 @@ static enum drmq_error judge_sequence(const struct produce *p,
                                       int64_t time_ms) {
         enum producer_verdict verdict;
 
-        verdict = head_judge(&s->head, j->partition_id, &j->view, &j->duplicate, &j->ticket);
+        verdict = find_in_head(j, &j->view);
         /* A ticket of 0 means that no batch of the producer is in flight. */
         if (verdict == PRODUCER_OUT_OF_SEQUENCE && p->has_dated_ids && j->ticket == 0 &&
             producer_id_may_be_forgotten(
@@ -430,6 +442,14 @@ static enum drmq_error judge_sequence(const struct produce *p,
                 verdict = PRODUCER_NEXT;
         if (verdict != PRODUCER_NEXT)
                 return verdict_error(verdict);
+        if (j->continues_run && j[-1].error == DRMQ_ERROR_NONE &&
+            j[-1].view.producer_id != j->view.producer_id)
+                return DRMQ_ERROR_MALFORMED;
+        /* I4. The client may also have learned of the feature level before this node. */
+        if (j->continues_run &&
+            (j[-1].error != DRMQ_ERROR_NONE ||
+             broker_metadata_state(p->request->broker)->cluster.feature_level < FEATURE_LEVEL_RUNS))
+                return DRMQ_ERROR_BUSY;
 
         j->base_offset = head_next_offset(&s->head, j->partition_id);
         if (j->base_offset + (uint64_t) j->view.last_offset_delta >= OFFSET_MAX)
@@ -437,7 +457,8 @@ static enum drmq_error judge_sequence(const struct produce *p,
         if (topic_policy_of(p->request->broker, j->partition_id)->values[POLICY_TIMESTAMPS] ==
             TIMESTAMPS_APPEND)
                 batch_set_append_time(&j->view, time_ms);
-        if (head_add(&s->head, ticket, j->partition_id, &j->view, j->base_offset, time_ms) < 0)
+        if ((j->continues_run ? head_add_to_run : head_add)(
+                    &s->head, ticket, j->partition_id, &j->view, j->base_offset, time_ms) < 0)
                 return DRMQ_ERROR_NO_MEMORY;
         return DRMQ_ERROR_NONE;
 }
@@ -529,6 +550,7 @@ static struct proposal *make_proposal(struct request *r,
                         .not_before_ms = (int64_t) le64_get(rows[i].not_before_ms),
                         .expires_at_ms = (int64_t) le64_get(rows[i].expires_at_ms),
                         .priority = rows[i].priority,
+                        .continues_run = judged[i].continues_run,
                         .batch = judged[i].batch,
                         .batch_bytes = (uint32_t) judged[i].view.size,
                 };
@@ -828,26 +850,35 @@ static int produce_route(struct request *r,
         return 0;
 }
 
+/* Without a response, the client could not repeat the rest of a run, so its batches stay independent. */
+static void produce_find_runs(const struct produce *p,
+                              const struct produce_slice *rows,
+                              struct judged *judged) {
+        for (unsigned i = 0; !p->is_silent && i < p->n_results; i++) {
+                struct judged *j = judged + i;
+
+                j->is_in_run = rows[i].flags & PRODUCE_IN_RUN;
+                j->continues_run = i > 0 && j->is_in_run && j[-1].is_in_run &&
+                                   j[-1].partition_id == j->partition_id;
+        }
+}
+
 /* Whether limits.delayed or limits.failed rejects the request, which then ends here. A retry of a batch
  * that is already in the log is not rejected. */
-static bool produce_exceeds_limits(struct produce *p,
-                                   const struct produce_slice *rows,
-                                   const struct judged *judged) {
+static bool
+produce_exceeds_limits(struct produce *p, const struct produce_slice *rows, struct judged *judged) {
         struct request *r = p->request;
 
         for (unsigned i = 0; i < p->n_results; i++) {
                 const int64_t not_before_ms = (int64_t) le64_get(rows[i].not_before_ms);
-                const struct judged *j = judged + i;
-                struct producer_batch duplicate;
+                struct judged *j = judged + i;
                 struct batch_view v;
-                uint64_t ticket;
 
                 if (!j->shard || p->parts[p->part_of[i]].refusal != DRMQ_ERROR_NONE ||
                     !delay_limits_reject(
                             r->broker, /* r= */ NULL, j->shard, j->partition_id, not_before_ms) ||
                     batch_view_init(j->batch, j->batch_bytes, &v) != 0 ||
-                    head_judge(&j->shard->head, j->partition_id, &v, &duplicate, &ticket) ==
-                            PRODUCER_DUPLICATE)
+                    find_in_head(j, &v) == PRODUCER_DUPLICATE)
                         continue;
                 if (p->is_silent) {
                         request_drop(r);
@@ -862,22 +893,20 @@ static bool produce_exceeds_limits(struct produce *p,
 /* Whether the delayed messages exceed the user's share of limits.delayed. The request then ends here. */
 static bool produce_exceeds_reserve(const struct produce *p,
                                     const struct produce_slice *rows,
-                                    const struct judged *judged) {
+                                    struct judged *judged) {
         struct request *r = p->request;
-        uint64_t n = 0, ticket;
+        uint64_t n = 0;
 
         for (unsigned i = 0; i < p->n_results; i++) {
                 const int64_t due_ms = (int64_t) le64_get(rows[i].not_before_ms);
-                const struct judged *j = judged + i;
-                struct producer_batch duplicate;
+                struct judged *j = judged + i;
                 struct batch_view v;
 
                 if (due_ms == 0 || !j->shard ||
                     p->parts[p->part_of[i]].refusal != DRMQ_ERROR_NONE ||
                     due_ms <= coordinator_now_ms(r->broker, j->shard) ||
                     batch_view_init(j->batch, j->batch_bytes, &v) != 0 || v.n_records <= 0 ||
-                    head_judge(&j->shard->head, j->partition_id, &v, &duplicate, &ticket) ==
-                            PRODUCER_DUPLICATE)
+                    find_in_head(j, &v) == PRODUCER_DUPLICATE)
                         continue;
                 n += (uint64_t) v.n_records;
                 if (reserve_allows_user(r->broker,
@@ -911,8 +940,8 @@ part_has_room_for_producers(const struct produce *p, const struct judged *judged
         for (const struct judged *j = judged; j < judged + p->n_results; j++) {
                 struct batch_view v;
 
-                n += j->shard == s && batch_view_init(j->batch, j->batch_bytes, &v) == 0 &&
-                     batch_has_producer(&v) &&
+                n += j->shard == s && !j->continues_run &&
+                     batch_view_init(j->batch, j->batch_bytes, &v) == 0 && batch_has_producer(&v) &&
                      !head_producer_is_active(&s->head, j->partition_id, v.producer_id);
         }
         if (n == 0)
@@ -1172,6 +1201,8 @@ void produce_judge(struct request *r) {
         if (produce_is_mirrored(p, judged, q->atomic))
                 return;
         produce_split(p, judged);
+        if (!q->atomic)
+                produce_find_runs(p, rows, judged);
         p->settles = (const void *) q->settle.data;
         p->n_settles = q->settle.len / sizeof(p->settles[0]);
         if (settles_are_moving(p) || produce_awaits_disk(p, judged))

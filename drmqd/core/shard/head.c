@@ -32,15 +32,9 @@ struct head_producer {
 };
 
 struct head_idempotency_key {
-        struct map_node by_hash;
-        struct list by_ticket;
-        struct key_hash hash;
+        struct packed_key hash;
         uint64_t ticket;
 };
-
-static int head_hash_compare(const void *hash, const struct map_node *n) {
-        return key_hash_compare(hash, &CONTAINER_OF(n, struct head_idempotency_key, by_hash)->hash);
-}
 
 static int head_partition_compare(const void *key, const struct map_node *n) {
         return CMP(*(const uint64_t *) key, CONTAINER_OF(n, struct head_partition, by_id)->id);
@@ -59,17 +53,18 @@ void head_init(struct head *h, const struct state *state) {
         map_init(&h->producers, head_producer_compare);
         list_init(&h->partitions_by_ticket);
         list_init(&h->producers_by_ticket);
-        map_init(&h->keys, head_hash_compare);
-        list_init(&h->keys_by_ticket);
+        packed_map_init(&h->keys[0].map, sizeof(struct head_idempotency_key));
+        h->keys[0].last_ticket = h->applied_ticket = 0;
+        h->keys[1] = h->keys[0];
 }
 
 static void head_drop(struct head *h, uint64_t ticket) {
-        LIST_FOREACH(&h->keys_by_ticket, k, struct head_idempotency_key, by_ticket) {
-                if (k->ticket > ticket)
-                        break;
-                map_remove(&h->keys, &k->by_hash);
-                list_remove(&k->by_ticket);
-                mem_free(k);
+        h->applied_ticket = MAX(h->applied_ticket, ticket);
+        for (size_t i = 0; i < ELEMENTSOF(h->keys) && h->keys[1].last_ticket <= ticket; i++) {
+                packed_map_done(&h->keys[1].map);
+                h->keys[1] = h->keys[0];
+                packed_map_init(&h->keys[0].map, sizeof(struct head_idempotency_key));
+                h->keys[0].last_ticket = 0;
         }
         for (;;) {
                 struct head_partition *p =
@@ -95,31 +90,36 @@ static void head_drop(struct head *h, uint64_t ticket) {
 
 void head_clear(struct head *h) {
         head_drop(h, UINT64_MAX);
+        h->applied_ticket = 0;
 }
 
 void head_applied(struct head *h, uint64_t ticket) {
         head_drop(h, ticket);
 }
 
-int head_add_key(struct head *h, uint64_t ticket, const struct key_hash *hash) {
-        struct head_idempotency_key *k = new0(struct head_idempotency_key, 1);
+static struct packed_key pack_hash(const struct key_hash *hash) {
+        return (struct packed_key){ le64_load(hash->bytes + 8), le64_load(hash->bytes) };
+}
 
-        if (!k)
+int head_add_key(struct head *h, uint64_t ticket, const struct key_hash *hash) {
+        const struct head_idempotency_key k = { pack_hash(hash), ticket };
+
+        if (!packed_map_insert(&h->keys[0].map, &k))
                 return -ENOMEM;
-        k->hash = *hash;
-        k->ticket = ticket;
-        if (map_insert(&h->keys, hash, &k->by_hash, NULL) < 0) {
-                mem_free(k); /* a request has repeated an id */
-                return 0;
-        }
-        list_append(&h->keys_by_ticket, &k->by_ticket); /* I2 */
+        h->keys[0].last_ticket = ticket;
         return 0;
 }
 
 uint64_t head_key_ticket(const struct head *h, const struct key_hash *hash) {
-        const struct map_node *n = map_find(&h->keys, hash);
+        const struct packed_key key = pack_hash(hash);
 
-        return n ? CONTAINER_OF(n, struct head_idempotency_key, by_hash)->ticket : 0;
+        for (size_t i = 0; i < ELEMENTSOF(h->keys); i++) {
+                const struct head_idempotency_key *k = packed_map_from(&h->keys[i].map, key);
+
+                if (k && k->hash.major == key.major && k->hash.minor == key.minor)
+                        return k->ticket > h->applied_ticket ? k->ticket : 0;
+        }
+        return 0;
 }
 
 static struct head_partition *head_partition(const struct head *h, uint64_t id) {
@@ -190,6 +190,26 @@ enum producer_verdict head_judge(const struct head *h,
         return producer_judge(p ? &p->window : NULL, v, ret_duplicate);
 }
 
+enum producer_verdict head_judge_in_run(const struct head *h,
+                                        uint64_t partition_id,
+                                        const struct batch_view *v,
+                                        struct producer_batch *ret_duplicate,
+                                        uint64_t *ret_ticket) {
+        const enum producer_verdict verdict =
+                head_judge(h, partition_id, v, ret_duplicate, ret_ticket);
+        const struct head_producer *hp;
+        const struct producer *p;
+
+        if (verdict != PRODUCER_OUT_OF_SEQUENCE)
+                return verdict;
+        hp = head_producer(h, &(struct head_key){ partition_id, v->producer_id });
+        p = state_producer(h->state, partition_id, v->producer_id);
+        return (hp ||
+                p) && producer_window_contains(hp ? &hp->window : &p->window, v, ret_duplicate)
+                       ? PRODUCER_DUPLICATE
+                       : verdict;
+}
+
 static int head_add_partition(struct head *h, uint64_t ticket, uint64_t id, uint64_t next_offset) {
         struct head_partition *p = head_partition(h, id);
 
@@ -254,4 +274,20 @@ int head_add(struct head *h,
         list_remove(&hp->by_ticket);
         list_append(&h->producers_by_ticket, &hp->by_ticket); /* I2 */
         return 0;
+}
+
+int head_add_to_run(struct head *h,
+                    uint64_t ticket,
+                    uint64_t partition_id,
+                    const struct batch_view *v,
+                    uint64_t base_offset,
+                    int64_t append_time_ms) {
+        struct head_producer *hp =
+                head_producer(h, &(struct head_key){ partition_id, v->producer_id });
+
+        if (!hp || hp->ticket != ticket || !producer_window_extend(&hp->window, v, base_offset))
+                return head_add(h, ticket, partition_id, v, base_offset, append_time_ms);
+        /* This cannot fail, because the previous batch has added the partition. */
+        return head_add_partition(
+                h, ticket, partition_id, base_offset + (uint64_t) v->last_offset_delta + 1);
 }

@@ -12,6 +12,7 @@
  */
 
 #include "base/map.h"
+#include "base/packed-map.h"
 #include "state/state.h"
 
 struct head {
@@ -20,8 +21,12 @@ struct head {
         struct map producers;
         struct list partitions_by_ticket;
         struct list producers_by_ticket;
-        struct map keys;
-        struct list keys_by_ticket;
+        /* New keys go to the first generation. The second is freed as a whole once it has been applied. */
+        struct head_keys {
+                struct packed_map map;
+                uint64_t last_ticket;
+        } keys[2];
+        uint64_t applied_ticket;
 };
 
 void head_init(struct head *h, const struct state *state);
@@ -41,6 +46,12 @@ enum producer_verdict head_judge(const struct head *h,
                                  const struct batch_view *v,
                                  struct producer_batch *ret_duplicate,
                                  uint64_t *ret_ticket);
+/* Like head_judge(), but a part of a run is a duplicate too. */
+enum producer_verdict head_judge_in_run(const struct head *h,
+                                        uint64_t partition_id,
+                                        const struct batch_view *v,
+                                        struct producer_batch *ret_duplicate,
+                                        uint64_t *ret_ticket);
 /* Whether the producer is in flight, or applied and not idle. */
 bool head_producer_is_active(const struct head *h, uint64_t partition_id, int64_t producer_id);
 /* Counts the producers in flight that the applied state does not have as active. */
@@ -52,6 +63,13 @@ int head_add(struct head *h,
              const struct batch_view *v,
              uint64_t base_offset,
              int64_t append_time_ms);
+/* Like head_add(), for a slice with continues_run. */
+int head_add_to_run(struct head *h,
+                    uint64_t ticket,
+                    uint64_t partition_id,
+                    const struct batch_view *v,
+                    uint64_t base_offset,
+                    int64_t append_time_ms);
 /* Notes that proposal @ticket logs an idempotency key. Return: 0; -ENOMEM, nothing noted. */
 int head_add_key(struct head *h, uint64_t ticket, const struct key_hash *hash);
 /* Returns the ticket of the proposal that logs the key, or 0 if none is in flight. */

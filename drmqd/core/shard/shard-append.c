@@ -25,12 +25,12 @@ static int shard_note_in_head(struct shard *s, const struct proposal *p) {
 
                 r = batch_view_init(slice->batch, slice->batch_bytes, &v);
                 assert(r == 0); /* it was judged */
-                r = head_add(&s->head,
-                             p->ticket,
-                             slice->partition_id,
-                             &v,
-                             slice->base_offset,
-                             p->entry.append_time_ms);
+                r = (slice->continues_run ? head_add_to_run : head_add)(&s->head,
+                                                                        p->ticket,
+                                                                        slice->partition_id,
+                                                                        &v,
+                                                                        slice->base_offset,
+                                                                        p->entry.append_time_ms);
                 if (r < 0)
                         return r;
         }

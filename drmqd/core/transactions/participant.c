@@ -307,7 +307,7 @@ bool transaction_admit_produce(struct request *r,
                 const uint64_t id = le64_get(rows[i].partition_id);
                 const uint64_t shard = broker_shard_number(r->broker, id);
 
-                if (shard != 0)
+                if (shard != 0 && (i == 0 || id != le64_get(rows[i - 1].partition_id)))
                         admission_add(a, shard, id);
         }
         return admit(a, handler);

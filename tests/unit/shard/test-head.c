@@ -267,3 +267,45 @@ TEST(the_head_foresees_the_state) {
                 pair_done(&future);
         }
 }
+
+TEST(a_run_in_flight_is_one_batch_even_if_its_sequence_wraps_around) {
+        struct producer_batch duplicate;
+        struct batch_view v;
+        uint64_t ticket;
+        struct pair p;
+
+        pair_init(&p);
+        for (int32_t i = 0; i < 30; i += 3) {
+                v = view(PRODUCER, 0, sequence_add(INT32_MAX - 10, i), 3);
+                ASSERT_OK(head_add_to_run(&p.head, 1, PARTITION, &v, (uint64_t) i, 1000));
+        }
+        for (int32_t i = 0; i < 30; i += 3) {
+                v = view(PRODUCER, 0, sequence_add(INT32_MAX - 10, i), 3);
+                ASSERT_EQ(head_judge_in_run(&p.head, PARTITION, &v, &duplicate, &ticket),
+                          PRODUCER_DUPLICATE);
+                ASSERT_EQ(duplicate.base_offset, (uint64_t) i);
+                ASSERT_EQ(ticket, 1);
+        }
+        v.last_offset_delta++;
+        ASSERT_EQ(head_judge_in_run(&p.head, PARTITION, &v, &duplicate, &ticket),
+                  PRODUCER_OUT_OF_SEQUENCE);
+        pair_done(&p);
+}
+
+TEST(a_key_is_in_flight_until_its_ticket_is_applied) {
+        struct pair p;
+
+        pair_init(&p);
+        for (uint8_t ticket = 1; ticket < 100; ticket++) {
+                ASSERT_OK(head_add_key(&p.head, ticket, &(struct key_hash){ { ticket } }));
+                if (ticket > 3)
+                        head_applied(&p.head, ticket - 3u);
+                for (uint8_t i = 1; i < 100; i++)
+                        ASSERT_EQ(head_key_ticket(&p.head, &(struct key_hash){ { i } }),
+                                  i <= ticket && i + 3 > ticket ? i : 0);
+                ASSERT_LE(p.head.keys[0].map.n_items + p.head.keys[1].map.n_items, 8);
+        }
+        head_applied(&p.head, 99);
+        ASSERT_EQ(p.head.keys[0].map.n_items + p.head.keys[1].map.n_items, 0);
+        pair_done(&p);
+}
