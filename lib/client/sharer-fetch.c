@@ -12,8 +12,13 @@
 #include "batch/excerpt.h"
 
 #define FETCH_BYTES_PER_USEC 256u
+/* A response of this size suggests that more messages are waiting. */
+#define BACKLOG_BYTES ((size_t) 64 << 10)
+/* Pipelining stops at this many requests on a connection, which leaves the node's limit to acknowledgements. */
+#define SESSION_REQUESTS_MAX 32u
 
 static int fetch_send(struct sharer_fetch *f);
+static size_t seat_fetch_bytes(const struct seat *t);
 
 static struct share *fetch_share(const struct sharer_fetch *f, uint64_t partition_id) {
         struct share *sh = share_find(f->seat->sharer, partition_id);
@@ -337,17 +342,34 @@ static bool seat_may_fetch(const struct seat *t) {
                !heap_node_is_linked(&t->retry_timer.node);
 }
 
-/* Sends the next request of the fetch's session, unless its set of shares should change. */
+/* Sends another request of the fetch, unless its set of shares should change. */
 static bool fetch_continue(struct sharer_fetch *f) {
         struct seat *t = f->seat;
         const struct sharer *s = t->sharer;
 
-        if (f->session_id == 0 || f->is_changed || t->has_unfetched || !seat_may_fetch(t) ||
-            s->is_yielding || s->buffered_bytes >= s->config.buffer_bytes || fetch_send(f) < 0)
+        if (f->is_changed || t->has_unfetched || !seat_may_fetch(t) || s->is_yielding ||
+            s->buffered_bytes + f->n_requests * s->config.fetch_bytes >= s->config.buffer_bytes ||
+            fetch_send(f) < 0)
                 return false;
         t->asked_usec = io_now(s->io);
         seat_watch_silence(t);
         return true;
+}
+
+/* Keeps a long link busy with a backlog. Call it after a response with @n_bytes of messages. */
+static void fetch_pipeline(struct sharer_fetch *f, size_t n_bytes) {
+        const struct seat *t = f->seat;
+        size_t depth;
+
+        if (f->session_id != 0 || n_bytes < BACKLOG_BYTES || !seat_may_fetch(t))
+                return;
+        depth = MIN(seat_fetch_bytes(t) / t->sharer->config.fetch_bytes,
+                    (size_t) FETCH_REQUESTS_MAX);
+        f->is_pipelined = depth > 1;
+        while (f->is_pipelined && f->n_requests < depth &&
+               session_n_requests(t->session) < SESSION_REQUESTS_MAX + t->n_sent &&
+               fetch_continue(f))
+                ;
 }
 
 static void
@@ -357,11 +379,12 @@ on_fetch_done(struct session_request *q, int r, const struct frame *answer, void
         uint32_t code = DRMQ_ERROR_NONE;
 
         (void) q;
+        f->n_requests--;
         if (r >= 0) {
                 code = fetch_take_answer(f, answer);
                 if (answer->body.size > 0)
                         long_poll_on_data(&t->poll);
-                if (code == DRMQ_ERROR_NONE && fetch_continue(f)) {
+                if (code == DRMQ_ERROR_NONE && f->session_id != 0 && fetch_continue(f)) {
                         for (size_t i = 0; answer->body.size == 0 && i < f->n; i++)
                                 holdings_sweep(&f->shares[i]->holdings);
                         return;
@@ -370,14 +393,20 @@ on_fetch_done(struct session_request *q, int r, const struct frame *answer, void
                 /* What was settled until now is in none of the next answers. */
                 for (size_t i = 0; i < f->n; i++)
                         if (f->shares[i]) {
-                                holdings_sweep(&f->shares[i]->holdings);
+                                if (f->n_requests == 0 || answer->body.size > 0)
+                                        holdings_sweep(&f->shares[i]->holdings);
                                 if (t->sharer->is_yielding)
                                         yield_offer(t->sharer);
                                 else if (t->sharer->is_stopped)
                                         share_release_parcels(f->shares[i]);
                         }
         }
-        fetch_free(f);
+        if (r >= 0 && code == DRMQ_ERROR_NONE)
+                fetch_pipeline(f, answer->body.size);
+        else
+                f->is_changed = true;
+        if (f->n_requests == 0)
+                fetch_free(f);
         if (r < 0)
                 seat_lose(t, /* is_broken= */ true);
         else if (code != DRMQ_ERROR_NONE)
@@ -388,8 +417,8 @@ on_fetch_done(struct session_request *q, int r, const struct frame *answer, void
 
 /* ---- Requests ---- */
 
-/* A member has one fetch of a partition in flight, so on a long link that one must be larger. The fetches of all
- * shards share the size of the buffer. */
+/* Returns how much a fetch should have in flight, which is more on a long link. The fetches of all shards
+ * share the size of the buffer. */
 static size_t seat_fetch_bytes(const struct seat *t) {
         struct sharer *s = t->sharer;
         const uint64_t wanted = MIN(session_round_trip_usec(t->session) * FETCH_BYTES_PER_USEC,
@@ -407,8 +436,10 @@ static size_t seat_fetch_bytes(const struct seat *t) {
 static int fetch_send(struct sharer_fetch *f) {
         Drmq__Proto__GroupFetchRequest m = DRMQ__PROTO__GROUP_FETCH_REQUEST__INIT;
         const bool continues = f->session_id != 0;
-        const size_t n = continues ? 0 : f->n;
-        _cleanup_(mem_freep) struct group_want *wants = new0(struct group_want, n);
+        _cleanup_(mem_freep) struct group_want *wants =
+                new0(struct group_want, continues ? 0 : f->n);
+        struct session_request *q = f->requests;
+        size_t n = 0;
         struct sharer *s = f->seat->sharer;
         struct byte_writer w;
         int r;
@@ -416,25 +447,30 @@ static int fetch_send(struct sharer_fetch *f) {
         if (!wants)
                 return -ENOMEM;
 
-        for (size_t i = 0; i < n; i++)
-                wants[i] = (struct group_want){
-                        .partition_id = le64_of(f->shares[i]->id),
-                        .group_id = le64_of(f->shares[i]->group_id),
-                };
+        if (!continues)
+                LIST_FOREACH(&f->seat->shares, sh, struct share, of_seat)
+                        if (sh->fetch == f)
+                                wants[n++] = (struct group_want){
+                                        .partition_id = le64_of(sh->id),
+                                        .group_id = le64_of(sh->group_id),
+                                };
+        while (session_request_is_pending(q))
+                q++;
+        *q = (struct session_request){ .on_done = on_fetch_done, .userdata = f };
         m.member = s->id;
         m.session = f->session_id;
-        m.opens_session = !continues &&
+        m.opens_session = !continues && !f->is_pipelined &&
                           long_poll_opens_session(&f->seat->poll, s->shares.n_nodes, &m.session);
         m.accepts_excerpts = true;
-        m.wait_ms =
-                long_poll_wait_ms(&f->seat->poll, io_now(s->io), f->seat->n_fetches - continues);
-        m.max_bytes = (uint32_t) seat_fetch_bytes(f->seat);
+        m.wait_ms = long_poll_wait_ms(&f->seat->poll, io_now(s->io), f->seat->n_fetches - 1);
+        m.max_bytes =
+                (uint32_t) (f->is_pipelined ? s->config.fetch_bytes : seat_fetch_bytes(f->seat));
         f->due_usec = usec_add(io_now(s->io), m.wait_ms * USEC_PER_MSEC);
         byte_writer_init(&w, 0);
         r = message_pack(&m, &w);
         if (r >= 0)
                 r = session_send(f->seat->session,
-                                 &f->request,
+                                 q,
                                  FRAME_GROUP_FETCH,
                                  /* flags= */ 0,
                                  w.data,
@@ -444,6 +480,7 @@ static int fetch_send(struct sharer_fetch *f) {
                                  /* body= */ NULL,
                                  0);
         byte_writer_done(&w);
+        f->n_requests += r >= 0;
         return r;
 }
 
@@ -469,34 +506,33 @@ void seat_fetch(struct seat *t) {
                 return;
 
         f = mem_alloc(sizeof(struct sharer_fetch) + n * sizeof(f->shares[0]));
-        if (f) {
-                *f = (struct sharer_fetch){
-                        .request = { .on_done = on_fetch_done, .userdata = f },
-                        .seat = t,
-                };
-                LIST_FOREACH(&t->shares, sh, struct share, of_seat)
-                        if (sh->is_joined && !sh->fetch && sh->next_shard == 0)
-                                f->shares[f->n++] = sh;
-        }
-        if (!f || fetch_send(f) < 0) {
-                mem_free(f);
+        if (!f) {
                 seat_retry_later(t);
                 return;
         }
 
-        t->asked_usec = io_now(s->io);
+        *f = (struct sharer_fetch){ .seat = t };
         list_append(&t->fetches, &f->link);
         t->n_fetches++;
-        for (size_t i = 0; i < f->n; i++) { /* I7 */
-                f->shares[i]->fetch = f;
-                f->shares[i]->slot = i;
+        LIST_FOREACH(&t->shares, sh, struct share, of_seat)
+                if (sh->is_joined && !sh->fetch && sh->next_shard == 0) { /* I7 */
+                        sh->fetch = f;
+                        sh->slot = f->n;
+                        f->shares[f->n++] = sh;
+                }
+        if (fetch_send(f) < 0) {
+                fetch_free(f);
+                seat_retry_later(t);
+                return;
         }
+        t->asked_usec = io_now(s->io);
         seat_watch_silence(t);
 }
 
 void seat_drop_fetches(struct seat *t) {
         LIST_FOREACH(&t->fetches, f, struct sharer_fetch, link) {
-                session_cancel(&f->request);
+                for (size_t i = 0; i < FETCH_REQUESTS_MAX; i++)
+                        session_cancel(f->requests + i);
                 fetch_free(f);
         }
 }

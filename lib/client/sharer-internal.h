@@ -18,6 +18,7 @@
  *  I5  Nothing of an answer is used that was not checked.
  *  I6  A share is in `ready` if and only if it has parcels.
  *  I7  A share is in one fetch at most, and each names the other: so what is delivered arrives in order.
+ *      A fetch may have several requests in flight, because a node reads for one request of a connection at a time.
  */
 
 #include "base/map.h"
@@ -26,12 +27,16 @@
 #include "client/long-poll.h"
 #include "client/sharer.h"
 
+#define FETCH_REQUESTS_MAX 8u
+
 struct claim;
 struct seat;
 
 struct sharer_fetch {
         struct list link; /* seat->fetches */
-        struct session_request request;
+        struct session_request requests[FETCH_REQUESTS_MAX];
+        unsigned n_requests; /* in flight */
+        bool is_pipelined;   /* it is reading a backlog over a long link */
         struct seat *seat;
         usec_t due_usec;     /* it is answered by then, whatever comes */
         uint32_t session_id; /* of the node's fetch session; 0: none */

@@ -375,6 +375,38 @@ TEST(a_worker_widens_its_window_and_its_fetches_on_a_long_link, .timeout_sec = 1
         }
 }
 
+static unsigned n_fetch_requests(struct sharer *s) {
+        unsigned n = 0;
+
+        LIST_FOREACH(&s->seats, t, struct seat, link)
+                LIST_FOREACH(&t->fetches, f, struct sharer_fetch, link)
+                        n += f->n_requests;
+        return n;
+}
+
+TEST(a_distant_worker_pipelines_its_fetches_and_survives_their_loss, .timeout_sec = 120) {
+        struct lab l;
+
+        lab_begin(&l, FAR_USEC, (struct setup){});
+        add_producer(&l, PRODUCER_CONFIG_DEFAULT);
+        (void) send_bulk(&l, 4000);
+        add_workers(&l, 1);
+        for (unsigned round = 1; round <= 2; round++) {
+                while (l.n_read < round * l.n_sent / 4 || n_fetch_requests(l.workers[0]) < 3) {
+                        ASSERT_LT(l.n_read, l.n_sent);
+                        step(&l, USEC_PER_MSEC);
+                }
+                sim_server_end(cluster_fixture_leader(&l.f, 1),
+                               /* power_cut= */ round == 1,
+                               USEC_PER_MSEC);
+        }
+        while (l.n_read < l.n_sent)
+                step(&l, 5 * USEC_PER_MSEC);
+        step(&l, USEC_PER_SEC);
+        ASSERT_EQ(l.n_read, l.n_sent);
+        lab_end(&l);
+}
+
 TEST(the_larger_fetches_of_a_worker_share_its_buffer_among_the_shards, .timeout_sec = 120) {
         struct sharer_config config = SHARER_CONFIG_DEFAULT;
         const unsigned n_shards = 4;
