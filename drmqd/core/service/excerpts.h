@@ -43,6 +43,12 @@ struct log_read *excerpts_add_span(struct broker *b,
                                    uint64_t last,
                                    size_t max_bytes,
                                    const struct log_read *read);
+/* If a span ends shortly before @offset, reads the next one from the page cache. Its place in the file is known, so this needs
+ * neither the index nor a job. Returns whether it has added a span. Errors are left to an ordinary read. */
+bool excerpts_continue_span(struct broker *b,
+                            uint64_t partition_id,
+                            uint64_t offset,
+                            size_t max_bytes);
 /* Returns the offset at which the next span after @offset begins, or UINT64_MAX. */
 uint64_t excerpts_next_span(const struct broker *b, uint64_t partition_id, uint64_t offset);
 /* Announces that the offsets from @first to before @end are about to be read as a span. Returns false if they

@@ -20,6 +20,8 @@
 #define SPAN_BYTES ((size_t) 256 << 10)
 /* A span has at most this many offsets for each message that the member holds, so slow members read little. */
 #define SPAN_OFFSETS_PER_LEASED 32u
+/* A fetch continues no span after this many reads on the event loop. */
+#define SPAN_READS_MAX 8u
 
 /* An empty batch stands for messages that the cleaner has removed. */
 static bool has_expired(const struct fetch_item *item, const struct log_read_slice *slice) {
@@ -106,9 +108,14 @@ bool fetch_member_read_cached(struct fetch *f, struct fetch_item *item, size_t m
                 return true;
         if (f->member == 0 || item->looks_ahead)
                 return false;
-        item->read = excerpts_read_span(
-                f->broker, item->partition_id, item->offset, item->last, max_bytes);
-        return item->read;
+        for (;; f->n_reads++) {
+                item->read = excerpts_read_span(
+                        f->broker, item->partition_id, item->offset, item->last, max_bytes);
+                if (item->read || f->n_reads >= SPAN_READS_MAX ||
+                    !excerpts_continue_span(
+                            f->broker, item->partition_id, item->offset, SPAN_BYTES))
+                        return item->read;
+        }
 }
 
 static bool fetch_serves(const struct fetch *f, const struct member *m) {
@@ -438,6 +445,16 @@ static void item_heed_early(struct fetch_item *item, const struct group *g) {
                 item->last = MIN(item->last, offsets_next(early, item->offset) - 1);
 }
 
+/* Reading the clocks is a tenth of the cost of a short run, so the runs of one event share their times. */
+static void item_set_times(const struct fetch *f, struct fetch_item *item, struct shard *s) {
+        const bool follows = item > f->items && !f->has_waited && item[-1].read &&
+                             item[-1].partition_id == item->partition_id &&
+                             item[-1].time_ms != INT64_MAX;
+
+        item->time_ms = follows ? item[-1].time_ms : coordinator_now_ms(f->broker, s);
+        item->wall_ms = follows ? item[-1].wall_ms : shard_expiry_ms(s);
+}
+
 size_t fetch_member_n_short_runs(struct broker *b, const struct group_want *want, uint64_t member) {
         const struct member *m;
         const struct group *g;
@@ -489,9 +506,8 @@ bool fetch_member_item_check(struct fetch *f,
                 item->delivery = l->delivery;
                 item->n_failures = l->n_failures;
                 item->awaits_start = lease_awaits_start(l);
-                item->time_ms = coordinator_now_ms(f->broker, *ret_shard);
+                item_set_times(f, item, *ret_shard);
                 item_heed_early(item, g);
-                item->wall_ms = shard_expiry_ms(*ret_shard);
                 item->skips_empty = (*ret_shard)->state->policies.is_enabled ||
                                     g->partition->mirror_gate != GATE_NONE;
                 *ret_limit =

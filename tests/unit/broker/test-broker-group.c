@@ -3273,6 +3273,27 @@ TEST(tiny_batches_of_mixed_priorities_are_read_together_and_sent_in_order) {
         done(&f, &c);
 }
 
+TEST(a_span_is_continued_where_it_ended) {
+        _cleanup_(log_read_freep) struct log_read *cached = NULL;
+        struct broker_fixture f;
+        struct broker_client c;
+        uint64_t id, group;
+
+        begin(&f, &c, 1);
+        id = broker_client_topic(&c, "t", 1);
+        for (unsigned i = 0; i < 120; i++)
+                produce_with_priority(&c, id, i % 7 == 0);
+        /* The first span ends at offset 64, and the next run after it is at 70. */
+        for (uint32_t window = 2; window <= 12; window += 10) {
+                ASSERT_NULL(excerpts_read_span(f.broker, id, 64, 64, SIZE_MAX));
+                ASSERT_EQ(join(&c, "g", id, 7, window, &group), DRMQ_ERROR_NONE);
+                broker_reply_free(broker_client_wait(&c, send_fetch(&c, id, group, 7, 0)));
+        }
+        cached = excerpts_read_span(f.broker, id, 64, 64, SIZE_MAX);
+        ASSERT_TRUE(cached);
+        done(&f, &c);
+}
+
 static const struct io_ops *plain_ops;
 static size_t first_write_bytes;
 
