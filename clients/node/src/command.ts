@@ -22,7 +22,7 @@ Runs the tasks of the App that FILE exports, in child processes.
   --max-memory SIZE    replace a child that is larger after a job, such as 500M
   --lease TIME         how long the jobs of a dead worker stay leased (default 30s)
   --stop-timeout TIME  after SIGTERM, SIGINT or SIGHUP, wait this long for running jobs (default 25s)
-  --prefetch N         the most short jobs to fetch ahead (default 4000)
+  --prefetch N         the most short jobs to fetch ahead (default 8000)
   --outbox VERB [ROW]  run no tasks, but create, list or forward the outbox, or retry or drop its rows;
                        list exits with 1 if rows have failed or are late
   -h, --help           show this help
@@ -64,7 +64,7 @@ function parse() {
     maxMemory: values["max-memory"] === undefined ? 0 : bytes(values["max-memory"]),
     lease: milliseconds("--lease", values.lease ?? "30s", ...LEASE_RANGE),
     stopTimeout: milliseconds("--stop-timeout", values["stop-timeout"] ?? "25s"),
-    prefetch: count("prefetch", values.prefetch ?? "4000", 0),
+    prefetch: count("prefetch", values.prefetch ?? "8000", 0),
   };
 }
 

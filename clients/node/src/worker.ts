@@ -60,7 +60,7 @@ export interface WorkerOptions {
   concurrency?: number;
   /** How long the jobs of a worker that has died stay leased. The default is 30 s. */
   lease?: Duration;
-  /** The most jobs to fetch ahead while they are short. The default is 4000. */
+  /** The most jobs to fetch ahead while they are short. The default is 8000. */
   prefetch?: number;
   /** How long a stopping worker waits for running jobs, before it returns them and throws Interrupted. By default there is no limit. */
   stopTimeout?: Duration;
@@ -143,7 +143,7 @@ export class Worker {
 
   /** `blocked` is set if handlers run on this event loop. It is how long they may block it without losing their leases. */
   constructor(readonly address: Address, readonly sources: Source[], readonly runner: Runner, options: WorkerOptions, readonly blocked?: number) {
-    const { concurrency = 1, lease = "30s", prefetch = 4000, stopTimeout, signal, log = console.error, ...unknown } = options;
+    const { concurrency = 1, lease = "30s", prefetch = 8000, stopTimeout, signal, log = console.error, ...unknown } = options;
     rejectOptions(unknown);
     if (![concurrency, prefetch].every(Number.isInteger) || concurrency < 1 || prefetch < 0)
       throw new RangeError("concurrency must be a whole number from 1, and prefetch one from 0");

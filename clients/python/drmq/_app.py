@@ -503,7 +503,7 @@ class App:
         return self._queues[name]
 
     def worker(
-        self, *queues: str, concurrency: int = 1, lease: Duration = 30, prefetch: int = 4000,
+        self, *queues: str, concurrency: int = 1, lease: Duration = 30, prefetch: int = 8000,
         stop_timeout: Duration | None = 25,
     ) -> Worker:
         """Returns a worker that runs tasks in threads of this process, mainly for tests. Otherwise use drmq-tasks."""

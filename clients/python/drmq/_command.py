@@ -47,7 +47,7 @@ def main() -> int:
     option("--max-memory", metavar="SIZE", type=size, default=0, help="replace a process that is larger after a job")
     option("--lease", metavar="TIME", default="30s", help="when the jobs of a lost machine run again (default: 30s)")
     option("--stop-timeout", metavar="TIME", default="25s", help="how long a stop waits for jobs (default: 25s)")
-    option("--prefetch", metavar="N", type=int, default=4000, help="the most jobs to fetch ahead (default: 4000)")
+    option("--prefetch", metavar="N", type=int, default=8000, help="the most jobs to fetch ahead (default: 8000)")
     option("--outbox", metavar=("VERB", "ROW"), nargs="+", help="run no tasks, but create, list or forward the outbox,"
            " or retry or drop its rows; list exits with 1 if rows have failed or are late")
     given = parser.parse_args()

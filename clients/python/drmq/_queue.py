@@ -403,7 +403,7 @@ class Queue:
 
     def worker(
         self, handler: Handler, *, concurrency: int = 1, lease: Duration = 30, attempts: int | None = None,
-        prefetch: int = 4000, backoff: Backoff | None = None,
+        prefetch: int = 8000, backoff: Backoff | None = None,
         delays: Mapping[type[BaseException], Duration] | None = None, timeout: Duration | None = None,
         stop_timeout: Duration | None = None,
     ) -> Worker:
@@ -415,7 +415,7 @@ class Queue:
 
     def work(
         self, handler: Handler, *, concurrency: int = 1, lease: Duration = 30, attempts: int | None = None,
-        prefetch: int = 4000, backoff: Backoff | None = None,
+        prefetch: int = 8000, backoff: Backoff | None = None,
         delays: Mapping[type[BaseException], Duration] | None = None, timeout: Duration | None = None,
         stop_timeout: Duration | None = None,
     ) -> None:
