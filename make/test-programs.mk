@@ -60,6 +60,10 @@ $(B)/bench/%: $(B)/obj/tests/bench/%.o $(test_lib) $(core_lib) $(private_lib)
 	@mkdir -p $(@D)
 	$(call say,LINK)$(link)
 
+$(B)/bench/bench-bare: $(B)/obj/tests/bench/bench-bare.o $(private_lib)
+	@mkdir -p $(@D)
+	$(call say,LINK)$(link)
+
 # drmq-bench's load generator, with the protocols of other brokers.
 $(B)/bench/bench-peer: $(call objects,$(sort $(wildcard tests/bench/peers/*.c)) $(addprefix drmq-bench/,load.c plan.c report.c samples.c))
 
