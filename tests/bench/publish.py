@@ -86,25 +86,27 @@ def save(results: Json) -> None:
 
 def run_benchmarks(plan: Json, programs: Path, words: list[str]) -> None:
     commands = [command["run"] for command in plan["command"]]
+    labels = {command["run"]: f'{command["run"]} {command.get("tag", "")}' for command in plan["command"]}
     for word in words:
-        if not any(word in command for command in commands):
+        if not any(word in label for label in labels.values()):
             raise PublishError(f'No command contains "{word}". The commands are:\n' + "\n".join(commands))
     if output("git", "status", "--porcelain", "--", ".", *NOT_PRODUCT):
         raise PublishError("The product has uncommitted changes, so the results could not name their commit.")
 
     (data := TOP / "build/bench-data").mkdir(parents=True, exist_ok=True)
-    results = {"version": output(programs / "drmqd", "--version").split()[1], "machine": describe_machine(data)}
+    version = output(programs / "drmqd", "--version").split()[1]
+    results = {"machine": describe_machine(data)}
     earlier = parse(RESULTS, json.loads) if words and RESULTS.exists() else results | {"runs": []}
-    if any(earlier[key] != value for key, value in results.items()):
-        raise PublishError("The other results are of another version or machine. Measure all of them.")
+    if earlier["machine"] != results["machine"]:
+        raise PublishError("The other results are of another machine. Measure all of them.")
 
     runs, failed = {run["command"]: run for run in earlier["runs"]}, []
     for command in commands:
-        if not words or any(word in command for word in words):
+        if not words or any(word in labels[command] for word in words):
             print(f"==== {command}", flush=True)
             runs.pop(command, None)
             if run := measure(command, programs, {row["id"] for row in plan["row"]}):
-                runs[command] = run
+                runs[command] = {"version": version} | run
             else:
                 failed.append(command)
             save(results | {"runs": [runs[name] for name in commands if name in runs]})
@@ -136,7 +138,7 @@ def main() -> None:
     verbs = parser.add_subparsers(dest="verb", required=True)
     run = verbs.add_parser("run", help="measure, replace the results, and generate")
     run.add_argument("programs", type=Path, help="the folder of the programs to measure")
-    run.add_argument("words", nargs="*", help="repeat only the commands that contain one of these")
+    run.add_argument("words", nargs="*", help="repeat only the commands that contain one of these, or have this tag")
     verbs.add_parser("generate", help="write the tables and the chart")
     verbs.add_parser("check", help="fail if they differ from the results")
     arguments = parser.parse_args()

@@ -7,7 +7,7 @@
 
 # Between releases, the figures may be those of the previous one.
 if [ -n "${DRMQ_LONG-}" ]; then
-        measured=$(jq -r .version tests/bench/results.json)
+        measured=$(jq -r '[.runs[].version] | unique | join(" and ")' tests/bench/results.json)
         { grep -qFx "VERSION := $measured" Makefile || echo "They are those of $measured. Run: make bench-publish"; } |
                 rule "the published figures are those of this version"
 fi

@@ -101,8 +101,18 @@ figures/plan.toml|s/"lower"/"less"/|"delay" must say which direction is better
 figures/plan.toml|/^headline/s/delay/lag/|headline "lag"
 figures/plan.toml|$a oops|figures/plan.toml:
 results.json|2i <<<<<<< HEAD|results.json:
-results.json|s/"cores": /&1/|another version or machine
+results.json|s/"cores": /&1/|another machine
 END
+}
+
+@test "a tag selects commands, and the rows of a newer version are marked" {
+        publish run build/bin
+        sed -i "s#run = 'cat build/delay#tag = 'quick', &#" tests/bench/figures/plan.toml
+        sed -i s/1.2.3/1.3.0/ build/bin/drmqd
+        publish run build/bin quick
+        grep 'Version 1.2.3 .* Version 1.3.0 .*, in the rows with †' docs/performance.md
+        grep -F '| Delay † |' docs/performance.md
+        grep -F '| Rate |' docs/performance.md
 }
 
 @test "an interrupted run keeps the finished commands, and can be completed" {

@@ -38,6 +38,11 @@ class Row:
     better: str = ""
     settings: str = ""
     only_drmq_syncs: bool = False
+    is_newer: bool = False  # than the oldest version in the results
+
+    @property
+    def label(self) -> str:
+        return self.title + " †" * self.is_newer
 
     @property
     def other(self) -> str | None:
@@ -81,19 +86,26 @@ def check_plan(plan: Json) -> None:
             raise PublishError(f'The headline "{line["id"]}" is not a row with a peer.')
 
 
+def own_versions(results: Json) -> list[str]:
+    """The versions of DRMQ that were measured, in the order of their first runs."""
+    return list(dict.fromkeys(run["version"] for run in sorted(results["runs"], key=lambda run: run["date"])))
+
+
 def read_rows(plan: Json, results: Json) -> list[Row]:
     commands = [run["command"] for run in results["runs"]]
     if missing := [command["run"] for command in plan["command"] if command["run"] not in commands]:
         raise PublishError("These commands have no results:\n" + "\n".join(missing))
     turns = {row: sides for run in results["runs"] for row, sides in run["turns"].items()}
     kinds = {table["name"]: table["kind"] for table in plan["table"]}
+    newer = {row for run in results["runs"] if run["version"] != own_versions(results)[0] for row in run["turns"]}
 
     rows = []
     for described in plan["row"]:
         if described["id"] not in turns:
             raise PublishError(f'The row "{described["id"]}" has no results.')
         sides = dict(sorted(turns[described["id"]].items(), key=lambda item: item[0] != "DRMQ"))
-        row = Row(**described, turns=sides, has_peer=kinds[described["table"]] == "peers")
+        row = Row(**described, turns=sides, has_peer=kinds[described["table"]] == "peers",
+                  is_newer=described["id"] in newer)
         counts = {len(values) for values in sides.values()}
         if len(counts) > 1:
             raise PublishError(f'The sides of the row "{row.id}" have different numbers of turns.')

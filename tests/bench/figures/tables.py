@@ -4,7 +4,7 @@
 from collections.abc import Iterable
 from statistics import median
 
-from .rows import Json, Row, number
+from .rows import Json, Row, number, own_versions
 
 
 def markdown(heading: Iterable[str], lines: Iterable[Iterable[str]]) -> str:
@@ -29,7 +29,7 @@ def verdict(row: Row, has_range: bool) -> str:
 def peers(table: Json, rows: list[Row]) -> str:
     """Both sides, which of them is better, and a numbered note for each distinct text of settings."""
     notes = list(dict.fromkeys(" ".join(row.settings.split()) for row in rows))
-    lines = ([row.title, *compared(row), verdict(row, True), str(notes.index(" ".join(row.settings.split())) + 1)]
+    lines = ([row.label, *compared(row), verdict(row, True), str(notes.index(" ".join(row.settings.split())) + 1)]
              for row in rows)
     return (markdown([table["heading"], "DRMQ", "Peer", "Better", "Note"], lines) + "\n\n"
             + "\n".join(f"{i}. {note}" for i, note in enumerate(notes, 1)))
@@ -38,7 +38,7 @@ def peers(table: Json, rows: list[Row]) -> str:
 def baseline(table: Json, rows: list[Row]) -> str:
     """The figure, and its ratio to another one if the row has two sides."""
     return markdown([table["heading"], "Figure", "Compared with", "Ratio"],
-                    ([row.title, *compared(row),
+                    ([row.label, *compared(row),
                       number(median(row.ratios()), 2) + spread(row.ratios()) if row.other else ""] for row in rows))
 
 
@@ -46,20 +46,23 @@ def columns(table: Json, rows: list[Row]) -> str:
     """A column for each side."""
     sides = list(dict.fromkeys(side for row in rows for side in row.turns))
     return markdown([table["heading"], *("Figure" if side == "DRMQ" else side for side in sides)],
-                    ([row.title, *(row.amount(side) if side in row.turns else "" for side in sides)] for row in rows))
+                    ([row.label, *(row.amount(side) if side in row.turns else "" for side in sides)] for row in rows))
 
 
-def conditions(results: Json) -> str:
-    def each(key: str) -> list[str]:
-        return list(dict.fromkeys(run[key] for run in results["runs"]))
+def conditions(results: Json, rows: list[Row]) -> str:
+    def measured(version: str) -> str:
+        runs = [run for run in results["runs"] if run["version"] == version]
+        commits, dates = (", ".join(dict.fromkeys(run[key][:n] for run in runs))
+                          for key, n in (("commit", 8), ("date", 10)))
+        marked = any(row.is_newer for row in rows for run in runs if row.id in run["turns"])
+        return f"Version {version} (commit {commits}) was measured on {dates}{', in the rows with †' * marked}."
 
     versions = {name: version for run in results["runs"] for name, version in run["versions"].items()}
-    return ("Version {version} (commit {commits}) was measured on {dates}. All nodes and clients shared one machine: "
+    return ("{own} All nodes and clients shared one machine: "
             "{processor}, {cores} cores, {memory_gib} GiB, Linux {kernel}, {file_system}.\n"
             "The other programs were {peers}.").format(
-                version=results["version"], commits=", ".join(commit[:8] for commit in each("commit")),
-                dates=", ".join(each("date")), peers=", ".join(map(" ".join, sorted(versions.items()))),
-                **results["machine"])
+                own=" ".join(map(measured, own_versions(results))),
+                peers=", ".join(map(" ".join, sorted(versions.items()))), **results["machine"])
 
 
 def regions(plan: Json, results: Json, rows: list[Row]) -> dict[str, str]:
@@ -68,6 +71,7 @@ def regions(plan: Json, results: Json, rows: list[Row]) -> dict[str, str]:
     by_id = {row.id: row for row in rows}
     headlines = ([line["title"], *compared(by_id[line["id"]]), verdict(by_id[line["id"]], False)]
                  for line in plan["headline"])
-    return {"conditions": conditions(results), "headlines": markdown(["", "DRMQ", "Tuned peer", "Better"], headlines),
+    return {"conditions": conditions(results, rows),
+            "headlines": markdown(["", "DRMQ", "Tuned peer", "Better"], headlines),
             **{table["name"]: kinds[table["kind"]](table, [row for row in rows if row.table == table["name"]])
                for table in plan["table"]}}
