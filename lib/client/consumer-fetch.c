@@ -15,6 +15,9 @@
 #define PREFETCH 2u
 /* Each request of a chain lists all of its partitions. */
 #define CHAIN_SOURCES_MAX 1024u
+/* A near node gets a short chain, and only in a bulk transfer. */
+#define NEAR_CHAIN_BYTES_MIN (512u * 1024u)
+#define NEAR_CHAIN_DEPTH 3u
 /* Chains add nothing to a connection with this many requests, so that it stays well below limits.requests. */
 #define CHAIN_SESSION_REQUESTS_MAX 32u
 /* So long after a fetch should have been answered, and without a byte from its node, others are asked. */
@@ -262,9 +265,13 @@ static unsigned fetch_depth(const struct fetch *f) {
         const struct consumer *k = f->consumer;
         const size_t n_bytes = f->feed->response_bytes;
 
-        if (n_bytes == 0 || f->n > CHAIN_SOURCES_MAX || !fetch_is_distant(f) ||
+        if (n_bytes == 0 || f->n > CHAIN_SOURCES_MAX ||
             roster_feature_level(k->roster) < ROSTER_LEVEL_CHAINS)
                 return 0;
+        if (!fetch_is_distant(f)) /* the node reads the next response while this one is processed */
+                return n_bytes >= NEAR_CHAIN_BYTES_MIN && f->n < FETCH_SESSION_PARTITIONS_MIN
+                               ? NEAR_CHAIN_DEPTH
+                               : 0;
         if (n_bytes >= k->config.fetch_bytes / 2)
                 return CONSUMER_CHAIN_MAX;
         return f->n < FETCH_SESSION_PARTITIONS_MIN ? CONSUMER_CHAIN_WAITING : 0;
