@@ -5,14 +5,15 @@
 #include "base/messages.h"
 #include "base/text/format.h"
 
-/* The default budgets add up to about 300M. The rest is for state, connections and the kernel's buffers. */
+/* The default budgets add up to about 360M. The rest is for state, connections and the kernel's buffers. */
 #define AMPLE_BYTES (UINT64_C(512) << 20)
 /* Below this limit, a few requests of the largest size can use all memory, whatever the budgets are. */
 #define SCARCE_BYTES (UINT64_C(128) << 20)
 
 static const char *const names[] = {
-        "limits.request_bytes", "limits.fetch_bytes", "limits.answer_bytes", "limits.poll_bytes",
-        "limits.append_bytes",  "limits.tail_bytes",  "log.compact_memory",  "cold.cache_size",
+        "limits.request_bytes", "limits.fetch_bytes",  "limits.answer_bytes",
+        "limits.poll_bytes",    "limits.append_bytes", "limits.tail_bytes",
+        "log.compact_memory",   "cold.cache_size",     "log.buffer_memory",
 };
 
 static uint64_t value_of(const struct config *c, const struct config_key *k) {

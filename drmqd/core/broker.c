@@ -72,6 +72,7 @@
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/transactions/transactions.h"
 #include "log/journal/journal.h"
+#include "log/segments/buffers.h"
 #include "log/recovery.h"
 
 /* With no more shards than this, a survey costs less than the timer that would defer it. */
@@ -107,7 +108,9 @@ void broker_config_init(struct broker_config *c) {
                 .fetch_budget_bytes = FETCH_BUDGET_BYTES_DEFAULT,
                 .answer_budget_bytes = ANSWER_BUDGET_BYTES_DEFAULT,
                 .poll_budget_bytes = POLL_BUDGET_BYTES_DEFAULT,
-                .group_bytes = GROUP_BYTES_DEFAULT,
+                .group_bytes = GROUP_BYTES_AUTO,
+                .log_buffers_bytes = LOG_BUFFERS_BYTES_DEFAULT,
+                .log_buffer_bytes = LOG_BUFFER_BYTES_DEFAULT,
                 .append_budget_bytes = APPEND_BUDGET_BYTES_DEFAULT,
                 .connections_max = CONNECTIONS_MAX_DEFAULT,
                 .requests_per_connection = REQUESTS_PER_CONNECTION_DEFAULT,
@@ -613,6 +616,7 @@ static void broker_shard_config(struct broker *b, const struct broker_config *co
                           });
         b->shard_config = (struct shard_config){
                 .journal = b->journal,
+                .buffers = b->log_buffers,
                 .node_id = datadir_identity(b->datadir)->node_id,
                 .incarnation = identity_incarnation(datadir_identity(b->datadir)),
                 .is_alone_by_default = !b->has_peers,
@@ -811,6 +815,10 @@ static uint64_t copy_rate(const struct broker_config *config) {
 static int broker_open(struct broker *b, const struct broker_config *config, char **reterr_what) {
         int r;
 
+        b->log_buffers =
+                log_buffers_new(b->io, config->log_buffers_bytes, config->log_buffer_bytes);
+        if (!b->log_buffers)
+                return -ENOMEM;
         r = datadir_open(
                 b->io, config->data_dir, config->node_id, b->tracer, &b->datadir, reterr_what);
         if (r >= 0)
@@ -1144,6 +1152,7 @@ struct broker *broker_free(struct broker *b) {
         b->outboxes = mem_free(b->outboxes);
         io_timer_cancel(b->io, &b->survey_timer);
         b->journal = journal_free(b->journal);
+        b->log_buffers = log_buffers_free(b->log_buffers);
         b->slowness = slowness_free(b->slowness);
         b->datadir = datadir_free(b->datadir);
         watch_done(b);

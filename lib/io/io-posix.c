@@ -25,6 +25,7 @@
 #include "base/alloc.h"
 #include "base/fs.h"
 #include "io/fd-cache.h"
+#include "io/huge-pages.h"
 #include "io/storage.h"
 #include "io/zone-file.h"
 
@@ -571,6 +572,8 @@ static const struct io_ops base_ops = {
         .wall_ms = posix_wall_ms,
         .random = posix_random,
         .read_zone = zone_file_read,
+        .map = huge_pages_map,
+        .unmap = huge_pages_unmap,
         .open = posix_open,
         .close = posix_close,
         .pread = posix_pread,

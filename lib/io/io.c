@@ -5,6 +5,8 @@
 #include "base/alloc.h"
 #include "base/zone.h"
 
+#define PACED_BYTES (UINT64_C(256) << 10)
+
 usec_t io_now(struct io *io) {
         return io->ops->now(io);
 }
@@ -37,6 +39,15 @@ int io_read_zone(struct io *io, const char *name, struct zone **ret) {
         if (r >= 0)
                 r = zone_decode((const uint8_t *) file, n, ret);
         return r == -EBADMSG ? -ENOENT : r;
+}
+
+void *io_map(struct io *io, size_t n, bool *ret_is_huge) {
+        assert(n % IO_SECTOR_BYTES_MAX == 0);
+        return io->ops->map(io, n, ret_is_huge);
+}
+
+void io_unmap(struct io *io, void *p, size_t n) {
+        io->ops->unmap(io, p, n);
 }
 
 int io_open(struct io *io, const char *path, unsigned flags, struct io_file **ret) {
@@ -96,6 +107,20 @@ int io_pwrite(struct io_file *f, const void *p, size_t n, uint64_t pos) {
 
 int io_fdatasync(struct io_file *f) {
         return f->io->ops->fdatasync(f);
+}
+
+int io_pwrite_paced(struct io_file *f, const void *p, size_t n, uint64_t pos) {
+        for (size_t at = 0, k; at < n; at += k) {
+                int r;
+
+                k = MIN(n - at, (size_t) (PACED_BYTES - (pos + at) % PACED_BYTES));
+                r = io_pwrite(f, (const uint8_t *) p + at, k, pos + at);
+                if (r >= 0)
+                        r = io_write_back(f, pos + at, pos + at + k);
+                if (r < 0)
+                        return r;
+        }
+        return 0;
 }
 
 int io_truncate(struct io_file *f, uint64_t size) {

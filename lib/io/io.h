@@ -171,6 +171,8 @@ struct io_ops {
         void (*random)(struct io *io, void *p, size_t n);
         /* Returns the TZif file of a valid zone name; free it with mem_free(). */
         int (*read_zone)(struct io *io, const char *name, char **ret, size_t *ret_n);
+        void *(*map)(struct io *io, size_t n, bool *ret_is_huge);
+        void (*unmap)(struct io *io, void *p, size_t n);
 
         int (*open)(struct io *io, const char *path, unsigned flags, struct io_file **ret);
         void (*close)(struct io_file *f);
@@ -238,6 +240,11 @@ uint64_t io_random_u64(struct io *io);
  * error of the read. */
 int io_read_zone(struct io *io, const char *name, struct zone **ret);
 
+/* Returns @n bytes of memory for direct writes, or NULL. Its address and @n are multiples of
+ * IO_SECTOR_BYTES_MAX. @ret_is_huge tells whether all of it has huge pages. */
+void *io_map(struct io *io, size_t n, bool *ret_is_huge);
+void io_unmap(struct io *io, void *p, size_t n);
+
 /* Files. Negative errno as the system calls give them; -EIO, -ENOSPC, -EMFILE, -ENOENT mean what
  * they say. */
 int io_open(struct io *io, const char *path, unsigned flags, struct io_file **ret);
@@ -254,6 +261,9 @@ int io_fdatasync(struct io_file *f);
 /* Waits until the device has received what was written to this range, without making it durable.
  * Background writes use it to keep the device's queue short. An error counts as a failed sync. */
 int io_write_back(struct io_file *f, uint64_t from_pos, uint64_t to_pos);
+/* Like io_pwrite(), for background work: each small piece is written back before the next, so that neither
+ * this write nor its later sync delays the syncs of other files for long. */
+int io_pwrite_paced(struct io_file *f, const void *p, size_t n, uint64_t pos);
 int io_truncate(struct io_file *f, uint64_t size);
 /* From one position up to another the file reads as zeroes, as if they had been written, and has
  * the space; what is written there later takes longer to sync. Return: 0; -EOPNOTSUPP the file

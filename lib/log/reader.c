@@ -86,6 +86,7 @@ struct log_read {
         struct log_position hint;
         struct held_segment *segments;
         size_t n_segments;
+        struct log_buffer_view *recent;
         struct store *store; /* shares; NULL unless the key may be there */
         struct store_result stored;
         int cold_result; /* log_read_cold_result() */
@@ -101,7 +102,8 @@ struct log_read {
         uint64_t n_bytes_before; /* read with cursors before this one */
         size_t hit_bytes;        /* entries with something for us, of what the cursor read */
         uint64_t batch_end_pos, dense_bytes; /* as in struct log_position */
-        bool has_points;                     /* of this segment */
+        bool has_large_entries;
+        bool has_points; /* of this segment */
         bool has_more_points;
         struct index_point *points; /* borrows: looked_up or known ones */
         size_t n_points;
@@ -209,6 +211,16 @@ first_needed(struct log_read *r, const struct shard_log *l, const struct log_pos
         return 0;
 }
 
+/* About how far before the end of the log the read begins. */
+static uint64_t lag_bytes(const struct log_read *r) {
+        const struct held_segment *first = r->segments;
+        uint64_t n = 0;
+
+        for (size_t i = 0; i < r->n_segments; i++)
+                n += r->segments[i].end_pos;
+        return n - (r->hint.pos == 0 && first->n_known > 0 ? first->known[0].pos : r->hint.pos);
+}
+
 static int hold_segments(struct log_read *r, struct shard_log *l, const struct log_position *hint) {
         size_t from = first_needed(r, l, hint);
         int k;
@@ -222,6 +234,8 @@ static int hold_segments(struct log_read *r, struct shard_log *l, const struct l
                 if (k < 0)
                         return k;
         }
+        log_buffers_note_read(&l->buffers, lag_bytes(r));
+        r->recent = log_buffer_view_new(&l->buffers);
         return 0;
 }
 
@@ -257,7 +271,6 @@ static int log_read_new(struct shard_log *l,
         r->limit_offset = limit_offset;
         r->max_bytes = max_bytes;
         r->begun_usec = io_now(l->io);
-        direct_note_read(&l->direct, r->begun_usec);
 
         if (what == INDEX_KEY_OFFSET
                     ? key < store_next_offset(l->store, partition_id)
@@ -369,6 +382,7 @@ struct log_read *log_read_free(struct log_read *r) {
                 mem_free(r->segments[i].known);
                 index_builder_free(r->segments[i].built);
         }
+        log_buffer_view_free(r->recent);
         store_result_done(&r->stored);
         store_unref(r->store);
         mem_free(r->segments);
@@ -646,6 +660,7 @@ static void note_position(struct log_read *r, uint64_t pos) {
                 .offset = r->next_offset,
                 .batch_end_pos = r->batch_end_pos,
                 .dense_bytes = r->dense_bytes,
+                .has_large_entries = r->has_large_entries,
         };
 }
 
@@ -731,7 +746,7 @@ static int take_entry(struct log_read *r, const struct entry *e, uint64_t pos) {
         int k;
 
         for (unsigned i = 0; i < e->n_slices; i++) {
-                const struct entry_slice *s = e->slices + i;
+                struct entry_slice *s = e->slices + i;
                 struct batch_view view;
 
                 end_pos += s->batch_bytes;
@@ -740,7 +755,17 @@ static int take_entry(struct log_read *r, const struct entry *e, uint64_t pos) {
                 is_ours = true;
                 note_batch(r, end_pos, s->batch_bytes);
 
-                if (!verify_batch(s, &view)) {
+                if (i + 1 < e->n_slices && s[1].partition_id == s->partition_id &&
+                    s[1].base_offset <= r->next_offset)
+                        continue; /* it ends before the wanted offset */
+
+                k = segment_cursor_batch(&r->cursor, end_pos - s->batch_bytes, s);
+                if (k < 0 && k != -EBADMSG) {
+                        if (r->n_slices > n_slices_before)
+                                note_position(r, pos);
+                        return k;
+                }
+                if (k < 0 || !verify_batch(s, &view)) {
                         note_damage(r, pos, e->index);
                         continue;
                 }
@@ -779,6 +804,7 @@ static void begin_segment(struct log_read *r, size_t i, uint64_t pos) {
         segment_cursor_done(&r->cursor);
         segment_cursor_init(
                 &r->cursor, h->segment, h->end_pos, r->may_block ? 0 : IO_READ_NOWAIT); /* I4, I5 */
+        r->cursor.recent = r->recent;
         if (pos > SEGMENT_HEADER_BYTES)
                 segment_cursor_seek(&r->cursor, pos);
 
@@ -945,6 +971,11 @@ static int walk(struct log_read *r) {
                                              MAX(8 * r->dense_bytes, (uint64_t) READ_SMALL_BYTES));
         /* Half of what was asked for is enough where more would cost another read. */
         c->stays = r->n_slices > 0 && r->n_gathered_bytes >= r->max_bytes / 2;
+        if (r->has_large_entries && !r->is_careful) {
+                c->read_bytes = READ_SMALL_BYTES;
+                c->stays = false;
+        }
+        c->may_defer = !r->may_block; /* the disk is faster with one read */
         k = segment_cursor_next(c, ENTRY_VERIFY_HEADER, &e, &pos);
         if (k == -EBADMSG) {
                 k = step_over(r);
@@ -971,6 +1002,8 @@ static int walk(struct log_read *r) {
                 r->point_i++;
         }
 
+        if (e.n_slices > 0)
+                r->has_large_entries = c->pos - pos >= SEGMENT_CURSOR_LARGE_BYTES;
         return take_entry(r, &e, pos);
 }
 
@@ -1067,6 +1100,7 @@ static int run_once(struct log_read *r) {
                 begin_segment(r, 0, r->hint.pos);
                 r->batch_end_pos = r->hint.batch_end_pos;
                 r->dense_bytes = r->hint.dense_bytes;
+                r->has_large_entries = r->hint.has_large_entries;
         } else {
                 k = find_segment(r, &i);
                 if (k < 0)

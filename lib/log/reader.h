@@ -49,6 +49,7 @@ struct log_position {
         /* Where the partition's previous batch ended, and for how many bytes before that its batches
          * lay close together. The next read uses them to decide how far to read ahead. */
         uint64_t batch_end_pos, dense_bytes;
+        bool has_large_entries;
 };
 
 struct log_read;

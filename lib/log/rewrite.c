@@ -223,6 +223,8 @@ int shard_log_adopt(struct shard_log *l, struct recovered *found, size_t n_kept)
         l->next_file = NULL;
         l->next_zeroed_pos = 0;
         zero_done(&l->zero); /* a paused step */
+        log_buffers_forget(&l->buffers);
+        l->write.direct_file = io_file_unref(l->write.direct_file);
 
         l->last_index = l->written_index = l->durable_index = found->last_index;
         l->last_term = l->written_term = l->durable_term = found->last_term;

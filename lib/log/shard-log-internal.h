@@ -18,6 +18,7 @@
 #include "io/io.h"
 #include "log/hardstate.h"
 #include "log/journal/journal.h"
+#include "log/segments/buffers.h"
 #include "log/segments/index.h"
 #include "log/reader.h"
 #include "log/segments/segment.h"
@@ -39,8 +40,9 @@ struct log_plan {
 /* One group write, from the first entry that gathers in it until it is synced. */
 struct group {
         struct list link;
-        uint8_t *memory;    /* what was allocated */
-        uint8_t *data;      /* in it, aligned: GROUP_HEADER_BYTES of room, then the entries */
+        struct log_space space;
+        uint8_t *memory;    /* allocated if it has no space in a buffer */
+        uint8_t *data;      /* in either: GROUP_HEADER_BYTES of room, then the entries */
         size_t n_allocated; /* of data */
         size_t size;        /* header and entries so far */
         uint64_t first_index;
@@ -69,7 +71,10 @@ struct group_write {
         bool syncs;              /* this file, once it is written */
         const char *direct_path; /* borrows; the file's name if the write bypasses the page cache */
         int direct_error;        /* why run() used the page cache all the same */
-        bool is_journaled;       /* the journal writes it, and the job is not used */
+        struct io_file *direct_file; /* run() opens it; it stays open while the segment is busy */
+        bool is_huge;                /* the data is in huge pages */
+        int takes_unaligned;         /* see must_align(); 0: not known yet */
+        bool is_journaled;           /* the journal writes it, and the job is not used */
         /* A roll comes first: close the old file, begin the new one. */
         struct segment *next; /* owns; NULL: no roll */
         struct index_builder *next_builder;
@@ -215,6 +220,10 @@ struct shard_log {
         uint64_t roll_index;   /* a roll was asked for when this was the last; 0: none was */
         bool roll_takes_reserve;
 
+        struct log_buffer_user buffers;
+        size_t group_bytes;       /* the current limit */
+        size_t usual_group_bytes; /* a moving average */
+
         struct group_write write;
         struct journal_member *member; /* NULL without a journal */
         struct direct_choice direct;
@@ -273,6 +282,17 @@ static inline uint64_t group_end(const struct group *g) {
         /* A group without entries leaves the rest of its sector to the next one (J7 of writes.c). */
         return group_end_pos(
                 g->pos, g->size, g->n_entries > 0 || g->rolls ? g->sector_bytes : LOG_SECTOR_BYTES);
+}
+
+/* The sizes of groups are fractions of this, so that the simulator can scale all of them down. */
+static inline size_t buffer_bytes_of(const struct shard_log *l) {
+        return l->buffers.pool ? l->buffers.pool->buffer_bytes : LOG_BUFFER_BYTES_DEFAULT;
+}
+
+/* From this size on, the disk's bandwidth matters more than its latency. On ext4, with zeroes and syncs, writes
+ * of 64 KiB gave 180 MB/s into written zeroes and 155 into allocated space, and writes of 256 KiB 335 and 370. */
+static inline size_t large_group_bytes(const struct shard_log *l) {
+        return buffer_bytes_of(l) / 16;
 }
 
 /* The newest segment; NULL: no file is good. */

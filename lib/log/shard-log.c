@@ -157,7 +157,7 @@ int shard_log_open(struct io *io,
         assert(config->dir);
         assert(config->segment_bytes >= SEGMENT_BYTES_MIN &&
                config->segment_bytes <= SEGMENT_BYTES_MAX);
-        assert(config->group_bytes > 0 && config->group_bytes <= ENTRY_BYTES_MAX);
+        assert(config->group_bytes <= ENTRY_BYTES_MAX);
         assert(config->append_budget_bytes > 0);
         assert(events);
         assert(ret);

@@ -35,6 +35,7 @@
 #include "log/hardstate.h"
 
 struct journal;
+struct log_buffers;
 struct shard_log;
 struct segment;
 struct recovered;
@@ -44,7 +45,9 @@ struct store;
 #define SEGMENT_BYTES_DEFAULT (UINT64_C(64) << 20)
 #define SEGMENT_BYTES_METADATA (UINT64_C(8) << 20)
 #define SEGMENT_BYTES_MAX (UINT64_C(1) << 30)
-/* The log writer ends a group at this size and begins the next. */
+/* The log writer ends a group at this size and begins the next. With GROUP_BYTES_AUTO, the size is between a
+ * quarter of a buffer (log/segments/buffers.h) and a whole one, depending on the speed of the disk. */
+#define GROUP_BYTES_AUTO 0u
 #define GROUP_BYTES_DEFAULT (UINT32_C(1) << 20)
 #define APPEND_BUDGET_BYTES_DEFAULT (UINT32_C(8) << 20)
 
@@ -63,6 +66,7 @@ struct shard_log_config {
          * eighth of the file system where that is less; 0: they may take all of it. */
         uint64_t reserve_bytes;
         enum direct_mode direct_mode;
+        struct log_buffers *buffers; /* borrows; may be NULL */
         struct journal *journal;     /* borrows; may be NULL */
         const struct tracer *tracer; /* borrows; may be NULL */
         /* What shard_log_recover() found in @dir just now; takes, in any case. NULL: shard_log_open() looks
@@ -382,8 +386,11 @@ struct shard_log_stats {
         uint64_t n_groups;    /* group writes since the start */
         uint64_t n_syncs;     /* of group writes */
         uint64_t n_group_entries;
-        uint64_t bytes_since_open; /* of group writes, padding included */
-        uint64_t direct_bytes;     /* the part of those that bypassed the page cache */
+        uint64_t bytes_since_open;  /* of group writes, padding included */
+        uint64_t direct_bytes;      /* the part of those that bypassed the page cache */
+        uint64_t n_grown_groups;    /* larger than GROUP_BYTES_AUTO permits at first */
+        uint64_t n_unmoved_groups;  /* written directly from huge pages, without aligning them */
+        uint64_t n_allocated_files; /* segments whose start was allocated instead of written */
         usec_t last_sync_usec;
         struct histogram sync_usec; /* of each group write: from its start until it is synced */
         size_t pending_bytes;

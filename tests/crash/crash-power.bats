@@ -26,6 +26,7 @@ setup() {
 }
 
 teardown() {
+        [ -z "${reader:-}" ] || kill -KILL "$reader" || true
         crash_teardown
         if mountpoint -q "$mnt"; then umount -l "$mnt"; fi
 }
@@ -54,6 +55,38 @@ power_cut() {
 
         load_stop
         check_prefix "$(acked)"
+}
+
+# Whether direct writes have passed the end of a segment, and the reader has been served from memory.
+takes_bulk_paths() {
+        drmqctl metrics | awk '/^drmq_log_direct_bytes_total/ { direct += $2 } /^drmq_log_buffers_read_bytes_total/ { read = $2 }
+                END { exit !(direct > 24e6 && read > 0) }'
+}
+
+@test "a power cut in a bulk transfer loses nothing that was acknowledged or read" {
+        daemon_options=(--set log.direct_io=always --set log.segment_size=16M --set log.sector_size=4096)
+        for ((i = 0; i < (CUTS + 3) / 4; i++)); do
+                daemon_start
+                drmqctl topics create "$topic"
+                drmq-recv "$topic" --from beginning >"$dir/read" 3>&- &
+                reader=$!
+                perl -e '$x = "x" x 8000; print "$_ $x\n" for 1 .. 60000' 3>&- | drmq-send "$topic" --offsets >"$dir/acked" 3>&- &
+                load_pid=$!
+                deadline=$((SECONDS + 60))
+                until takes_bulk_paths; do
+                        ((SECONDS < deadline)) || missed_deadline 'direct writes, and reads from their buffers'
+                done
+                power_cut
+                kill -KILL "$load_pid" "$reader" || true
+                wait "$load_pid" "$reader" || true
+                reader=
+
+                daemon_start
+                n_read=$(wc -l <"$dir/read") n_acked=$(acked)
+                check_prefix $((n_read > n_acked ? n_read : n_acked))
+                daemon_kill
+                rm -rf "${mnt:?}"/data
+        done
 }
 
 @test "a power cut loses nothing that is only in the commit journal" {

@@ -167,6 +167,11 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                 /* Direct writes also make a node copy its state for checkpoints, which the others replay. */
                 if ((seed + i) % 4 == 0)
                         s->config.direct_mode = DIRECT_ALWAYS;
+                /* With small buffers, the load of a run takes the paths of bulk transfers. */
+                if ((seed + i) % 8 < 3) {
+                        s->config.log_buffer_bytes = 64 << 10;
+                        s->config.log_buffers_bytes = (2 + seed % 7) << 16;
+                }
                 /* A small commit journal wraps often, and is used at the rates of a run. */
                 s->config.journal_bytes = (seed % 2 + 1) << 18;
                 s->config.journal_start_writes = 4 + seed % 7 * 4;

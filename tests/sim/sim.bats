@@ -124,6 +124,14 @@ exercised() {
         exercised crashes 'segments completed from the commit journal' 'power cut, and the commit journal is damaged'
 }
 
+@test "bulk writes and their readers run under faults" {
+        local counts=('group commits that grew with the backlog' 'direct writes from huge pages'
+                'segments that began with allocated space' 'bytes read from the buffers of group commits' 'power cut')
+
+        exercised size-limit "${counts[@]}"
+        exercised catch-up "${counts[@]}"
+}
+
 @test "schedules fire under faults" {
         exercised schedules 'occurrences of schedules' 'occurrences that followed missed ones' 'power cut'
 }

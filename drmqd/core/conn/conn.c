@@ -28,6 +28,7 @@
 /* One connection reads so much before others have their turn: small requests, a millisecond
  * or two. */
 #define RECEIVE_TURN_BYTES (UINT32_C(256) << 10)
+#define RECEIVE_PIECE_BYTES (UINT32_C(320) << 10)
 #define IOVECS_MAX 64u
 /* What is charged as soon as its length is known is longer than this. */
 #define SMALL_FRAME_BYTES (UINT32_C(4) << 10)
@@ -262,6 +263,9 @@ static void conn_read(struct conn *c) {
                         conn_close(c, CONN_END_MEMORY);
                         return;
                 }
+                /* A large frame takes several turns, so that the disk and the readers are not kept waiting. */
+                if (!c->is_offloaded)
+                        n_space = MIN(n_space, (size_t) RECEIVE_PIECE_BYTES);
                 n = io_stream_read(c->stream, p, n_space);
                 if (n == -EAGAIN)
                         break;

@@ -104,6 +104,7 @@ struct broker {
 
         struct datadir *datadir;
         struct journal *journal;
+        struct log_buffers *log_buffers;
         struct shard **shards; /* of which this node holds a replica; ascending by number */
         size_t n_shards;
         size_t n_shards_allocated;

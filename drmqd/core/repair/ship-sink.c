@@ -370,7 +370,7 @@ static int run_write(struct io_job *job) {
         const struct chunk *c = &s->writing;
         int r;
 
-        r = io_pwrite(s->file, c->bytes.data, c->bytes.size, c->pos);
+        r = io_pwrite_paced(s->file, c->bytes.data, c->bytes.size, c->pos);
         if (r < 0)
                 return r;
         if (!grow(s->unsynced, s->n_unsynced_allocated, s->n_unsynced + 1))

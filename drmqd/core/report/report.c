@@ -12,6 +12,7 @@
 #include "base/alloc.h"
 #include "base/text/format.h"
 #include "log/journal/journal.h"
+#include "log/segments/buffers.h"
 #include "drmqd/core/backup/snapshot.h"
 #include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/node/core.h"
@@ -583,6 +584,16 @@ static void report_logs(struct report *r) {
                   COUNTER,
                   "Bytes written to the log without the page cache (see log.direct_io).",
                   log->direct_bytes);
+        single(r,
+               "drmq_log_buffers_bytes",
+               GAUGE,
+               "Memory that holds recent group commits (see log.buffer_memory).",
+               r->broker->log_buffers->used_bytes);
+        single(r,
+               "drmq_log_buffers_read_bytes_total",
+               COUNTER,
+               "Bytes that readers found in the memory of recent group commits.",
+               r->broker->log_buffers->read_bytes);
         PER_SHARD(r,
                   "drmq_log_append_used_bytes",
                   GAUGE,

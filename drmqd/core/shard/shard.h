@@ -148,6 +148,7 @@ struct shard_config {
         uint64_t reserve_bytes;
         enum direct_mode direct_mode;
         struct journal *journal;
+        struct log_buffers *buffers;
         struct retention_limits retention;
         struct cleaner_config cleaner;
         usec_t election_timeout_usec; /* see struct raft_config; 0: the default, and so with the next */

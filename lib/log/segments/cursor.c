@@ -23,6 +23,8 @@
 #define PART_SAVING_BYTES 256u
 /* With more slices than this the system calls dominate, and each must save PARTS_SAVING_BYTES. */
 #define PARTS_FEW 256u
+/* Batches of this average size are worth a read each. */
+#define DEFERRED_BATCH_BYTES_MIN (32u * 1024u)
 
 void segment_cursor_init(struct segment_cursor *c,
                          const struct segment *s,
@@ -62,13 +64,19 @@ void segment_cursor_seek(struct segment_cursor *c, uint64_t pos) {
         c->is_damaged = false;
 }
 
+static size_t copy_recent(const struct segment_cursor *c, uint8_t *to, size_t n, uint64_t pos) {
+        return log_buffer_view_copy(c->recent, c->segment->header.first_index, pos, to, n);
+}
+
 /* Reads the window anew from @pos on: @n bytes, and ahead up to @want, but sector by sector near a
  * place that cannot be read, and never twice there: a disk may take seconds to fail. Return: bytes;
  * -EIO; others as io_pread(). */
 static ssize_t cursor_read(struct segment_cursor *c, uint64_t pos, size_t n, size_t want) {
         size_t least = (size_t) (MIN(ALIGN_TO(pos + n, LOG_SECTOR_BYTES), c->end_pos) - pos);
-        ssize_t k;
+        ssize_t k = (ssize_t) copy_recent(c, c->buf->data, want, pos);
 
+        if ((size_t) k >= n)
+                return k;
         if (pos >= c->unreadable_from && pos < c->unreadable_to)
                 return -EIO;
         if (pos < c->careful_pos)
@@ -211,7 +219,10 @@ static int cursor_entry_header(struct segment_cursor *c,
 }
 
 static int read_part(struct segment_cursor *c, struct buf *b, uint64_t pos, size_t at, size_t n) {
-        const ssize_t k = io_pread(c->segment->file, b->data + at, n, pos + at, c->read_flags);
+        const ssize_t k =
+                copy_recent(c, b->data + at, n, pos + at) == n
+                        ? (ssize_t) n
+                        : io_pread(c->segment->file, b->data + at, n, pos + at, c->read_flags);
 
         c->n_bytes_read += k > 0 ? (uint64_t) k : 0;
         return k < 0 && k != -EIO ? (int) k : k == (ssize_t) n;
@@ -227,12 +238,14 @@ cursor_read_parts(struct segment_cursor *c, uint64_t pos, size_t length, unsigne
                     PARTS_SAVING_BYTES + (size_t) n_slices * (n_slices > PARTS_FEW
                                                                       ? PARTS_SAVING_BYTES
                                                                       : PART_SAVING_BYTES));
+        const bool defers = c->may_defer && n_slices > 1 && length >= SEGMENT_CURSOR_LARGE_BYTES &&
+                            length / n_slices >= DEFERRED_BATCH_BYTES_MIN;
         _cleanup_(buf_unrefp) struct buf *b = NULL;
         size_t at = n_front, n_others = 0;
         const uint8_t *front;
         int r;
 
-        if (!c->is_selective || c->stays || n_slices == 0 || length < n_saving_min ||
+        if (!(c->is_selective || defers) || c->stays || n_slices == 0 || length < n_saving_min ||
             pos + length <= c->buf_pos + c->buf_bytes || c->careful_pos > 0 || c->unreadable_to > 0)
                 return 0;
         r = cursor_view(c, pos, n_front, &front);
@@ -245,7 +258,7 @@ cursor_read_parts(struct segment_cursor *c, uint64_t pos, size_t length, unsigne
                 if (n < BATCH_HEADER_BYTES || n > length - at)
                         return 0; /* I3 */
                 at += n;
-                n_others += le64_load(h) == c->partition_id ? 0 : n;
+                n_others += !defers && le64_load(h) == c->partition_id ? 0 : n;
         }
         if (n_others < n_saving_min)
                 return 0;
@@ -259,8 +272,11 @@ cursor_read_parts(struct segment_cursor *c, uint64_t pos, size_t length, unsigne
              h += SLICE_HEADER_BYTES) {
                 const size_t n = le32_load(h + 32);
 
-                r = read_part(
-                        c, b, pos, at, le64_load(h) == c->partition_id ? n : BATCH_CHECKED_FROM);
+                r = read_part(c,
+                              b,
+                              pos,
+                              at,
+                              !defers && le64_load(h) == c->partition_id ? n : BATCH_CHECKED_FROM);
                 if (r <= 0)
                         return r;
                 at += n;
@@ -270,6 +286,7 @@ cursor_read_parts(struct segment_cursor *c, uint64_t pos, size_t length, unsigne
         buf_unref(c->buf);
         c->buf = TAKE_PTR(b);
         c->buf_pos = UINT64_MAX;
+        c->has_deferred = defers;
         c->buf_bytes = 0;
         return 1;
 }
@@ -291,6 +308,7 @@ static int cursor_entry(struct segment_cursor *c,
         if (!grow(c->slices, c->n_slices_allocated, MAX(n_slices, 1u)))
                 return -ENOMEM;
 
+        c->has_deferred = false;
         r = cursor_read_parts(c, pos, length, n_slices);
         if (r > 0)
                 p = c->buf->data;
@@ -431,6 +449,15 @@ int segment_cursor_next(struct segment_cursor *c,
         *ret = e;
         *ret_pos = pos;
         return 1;
+}
+
+int segment_cursor_batch(struct segment_cursor *c, uint64_t pos, struct entry_slice *s) {
+        if (!c->has_deferred)
+                return 0;
+
+        c->buf = buf_unref(c->buf);
+        c->read_bytes = s->batch_bytes;
+        return cursor_view(c, pos, s->batch_bytes, &s->batch);
 }
 
 /* Whether a sector of zeroes begins at @pos, in which neither an entry nor a group begins. Return:

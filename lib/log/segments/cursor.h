@@ -20,13 +20,17 @@
 #include "base/buf.h"
 #include "base/macro.h"
 #include "log/entry.h"
+#include "log/segments/buffers.h"
 #include "log/segments/segment.h"
 
 #define SEGMENT_CURSOR_READ_BYTES_MAX (UINT32_C(1) << 20)
+/* An entry of this size is read by itself, because reading ahead would mostly get a useless part of the next. */
+#define SEGMENT_CURSOR_LARGE_BYTES (UINT32_C(384) << 10)
 
 struct segment_cursor {
         const struct segment *segment;
-        uint64_t end_pos; /* nothing from here on is read */
+        struct log_buffer_view *recent; /* borrows; consulted before the file; may be NULL */
+        uint64_t end_pos;               /* nothing from here on is read */
         uint64_t
                 /* what comes next: a group header, an entry or padding; after -EBADMSG: the
                  * damage */
@@ -54,6 +58,8 @@ struct segment_cursor {
         /* If is_selective, the batches of other partitions in a large entry may be left unread. */
         bool is_selective;
         uint64_t partition_id;
+        /* If may_defer, all batches of a large entry may be left unread, for segment_cursor_batch(). */
+        bool may_defer, has_deferred;
         bool stays;            /* -ENODATA instead of another read */
         uint64_t n_bytes_read; /* so far */
         uint64_t careful_pos;  /* a place that cannot be read lies before this */
@@ -85,6 +91,9 @@ int segment_cursor_next(struct segment_cursor *c,
                         enum entry_verify verify,
                         struct entry *ret,
                         uint64_t *ret_pos);
+
+/* If has_deferred, reads the batch of @s, which is at @pos in the last entry. Return: 0; errors as above. */
+int segment_cursor_batch(struct segment_cursor *c, uint64_t pos, struct entry_slice *s);
 
 /* After -EBADMSG: goes to the next good entry or group header, or to the end. Return: 0; errors as
  * above. */

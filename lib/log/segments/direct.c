@@ -12,7 +12,7 @@ bool direct_choose(struct direct_choice *c, usec_t now, size_t n_bytes) {
         if (c->mode != DIRECT_AUTO)
                 return c->mode == DIRECT_ALWAYS;
         if (n_bytes < DIRECT_GROUP_BYTES_MIN || !c->is_busy ||
-            now >= c->window_usec + 2 * WINDOW_USEC || now < c->cached_until_usec)
+            now >= c->window_usec + 2 * WINDOW_USEC)
                 return false;
 
         if (c->n_until_trial > 0) {
@@ -31,13 +31,17 @@ static void note_cost(struct direct_choice *c, bool was_direct, usec_t usec_per_
         usec_t cached, direct;
         bool prefers_direct;
 
+        /* One stall says little about the way in which it was written. */
+        if (c->usec_per_mib[c->prefers_direct] > 0)
+                usec_per_mib =
+                        MIN(usec_per_mib, 2 * MAX(*mean, c->usec_per_mib[c->prefers_direct]));
         *mean = MAX(*mean == 0 ? usec_per_mib : (*mean * (weight - 1) + usec_per_mib) / weight,
                     (usec_t) 1);
 
-        /* Direct writes start at 2/3 of the cost of cached ones, and end at 5/6. */
+        /* Direct writes start at 70% of the cost of cached ones. They save CPU time, so they end only at par. */
         cached = c->usec_per_mib[false];
         direct = c->usec_per_mib[true];
-        prefers_direct = direct > 0 && direct * 6 < cached * (c->prefers_direct ? 5 : 4);
+        prefers_direct = direct > 0 && direct * 10 < cached * (c->prefers_direct ? 10 : 7);
         if (prefers_direct != c->prefers_direct) {
                 c->prefers_direct = prefers_direct;
                 c->trial_shift = 0;
@@ -48,19 +52,18 @@ static void note_cost(struct direct_choice *c, bool was_direct, usec_t usec_per_
 void direct_note_write(
         struct direct_choice *c, usec_t now, size_t n_bytes, bool was_direct, usec_t took_usec) {
         const usec_t length = usec_sub(now, c->window_usec);
+        bool is_busy;
 
         if (n_bytes >= DIRECT_GROUP_BYTES_MIN) {
                 note_cost(c, was_direct, took_usec * MIB / n_bytes);
                 c->window_bytes += n_bytes;
         }
-        if (length < WINDOW_USEC)
+        /* A window ends early if its result is already certain. */
+        is_busy = c->window_bytes * c->usec_per_mib[false] / MIB >= MAX(length, WINDOW_USEC) / 2;
+        if (length < WINDOW_USEC && !is_busy)
                 return;
 
-        c->is_busy = c->window_bytes * c->usec_per_mib[false] / MIB >= length / 2;
+        c->is_busy = is_busy;
         c->window_usec = now;
         c->window_bytes = 0;
-}
-
-void direct_note_read(struct direct_choice *c, usec_t now) {
-        c->cached_until_usec = usec_add(now, DIRECT_READ_USEC);
 }

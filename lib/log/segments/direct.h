@@ -10,7 +10,7 @@
  *
  *  D1  The group is large.
  *  D2  Cached writes of the current load would keep the log writer busy for half of the time.
- *  D3  No consumer has read from the log recently.
+ *  D3  No reader follows the log, or the group stays in memory for it (buffers.h). The caller checks this.
  *  D4  Direct writes have been measured to be clearly faster. The slower way is tried again now and
  *      then, and more rarely while the result stays the same.
  */
@@ -19,7 +19,6 @@
 #include "base/time.h"
 
 #define DIRECT_GROUP_BYTES_MIN (256u * 1024u)
-#define DIRECT_READ_USEC (5 * USEC_PER_SEC)
 
 enum direct_mode {
         DIRECT_AUTO,
@@ -34,8 +33,7 @@ struct direct_choice {
         usec_t window_usec;     /* D2: when the current window began */
         uint64_t window_bytes;
         bool is_busy;
-        usec_t cached_until_usec; /* D3 */
-        bool prefers_direct;      /* D4 */
+        bool prefers_direct; /* D4 */
         unsigned n_until_trial;
         unsigned trial_shift;
 };
@@ -45,4 +43,3 @@ bool direct_choose(struct direct_choice *c, usec_t now, size_t n_bytes);
 /* Records a group that took @took_usec to write and sync. */
 void direct_note_write(
         struct direct_choice *c, usec_t now, size_t n_bytes, bool was_direct, usec_t took_usec);
-void direct_note_read(struct direct_choice *c, usec_t now);

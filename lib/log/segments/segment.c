@@ -385,7 +385,11 @@ int segment_zero(struct io_file *file, uint64_t from_pos, uint64_t to_pos) {
         return 0;
 }
 
-int segment_make_file(struct io *io, const char *path, uint64_t zeroed_pos, struct io_file **ret) {
+static int make_file(struct io *io,
+                     const char *path,
+                     uint64_t zeroed_pos,
+                     bool allocates,
+                     struct io_file **ret) {
         _cleanup_(io_file_unrefp) struct io_file *file = NULL;
         int r;
 
@@ -399,7 +403,9 @@ int segment_make_file(struct io *io, const char *path, uint64_t zeroed_pos, stru
         if (r < 0)
                 return r;
 
-        r = segment_zero(file, 0, zeroed_pos);
+        r = allocates ? io_allocate(file, 0, zeroed_pos) : -EOPNOTSUPP;
+        if (r == -EOPNOTSUPP)
+                r = segment_zero(file, 0, zeroed_pos);
         if (r >= 0)
                 r = io_fdatasync(file);
         if (r < 0) {
@@ -409,6 +415,17 @@ int segment_make_file(struct io *io, const char *path, uint64_t zeroed_pos, stru
 
         *ret = TAKE_PTR(file);
         return 0;
+}
+
+int segment_make_file(struct io *io, const char *path, uint64_t zeroed_pos, struct io_file **ret) {
+        return make_file(io, path, zeroed_pos, /* allocates= */ false, ret);
+}
+
+int segment_allocate_file(struct io *io,
+                          const char *path,
+                          uint64_t zeroed_pos,
+                          struct io_file **ret) {
+        return make_file(io, path, zeroed_pos, /* allocates= */ true, ret);
 }
 
 int segment_begin(struct io *io,
@@ -614,7 +631,7 @@ uint32_t count_zero_sectors(const uint8_t *p, size_t n) {
         assert(n % LOG_SECTOR_BYTES == 0);
 
         for (size_t i = 0; i < n; i += LOG_SECTOR_BYTES)
-                n_zero += bytes_are_zero(p + i, LOG_SECTOR_BYTES);
+                n_zero += le64_load(p + i) == 0 && bytes_are_zero(p + i, LOG_SECTOR_BYTES);
 
         return n_zero;
 }

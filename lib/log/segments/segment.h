@@ -133,6 +133,11 @@ int segment_closed_bytes(
  * first. After a failure there is none.
  */
 int segment_make_file(struct io *io, const char *path, uint64_t zeroed_pos, struct io_file **ret);
+/* Like segment_make_file(), but uses io_allocate() if the file system supports it. */
+int segment_allocate_file(struct io *io,
+                          const char *path,
+                          uint64_t zeroed_pos,
+                          struct io_file **ret);
 
 /* Writes zeroes from one position up to another; not synced. Blocking. */
 int segment_zero(struct io_file *file, uint64_t from_pos, uint64_t to_pos);

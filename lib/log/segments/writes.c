@@ -35,6 +35,10 @@
 /* The largest unit of the page cache, on machines with 4 KiB pages (J8). */
 #define FOLIO_BYTES_MAX (UINT64_C(2) << 20)
 #define GROUP_ALLOCATE_BYTES_MIN (32u * 1024u)
+/* With GROUP_BYTES_AUTO, groups grow only as far as the disk writes them in this time. */
+#define GROUP_USEC_MAX (20 * USEC_PER_MSEC)
+/* A log whose writes are further apart takes no buffer from the pool. */
+#define BUSY_USEC (100 * USEC_PER_MSEC)
 /* A group of what others have in their logs already may be so many times as large. */
 #define ACCEPTED_TIMES 4u
 /* While space is short messages leave so much of what is zeroed to what a node needs to go on: the
@@ -47,6 +51,7 @@ static struct group *group_free(struct group *g) {
         if (!g)
                 return NULL;
 
+        log_space_done(&g->space);
         mem_free(g->memory);
         return mem_free(g);
 }
@@ -59,6 +64,7 @@ static int group_reserve(struct group *g, size_t n) {
         if (n <= g->n_allocated)
                 return 0;
 
+        assert(!g->space.buffer);
         n_allocated = ALIGN_TO(MAX(n, MAX(g->n_allocated * 2, (size_t) GROUP_ALLOCATE_BYTES_MIN)),
                                PAGE_BYTES);
         memory = mem_alloc(IO_SECTOR_BYTES_MAX + n_allocated + PAGE_BYTES);
@@ -86,10 +92,11 @@ static bool fits_segment(const struct shard_log *l, uint64_t pos, size_t n) {
  * that is behind has it sooner, and nobody waits for one entry of it. */
 static bool
 group_takes(const struct shard_log *l, const struct group *g, size_t n, bool is_accepted) {
-        const uint64_t most =
-                MIN((uint64_t) l->config.group_bytes * (is_accepted ? ACCEPTED_TIMES : 1),
-                    (uint64_t) ENTRY_BYTES_MAX);
+        const uint64_t most = MIN((uint64_t) l->group_bytes * (is_accepted ? ACCEPTED_TIMES : 1),
+                                  (uint64_t) ENTRY_BYTES_MAX);
 
+        if (g->space.buffer && g->size + n > g->n_allocated)
+                return false;
         if (g->n_entries == 0 && g->pos == SEGMENT_HEADER_BYTES)
                 return true; /* one entry fits, however large it is */
 
@@ -102,6 +109,26 @@ group_takes(const struct shard_log *l, const struct group *g, size_t n, bool is_
 static bool plan_rolls(const struct shard_log *l, size_t n) {
         return l->plan.is_used && l->plan.first_index <= l->last_index &&
                !fits_segment(l, l->plan.pos, GROUP_HEADER_BYTES + n);
+}
+
+/* If the log is busy with large groups, places a group of at least @n bytes in a buffer of the pool. */
+static void group_take_space(struct shard_log *l, struct group *g, uint64_t pos, size_t n) {
+        const size_t buffer_bytes = buffer_bytes_of(l);
+        /* Larger sectors need room for the padding. Without it, the group can be aligned with the file now. */
+        const size_t n_front =
+                l->sector_bytes > LOG_SECTOR_BYTES ? IO_SECTOR_BYTES_MAX : pos % PAGE_BYTES;
+
+        if (l->usual_group_bytes < large_group_bytes(l) || l->group_bytes > buffer_bytes ||
+            (!l->writing && usec_sub(io_now(l->io), l->write.begun_usec) > BUSY_USEC))
+                return;
+
+        g->space = log_space_take(&l->buffers,
+                                  MAX(n_front + n, MIN(2 * l->usual_group_bytes, buffer_bytes)));
+        if (!g->space.buffer)
+                return;
+        g->memory = mem_free(g->memory);
+        g->data = g->space.data + n_front;
+        g->n_allocated = g->space.n_bytes - n_front;
 }
 
 /* Begins the group that gathers from now on (J1). */
@@ -117,6 +144,9 @@ static int begin_group(struct shard_log *l, size_t n, bool rolls, struct group *
         l->spare = g; /* until nothing can fail */
 
         g->size = 0;
+        if (n > 0 || l->buffers.current) /* readers also pass through an empty group */
+                group_take_space(
+                        l, g, rolls ? SEGMENT_HEADER_BYTES : l->plan.pos, GROUP_HEADER_BYTES + n);
         r = group_reserve(g, (size_t) group_padded_bytes(GROUP_HEADER_BYTES + n));
         if (r < 0)
                 return r;
@@ -159,8 +189,8 @@ static int begin_group(struct shard_log *l, size_t n, bool rolls, struct group *
 /* Keeps the memory for the next group, unless it grew far and nothing else waits. */
 static void release_group(struct shard_log *l, struct group *g) {
         l->n_rolls -= g->rolls;
-        if (l->spare ||
-            (g->n_allocated > 2 * (size_t) l->config.group_bytes && list_is_empty(&l->groups)))
+        if (l->spare || g->space.buffer ||
+            (g->n_allocated > 2 * l->group_bytes && list_is_empty(&l->groups)))
                 group_free(g);
         else
                 l->spare = g;
@@ -255,18 +285,40 @@ void writes_forget_index(struct shard_log *l, const struct segment *s) {
 
 /* ---- Group writes ---- */
 
-/* Readers need the file's own descriptor to go through the page cache, so this opens another. */
-static int write_direct(struct group_write *w) {
-        _cleanup_(io_file_unrefp) struct io_file *file = NULL;
-        int r;
+/* Devices can be much slower if pages of memory straddle their blocks. The padding of J7 causes that, because
+ * it precedes the entries and depends on their size. Huge pages need no alignment, unless the device rejects
+ * transfers of LOG_SECTOR_BYTES. */
+static bool must_align(struct group_write *w) {
+        _Alignas(2 * LOG_SECTOR_BYTES) uint8_t probe[2 * LOG_SECTOR_BYTES];
 
-        r = io_open(w->job.io, w->direct_path, IO_OPEN_WRITE | IO_OPEN_UNCACHED, &file);
+        if (((uintptr_t) w->data - w->pos) % PAGE_BYTES == 0)
+                return false;
+        if (w->is_huge && w->takes_unaligned == 0)
+                w->takes_unaligned = io_pread(w->direct_file,
+                                              probe + LOG_SECTOR_BYTES,
+                                              LOG_SECTOR_BYTES,
+                                              0,
+                                              /* flags= */ 0) > 0
+                                             ? 1
+                                             : -1;
+        return !w->is_huge || w->takes_unaligned < 0;
+}
+
+/* Readers need the file's own descriptor to go through the page cache, so this uses another. */
+static int write_direct(struct group_write *w) {
+        int r = 0;
+
+        if (!w->direct_file)
+                r = io_open(w->job.io,
+                            w->direct_path,
+                            IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_UNCACHED,
+                            &w->direct_file);
         if (r >= 0) {
-                /* Devices can be much slower if pages of memory straddle their blocks. */
-                w->shift = (size_t) (((uintptr_t) w->data - w->pos) % PAGE_BYTES);
-                if (w->shift > 0)
+                if (must_align(w)) {
+                        w->shift = (size_t) (((uintptr_t) w->data - w->pos) % PAGE_BYTES);
                         w->data = memmove(w->data - w->shift, w->data, w->n_bytes);
-                r = io_pwrite(file, w->data, w->n_bytes, w->pos);
+                }
+                r = io_pwrite(w->direct_file, w->data, w->n_bytes, w->pos);
                 if (r != -EINVAL)
                         return r;
         }
@@ -337,6 +389,7 @@ static int prepare_roll(struct shard_log *l, const struct group *g) {
         w->next->zeroed_pos = l->next_zeroed_pos;
         w->next->last_time_ms = s->last_time_ms;
         w->header = g->header;
+        w->direct_file = io_file_unref(w->direct_file);
         w->old_file = s->file;
         w->old_salt = s->header.salt;
         w->syncs_old = l->durable_index < l->written_index;
@@ -428,7 +481,7 @@ usec_t shard_log_write_usec(const struct shard_log *l) {
 }
 
 bool shard_log_is_saturated(const struct shard_log *l, usec_t usec) {
-        const size_t n_groups = l->pending_bytes / l->config.group_bytes;
+        const size_t n_groups = l->pending_bytes / l->group_bytes;
 
         return n_groups >= 2 && n_groups * shard_log_write_usec(l) >= usec;
 }
@@ -486,6 +539,7 @@ static void on_idle_timer(struct io_timer *t, void *userdata) {
         }
 
         l->spare = group_free(l->spare);
+        l->write.direct_file = io_file_unref(l->write.direct_file);
         entry_room_done(&l->room);
 }
 
@@ -585,6 +639,22 @@ static void on_sync_timer(struct io_timer *t, void *userdata) {
         shard_log_try_start(l);
 }
 
+/* Adapts the size of the next groups to a write that took @usec. */
+static void note_size(struct shard_log *l, const struct group_write *w, usec_t usec) {
+        const size_t most = buffer_bytes_of(l), least = most / 4;
+        const uint64_t in_time = w->n_bytes * GROUP_USEC_MAX / MAX(usec, (usec_t) 1);
+
+        l->usual_group_bytes = (3 * l->usual_group_bytes + w->n_bytes) / 4;
+        if (l->config.group_bytes != GROUP_BYTES_AUTO || w->next ||
+            (w->n_bytes < large_group_bytes(l) && usec < GROUP_USEC_MAX))
+                return;
+
+        l->stats.n_grown_groups +=
+                l->group_bytes > least && l->writing->size > least && l->writing->n_entries > 1;
+        l->group_bytes =
+                MAX(least, (size_t) MIN(in_time, (uint64_t) MIN(2 * l->group_bytes, most)));
+}
+
 /* Records how long the write took, for the choice between direct and cached writes. */
 static void note_cost(struct shard_log *l, const struct group_write *w, usec_t now) {
         const bool was_direct = w->direct_path && w->direct_error == 0;
@@ -598,8 +668,10 @@ static void note_cost(struct shard_log *l, const struct group_write *w, usec_t n
                       "Direct I/O is not available for shard %" PRIu64 "; using the page cache",
                       l->config.shard);
         }
-        if (was_direct)
+        if (was_direct) {
                 l->stats.direct_bytes += w->n_bytes;
+                l->stats.n_unmoved_groups += w->is_huge && w->shift == 0;
+        }
         if (w->syncs && !w->next)
                 direct_note_write(
                         &l->direct, now, w->n_bytes, was_direct, usec_sub(now, w->begun_usec));
@@ -623,6 +695,7 @@ static void on_group_done(struct io_job *job, int r) {
         }
 
         note_cost(l, w, now);
+        note_size(l, w, usec_sub(now, w->begun_usec));
         rolled_index = w->next ? w->footer.last_index : 0;
         if (w->next)
                 finish_roll(l);
@@ -651,6 +724,13 @@ static void on_group_done(struct io_job *job, int r) {
                 note_sync(l, usec_sub(now, w->begun_usec));
 
         r = index_group(l, g);
+        log_space_keep(&g->space,
+                       &(struct kept_group){
+                               .segment = s->header.first_index,
+                               .pos = w->pos,
+                               .data = w->data,
+                               .n_bytes = w->n_bytes,
+                       });
         l->writing = NULL;
         release_group(l, g);
         if (r < 0) {
@@ -677,7 +757,11 @@ static void on_group_done(struct io_job *job, int r) {
  * group has in front of its data. */
 static bool
 may_write_direct(const struct shard_log *l, const struct segment *s, const struct group *g) {
-        return l->config.sync_usec == 0 && !g->rolls && g->pos % g->sector_bytes == 0 &&
+        if (l->direct.mode == DIRECT_AUTO && !g->space.buffer &&
+            log_buffers_are_followed(&l->buffers))
+                return false; /* D3 of direct.h */
+
+        return l->config.sync_usec == 0 && g->pos % g->sector_bytes == 0 &&
                group_end(g) % g->sector_bytes == 0 &&
                (s->zeroed_pos >= l->config.segment_bytes ||
                 ALIGN_TO(group_end(g), FOLIO_BYTES_MAX) <= s->zeroed_pos); /* J8 */
@@ -738,7 +822,9 @@ static void start_group(struct shard_log *l, struct group *g) {
                                  : NULL;
         w->direct_error = 0;
         w->shift = 0;
-        assert(!w->direct_path || begin - ((uintptr_t) begin - g->pos) % PAGE_BYTES >= g->memory);
+        w->is_huge = g->space.is_huge;
+        assert(!w->direct_path ||
+               begin - ((uintptr_t) begin - g->pos) % PAGE_BYTES >= (g->memory ?: g->space.data));
         w->named_durable_index = header.durable_index;
         w->named_commit_index = header.commit_index;
         w->job.n_bytes = w->next    ? MAX(n_bytes, (size_t) LARGE_JOB_BYTES)
@@ -876,6 +962,8 @@ void shard_log_try_start(struct shard_log *l) {
 }
 
 void writes_init(struct shard_log *l) {
+        l->buffers.pool = l->config.buffers;
+        l->group_bytes = l->config.group_bytes ?: buffer_bytes_of(l) / 4;
         list_init(&l->groups);
         list_init(&l->index_jobs);
         l->idle_timer = (struct io_timer){ .on_timer = on_idle_timer, .userdata = l };
@@ -911,6 +999,8 @@ void writes_done(struct shard_log *l) {
                 group_free(g);
         group_free(l->writing);
         group_free(l->spare);
+        log_buffers_forget(&l->buffers);
+        io_file_unref(l->write.direct_file);
         write_clear(&l->write);
 }
 
@@ -976,6 +1066,7 @@ static int append(struct shard_log *l, const struct entry *e, enum room room, bo
 
         entry_encode(e, l->plan.salt, g->data + g->size);
         g->size += n;
+        log_space_fill(&g->space, g->data + g->size);
         g->last_index = e->index;
         g->last_term = e->term;
         g->last_time_ms = e->append_time_ms;
@@ -988,7 +1079,7 @@ static int append(struct shard_log *l, const struct entry *e, enum room room, bo
         l->last_term = e->term;
         l->last_time_ms = e->append_time_ms;
 
-        if (g->size >= l->config.group_bytes || list_first(&l->groups, struct group, link) != g)
+        if (g->size >= l->group_bytes || list_first(&l->groups, struct group, link) != g)
                 shard_log_try_start(l); /* a group is full */
         return 0;
 }

@@ -37,10 +37,6 @@
  * large. */
 #define ZERO_SOON_USEC USEC_PER_SEC
 #define ZERO_LATE_USEC (10 * USEC_PER_SEC)
-/* Z5: the mean of the groups since the last step. Measured on ext4, zeroes and syncs included: 64 KiB
- * a write 180 MB/s into written zeroes and 155 into allocated space, 256 KiB 335 and 370, 1 MiB 480
- * and 550 to 630. */
-#define LARGE_GROUP_BYTES (UINT64_C(256) << 10)
 #define PAGE_BYTES 4096u
 /* Free space with which a full disk is one of which only the reserve is left. */
 #define ROOM_BYTES_MIN (2 * ZERO_STEP_BYTES_MIN)
@@ -93,7 +89,8 @@ static int run_zero(struct io_job *job) {
         if (z->from_pos == z->to_pos)
                 return 0;
         if (z->makes)
-                return segment_make_file(job->io, z->path, z->to_pos, &z->made);
+                return (z->allocates ? segment_allocate_file
+                                     : segment_make_file)(job->io, z->path, z->to_pos, &z->made);
 
         /* Not by the descriptor that groups are written with: each is told of a failed sync once (fsync(2)), and
          * a group that is synced before this one's end is known has to be told, too. */
@@ -229,6 +226,7 @@ static void on_zero_done(struct io_job *job, int r) {
                 return;
         }
 
+        l->stats.n_allocated_files += z->makes && z->allocates;
         if (z->makes)
                 l->next_file = TAKE_PTR(z->made);
         if (z->is_next)
@@ -252,7 +250,7 @@ static void look_at_groups(struct shard_log *l) {
         if (n_groups == 0)
                 return; /* as before */
 
-        l->groups_are_large = n_bytes / n_groups >= LARGE_GROUP_BYTES;
+        l->groups_are_large = n_bytes / n_groups >= large_group_bytes(l);
         l->zero_n_groups = l->stats.n_groups;
         l->zero_group_bytes = l->stats.bytes_since_open;
 }
@@ -315,9 +313,10 @@ start_zeroing(struct shard_log *l, bool is_next, uint64_t need_pos, bool may_use
         look_at_groups(l);
 
         /* No further than the segment will need, but as far as one large group does. Who asked for a
-         * roll waits for the next file: it begins small. So does any other, because making it is not paced. */
+         * roll waits for the next file: it begins small. So does any other whose zeroes are written,
+         * because making it is not paced. */
         step_bytes = l->zero_step_bytes;
-        if (is_next && (l->roll_index > 0 || !l->next_file))
+        if (is_next && (l->roll_index > 0 || (!l->next_file && !l->groups_are_large)))
                 step_bytes = ZERO_STEP_BYTES_MIN;
         if (is_next && l->roll_index > 0 && l->roll_takes_reserve && !is_short(l) &&
             !l->groups_are_large)
@@ -333,7 +332,7 @@ start_zeroing(struct shard_log *l, bool is_next, uint64_t need_pos, bool may_use
         }
         z->is_next = is_next;
         z->makes = is_next && !l->next_file;
-        z->allocates = l->groups_are_large && !z->makes;
+        z->allocates = l->groups_are_large;
         z->from_pos = from_pos;
         z->to_pos = to_pos;
         z->need_pos = ALIGN_TO(need_pos, PAGE_BYTES);

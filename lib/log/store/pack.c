@@ -811,10 +811,11 @@ static int writer_flush(struct pack_writer *w, struct byte_writer *buffer) {
         if (!w->file)
                 r = io_open(w->io, w->pack->path, IO_OPEN_WRITE | IO_OPEN_CREATE, &w->file);
         for (size_t at = 0; r >= 0 && at < buffer->size; at += piece_bytes)
-                r = io_pwrite(w->file,
-                              buffer->data + at,
-                              MIN(buffer->size - at, piece_bytes),
-                              w->pos + at);
+                r = (w->is_scratch ? io_pwrite
+                                   : io_pwrite_paced)(w->file,
+                                                      buffer->data + at,
+                                                      MIN(buffer->size - at, piece_bytes),
+                                                      w->pos + at);
         if (r < 0)
                 return r;
 

@@ -1260,13 +1260,22 @@ static uint32_t disk_sector_size(struct io_file *file) {
         return file_of(file)->sio->disk->sector_bytes;
 }
 
+static void *disk_map(struct io *io, size_t n, bool *ret_is_huge) {
+        *ret_is_huge = io_random_u64(io) % 4 != 0;
+        return memset(must(aligned_alloc(IO_SECTOR_BYTES_MAX, n)), 0xa5, n);
+}
+
+static void disk_unmap(_unused_ struct io *io, void *p, _unused_ size_t n) {
+        free(p);
+}
+
 #define FILE_OPS                                                                                   \
         .open = disk_open, .close = disk_close, .pread = disk_pread, .pwrite = disk_pwrite,        \
         .fdatasync = disk_fdatasync, .truncate = disk_truncate, .allocate = disk_allocate,         \
-        .size = disk_size, .lock = disk_lock, .stat = disk_stat, .rename = disk_rename,            \
-        .link = disk_link, .unlink = disk_unlink, .mkdir = disk_mkdir, .rmdir = disk_rmdir,        \
-        .list = disk_list, .sync_dir = disk_sync_dir, .space = disk_space,                         \
-        .sector_size = disk_sector_size, .read_zone = sim_read_zone
+        .map = disk_map, .unmap = disk_unmap, .size = disk_size, .lock = disk_lock,                \
+        .stat = disk_stat, .rename = disk_rename, .link = disk_link, .unlink = disk_unlink,        \
+        .mkdir = disk_mkdir, .rmdir = disk_rmdir, .list = disk_list, .sync_dir = disk_sync_dir,    \
+        .space = disk_space, .sector_size = disk_sector_size, .read_zone = sim_read_zone
 
 const struct io_ops sim_disk_file_ops = { FILE_OPS };
 

@@ -20,6 +20,7 @@
 #include "drmqd/core/shard/cleaner/cleaner.h"
 #include "drmqd/core/shard/cleaner/compactor.h"
 #include "log/journal/replay.h"
+#include "log/segments/buffers.h"
 #include "raft/rollback.h"
 #include "tests/sim/checkers/check-offline.h"
 #include "tests/sim/world/journal-damage.h"
@@ -229,6 +230,8 @@ static void count_background_work(const struct broker *b, struct sim_trace *t) {
         if (b->cold_cache)
                 cold_cache_status(b->cold_cache, &cache);
         t->counts[SIM_COUNT_DOWNLOADS] += cache.n_requests;
+        if (b->log_buffers)
+                t->counts[SIM_COUNT_BUFFER_READ_BYTES] += b->log_buffers->read_bytes;
         if (b->scrubber)
                 t->counts[SIM_COUNT_SCRUB_REPAIRS] += scrubber_stats(b->scrubber).n_repaired;
         for (size_t i = 0; i < b->n_shards; i++) {
@@ -236,7 +239,12 @@ static void count_background_work(const struct broker *b, struct sim_trace *t) {
                 struct compactor_status compactor;
                 struct tiering_status tiering = {};
                 struct cleaner_status cleaner;
+                struct shard_log_stats log;
 
+                shard_log_stats(b->shards[i]->log, &log);
+                t->counts[SIM_COUNT_GROWN_GROUPS] += log.n_grown_groups;
+                t->counts[SIM_COUNT_UNMOVED_GROUPS] += log.n_unmoved_groups;
+                t->counts[SIM_COUNT_ALLOCATED_FILES] += log.n_allocated_files;
                 if (b->shards[i]->tiering)
                         tiering_status(b->shards[i]->tiering, &tiering);
                 t->counts[SIM_COUNT_UPLOADS] += tiering.n_uploads;

@@ -80,6 +80,11 @@ enum sim_count {
         SIM_COUNT_MIRRORED,
         SIM_COUNT_MIRROR_CONFLICTS,
         SIM_COUNT_MIRROR_FENCED,
+        /* In bulk writes. */
+        SIM_COUNT_GROWN_GROUPS,
+        SIM_COUNT_UNMOVED_GROUPS,
+        SIM_COUNT_ALLOCATED_FILES,
+        SIM_COUNT_BUFFER_READ_BYTES,
         /* In cold storage. */
         SIM_COUNT_UPLOADS,
         SIM_COUNT_DOWNLOADS,

@@ -451,6 +451,32 @@ TEST(an_empty_replica_is_sent_all) {
         }
 }
 
+static uint64_t written_back_bytes;
+
+static int count_write_back(_unused_ struct io_file *f, uint64_t from_pos, uint64_t to_pos) {
+        ASSERT_LE(to_pos - from_pos, 256 << 10);
+        written_back_bytes += to_pos - from_pos;
+        return 0;
+}
+
+TEST(received_files_reach_the_device_in_small_pieces) {
+        struct io_ops ops;
+        struct leader l;
+        struct cable w;
+
+        leader_init(&l, SEGMENT_BYTES_MIN, 0);
+        leader_produce(&l, 12, 200 * 1000);
+        cable_init(&w, &l, 1);
+        ops = *w.f.io->ops;
+        ops.write_back = count_write_back;
+        w.f.io->ops = &ops;
+        ASSERT_OK(begin(&w, 0));
+        run(&w);
+        ASSERT_GE(written_back_bytes, 12 * 200 * 1000);
+        cable_done(&w);
+        leader_done(&l);
+}
+
 TEST(one_that_is_behind_is_sent_the_rest) {
         struct leader l;
         struct cable w;

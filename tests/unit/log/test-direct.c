@@ -67,6 +67,14 @@ TEST(the_page_cache_stays_if_direct_writes_are_not_clearly_faster) {
         }
 }
 
+TEST(one_stall_does_not_end_direct_writes) {
+        struct load l = saturated(1, 3000, 1000);
+
+        ASSERT_GT(write_groups(&l, 1000), 900);
+        direct_note_write(&l.choice, l.now, MIB, /* was_direct= */ true, 90000);
+        ASSERT_GT(write_groups(&l, 100), 98);
+}
+
 TEST(a_light_load_and_small_groups_use_the_page_cache) {
         struct load l = saturated(1, 3000, 1000);
 
@@ -81,13 +89,8 @@ TEST(a_light_load_and_small_groups_use_the_page_cache) {
         ASSERT_EQ(write_groups(&l, 1000), 0);
 }
 
-TEST(a_consumer_keeps_writes_in_the_page_cache) {
+TEST(direct_writes_can_be_turned_off) {
         struct load l = saturated(1, 3000, 1000);
-
-        ASSERT_GT(write_groups(&l, 1000), 900);
-        direct_note_read(&l.choice, l.now);
-        ASSERT_EQ(write_groups(&l, DIRECT_READ_USEC / 4000), 0);
-        ASSERT_GT(write_groups(&l, 2000), 1000);
 
         l.choice.mode = DIRECT_NEVER;
         ASSERT_EQ(write_groups(&l, 1000), 0);
@@ -235,6 +238,21 @@ TEST(no_direct_write_is_close_to_space_that_is_still_to_be_zeroed) {
         for (unsigned i = 0; i < 20; i++)
                 ASSERT_OK(log_fixture_write(&f, 1));
         ASSERT_GT(spy.n_uncached, 0);
+        log_fixture_done(&f);
+}
+
+TEST(a_paced_write_reaches_the_device_in_small_pieces) {
+        static const uint8_t data[2 * MIB];
+        struct io_file *file;
+        struct log_fixture f;
+
+        init(&f, 1);
+        ASSERT_OK(io_open(f.io, "copy", IO_OPEN_WRITE | IO_OPEN_CREATE, &file));
+        ASSERT_OK(io_pwrite_paced(file, data, sizeof(data), 100));
+        ASSERT_EQ(spy.written_back_bytes, sizeof(data));
+        spy.write_back_error = -EIO;
+        ASSERT_ERROR(io_pwrite_paced(file, data, 1, 0), EIO);
+        io_file_unref(file);
         log_fixture_done(&f);
 }
 
