@@ -144,6 +144,7 @@ struct outlet {
         uint64_t connection;       /* of it, that the last request went over */
         usec_t round_trip_usec;    /* of that connection; 0: none yet */
         usec_t ack_usec;           /* the fastest acknowledgement on it; 0: none yet */
+        uint64_t sent_bytes;       /* on it */
         usec_t write_usec;         /* of the leader's log, as last reported */
         usec_t sent_usec;          /* of the last request */
         struct io_timer silence_timer, pace_timer;

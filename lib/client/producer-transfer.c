@@ -14,6 +14,8 @@
 #define TRANSFER_BATCHES_MAX 16384u
 /* What a batch adds to a log entry besides its own bytes. */
 #define SLICE_BYTES 40u
+/* A run is at most this fraction of what its connection has carried. */
+#define RAMP_DIVISOR 3u
 /* Batches up to this size are copied together, so that the socket is not given thousands of small
  * pieces. */
 #define SMALL_BATCH_BYTES 4096u
@@ -142,24 +144,35 @@ static uint32_t transfer_cause(const struct transfer *t, const struct produce_re
         return cause;
 }
 
-/* The most that a partition may send at once instead of config.batch_bytes. */
-static size_t growth_limit(const struct producer *p) {
-        return p->config.has_fixed_batches
-                       ? 0
-                       : MIN(MIN(p->node_batch_bytes, PRODUCER_GROWN_BYTES_MAX),
-                             p->config.buffer_bytes / (PRODUCER_IN_FLIGHT_MAX + 1));
+/* The size of the requests that fill the link. */
+static uint64_t outlet_link_bytes(const struct outlet *o) {
+        /* An acknowledgement takes two round trips, of which the leader's may be the longer one. */
+        return MAX(o->ack_usec / 2, o->round_trip_usec ?: o->producer->round_trip_usec) *
+               PRODUCER_GROWN_BYTES_PER_USEC;
+}
+
+static size_t limit_growth(const struct producer *p, uint64_t n_bytes) {
+        const size_t limit =
+                MIN(p->node_batch_bytes, p->config.buffer_bytes / (PRODUCER_IN_FLIGHT_MAX + 1));
+
+        return p->config.has_fixed_batches ? 0 : (size_t) MIN(n_bytes, (uint64_t) limit);
 }
 
 size_t outlet_grown_bytes(const struct outlet *o) {
-        const struct producer *p = o->producer;
-        /* An acknowledgement takes two round trips, of which the leader's may be the longer one. */
-        const usec_t usec = MAX(o->ack_usec / 2, o->round_trip_usec ?: p->round_trip_usec);
-        const size_t limit = growth_limit(p);
-
         /* While the window is full, a larger batch delays nothing. */
-        if (o->n_transfers >= PRODUCER_REQUESTS_MAX)
-                return limit;
-        return (size_t) MIN(usec * PRODUCER_GROWN_BYTES_PER_USEC, (uint64_t) limit);
+        const uint64_t n_bytes =
+                o->n_transfers < PRODUCER_REQUESTS_MAX ? outlet_link_bytes(o) : UINT64_MAX;
+
+        return limit_growth(o->producer, MIN(n_bytes, (uint64_t) PRODUCER_GROWN_BYTES_MAX));
+}
+
+/* A leader forwards a request only when it has all of it. So runs grow with the bytes that a connection has carried,
+ * as TCP's window does, and the links to the followers are not idle meanwhile. */
+static size_t outlet_run_bytes(const struct outlet *o) {
+        const uint64_t n_bytes = MIN(MAX(outlet_link_bytes(o), (uint64_t) PRODUCER_GROWN_BYTES_MAX),
+                                     PRODUCER_FAR_RUN_BYTES_MAX);
+
+        return limit_growth(o->producer, MIN(n_bytes, o->sent_bytes / RAMP_DIVISOR));
 }
 
 /* Updates the shard's delay with an acknowledgement. */
@@ -337,7 +350,8 @@ static struct pending_batch *run_next(struct pending_batch *b, size_t room_bytes
 /* Stores the next run of @lane in p->gathered, from index @at on. Return: its number of batches; -ENOMEM. */
 static int lane_gather(struct lane *lane, size_t at, size_t room_bytes, size_t *ret_bytes) {
         struct producer *p = lane->route->producer;
-        const size_t max_bytes = MIN(MAX(growth_limit(p), p->config.batch_bytes), room_bytes);
+        const size_t max_bytes =
+                MIN(MAX(outlet_run_bytes(lane->outlet), p->config.batch_bytes), room_bytes);
         const size_t n_max =
                 lane->route->has_runs && !p->config.is_atomic ? PRODUCER_RUN_BATCHES_MAX : 1;
         size_t n = 0, n_bytes = 0;
@@ -359,7 +373,8 @@ static int lane_gather(struct lane *lane, size_t at, size_t room_bytes, size_t *
  * producer_append() sees to it that it fits. Return: how many; -ENOMEM. */
 static int outlet_gather(struct outlet *o) {
         struct producer *p = o->producer;
-        const size_t request_bytes = MAX(growth_limit(p), PRODUCER_REQUEST_BYTES);
+        const size_t request_bytes =
+                MAX(MAX(outlet_run_bytes(o), outlet_grown_bytes(o)), PRODUCER_REQUEST_BYTES);
         bool is_atomic = p->config.is_atomic;
         size_t n = 0, n_bytes = 0;
         struct list later;
@@ -385,7 +400,8 @@ static int outlet_gather(struct outlet *o) {
                         r = n_run;
                         break;
                 }
-                if (!is_atomic && n > 0 && n_bytes + run_bytes > PRODUCER_GROWN_BYTES_MAX)
+                if (!is_atomic && n > 0 &&
+                    n_bytes + run_bytes > MAX(request_bytes, PRODUCER_GROWN_BYTES_MAX))
                         break;
                 n += (size_t) n_run;
                 n_bytes += run_bytes;
@@ -563,6 +579,7 @@ static int outlet_send_one(struct outlet *o) {
                 b->was_sent = true;
                 b->continues_run = i > 0 && p->gathered[i - 1]->lane == lane;
                 lane->n_continuing += b->continues_run;
+                o->sent_bytes += b->bytes.size;
                 t->n_runs += !b->continues_run;
                 lane->n_ready--;
                 lane->n_sent++;  /* I2 */
@@ -627,7 +644,7 @@ static void outlet_set_session(struct outlet *o, struct session *s) {
         o->session = s;
         o->connection = session_n_connections(s);
         o->round_trip_usec = session_round_trip_usec(s);
-        o->ack_usec = 0;
+        o->ack_usec = o->sent_bytes = 0;
         if (p->config.acks != PRODUCER_ACKS_ALL)
                 LIST_FOREACH(&p->lanes, lane, struct lane, all)
                         if (lane->outlet == o)

@@ -6,7 +6,7 @@
  *
  * Each partition has one open batch. It is sealed when it is full, when it has lingered, or when
  * the producer is flushed; with no linger and nothing under way, at once. Sealed batches of any
- * number of partitions travel together in produce requests of up to PRODUCER_GROWN_BYTES_MAX, of
+ * number of partitions travel together in produce requests of a few MiB at most, of
  * which a few are under way at a time; of one partition up to PRODUCER_IN_FLIGHT_MAX batches, each
  * in a request of its own.
  *
@@ -56,6 +56,8 @@
 #define PRODUCER_GROWN_BYTES_PER_USEC 128u
 /* It also limits runs and requests. Two entries of this size fit in a group commit of 4 MiB. */
 #define PRODUCER_GROWN_BYTES_MAX ((size_t) 2040 << 10)
+/* On a long link, the window must also cover the time that a request takes to pass through both hops. */
+#define PRODUCER_FAR_RUN_BYTES_MAX (UINT64_C(3) << 20)
 /* Of a shard: requests, and runs in them, that are under way. Past either, batches
  * stay open and fill: so thousands of partitions are written to in larger batches the busier the
  * node is. */

@@ -175,7 +175,7 @@ TEST(a_backlog_is_sent_in_large_requests_at_either_level) {
                 n_requests = histogram_count(&leader(1)->broker->metrics.produce_usec);
                 sums = producer_sums(x.producers[0]);
                 ASSERT_EQ(sums->n_retries + x.n_failed, 0);
-                ASSERT_LT(n_requests, 30);
+                ASSERT_LT(n_requests, 40);
                 end();
         }
 }
