@@ -109,7 +109,8 @@ struct stream {
         struct loop_source source;
         bool in_handler;
         bool is_in_hurry;
-        bool *is_gone; /* I2 */
+        bool *is_gone;      /* I2 */
+        size_t early_bytes; /* received, until there are STREAM_BULK_BYTES */
 
         /* Until it stands. */
         struct lookup *lookup; /* that it waits for (I4) */
@@ -892,6 +893,27 @@ ssize_t socket_writev(int fd, const struct iovec *iov, size_t n_iov) {
         }
 }
 
+/* The kernel widens a receive window once per round trip, but a connection that begins with small requests makes it
+ * overestimate that time tenfold. A high low-water mark enlarges the buffer at once, and unlike SO_RCVBUF it leaves
+ * the automatic tuning on. Returns @k, the result of a read. */
+static ssize_t widen_window(struct stream *s, ssize_t k) {
+        struct tcp_info info;
+
+        if (k <= 0 || s->early_bytes >= STREAM_BULK_BYTES)
+                return k;
+        s->early_bytes += (size_t) k;
+        if (s->early_bytes >= STREAM_BULK_BYTES &&
+            getsockopt(s->fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){ sizeof(info) }) >= 0 &&
+            info.tcpi_rtt >= STREAM_FAR_USEC &&
+            setsockopt(s->fd,
+                       SOL_SOCKET,
+                       SO_RCVLOWAT,
+                       &(int){ STREAM_FAR_WINDOW_BYTES },
+                       sizeof(int)) >= 0)
+                (void) setsockopt(s->fd, SOL_SOCKET, SO_RCVLOWAT, &(int){ 1 }, sizeof(int));
+        return k;
+}
+
 ssize_t stream_read(struct io_stream *stream, void *p, size_t n) {
         struct stream *s = stream_of(stream);
         ssize_t k;
@@ -903,7 +925,8 @@ ssize_t stream_read(struct io_stream *stream, void *p, size_t n) {
         if (s->state != STREAM_OPEN)
                 return -EAGAIN;
         if (s->tls && !s->offload)
-                return after_tls(s, tls_conn_read(s->tls, p, n), &s->loop->received_bytes);
+                return after_tls(
+                        s, widen_window(s, tls_conn_read(s->tls, p, n)), &s->loop->received_bytes);
 
         k = s->offload ? offload_read(s->offload, p, n) : socket_read(s->fd, p, n);
         if (k == IO_TLS_FAILED && s->tls)
@@ -914,7 +937,7 @@ ssize_t stream_read(struct io_stream *stream, void *p, size_t n) {
                 s->error = (int) k; /* the kernel tells it once only */
         else if (s->offload && !(s->wanted & IO_STREAM_READABLE))
                 (void) offload_poll(s->offload, IO_STREAM_READABLE); /* for the next read */
-        return k;
+        return widen_window(s, k);
 }
 
 ssize_t stream_writev(struct io_stream *stream, const struct iovec *iov, size_t n_iov) {

@@ -23,6 +23,10 @@ struct tls_context;
 /* Of any stream that was connected from here: who writes much over a slow link learns that it goes on by
  * what the kernel takes. */
 #define STREAM_UNSENT_BYTES (512 << 10)
+/* A stream that has received this much, and has at least this round trip, gets a large receive window. */
+#define STREAM_BULK_BYTES (16u << 10)
+#define STREAM_FAR_USEC (10 * USEC_PER_MSEC)
+#define STREAM_FAR_WINDOW_BYTES (4 << 20)
 /* All addresses of a name but the last one have this together: so that one comes to the last before who asked
  * gives up. */
 #define STREAM_SILENT_USEC (3 * USEC_PER_SEC)
