@@ -64,3 +64,15 @@ times_of() { drmq-recv "$1" -e --json | jq -c '[.deliver_at_ms, .expires_at_ms]'
         http POST "$produce?partitioner=md5" --data-binary @objects
         problem 400 'murmur2 or crc32'
 }
+
+@test "messages with their own priorities and delays need few requests to the broker" {
+        n_requests() { drmqctl metrics | awk '$1 ~ /^drmq_produce_.*seconds_count/ { print $2 }'; }
+
+        seq 2000 | jq -c '{value: tostring, priority: (. % 4), delay_ms: (1000 * .)}' >objects
+        before=$(n_requests)
+        http POST "$produce" --data-binary @objects
+        replies 200 '.count == 2000'
+        n=$(($(n_requests) - before))
+        ((n > 0 && n < 500))
+        drmq-recv "$topic" -e | cmp - <(seq 2000)
+}
