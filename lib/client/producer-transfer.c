@@ -364,6 +364,10 @@ static int lane_gather(struct lane *lane, size_t at, size_t room_bytes, size_t *
                 if (n > 1)
                         b->is_in_run = p->gathered[at]->is_in_run = true;
                 b = n < n_max ? run_next(b, max_bytes - MIN(n_bytes, max_bytes)) : NULL;
+                /* limits.delayed rejects a whole request, which must not hold up the batches before the delayed one. */
+                if (b && lane->error < 0 && !b->in_doubt && b->not_before_ms != 0 &&
+                    p->gathered[at]->not_before_ms == 0)
+                        break;
         }
         *ret_bytes = n_bytes;
         return (int) n;

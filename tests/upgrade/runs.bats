@@ -23,7 +23,7 @@ has_message() { drmq-recv q -e | grep -qx "$1"; }
 # send_and_kill FIRST NODE: kills the node while it leads a send of 3,000 batches, and starts the current build there.
 send_and_kill() {
         cluster_until 20 drmqctl transfer-leader 1 --to "$2"
-        seq "$1" $(($1 + 2999)) | jq -c '{value: tostring, deliver_at_ms: (1700000000000 + .)}' >input
+        seq "$1" $(($1 + 2999)) | jq -c '{value: tostring, deliver_at_ms: ((now + 3600 | floor) * 1000 + .)}' >input
         drmq-send q --json --timeout 2min <input 3>&- &
         sender=$!
         cluster_until 20 has_message "$1"
@@ -35,7 +35,6 @@ send_and_kill() {
 }
 
 @test "messages with their own times are stored once while the leaders of a release are killed and upgraded" {
-        [ "$release_level" -lt 12 ] || skip "the release has other rules"
         old cluster_start 3
         drmqctl topics create q
         send_and_kill 1 1

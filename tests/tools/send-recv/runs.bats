@@ -19,8 +19,8 @@ longest_run() { drmqctl log dump "$data" | awk '{ n = gsub(/jobs\/0 /, ""); if (
 
 @test "unsorted jobs share entries, and keep their order, priorities and times" {
         start_drmqd_as "$node"
-        jobs_up_to 5000 | jq -c '.deliver_at_ms = 1700000000000 + (.value | tonumber)' >sent
-        for option in --acks=all --acks=leader --compress=zstd --transactional-id=t; do
+        jobs_up_to 5000 | jq -c '.deliver_at_ms = (now + 3600 | floor) * 1000 + (.value | tonumber)' >sent
+        for option in --acks=all --acks=leader --compress=zstd --atomic; do
                 drmq-send jobs --json "$option" <sent
                 cat sent
         done >expected
@@ -35,6 +35,15 @@ longest_run() { drmqctl log dump "$data" | awk '{ n = gsub(/jobs\/0 /, ""); if (
         jobs_up_to 3000 | jq -c 'if .value == "1500" then .delay_ms = 86400000 else . end' >sent
         run ! drmq-send jobs --json <sent
         drmq-recv jobs -e | cmp - <(seq 1499)
+}
+
+@test "limits.delayed does not reject the jobs before a delayed one" {
+        start_drmqd_as "$node" --set limits.delayed=1
+        drmq-send other --delay 1h first
+        drmqctl topics create jobs
+        jobs_up_to 100 | jq -c 'if .value == "90" then .delay_ms = 86400000 else . end' >sent
+        run ! drmq-send jobs --json --timeout 5s <sent
+        drmq-recv jobs -e | cmp - <(seq 89)
 }
 
 @test "a stored directory with runs is read" {
