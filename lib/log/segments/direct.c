@@ -24,6 +24,10 @@ bool direct_choose(struct direct_choice *c, usec_t now, size_t n_bytes) {
         return !c->prefers_direct;
 }
 
+bool direct_is_usual(const struct direct_choice *c) {
+        return c->mode == DIRECT_AUTO ? c->is_busy && c->prefers_direct : c->mode == DIRECT_ALWAYS;
+}
+
 /* A trial is rare, so it weighs as much as all earlier writes of its kind. */
 static void note_cost(struct direct_choice *c, bool was_direct, usec_t usec_per_mib) {
         const unsigned weight = was_direct == c->prefers_direct ? 16 : 2;

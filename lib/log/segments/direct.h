@@ -40,6 +40,8 @@ struct direct_choice {
 
 /* Returns whether the next group, of @n_bytes, should be written directly. */
 bool direct_choose(struct direct_choice *c, usec_t now, size_t n_bytes);
+/* Whether most large groups are written directly at present. */
+bool direct_is_usual(const struct direct_choice *c);
 /* Records a group that took @took_usec to write and sync. */
 void direct_note_write(
         struct direct_choice *c, usec_t now, size_t n_bytes, bool was_direct, usec_t took_usec);

@@ -122,6 +122,7 @@ static void group_take_space(struct shard_log *l, struct group *g, uint64_t pos,
             (!l->writing && usec_sub(io_now(l->io), l->write.begun_usec) > BUSY_USEC))
                 return;
 
+        l->buffers.writes_directly = l->config.sync_usec == 0 && direct_is_usual(&l->direct);
         g->space = log_space_take(&l->buffers,
                                   MAX(n_front + n, MIN(2 * l->usual_group_bytes, buffer_bytes)));
         if (!g->space.buffer)

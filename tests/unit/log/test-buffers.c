@@ -223,6 +223,17 @@ TEST(a_reader_turns_direct_writes_off_only_if_it_follows_and_there_is_no_buffer)
         }
 }
 
+TEST(the_pool_does_not_grow_for_groups_that_are_in_the_page_cache) {
+        begin(1, GROUP_BYTES_AUTO, 4096);
+        f.log->direct.mode = DIRECT_NEVER;
+        for (unsigned i = 0; i < 40; i++) {
+                (void) write_entries(20, 1000);
+                (void) read_to(end_offset);
+        }
+        ASSERT_LE(pool->used_bytes, 3 * BUFFER_BYTES);
+        end();
+}
+
 TEST(a_slow_read_keeps_its_buffers_while_the_log_moves_on) {
         struct log_read *r;
 
