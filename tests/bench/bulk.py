@@ -108,7 +108,7 @@ def compare(options: argparse.Namespace, part: str) -> None:
     pairs = [{side: side(options, part) for side in sides[::(-1) ** i]} for i in range(options.rounds)]
     for row, reference in PARTS[part][1].items():
         own, bare = [pair[measure_drmq][row] for pair in pairs], [pair[measure_bare][reference] for pair in pairs]
-        for side, values in ("DRMQ", own), ("a third of it" if part == "three" else "bare server", bare):
+        for side, values in ("DRMQ", own), ("bare server / 3" if part == "three" else "bare server", bare):
             for value in values:
                 record_turn(f"bulk-{row}", side, value)
         ratios = [a / b for a, b in zip(own, bare)]

@@ -18,7 +18,6 @@ variants=(
         "sync=1s --set=log.sync=1s"
         "sync=never --set=log.sync=never"
         "sector_size=512 --set=log.sector_size=512"
-        "direct_io=always --set=log.direct_io=always"
         "segment_size=8M --set=log.segment_size=8M"
         "segment_size=1G --set=log.segment_size=1G"
         "checkpoint_size=8M --set=log.checkpoint_size=8M"
