@@ -185,6 +185,10 @@ void log_space_keep(const struct log_space *space, const struct kept_group *grou
         if (!b)
                 return;
         assert(b->n_kept < b->n_spaces);
+        assert(group->data >= space->data &&
+               group->data + group->n_bytes <= b->data + b->filled_bytes);
+        assert(b->n_kept == 0 || group->data >= b->kept[b->n_kept - 1].data +
+                                                        b->kept[b->n_kept - 1].n_bytes); /* B2 */
         b->kept[b->n_kept++] = *group;
 }
 

@@ -154,6 +154,7 @@ static int begin_group(struct shard_log *l, size_t n, bool rolls, struct group *
         l->spare = NULL;
 
         g->size = GROUP_HEADER_BYTES;
+        log_space_fill(&g->space, g->data + g->size);
         g->first_index = l->last_index + 1;
         g->last_index = l->last_index;
         g->last_term = l->last_term;

@@ -234,6 +234,42 @@ TEST(the_pool_does_not_grow_for_groups_that_are_in_the_page_cache) {
         end();
 }
 
+TEST(kept_groups_equal_the_file_across_pauses_and_rolls) {
+        static uint8_t kept[LOG_SECTOR_BYTES], stored[LOG_SECTOR_BYTES];
+
+        for (uint32_t sector_bytes = 512; sector_bytes <= 4096; sector_bytes *= 8) {
+                begin(1, GROUP_BYTES_AUTO, sector_bytes);
+                for (unsigned i = 0; i < 60; i++) {
+                        struct log_buffer_view *v;
+                        const struct segment *s;
+
+                        spy.is_huge = i % 3;
+                        if (i % 2)
+                                sim_disk_advance(f.disk, IDLE_USEC); /* starts an empty group */
+                        if (i % 13 == 12)
+                                ASSERT_OK(shard_log_roll(f.log));
+                        (void) write_entries(2 + i % 5, 1000);
+                        (void) read_to(end_offset);
+
+                        s = shard_log_newest(f.log);
+                        v = log_buffer_view_new(&f.log->buffers);
+                        for (uint64_t pos = 0; pos < s->end_pos; pos += sizeof(kept)) {
+                                const size_t n = log_buffer_view_copy(
+                                        v, s->header.first_index, pos, kept, sizeof(kept));
+
+                                ASSERT_EQ(io_pread(s->file, stored, n, pos, 0), n);
+                                ASSERT_EQ(memcmp(kept, stored, n), 0);
+                        }
+                        log_buffer_view_free(v);
+                }
+                ASSERT_GT(pool->read_bytes, 1 << 20);
+                log_fixture_close(&f);
+                ASSERT_OK(log_fixture_open(&f));
+                ASSERT_EQ(f.report.n_damaged_regions, 0);
+                end();
+        }
+}
+
 TEST(a_slow_read_keeps_its_buffers_while_the_log_moves_on) {
         struct log_read *r;
 
