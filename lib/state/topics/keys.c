@@ -5,7 +5,7 @@
 #include "base/bug.h"
 #include "state/operation.h"
 
-#define BUCKETS 262144u
+#define BUCKETS 131072u
 #define PREFETCH_DISTANCE 4u
 
 static int key_compare(const void *hash, const struct map_node *n) {
