@@ -50,15 +50,7 @@ send_jobs() {
                         printf "{\"value\":\"%0100d\"%s}\n", i, field ? sprintf(",\"%s\":%d", field, low + rand() * count) : ""
         }' >"$work/jobs"
         drmqctl topics create "$1" --partitions 1 >/dev/null
-        if [[ ${3:-} == @(priority|delay_ms) ]]; then
-                # Nearly every job is a batch of its own, and one producer writes only five batches per commit.
-                rm -f "$work"/jobs.*
-                split -n l/50 "$work/jobs" "$work/jobs."
-                # shellcheck disable=SC2016 # the inner shell expands them
-                printf '%s\0' "$work"/jobs.* | xargs -0 -n 1 -P 50 sh -c 'drmq-send "$0" --json <"$1"' "$1"
-        else
-                drmq-send "$1" --json <"$work/jobs"
-        fi
+        drmq-send "$1" --json <"$work/jobs"
 }
 
 # Creates the group "work" without taking a job.
