@@ -122,6 +122,7 @@ static void group_take_space(struct shard_log *l, struct group *g, uint64_t pos,
             (!l->writing && usec_sub(io_now(l->io), l->write.begun_usec) > BUSY_USEC))
                 return;
 
+        l->buffers.writes_directly = l->config.sync_usec == 0 && direct_is_usual(&l->direct);
         g->space = log_space_take(&l->buffers,
                                   MAX(n_front + n, MIN(2 * l->usual_group_bytes, buffer_bytes)));
         if (!g->space.buffer)
@@ -153,6 +154,7 @@ static int begin_group(struct shard_log *l, size_t n, bool rolls, struct group *
         l->spare = NULL;
 
         g->size = GROUP_HEADER_BYTES;
+        log_space_fill(&g->space, g->data + g->size);
         g->first_index = l->last_index + 1;
         g->last_index = l->last_index;
         g->last_term = l->last_term;
