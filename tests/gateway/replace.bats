@@ -88,6 +88,17 @@ stream() { seq "$1" | awk -v n="$2" '{ printf "{\"dedup_id\":\"i%d\",\"value\":\
         runs ''
 }
 
+@test "cancelling a running job leaves its successor, also beside a group that has dropped it" {
+        put one
+        receives one
+        drmq-recv "$topic" -g audit -n 1 --backoff 1h --exec false || true
+        put two
+        drmqctl jobs cancel "$topic" 0:0 || true
+        runs two audit
+        settle ack
+        receives two
+}
+
 @test "the longest wait counts from the first send, and overtakes a backlog" {
         put --delay 5h --max-wait 1h one
         due=$(drmqctl jobs show "$topic" a --json | jq .due_time)

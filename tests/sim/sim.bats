@@ -266,6 +266,10 @@ exercised() {
         found key-overrun job-restarts per-key
 }
 
+@test "planted: a key of a fair group keeps its turn" {
+        found keep-turn job-restarts turns
+}
+
 @test "planted: a delayed job counts as ready" {
         found delayed-as-ready job-restarts state
 }

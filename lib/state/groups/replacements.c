@@ -341,14 +341,16 @@ int replacements_on_settled(struct group *g, uint64_t first, uint64_t last) {
 }
 
 /* A stream of sends would keep a job at the end of a backlog. It therefore takes its turn as a retry does
- * (state/groups/fairness.h). A group with keys has an order of its own. */
+ * (state/groups/fairness.h). A limit per key forbids that. */
 static int promote(struct state *s, const struct partition *p, const struct replacement *item) {
         int r = 0;
 
         for (struct group *g = groups_first_of(&s->groups, p); r >= 0 && g; g = group_next_of(g))
-                if (!g->keys && job_state(g, item->key.major) == JOBS_READY) {
+                if (g->limits.per_key == 0 && job_state(g, item->key.major) == JOBS_READY) {
                         group_touch(&s->groups, g);
                         r = move(g, item->key.major, WAITING_READY, (int64_t) item->since_ms);
+                        group_keys_on_finished(g, item->key.major, item->key.major);
+                        group_keys_on_due(g, item->key.major, item->key.major);
                 }
         return r;
 }

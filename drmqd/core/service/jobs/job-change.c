@@ -69,9 +69,12 @@ static bool results_add_moved(struct results *rs,
                               const struct group *g,
                               const char *shown) {
         const uint64_t last = job_last_offset(g->groups, call->partition_id, item->offset, g->name);
+        const struct job_run *run =
+                job_run_find(&g->groups->ids, call->partition_id, item->offset, g->name);
         const size_t n = rs->n;
 
-        if (last == item->offset)
+        /* The job may have been replaced for this group alone, and its successor is another job for the others. */
+        if (!run || run->last == item->offset)
                 return false;
         rs->first = n; /* each retry needs a row, even if its group has no name */
         results_add(rs, item, shown, "moved");
