@@ -376,3 +376,31 @@ def outbox(app):
 @bystander(period=0.5)
 def progress(app):
     app.start_python("progress.py", **library(app, "producer"))
+
+
+def on_three_partitions(app, program):
+    options = library(app, "producer")
+    app.topics = []
+    app.topic()
+    app.start_python("job_control.py", program, app.group, **options)
+
+
+@bystander(period=2, baseline=0.4)
+def replaced_jobs(app):
+    on_three_partitions(app, "replace")
+
+
+@bystander(period=2, baseline=0.4)
+def snoozed_jobs(app):
+    on_three_partitions(app, "snooze")
+
+
+@bystander(period=2, burst=3, baseline=0.5)
+def limited_queue(app):
+    on_three_partitions(app, "limit")
+
+
+@bystander(period=2, baseline=0.5)
+def fair_turns(app):
+    app.cluster.ctl("groups", "alter", app.group, "--fair")
+    on_three_partitions(app, "take_turns")

@@ -6,6 +6,10 @@ INTERFACES = "http", "sqs", "tools", "python", "node"
 # Operations and options | interfaces | reason
 TABLE = """
 id until_finished priority expires keep_result | sqs | SendMessage has no such parameter, and its own ids name no job.
+replace max_wait | sqs | SQS has no job ids.
+snooze | sqs | ChangeMessageVisibility defers a job, but each receive counts.
+declare_limits | sqs tools | Only HTTP workers, and so the libraries, supply the limits of a queue.
+set_limits | sqs python node | This is an operator's command.
 send_batch batch_status | sqs tools | Only the HTTP API and the libraries start batches with callbacks.
 cancel_batch | http sqs tools | The libraries do this by cancelling each job of the batch.
 take ack fail extend | python node | A library's worker holds and ends its own leases; see work.

@@ -33,14 +33,16 @@ class Delivery(NamedTuple):
     key: str | None
     attempt: int | None = None
     lease: str = ""
+    snoozes: int | None = None
 
 
 class Plan(NamedTuple):
     """What a worker's handler does with each job."""
 
-    outcome: str  # ack, fail, reject, or opaque to return something other than JSON
+    outcome: str  # ack, fail, reject, snooze, or opaque to return something other than JSON
     as_task: bool = False
     chain_to: str | None = None  # the follow-up has the job's key, and its name with a plus sign
+    concurrency: int | None = None  # the limit that the worker supplies for its queue
 
 
 def name_in(value: str) -> str:
@@ -100,12 +102,13 @@ class Http(Interface):
 
     def message(self, job: Job) -> dict[str, Any]:
         return present(value=json.dumps(data_of(job.name)), dedup_id=job.id, key=job.key, priority=job.priority,
-                       delay_ms=job.delay * HOUR_MS, ttl_ms=job.expires * TTL_MS,
+                       delay_ms=job.delay * HOUR_MS, ttl_ms=job.expires * TTL_MS, replace=job.replace,
+                       max_wait_ms=int(job.max_wait),
                        headers=job.keep_result and not job.batch and {"drmq-keep-result-ms": str(HOUR_MS)})
 
     def key(self, job: Job) -> str | None:
         """An ordinary id makes a repetition safe by itself."""
-        return uuid.uuid4().hex if not job.id or job.until_finished and self.proxy.on_loss else None
+        return uuid.uuid4().hex if not job.id or (job.until_finished or job.replace) and self.proxy.on_loss else None
 
     def send(self, queue: Queue, job: Job, patience: float = LIMIT) -> tuple[Position | None, bool | None]:
         path = f"/topics/{queue}/produce" + "?dedup_until=finished" * job.until_finished
@@ -129,9 +132,10 @@ class Http(Interface):
         reply = self.call(user, "GET", f"/topics/{queue}/batches/{id}")
         return reply["state"], reply.get("succeeded")
 
-    def take(self, user: str, queue: Queue, waits: bool) -> Delivery | None:
-        for m in self.in_group(user, queue, "receive", {"wait_ms": waits * 20_000, "lease_ms": HOUR_MS})["messages"]:
-            return Delivery(name_in(m["value"]), m.get("key"), m["attempt"], m["lease"])
+    def take(self, user: str, queue: Queue, waits: bool, limits: dict[str, Any] = {}) -> Delivery | None:
+        body = {"wait_ms": waits * 20_000, "lease_ms": HOUR_MS} | {f"queue_{name}": limits[name] for name in limits}
+        for m in self.in_group(user, queue, "receive", body)["messages"]:
+            return Delivery(name_in(m["value"]), m.get("key"), m["attempt"], m["lease"], m.get("snoozes", 0))
         return None
 
     def ack(self, user: str, queue: Queue, lease: str, result: str | None, chain: list[tuple[Queue, Job]]) -> None:
@@ -145,6 +149,12 @@ class Http(Interface):
 
     def reject(self, user: str, queue: Queue, lease: str, error: str) -> None:
         self.in_group(user, queue, "nack", {"lease": lease, "reason": error, "reject": True})
+
+    def snooze(self, user: str, queue: Queue, lease: str) -> None:
+        self.in_group(user, queue, "nack", {"lease": lease, "snooze": True, "delay_ms": HOUR_MS})
+
+    def set_limits(self, user: str, queue: Queue, limits: dict[str, Any]) -> None:
+        self.call(user, "PATCH", f"/consumer-groups/{queue.group}/topics/{queue}/settings", limits)
 
     def release(self, user: str, queue: Queue, lease: str) -> None:
         self.in_group(user, queue, "release", {"lease": lease})
@@ -168,9 +178,9 @@ class Http(Interface):
     def list_batches(self, user: str, queue: Queue) -> list[dict[str, Any]]:
         return list(self.call(user, "GET", f"/topics/{queue}/batches")["batches"])
 
-    def why(self, user: str, queue: Queue, position: Position) -> str:
+    def why(self, user: str, queue: Queue, position: Position, field: str = "state") -> str:
         path = f"/consumer-groups/{queue.group}/topics/{queue}/partitions/%d/messages/%d" % position
-        return str(self.call(user, "GET", path)["state"])
+        return str(self.call(user, "GET", path)[field])
 
     def show(self, user: str, queue: Queue, text: str) -> dict[str, Any]:
         return dict(self.call(user, "GET", f"/topics/{queue}/jobs/find?job={quote(text)}"))
@@ -289,6 +299,7 @@ class Tools(Interface):
         options = present(id=job.id, key=job.key, priority=job.priority, delay=job.delay and "1h",
                           ttl=job.expires and f"{TTL_MS}ms", **{"keep-result": job.keep_result and "1h"})
         flags = [f"--{name}={value}" for name, value in options.items()] + ["--until-finished"] * job.until_finished
+        flags += ["--replace"] * job.replace + ["--max-wait=1ms"] * job.max_wait
         _, partition, offset = self.call(
             job.user, "drmq-send", "--offsets", *flags, queue, json.dumps(data_of(job.name))).split()
         return (int(partition), int(offset)), "duplicate" in str(self.warning)
@@ -310,7 +321,8 @@ class Tools(Interface):
         seen, log = self.cluster.directory / "seen", self.cluster.directory / "worker.log"
         seen.write_text("")
         end = {"ack": 'echo "\\"result of $name\\""', "fail": 'echo "error of $name" >&2; exit 1',
-               "reject": 'echo "error of $name" >&2; exit 100'}[plan.outcome]
+               "reject": 'echo "error of $name" >&2; exit 100', "snooze": "exit 75"}[plan.outcome]
+        options += ("--snooze-status=75:1h",) * (plan.outcome == "snooze")
         script = f'read -r v; v=${{v%\\"*}}; name=${{v##*\\"}}; echo "$name ${{DRMQ_KEY-}}" >>{seen}; {end}'
 
         def deliveries() -> list[Delivery]:
@@ -339,8 +351,12 @@ class Tools(Interface):
     def list_batches(self, user: str, queue: Queue) -> list[dict[str, Any]]:
         return self.rows(user, "batches", "list", queue)
 
-    def why(self, user: str, queue: Queue, position: Position) -> str:
-        return str(self.rows(user, "groups", "why", queue.group, queue, "%d:%d" % position)[0]["state"])
+    def why(self, user: str, queue: Queue, position: Position, field: str = "state") -> str:
+        return str(self.rows(user, "groups", "why", queue.group, queue, "%d:%d" % position)[0][field])
+
+    def set_limits(self, user: str, queue: Queue, limits: dict[str, Any]) -> None:
+        flags = (f"--{name}={value or 'default'}" for name, value in limits.items())
+        self.call(user, "drmqctl", "groups", "alter", queue.group, "--queue", queue, *flags)
 
     def pause_group(self, user: str, group: str, verb: str) -> None:
         self.call(user, "drmqctl", "groups", verb, group)
@@ -418,7 +434,7 @@ class Library(Interface):
     def new_job(self, job: Job) -> dict[str, Any]:
         return present(data=data_of(job.name), id=job.id, until_finished=job.until_finished, key=job.key,
                        priority=job.priority, delay=job.delay and "1h", expires=job.expires and f"{TTL_MS}ms",
-                       keep_result=job.keep_result and "1h")
+                       keep_result=job.keep_result and "1h", replace=job.replace, max_wait=job.max_wait and "1ms")
 
     def send(self, queue: Queue, job: Job, patience: float = LIMIT) -> tuple[Position | None, bool | None]:
         id, is_duplicate = self.call("send", job.user, queue, patience, job=self.new_job(job))

@@ -13,7 +13,7 @@ const cached = (map, key, make) => map.get(key) ?? map.set(key, make()).get(key)
 const optionsOf = (r) => ({ ...r.login, timeout: r.seconds * 1000 });
 const queueOf = (r, name = r.queue) => cached(queues, JSON.stringify([name, optionsOf(r)]), () => new drmq.Queue(name, optionsOf(r)));
 const taskOf = (r, queue = r.queue) => cached(apps, JSON.stringify(optionsOf(r)), () => new drmq.App(optionsOf(r))).declare("job", { queue });
-const newJob = ({ until_finished: untilFinished, keep_result: keepResult, ...rest }) => ({ ...rest, untilFinished, keepResult });
+const newJob = ({ until_finished: untilFinished, keep_result: keepResult, max_wait: maxWait, ...rest }) => ({ ...rest, untilFinished, keepResult, maxWait });
 const opaque = { toJSON() { throw new TypeError("It has no JSON"); } };
 
 const operations = {
@@ -40,8 +40,9 @@ const operations = {
   work(r) {
     const handle = (job) => {
       const name = job.data.args.at(-1);
-      deliveries.push([name, job.key, job.attempt]);
+      deliveries.push([name, job.key, job.attempt, "", job.snoozes]);
       if (r.chain_to) job.chain(queueOf(r, r.chain_to), { task: "job", args: [`${name}+`] }, { key: job.key ?? undefined });
+      if (r.outcome === "snooze") throw new drmq.Snooze("1h");
       if (["fail", "reject"].includes(r.outcome)) throw new (r.outcome === "reject" ? drmq.PermanentFailure : Error)(`error of ${name}`);
       return r.outcome === "opaque" ? opaque : `result of ${name}`;
     };
@@ -49,8 +50,10 @@ const operations = {
     const options = { signal: stop.signal, lease: "1h", log() {} };
     const app = new drmq.App(optionsOf(r));
     app.task("job", { queue: r.queue, backoff: "1h" }, () => handle(drmq.currentJob()));
+    const limits = { concurrency: r.concurrency ?? undefined };
+    app.queue(r.queue, limits);
     deliveries = [];
-    worker = { stop, ended: r.as_task ? app.work(options) : queueOf(r).work(handle, options) };
+    worker = { stop, ended: r.as_task ? app.work(options) : new drmq.Queue(r.queue, { ...r.login, ...limits }).work(handle, options) };
     worker.ended.catch(() => {}); // stop() reports it
   },
 

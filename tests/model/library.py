@@ -13,7 +13,7 @@ drmq: Any = importlib.import_module("drmq")
 logging.disable()
 
 worker = contextlib.ExitStack()
-deliveries: list[tuple[str, str | None, int]] = []
+deliveries: list[tuple[str, str | None, int, str, int]] = []
 batches: dict[tuple[str, str], Any] = {}
 
 
@@ -54,16 +54,20 @@ def work(r: Request) -> None:
     def handle(*_: object) -> object:
         job = drmq.current_job()
         name = job.data["args"][-1]
-        deliveries.append((name, job.key, job.attempt))
+        deliveries.append((name, job.key, job.attempt, "", job.snoozes))
         if r.chain_to:
             job.chain(queue_of(r, r.chain_to), {"task": "job", "args": [f"{name}+"]}, key=job.key)
+        if r.outcome == "snooze":
+            raise drmq.Snooze("1h")
         if r.outcome in ("fail", "reject"):
             raise (drmq.PermanentFailure if r.outcome == "reject" else ValueError)(f"error of {name}")
         return object() if r.outcome == "opaque" else f"result of {name}"
 
     deliveries.clear()
-    worker.enter_context(
-        task_of(r, r.queue, handle).app.worker(lease="1h") if r.as_task else queue_of(r).worker(handle, lease="1h"))
+    app = task_of(r, r.queue, handle).app
+    app.queue(r.queue, concurrency=r.concurrency)
+    queue = drmq.Queue(r.queue, concurrency=r.concurrency, **r.login)
+    worker.enter_context(app.worker(lease="1h") if r.as_task else queue.worker(handle, lease="1h"))
 
 
 def seen(r: Request) -> object:

@@ -9,6 +9,7 @@ import collections
 import contextlib
 import functools
 import itertools
+import math
 import time
 import types
 from collections.abc import Callable, Iterator
@@ -35,7 +36,7 @@ ids = st.sampled_from(["x", "x", "x", "1", "2", "0:1", "id:x"])
 options = st.fixed_dictionaries(dict(
     user=st.sampled_from([ADMIN, *USERS]), id=st.none() | ids, until_finished=st.sampled_from([False, True, True]),
     key=st.sampled_from([None, "a", "a", "d", "f"]), priority=st.sampled_from([0, 0, 0, 1, 3]), delay=seldom,
-    keep_result=st.booleans()))
+    keep_result=st.booleans(), replace=seldom, max_wait=seldom))
 forms = st.sampled_from(["position", "id", "old position", "number"])
 
 
@@ -131,6 +132,8 @@ class Machine(RuleBasedStateMachine):
         shown = (describe(argument) for argument in arguments)
         self.history.append(f"{name}: {operation}({', '.join(shown)}){''.join(f' [{word}]' for word in also)}")
         self.counts.update((word, name) for word in (operation, *also))
+        if (name, operation) == ("sqs", "send") and arguments[1].key:  # a message group makes a standard queue fair
+            arguments[0].is_fair |= arguments[0].group == "sqs" and not is_fifo(arguments[0])
         reply = getattr(self.interfaces[name], operation)(*arguments)
         self.history[-1] += "" if reply is None or operation in ("work", "counts") else f" -> {reply}"
         return reply
@@ -167,6 +170,9 @@ class Machine(RuleBasedStateMachine):
     def compare_listing(self, queue: Queue, interface: Any) -> None:
         rows = [row for state in LISTED for row in interface.listing(ADMIN, queue, state)]
         listed = {name_in(row["value"]): row for row in rows}
+        for job in queue.jobs:
+            if job.may_look_delayed() and listed.get(job.name, {}).get("state") == "delayed":
+                listed[job.name]["state"] = "ready"
         actual = {(name, row["state"], row["attempts"]) for name, row in listed.items()}
         expected = {(name, *rest) for name, rest in queue.listing().items()}
         require(actual == expected, f"{queue} lists {sorted(actual - expected)}, not {sorted(expected - actual)}")
@@ -175,6 +181,8 @@ class Machine(RuleBasedStateMachine):
             if row := listed.get(job.name):
                 queue.place(job, position_of(row["job"]))
                 same(f"The key and priority of {job}", (row["key"], row["priority"]), (job.key, job.priority))
+                if job.state in UNFINISHED:
+                    same(f"The snoozes of {job}", row["snoozes"], job.snoozes)
                 if job.error and job.state in ("retrying", "dead"):
                     require(job.error in str(row["error"]), f"The error of {job} is {row['error']!r}")
 
@@ -182,20 +190,23 @@ class Machine(RuleBasedStateMachine):
 
     @step(declare=initialize, group=st.sampled_from(["workers", "workers", "workers", "sqs"]), per_key=st.booleans(),
           partitions=st.sampled_from([1, 1, 2, 3]), cleanup=st.sampled_from(["acked", "delete"]),
-          creator=st.sampled_from(["http", "tools"]), audits=seldom, jobs=st.lists(options, min_size=3, max_size=6))
+          creator=st.sampled_from(["http", "tools"]), audits=seldom, jobs=st.lists(options, min_size=3, max_size=6),
+          fair=st.sampled_from([False, False, True]))
     def begin(self, group: str, per_key: bool, partitions: int, cleanup: str, creator: str, audits: bool,
-              jobs: list[Any]) -> None:
+              jobs: list[Any], fair: bool) -> None:
         """With `audits`, a second group reads the queues at the end."""
         self.audits = audits and group != "sqs"
         self.cleanup, self.creator = cleanup, "sqs" if group == "sqs" else creator
         tries, per_key, partitions = (None, per_key, 1) if group == "sqs" else (2, per_key, partitions)
-        self.history.append(f"group {group}: {tries=}, {per_key=}, {partitions=}, {audits=}")
+        fair &= group != "sqs"
+        self.history.append(f"group {group}: {tries=}, {per_key=}, {fair=}, {partitions=}, {audits=}")
         self.http.call(ADMIN, "PATCH", f"/consumer-groups/{group}/settings", {"lease_ms": HOUR_MS} | ({
-            "max_attempts": tries, "backoff_min_ms": HOUR_MS, "breaker": False, "per_key": 1 if per_key else None
+            "max_attempts": tries, "backoff_min_ms": HOUR_MS, "breaker": False, "per_key": 1 if per_key else None,
+            "fair": fair or None,
         } if tries else {}))
         serial = f"{next(self.serials)}{'.fifo' * (group == 'sqs' and per_key)}"
         for name in f"main{serial}", f"next{serial}":
-            self.queues.append(Queue(name, group, partitions, tries, per_key))
+            self.queues.append(Queue(name, group, partitions, tries, per_key, fair))
             self.create(self.queues[-1])
         for one in jobs:
             self.send_job("http", self.queues[0], self.new_job("http", one))
@@ -252,9 +263,9 @@ class Machine(RuleBasedStateMachine):
                 self.end_lease(self.leases.pop(), "ack")
             self.compare()
         for queue in self.queues:
-            for job in queue.jobs:
-                self.check_job("http", "show", ADMIN, queue, job.address, job)
-                self.check_job("http", "result", ADMIN, queue, job.address, job)
+            for job in queue.placed():
+                self.check_job("http", "show", ADMIN, queue, job.address, job.newest())
+                self.check_job("http", "result", ADMIN, queue, job.address, job.newest())
         for name, queue, batch, id in self.batches:
             self.check_batch("http", queue, batch, id)
         for queue in self.queues * self.audits:
@@ -267,11 +278,27 @@ class Machine(RuleBasedStateMachine):
         job = Job(next(self.names) + suffix, **{k: v for k, v in options.items() if (k, name) not in gaps.GAPS})
         if is_fifo(self.queues[0]):  # a message needs a group, and has no delay or priority
             job.key, job.delay, job.priority = job.key or ("a" if name == "sqs" else None), False, 0
-        job.until_finished &= bool(job.id)
+        job.replace &= bool(job.id) and not is_fifo(self.queues[0])
+        job.max_wait &= job.replace
+        job.until_finished &= bool(job.id) and not job.replace
+        if job.id and any(self.is_undefined(queue, job) for queue in self.queues):
+            job.id = job.name
         return job
+
+    def is_undefined(self, queue: Queue, job: Job) -> bool:
+        """Whether the job's id would lead to one of the cases of replace that README.md leaves out."""
+        others = [other for other in queue.jobs if other.id == job.id]
+        if job.replace and any(other.expires or self.audits and other.state == "running" for other in others):
+            return True
+        if job.replace:
+            newest = [other for other in others if other.state in UNFINISHED and not other.successor]
+            return len(newest) > 1 or any(other.user != job.user and not other.replace for other in newest)
+        is_ordinary = not job.until_finished and not queue.unfinished_with_id(job)
+        return is_ordinary and queue.partitions > 1 and any(other.replace for other in others)
 
     def send_job(self, name: str, queue: Queue, job: Job, is_lost: bool = False, then_run: bool = False) -> Job:
         stored = queue.send(job)
+        then_run &= queue.partitions == 1 or not job.predecessors  # see README.md
 
         def meanwhile() -> None:
             self.history.append("(the response is lost)")
@@ -298,7 +325,7 @@ class Machine(RuleBasedStateMachine):
     def send_many(self, name: str, q: int, many: list[dict[str, Any]], is_lost: bool) -> None:
         """All jobs have an id, or none. A repeated id keeps its key, because partitions have no common order."""
         queue, first = self.queues[q], many[0]
-        shared = {"user": first["user"], "until_finished": first["until_finished"]}
+        shared = {option: first[option] for option in ("user", "until_finished", "replace")}
         jobs = [self.new_job(name, one | shared | {"id": first["id"] and (one["id"] or "x")}) for one in many]
         for job in jobs:
             job.key = next(other for other in jobs if other is job or job.id and other.id == job.id).key
@@ -323,6 +350,18 @@ class Machine(RuleBasedStateMachine):
             self.compare()
             if then and earlier.has_letter:
                 self.change_letters("http" if index % 2 else "tools", then, ADMIN, queue)
+
+    @step(4, name=via("replace"), q=queues, index=indexes, options=options, is_taken=st.booleans(), is_lost=seldom)
+    def replace(self, name: str, q: int, index: int, options: dict[str, Any], is_taken: bool, is_lost: bool) -> None:
+        """Prefers the id of a running job."""
+        queue = self.queues[q]
+        if is_taken:
+            self.take_job("http", queue)
+        earlier = pick([job for job in queue.having("running") * 3 + queue.having(*WAITING) if job.id], index)
+        id = {"user": earlier.user, "id": earlier.id} if earlier else {"id": "x"}
+        self.counts["jobs", f"replaced while {earlier.state}" if earlier else "replacing none"] += 1
+        job = self.new_job(name, options | id | {"replace": True})
+        self.send_job(name, queue, job, is_lost and name in gaps.having("lost_response"), True)
 
     @step(2, name=via("lost_response"), q=queues, options=options, then_run=st.booleans())
     def send_and_lose_response(self, name: str, q: int, options: dict[str, Any], then_run: bool) -> None:
@@ -420,11 +459,13 @@ class Machine(RuleBasedStateMachine):
             raise Violation(f"{delivery.name} was delivered, but is not in {queue}")
         same(f"The attempt of {job}", delivery.attempt, queue.take(job, has_prefetched), None)
         same(f"The key of {job}", delivery.key, job.key)
+        same(f"The snoozes of {job}", delivery.snoozes, job.snoozes, None)
         return job
 
-    def take_job(self, name: str, queue: Queue) -> bool:
-        available = queue.available()
-        takes = (self.do(name, "take", USERS[1], queue, bool(available)) for _ in range(2 if available else 1))
+    def take_job(self, name: str, queue: Queue, *limits: dict[str, Any], is_throttled: bool = False) -> bool:
+        available, also = [] if is_throttled else queue.available(), ("declare_limits",) * len(limits)
+        takes = (self.do(name, "take", USERS[1], queue, bool(available), *limits, also=also)
+                 for _ in range(2 if available else 1))
         if delivery := next(filter(None, takes), None):  # a worker can take 30 s to notice an added partition
             self.leases.append((name, queue, self.deliver(queue, delivery), delivery.lease))
             if queue.partitions > 1:  # a receive asks every shard, and returns surplus jobs after its response
@@ -458,6 +499,9 @@ class Machine(RuleBasedStateMachine):
         elif how == "release" and name in gaps.having(how):
             self.do(name, how, USERS[1], queue, lease)
             queue.release(job)
+        elif how == "snooze" and name == "http":
+            self.do(name, how, USERS[1], queue, lease)
+            queue.snooze(job)
         elif how == "lapse" and name == "http":
             self.do(name, "extend", USERS[1], queue, lease, 1000)
             queue.fail(job, None, False)
@@ -483,8 +527,8 @@ class Machine(RuleBasedStateMachine):
         if held := self.held(index, name):
             self.end_lease(held, "ack", self.follow_ups(chain))
 
-    @step(5, name=via("take"), index=indexes,
-          how=st.sampled_from(["fail", "fail at once", "reject", "release"] * 2 + ["reject", "lapse"]))
+    @step(6, name=via("take"), index=indexes,
+          how=st.sampled_from(["fail", "fail at once", "reject", "release", "snooze"] * 2 + ["reject", "lapse"]))
     def give_back(self, name: str, index: int, how: str) -> None:
         if held := self.held(index, name):
             self.end_lease(held, how)
@@ -529,6 +573,8 @@ class Machine(RuleBasedStateMachine):
             chain = [(self.other(queue), Job(f"{job}+", USERS[1], key=job.key))] if plan.chain_to else []
             if plan.outcome == "opaque":
                 queue.return_other_than_json(job, chain)
+            elif plan.outcome == "snooze":
+                queue.snooze(job)
             elif plan.outcome == "ack":
                 queue.acknowledge(job, f"result of {job}" if keeps_results else None, chain)
             else:
@@ -537,13 +583,16 @@ class Machine(RuleBasedStateMachine):
         require(not deliveries()[len(jobs):], f"The worker also ran {deliveries()[len(jobs):]}")
         return jobs
 
-    @step(4, name=via("work"), q=queues, outcome=st.sampled_from(["ack", "fail", "reject", "opaque"]),
-          as_task=st.booleans(), chains=st.booleans())
-    def work(self, name: str, q: int, outcome: str, as_task: bool, chains: bool) -> None:
+    @step(4, name=via("work"), q=queues, outcome=st.sampled_from(["ack", "fail", "reject", "snooze", "opaque"]),
+          as_task=st.booleans(), chains=st.booleans(), limit=st.sampled_from([None, None, None, 0, 2]))
+    def work(self, name: str, q: int, outcome: str, as_task: bool, chains: bool, limit: int | None) -> None:
         queue = self.queues[q]
-        also = tuple(word for word in ["as_task"] * as_task + ["chain"] * chains if name in gaps.having(word))
+        used = dict(as_task=as_task, chain=chains, snooze=outcome == "snooze", declare_limits=limit is not None)
+        also = tuple(word for word in used if used[word] and name in gaps.having(word))
         outcome = "ack" if outcome == "opaque" and name == "tools" else outcome  # any output is a result
         plan = Plan(outcome, "as_task" in also, self.other(queue).name if "chain" in also else None)
+        if limit is not None and "declare_limits" in also:
+            plan, queue.codes_concurrency = plan._replace(concurrency=limit), limit
         if queue.available() or name != "tools":  # drmq-recv would be stopped before it has joined
             with self.do(name, "work", USERS[1], queue, plan, also=also) as deliveries:
                 self.run_worker(queue, plan, deliveries)
@@ -570,11 +619,72 @@ class Machine(RuleBasedStateMachine):
         same("The output", output, sorted(["first"] * queue.partitions + [f'"result of {job}"' for job in jobs]))
         self.http.call(ADMIN, "DELETE", f"/topics/{target}")
 
+    # Limits and turns
+
+    def check_limit(self, name: str, queue: Queue, limit: str) -> None:
+        """`groups why` names the limit, and the other queue of the group is not affected."""
+        for job in [] if queue.is_paused else queue.startable()[:1]:
+            self.eventually(lambda: require(
+                f"queue's {limit}" in self.do(name, "why", ADMIN, queue, job.position, "limited_by"),
+                f"The {limit} of {queue} is not named as the reason why {job} waits"))
+        self.take_job("http", self.other(queue))
+
+    @step(2, name=via("set_limits"), q=queues, is_code=st.booleans(), limit=st.sampled_from([0, 0, 1, 2, 3, "none"]))
+    def limit_concurrency(self, name: str, q: int, is_code: bool, limit: Any) -> None:
+        queue = self.queues[q]
+        if is_code and limit != "none":
+            queue.codes_concurrency = limit
+            self.take_job("http", queue, {"concurrency": limit})
+        else:
+            self.do(name, "set_limits", ADMIN, queue, {"concurrency": limit or None})
+            queue.operators_concurrency = math.inf if limit == "none" else limit or None
+        self.take_job("http", queue)
+        if queue.is_at_limit():
+            self.check_limit(name, queue, "concurrency")
+
+    @step(name=via("set_limits"), q=queues, is_code=st.booleans())
+    def limit_rate(self, name: str, q: int, is_code: bool) -> None:
+        """One job an hour admits at most one. The others are available as soon as the limit is removed."""
+        queue = self.queues[q]
+
+        def take(rate: str | None) -> bool:
+            if not is_code:
+                self.do(name, "set_limits", ADMIN, queue, {"rate": rate})
+            return self.take_job("http", queue, *[{"rate": rate or "0"}] * is_code, is_throttled=bool(rate))
+
+        same("The number of jobs within the hour", count := sum(take("1/h") for _ in range(3)), 0, 1)
+        if count and not queue.is_at_limit():
+            self.check_limit(name, queue, "rate")
+        take(None)
+
+    def work_off(self, queue: Queue) -> list[Job]:
+        jobs = []
+        while self.take_job("http", queue):
+            jobs.append(self.leases[-1][2])
+            self.end_lease(self.leases.pop(), "ack")
+            if jobs[-1].batch:
+                self.compare()
+        return jobs
+
+    @step(4, q=queues, keys=st.lists(st.sampled_from([None, "a", "d"]), min_size=1, max_size=3))
+    def take_turns(self, q: int, keys: list[str | None]) -> None:
+        """The last job is urgent. Once it is delivered, the cluster has read the keys of all the others."""
+        queue = self.queues[q]
+        if queue.is_fair and queue.partitions == 1 and queue.group != "sqs":
+            self.work_off(queue)
+            jobs = [Job(next(self.names), ADMIN, key=key) for key in ("a", "a", "a", *keys)]
+            for job in *jobs, (last := Job(next(self.names), ADMIN, priority=3)):
+                self.send_job("http", queue, job)
+            self.compare()
+            if last in (order := self.work_off(queue)):
+                queue.check_turns(order[order.index(last) + 1:])
+                self.counts["turns", "checked"] += 1
+
     # An operator's commands
 
     def target(self, name: str, user: str, queue: Queue, jobs: list[Job], index: int, form: str) -> tuple[Any, Any]:
         """Returns a way to name one of these jobs, or else any job, and the job that it really names."""
-        job = pick(jobs * 3 + queue.jobs if jobs else queue.jobs, index)
+        job = pick(jobs * 3 + queue.placed(), index)
         is_library = isinstance(self.interfaces[name], Library)
         if not job or form == "id" and not job.id and index % 4 == 0:
             return "unknown", None
@@ -605,6 +715,8 @@ class Machine(RuleBasedStateMachine):
         same(f"The retries of {job}", reply["retries"], len(job.earlier_positions))
         if job.name in queue.listing():
             same(f"The attempts of {job}", reply["attempts"], job.attempts)
+        if job.state in UNFINISHED:
+            same(f"The snoozes of {job}", reply.get("snoozes", 0), job.snoozes)
 
     @step(2, name=via("show"), user=users, q=queues, index=indexes, form=forms)
     def show(self, name: str, user: str, q: int, index: int, form: str) -> None:
@@ -628,7 +740,7 @@ class Machine(RuleBasedStateMachine):
             row = next(row for row in rows if row["group"] == queue.group)
             same("The flag paused", bool(row["paused"]), queue.is_paused)
             if not any(job.expires for job in queue.jobs):  # a restart forgets which jobs have expired
-                same("The lag, leased and delayed", (row["lag"], row["leased"], row["delayed"]), queue.counts())
+                same("The lag, leased and delayed", (row["lag"], row["leased"], row["delayed"]), *queue.counts())
             pending = [sum(job.state in UNFINISHED for job in batch.jobs) for batch in queue.batches]
             listed = [row["pending"] for row in self.do(name, "list_batches", ADMIN, queue)]
             running = [n for n, batch in zip(pending, queue.batches) if batch.state == "running"]
@@ -639,7 +751,7 @@ class Machine(RuleBasedStateMachine):
     @step(name=via("why"), q=queues, index=indexes)
     def why(self, name: str, q: int, index: int) -> None:
         queue = self.queues[q]
-        if job := pick(queue.jobs[::-1], index):
+        if job := pick(queue.placed()[::-1], index):
             self.eventually(lambda: same(f"The state of {job}", self.do(name, "why", ADMIN, queue, job.position),
                                          *queue.explanations(job)))
 
@@ -776,7 +888,7 @@ class Machine(RuleBasedStateMachine):
 
 def describe(value: object) -> str:
     if isinstance(value, Job):
-        names = "id", "until_finished", "key", "priority", "delay", "expires", "keep_result"
+        names = "id", "until_finished", "key", "priority", "delay", "expires", "keep_result", "replace", "max_wait"
         return " ".join([f"{value} by {value.user}", *(f"{n}={getattr(value, n)}" for n in names if getattr(value, n))])
     if isinstance(value, Batch):
         return f"{value.jobs} then={value.then} on_failure={value.on_failure}"

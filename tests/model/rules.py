@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """What happens to a job, according to the manual. This file knows no interface and no clock.
 
+       +---- snooze -------+
+       v                   |
     delayed -> ready -> running -> done
                  ^         |-----> dead -> (dlq retry, dlq redrive) -> ready
                  |         v
-                 +---- retrying              Any unfinished job can also become cancelled, expired or purged.
+                 +---- retrying              Any unfinished job can also be cancelled, expired, purged or replaced.
 
 A method either changes the state and returns the response that the cluster must give, or it checks a choice that the
 manual leaves to the cluster, such as a job's partition.
@@ -39,11 +41,16 @@ class Job:
     delay: bool = False
     expires: bool = False
     keep_result: bool = False
+    replace: bool = False
+    max_wait: bool = False  # so short that it ends the delay at once
 
     state: str = "ready"
     position: Position | None = None
     earlier_positions: list[Position] = field(default_factory=list)  # one for each retry of its dead letter
     failures: int = 0
+    snoozes: int = 0
+    successor: "Job | None" = None  # it was sent with replace while this job was unfinished
+    predecessors: list["Job"] = field(default_factory=list)
     error: str | None = None
     result: str | None = None
     is_in_line: bool = True  # it was never delayed or delivered, so it has its place by offset
@@ -77,7 +84,24 @@ class Job:
 
     def wait(self, state: str) -> None:
         """The job goes back into its queue, unless it must not run again."""
-        self.state = "cancelled" if self.is_cancelled else "expired" if self.is_overdue else state
+        state = "replaced" if self.successor else "expired" if self.is_overdue else state
+        self.state = "cancelled" if self.is_cancelled else state
+
+    def newest(self) -> "Job":
+        """The position of a replaced job leads to the job that has replaced it."""
+        return self.successor.newest() if self.successor and self.state == "replaced" else self
+
+    def follows_a_run(self) -> bool:
+        """A job does not start while one that it follows is running."""
+        return any(before.successor and before.state == "running" for before in self.predecessors)
+
+    def may_look_delayed(self) -> bool:
+        """It does so from when a worker has passed it over."""
+        return self.state == "ready" and self.follows_a_run()
+
+    def holds_key(self) -> bool:
+        """A job gets its place among those of its key when it is first due."""
+        return (self.state != "delayed" or self.snoozes > 0) and not self.follows_a_run()
 
 
 @dataclass(eq=False)
@@ -108,6 +132,9 @@ class Queue:
     partitions: int
     tries: int | None  # None in a queue that SQS has created, which has no dead letters
     per_key: bool
+    is_fair: bool = False
+    operators_concurrency: float | None = None  # it overrides that of the code, also if it is infinite
+    codes_concurrency: int = 0
     is_paused: bool = False
     jobs: list[Job] = field(default_factory=list)
     ids: dict[tuple[str, str], Job] = field(default_factory=dict)  # by sender and id, the newest last
@@ -122,12 +149,16 @@ class Queue:
     def having(self, *states: str) -> list[Job]:
         return [job for job in self.jobs if job.state in states]
 
+    def placed(self) -> list[Job]:
+        """A follow-up can be replaced before its position is known."""
+        return [job for job in self.jobs if job.position]
+
     # Sending
 
     def original(self, job: Job) -> Job | None:
         """Returns the job that makes this one a duplicate. Each sender has its own ids."""
-        earlier = self.ids.get((job.user, job.id)) if job.id else None
-        if earlier and earlier.state not in UNFINISHED and job.until_finished:
+        earlier = self.unfinished_with_id(job) or self.ids.get((job.user, job.id)) if job.id else None
+        if job.replace or earlier and earlier.state not in UNFINISHED and job.until_finished:
             return None
         return earlier
 
@@ -135,11 +166,29 @@ class Queue:
         """Returns the job that the response names."""
         if original := self.original(job):
             return original
-        if job.delay:
-            job.state, job.is_in_line = "delayed", False
+        if job.delay or job.max_wait:
+            job.state, job.is_in_line = "ready" if job.max_wait else "delayed", False
+        if job.replace:
+            self.replace_with(job)
         self.jobs.append(job)
         self.take_id(job)
         return job
+
+    def replace_with(self, job: Job) -> None:
+        """It holds for every group. Any user can replace a job that was itself sent with replace."""
+        for earlier in self.jobs:
+            if earlier.id == job.id and (earlier.replace or earlier.user == job.user):
+                earlier.copies = range(earlier.copies.stop)
+                if earlier.state in UNFINISHED:
+                    earlier.successor, job.is_in_line = earlier.successor or job, False
+                    job.predecessors.append(earlier)
+                if earlier.state in WAITING:
+                    earlier.state = "replaced"
+
+    def unfinished_with_id(self, job: Job) -> Job | None:
+        """An id names at most one waiting job and one running job. Returns the former if there is one."""
+        same = [other for other in self.having(*UNFINISHED) if job.id and (other.user, other.id) == (job.user, job.id)]
+        return min(same, key=lambda other: other.state == "running", default=None)
 
     def take_id(self, job: Job) -> None:
         if job.id:
@@ -161,6 +210,9 @@ class Queue:
         require(not self.at(position), f"{job} has the position of {self.at(position)}")
         if job.batch and not job.earlier_positions:
             require(partition == 0, f"{job} belongs to a batch, whose jobs go to partition 0")
+        elif job.predecessors and not job.earlier_positions:
+            require(any(not before.position or before.partition == partition for before in job.predecessors),
+                    f"{job} is not in the partition of {job.predecessors}")
         elif job.key and not job.earlier_positions:
             allowed = {MURMUR2[job.key] % n for n in (self.partitions, *self.earlier_sizes)}
             require(partition in allowed, f"{job} is in partition {partition}, but its key belongs in {allowed}")
@@ -173,12 +225,12 @@ class Queue:
 
     def at(self, position: Position) -> Job | None:
         """The old position of a retried job leads to the retry."""
-        return next((job for job in self.jobs if position in (job.position, *job.earlier_positions)), None)
+        return next((job.newest() for job in self.jobs if position in (job.position, *job.earlier_positions)), None)
 
     def with_id(self, user: str, id: str) -> Job | None:
         """An id names the caller's newest job with it, or else the newest of any user."""
         newest = next((job for job in reversed(self.ids.values()) if job.id == id), None)
-        return self.ids.get((user, id), newest)
+        return newest and self.ids.get((user, id), newest).newest()
 
     def find(self, user: str, text: str) -> Job | None:
         """Text that looks like a position is one, even if it is also an id. The prefix id: marks an id."""
@@ -193,29 +245,46 @@ class Queue:
                 and other.partition == job.partition)
 
     def is_blocked(self, job: Job) -> bool:
-        """With a limit per key, a job waits while one with its key runs, or is due or retrying and comes first."""
+        """With a limit per key, a job waits while one with its key runs, or has its place and comes first."""
         return self.per_key and job.key is not None and any(
-            other.key == job.key and (other.state == "running" or other.state != "delayed" and other.precedes(job))
+            other.key == job.key and (other.state == "running" or other.holds_key() and other.precedes(job))
             for other in self.rivals(job))
 
     def may_await_key(self, job: Job) -> bool:
         """A job that expires during a back-off gives up its key in the background."""
         return self.per_key and job.key is not None and any(
-            other.failures and (other.key, other.partition) == (job.key, job.partition)
+            other.failures + other.snoozes and (other.key, other.partition) == (job.key, job.partition)
             for other in self.having("expired"))
 
+    def is_at_limit(self) -> bool:
+        """The limit holds for all partitions together. Lowering it ends no lease."""
+        return 0 < (self.operators_concurrency or self.codes_concurrency) <= len(self.having("running"))
+
+    def startable(self) -> list[Job]:
+        return [job for job in self.having("ready") if not (self.is_blocked(job) or job.follows_a_run())]
+
     def available(self) -> list[Job]:
-        return [] if self.is_paused else [job for job in self.having("ready") if not self.is_blocked(job)]
+        return [] if self.is_paused or self.is_at_limit() else self.startable()
+
+    def check_turns(self, jobs: list[Job]) -> None:
+        """These jobs were ready together, and were delivered in this order. No key gets two turns while one waits."""
+        turns = [sum(other.key == job.key for other in jobs[:i]) for i, job in enumerate(jobs)]
+        require(turns == sorted(turns), f"The keys did not take turns: {[job.key for job in jobs]}")
 
     def take(self, job: Job, has_prefetched: bool = False) -> int:
         """Checks that a worker may get this job, and returns its attempt."""
         require(not self.is_paused, f"{job} was delivered while its group is paused")
         require(job.state == "ready", f"{job} was delivered, but is {job.state}")
         require(not self.is_blocked(job), f"{job} was delivered while another job holds its key")
+        require(not job.follows_a_run(), f"{job} was delivered while another job with its id is running")
+        require(not self.is_at_limit(), f"{job} was delivered beyond the concurrency of {self}")
         for other in self.rivals(job):
             # A worker may have fetched this job before the other's key was free.
             if other in self.available() and not (has_prefetched and self.per_key) and other.precedes(job):
-                is_ordered = other.priority > job.priority or other.is_in_line and job.is_in_line
+                is_same_line = other.is_in_line and job.is_in_line and (other.key == job.key or not self.is_fair)
+                # A fair group reads the keys of new jobs in the background, in the order of their offsets.
+                is_read = not self.is_fair or other.is_in_line and (other.position or ()) < (job.position or ())
+                is_ordered = other.priority > job.priority and is_read or is_same_line
                 require(not is_ordered or self.may_await_key(other), f"{job} was delivered before {other}")
         job.state, job.is_in_line = "running", False
         return job.attempts
@@ -247,6 +316,11 @@ class Queue:
     def release(self, job: Job) -> None:
         job.wait("ready")
 
+    def snooze(self, job: Job) -> None:
+        """It uses no attempt, not even the last one. The job keeps its error and its place among those of its key."""
+        job.snoozes += 1
+        job.wait("delayed")
+
     def expire(self, job: Job) -> None:
         """No attempt is delivered after the expiry, but a running one may finish."""
         job.is_overdue, job.copies = True, range(1)
@@ -271,20 +345,18 @@ class Queue:
             return "due"
         return "running" if job.state == "running" else "finished"
 
-    def id_is_in_use(self, job: Job) -> bool:
-        """An id names at most one unfinished job."""
-        return job.id is not None and self.ids.get((job.user, job.id), job).state in UNFINISHED
-
     def retry(self, job: Job) -> str:
         """It is the same job, at a new position, for this group only. Its attempts and its expiry start again."""
         if not job.has_letter:
             return "not-dead"
-        if self.id_is_in_use(job):
+        is_superseded = any(other.replace and other.id == job.id for other in self.having(*UNFINISHED))
+        if is_superseded or self.unfinished_with_id(job):
             return "id-in-use"
         assert job.position
         job.earlier_positions.append(job.position)
         job.state, job.position, job.failures, job.error = "ready", None, 0, None
         job.has_letter, job.is_in_line, job.is_overdue, job.is_cancelled = False, True, False, False
+        job.snoozes, job.successor, job.predecessors = 0, None, []
         self.take_id(job)
         return "retried"
 
@@ -316,11 +388,12 @@ class Queue:
         self.partitions += 1
 
     def recreate(self) -> "Queue":
-        """Deleting a queue fails its running batches. A new queue with its name inherits nothing."""
+        """Deleting a queue fails its running batches. A new queue with its name keeps only an operator's settings."""
         self.purge()
         for batch in self.batches:
             batch.advance()
-        return Queue(self.name, self.group, self.partitions, self.tries, self.per_key)
+        return Queue(self.name, self.group, self.partitions, self.tries, self.per_key, self.is_fair,
+                     self.operators_concurrency)
 
     # What a user sees
 
@@ -328,25 +401,29 @@ class Queue:
         """`jobs list`, for all states."""
         return {job.name: (job.state, job.attempts) for job in self.jobs if job.state in UNFINISHED or job.has_letter}
 
-    def counts(self) -> tuple[int, int, int]:
+    def counts(self) -> list[tuple[int, int, int]]:
         """The lag, and the numbers of leased and delayed jobs, in `groups list`."""
-        return len(self.having(*UNFINISHED)), len(self.having("running")), len(self.having("delayed", "retrying"))
+        lag, leased = len(self.having(*UNFINISHED)), len(self.having("running"))
+        return [(lag, leased, len(self.having("delayed", "retrying")) + n)
+                for n in range(1 + sum(job.may_look_delayed() for job in self.jobs))]
 
     def explanations(self, job: Job) -> set[str]:
         """`groups why`. A group stores only totals, so it may not know how a job has ended."""
-        unfinished = {"ready": {"new", "waiting"}, "delayed": {"delayed"}, "retrying": {"backing-off"},
-                      "running": {"leased"}}
+        unfinished = {"ready": {"new", "waiting", *["delayed"] * job.may_look_delayed()}, "delayed": {"delayed"},
+                      "retrying": {"backing-off"}, "running": {"leased"}}
         ends = self.possible_ends(job) | {"done", *["acknowledged"] * (job.state == "done")}
         return {"dead"} if job.has_letter else unfinished.get(job.state, ends)
 
     def shown_states(self, job: Job) -> set[str]:
         """`jobs show`. A job is gone if its end is unknown."""
         if job.state in UNFINISHED or job.has_letter or job.result is not None:
-            return {job.state}
+            return {job.state, *["delayed"] * job.may_look_delayed()}
         return self.possible_ends(job)
 
     def possible_ends(self, job: Job) -> set[str]:
         """A cancellation or an expiry that came too late can hide its end."""
+        if job.state == "replaced":
+            return {"cancelled", "gone"}
         return {job.state, "gone", *["cancelled"] * job.is_cancelled, *["expired"] * job.is_overdue} - {"purged"}
 
     def outcomes(self, job: Job) -> set[tuple[str, str | None]]:
