@@ -116,11 +116,11 @@ struct log_buffers *log_buffers_free(struct log_buffers *pool) {
  * buffer, and the last is the oldest one. */
 static struct log_buffer *find_buffer(const struct log_buffer_user *u) {
         struct log_buffer *oldest = NULL, *unneeded = NULL, *latest = NULL;
-        const bool keeps_all = u->writes_directly && log_buffers_are_followed(u);
+        const bool is_followed = log_buffers_are_followed(u);
 
         LIST_FOREACH(&u->pool->all, b, struct log_buffer, link) {
                 /* The latest group stays for the reader of a quiet topic, which it is about to wake. */
-                if (b->user == u && b->n_kept > 0 && !keeps_all) { /* B4 */
+                if (b->user == u && b->n_kept > 0 && !is_followed) { /* B4 */
                         if (latest && latest->n_holders == 0)
                                 unneeded = latest;
                         latest = b;

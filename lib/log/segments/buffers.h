@@ -10,7 +10,7 @@
  *  B2  A buffer is reused only if no group and no view holds it. Its kept groups do not change until then, so
  *      a job can copy from a view. Everything else runs on the event loop.
  *  B3  A kept group has the same bytes as its segment. Readers verify both alike.
- *  B4  The pool grows to keep groups only for a log that writes directly while a reader follows it.
+ *  B4  The pool grows to keep groups only for a log that a reader follows.
  *  B5  A buffer that has not been written for a second or two is returned to the system.
  */
 
@@ -52,7 +52,6 @@ struct log_buffer_user {
         struct log_buffers *pool; /* NULL: there is none */
         struct log_buffer *current;
         unsigned n_buffers;
-        bool writes_directly; /* set by the log */
         usec_t followed_until_usec;
 };
 

@@ -122,7 +122,6 @@ static void group_take_space(struct shard_log *l, struct group *g, uint64_t pos,
             (!l->writing && usec_sub(io_now(l->io), l->write.begun_usec) > BUSY_USEC))
                 return;
 
-        l->buffers.writes_directly = l->config.sync_usec == 0 && direct_is_usual(&l->direct);
         g->space = log_space_take(&l->buffers,
                                   MAX(n_front + n, MIN(2 * l->usual_group_bytes, buffer_bytes)));
         if (!g->space.buffer)
@@ -726,13 +725,15 @@ static void on_group_done(struct io_job *job, int r) {
                 note_sync(l, usec_sub(now, w->begun_usec));
 
         r = index_group(l, g);
-        log_space_keep(&g->space,
-                       &(struct kept_group){
-                               .segment = s->header.first_index,
-                               .pos = w->pos,
-                               .data = w->data,
-                               .n_bytes = w->n_bytes,
-                       });
+        /* A cached group between direct ones is kept too, because reading the file would start a read-ahead. */
+        if (w->direct_path || (l->config.sync_usec == 0 && direct_is_usual(&l->direct)))
+                log_space_keep(&g->space,
+                               &(struct kept_group){
+                                       .segment = s->header.first_index,
+                                       .pos = w->pos,
+                                       .data = w->data,
+                                       .n_bytes = w->n_bytes,
+                               });
         l->writing = NULL;
         release_group(l, g);
         if (r < 0) {
