@@ -608,3 +608,25 @@ TEST(the_first_step_of_a_password_login_travels_with_the_greeting) {
         sim_process_free(process);
         access_fixture_done(f);
 }
+
+TEST(a_near_reader_requests_ahead_only_in_a_bulk_transfer) {
+        bool was_ahead = false;
+        struct lab l;
+
+        lab_begin(&l, /* round_trip_usec= */ 100, (struct setup){});
+        add_producer(&l, PRODUCER_CONFIG_DEFAULT);
+        add_consumer(&l, CONSUMER_CONFIG_DEFAULT);
+        for (unsigned i = 0; i < 5; i++) {
+                (void) send_bulk(&l, 1);
+                ASSERT_EQ(l.consumer->n_ahead, 0);
+        }
+
+        for (unsigned i = 0; i < 600; i++)
+                send_one(&l, VALUE_BYTES);
+        while (l.n_read < l.n_sent) {
+                step(&l, STEP_USEC);
+                was_ahead = was_ahead || l.consumer->n_ahead > 0;
+        }
+        ASSERT_TRUE(was_ahead);
+        lab_end(&l);
+}
