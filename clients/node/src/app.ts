@@ -190,7 +190,6 @@ export class App {
       });
     }, (value) => this.#codec.encode(value));
     for (const complaint of complaints) outcome.log = `${outcome.log ?? "has succeeded"}\nA hook failed after it: ${complaint}`;
-    if (outcome.log && job.task) outcome.log = `(${job.task}) ${outcome.log}`;
     return outcome;
   }
 

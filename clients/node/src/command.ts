@@ -6,6 +6,7 @@ import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { selectSources } from "./app.js";
 import { Interrupted } from "./errors.js";
+import { LOADING, STOPPING, type State, answerProbes, notifySystemd } from "./health.js";
 import { parseOrder, runOrder, superviseForwarder } from "./outbox-command.js";
 import { Pool } from "./pool.js";
 import { milliseconds, printable } from "./values.js";
@@ -23,6 +24,8 @@ Runs the tasks of the App that FILE exports, in child processes.
   --lease TIME         how long the jobs of a dead worker stay leased (default 30s)
   --stop-timeout TIME  after SIGTERM, SIGINT or SIGHUP, wait this long for running jobs (default 25s)
   --prefetch N         the most short jobs to fetch ahead (default 8000)
+  --health [HOST:]PORT answer HTTP probes at /live and /ready
+  --log-jobs           log each finished job with its duration
   --outbox VERB [ROW]  run no tasks, but create, list or forward the outbox, or retry or drop its rows;
                        list exits with 1 if rows have failed or are late
   -h, --help           show this help
@@ -30,7 +33,7 @@ Runs the tasks of the App that FILE exports, in child processes.
 The gateway is that of the App, or else DRMQ_URL, with DRMQ_TOKEN or DRMQ_TOKEN_FILE, and DRMQ_CA.
 Exit status: 0 after a clean stop, 1 for an error, 2 for wrong usage, 3 if running jobs were interrupted.`;
 
-const log = (message: string) => console.error(`drmq-tasks-node: ${printable(message)}`);
+const log = (message: string) => console.error(`${new Date().toISOString().replace("T", " ")} drmq-tasks-node: ${printable(message)}`);
 
 function count(name: string, text: string, low = 1): number {
   if (!/^\d{1,9}$/.test(text) || Number(text) < low) throw new RangeError(`--${name} must be a whole number from ${low}, not "${text}"`);
@@ -43,13 +46,19 @@ function bytes(text: string): number {
   return Number(match[1]) * 1024 ** ["", "K", "M", "G"].indexOf(match[2].toUpperCase());
 }
 
+function address(text: string): { host?: string; port: number } {
+  const match = /^(?:(?:\[([\w:.]+)\]|([\w.-]*)):)?(\d{1,5})$/.exec(text);
+  if (!match || Number(match[3]) > 65535) throw new RangeError(`--health must be a port or an address such as 127.0.0.1:8081, not "${text}"`);
+  return { host: match[1] || match[2] || undefined, port: Number(match[3]) };
+}
+
 function parse() {
   const text = { type: "string" } as const;
   const { values, positionals } = parseArgs({
     allowPositionals: true,
     options: {
       processes: text, concurrency: text, queues: text, "max-jobs": text, "max-memory": text, lease: text, "stop-timeout": text,
-      prefetch: text, outbox: text, help: { type: "boolean", short: "h" },
+      prefetch: text, outbox: text, health: text, "log-jobs": { type: "boolean" }, help: { type: "boolean", short: "h" },
     },
   });
   if (values.help) return undefined;
@@ -64,11 +73,13 @@ function parse() {
     maxMemory: values["max-memory"] === undefined ? 0 : bytes(values["max-memory"]),
     lease: milliseconds("--lease", values.lease ?? "30s", ...LEASE_RANGE),
     stopTimeout: milliseconds("--stop-timeout", values["stop-timeout"] ?? "25s"),
+    health: values.health === undefined ? undefined : address(values.health),
+    logsJobs: !!values["log-jobs"],
     prefetch: count("prefetch", values.prefetch ?? "8000", 0),
   };
 }
 
-async function supervise({ lease, stopTimeout, prefetch, ...options }: Extract<ReturnType<typeof parse>, { lease: number }>): Promise<void> {
+async function supervise({ lease, stopTimeout, prefetch, health, logsJobs, ...options }: Extract<ReturnType<typeof parse>, { lease: number }>): Promise<void> {
   const stop = new AbortController();
   const stopped = new Promise<undefined>((done) => stop.signal.addEventListener("abort", () => done(undefined)));
   let worker: Worker | undefined;
@@ -79,6 +90,13 @@ async function supervise({ lease, stopTimeout, prefetch, ...options }: Extract<R
     log(`Stopping. Running jobs have ${stopTimeout / 1000} s to finish, unless a second signal comes`);
   };
   process.on("SIGTERM", onSignal).on("SIGINT", onSignal).on("SIGHUP", onSignal);
+  const state = (): State => ({
+    problem: stop.signal.aborted || worker?.isStopping ? STOPPING : worker ? worker.outage : LOADING,
+    running: worker ? pool.running : 0, succeeded: 0, failed: 0, ...worker?.ends,
+  });
+  const isWatched = !!(health || process.env.NOTIFY_SOCKET);
+  if (health) await answerProbes(health, state, log);
+  void notifySystemd(state, log);
   const pool = new Pool({ ...options, log });
   const timer = setInterval(() => pool.sweep(performance.now()), 1000);
   try {
@@ -87,7 +105,7 @@ async function supervise({ lease, stopTimeout, prefetch, ...options }: Extract<R
     const sources = selectSources(manifest.sources, options.queues);
     log(`Running the tasks of ${sources.map((source) => source.name).join(", ")} in ${options.processes} processes`);
     worker = new Worker(manifest.address, sources, pool, { lease, stopTimeout, prefetch, signal: stop.signal, log });
-    worker.isSignalled = false;
+    Object.assign(worker, { isSignalled: false, isWatched, logsJobs });
     const forwarding = manifest.hasOutbox && superviseForwarder(options.file, stop.signal, log);
     await worker.run().finally(() => (stop.abort(), forwarding));
   } finally {
@@ -100,7 +118,7 @@ async function main(): Promise<number> {
   try {
     options = parse();
   } catch (error) {
-    log(`${(error as Error).message}. See --help`);
+    console.error(`drmq-tasks-node: ${printable((error as Error).message)}. See --help`);
     return 2;
   }
   // The application's pool would keep the process running.

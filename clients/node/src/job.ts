@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // A job as its handler sees it, and the outcome of running it.
 import { inspect, types } from "node:util";
-import type { Client, SendOptions } from "./client.js";
+import type { Client, NewMessage, SendOptions } from "./client.js";
 import type { Class } from "./codec.js";
 import { DrmqError, PermanentFailure, Retry, Snooze } from "./errors.js";
 import { isFromStop, signalsAreKnown } from "./programs.js";
 import type { Queue } from "./queue.js";
 import { describe } from "./reason.js";
 import type { Headers } from "./trace.js";
-import { BATCH_HEADER, DELAY_MS_MAX, type Duration, KEEP_HEADER, KEEP_MS_MAX, UNSTORED, encode, milliseconds } from "./values.js";
+import { BATCH_HEADER, DELAY_MS_MAX, type Duration, KEEP_HEADER, KEEP_MS_MAX, PARENT_HEADER, UNSTORED, encode, milliseconds } from "./values.js";
 
 export const RESULT_BYTES_MAX = 200_000;
 const PROGRESS_BYTES_MAX = 1024;
@@ -26,6 +26,8 @@ export type Progress = { done?: number; total?: number; message?: string; [other
 export interface Job<Data> {
   /** PARTITION:OFFSET, as in the tools. */
   readonly id: string;
+  /** The id that it was sent with, as the tools show it. An older cluster does not report it. */
+  readonly ownId?: string;
   readonly queue: string;
   readonly data: Data;
   readonly key: string | null;
@@ -59,6 +61,9 @@ export type Policy = { attempts?: number; backoff?: number[]; delays?: [Class<un
 export interface Message {
   partition: number;
   offset: number;
+  id?: string;
+  /** Only a cluster with a history reports it. */
+  due_at?: number;
   key?: string | null;
   value?: string | null;
   headers: Record<string, unknown>;
@@ -153,6 +158,10 @@ export class RunningJob implements Job<unknown> {
     this.#report = report;
   }
 
+  get ownId(): string | undefined {
+    return this.message.id;
+  }
+
   get signal(): AbortSignal {
     return (this.#controller ??= new AbortController()).signal;
   }
@@ -161,7 +170,7 @@ export class RunningJob implements Job<unknown> {
   get headers(): Headers {
     return (this.#headers ??= Object.fromEntries(Object.entries(this.message.headers).flatMap(([name, value]) => {
       const last: unknown = Array.isArray(value) ? value.at(-1) : value;
-      return typeof last === "string" ? [[name, last]] : [];
+      return typeof last === "string" && name !== PARENT_HEADER ? [[name, last]] : []; // a handler may pass its headers on
     })));
   }
 
@@ -189,8 +198,13 @@ export class RunningJob implements Job<unknown> {
   };
 
   readonly chain = <Next>(queue: Queue<Next, unknown>, data: Next, options: SendOptions = {}): void => {
-    this.followUps(queue[CLIENT]).jobs.push(encode({ ...queue[CLIENT].message({ ...options, data }), topic: queue.name }));
+    this.addFollowUp(queue[CLIENT], queue.name, queue[CLIENT].message({ ...options, data }));
   };
+
+  addFollowUp(client: Client, topic: string, message: NewMessage): void {
+    const parent = "due_at" in this.message && { headers: { ...message.headers, [PARENT_HEADER]: `${this.queue}/${this.id}` } };
+    this.followUps(client).jobs.push(encode({ ...message, ...parent, topic }));
+  }
 
   /** `batches` are still being uploaded. */
   followUps(client: Client): { jobs: string[]; batches: Promise<string>[] } {

@@ -1,18 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 // A worker's requests to the gateway. A lease is extended from its receipt until its outcome is stored or it is dropped.
 import { GatewayError } from "./errors.js";
-import { type Address, Gateway, POLL_MS, RESPONSE_MS } from "./gateway.js";
+import { type Address, type Call, Gateway, POLL_MS, RESPONSE_MS } from "./gateway.js";
 import type { Message } from "./job.js";
 import { encode } from "./values.js";
 
 export const LEASES_MAX = 1000; // in one request
+export const CONNECTING = "Connecting to the gateway";
 // The longest time between two extensions, whose responses report cancelled jobs.
 const EXTEND_MS = 2000;
 
 /** Leases are not extended while the last call of `beat` is longer ago than `patience`. */
 export type KeeperOptions = { address: Address; lease: number; patience: number; confirmFrom: number };
-export type Received = { messages: Message[]; limited?: boolean; paused?: string; warning?: string };
-export type KeeperEvent = { path: string; lost: string[] } | { path: string; cancelled: string[] } | { warning: string };
+export type Received = { messages: Message[]; limited?: boolean; history?: boolean; paused?: string; warning?: string };
+export type KeeperEvent = { path: string; lost: string[] } | { path: string; cancelled: string[] } | { warning: string } | { outage?: string };
 export type Keeper = Omit<LeaseKeeper, "options" | "notify">;
 
 /** `deadline` is 0 once the lease has been reported as lost. `progress` goes with every extension. */
@@ -27,6 +28,7 @@ export class LeaseKeeper {
   readonly #polls = new Set<AbortController>();
   #beat = performance.now();
   #takesProgress = true;
+  #outage?: string = CONNECTING;
 
   constructor(readonly options: KeeperOptions, readonly notify: (event: KeeperEvent) => void) {
     this.#gateway = new Gateway(options.address, Infinity);
@@ -38,11 +40,11 @@ export class LeaseKeeper {
   async receive(path: string, request: object): Promise<Received> {
     const poll = new AbortController();
     const body = encode({ wait_ms: POLL_MS, ...request, lease_ms: this.options.lease, wait_for_topic: true });
-    const headers = { "Drmq-Report-Pause": "1", "Drmq-Confirm-From": String(this.options.confirmFrom) };
+    const headers = { "Drmq-Report-Pause": "1", "Drmq-Job-Details": "1", "Drmq-Confirm-From": String(this.options.confirmFrom) };
     const call = { method: "POST", path: `${path}/receive`, body, headers, timeout: POLL_MS + RESPONSE_MS, signal: poll.signal };
     this.#polls.add(poll);
     try {
-      const reply = await this.#gateway.once<Received>(call);
+      const reply = await this.#request<Received>(call);
       const leases = this.#leases.get(path) ?? new Map<string, Lease>();
       const deadline = performance.now() + this.options.lease;
       this.#leases.set(path, leases);
@@ -85,10 +87,25 @@ export class LeaseKeeper {
     clearInterval(this.#timer);
   }
 
+  /** Reports when the cluster becomes unavailable, or available again. */
+  async #request<T>(call: Call): Promise<T> {
+    let outage;
+    try {
+      return await this.#gateway.once<T>(call);
+    } catch (error) {
+      if (error instanceof GatewayError && error.retriable && error.status !== 429)
+        outage = error.status ? `The gateway returns status ${error.status}` : "No gateway responds";
+      else outage = error instanceof GatewayError && error.problem.stale ? undefined : this.#outage;
+      throw error;
+    } finally {
+      if (outage !== this.#outage && !call.signal?.aborted) this.notify({ outage: (this.#outage = outage) });
+    }
+  }
+
   async #post(path: string, route: string, leases: string[], fields: string, timeout?: number, headers?: Record<string, string>): Promise<string[]> {
     type Reply = { stale?: string[]; cancelled?: string[] };
     const call = { method: "POST", path: `${path}/${route}`, body: `{"leases":${encode(leases)}${fields}}`, timeout, headers };
-    const { stale = [], cancelled } = await this.#gateway.once<Reply>(call).catch((error: unknown) => {
+    const { stale = [], cancelled } = await this.#request<Reply>(call).catch((error: unknown) => {
       if (error instanceof GatewayError && Array.isArray(error.problem.stale)) return error.problem as Reply;
       throw error;
     });

@@ -14,6 +14,7 @@ import { backoff } from "./gateway.js";
 import { type Policy, RELEASE, failure } from "./job.js";
 import { type ChildOptions, type Manifest, type Order, type Report, clock, readLines } from "./pipe.js";
 import { isStop } from "./programs.js";
+import { taskOf } from "./runs.js";
 import { AHEAD_MS, type HeldJob, type Runner, type Worker } from "./worker.js";
 
 // A child must not start a job later than this after it was sent. The parent can therefore take jobs back from behind
@@ -93,6 +94,10 @@ export class Pool implements Runner {
 
   get capacity(): number {
     return [...this.#children].filter((child) => child.isAvailable).length * this.options.concurrency;
+  }
+
+  get running(): number {
+    return [...this.#children].reduce((sum, child) => sum + child.running.size, 0);
   }
 
   dispatch(): void {
@@ -182,11 +187,7 @@ export class Pool implements Runner {
   }
 
   #policy(job: HeldJob): Policy {
-    try {
-      return (job.policy ??= this.#tasks.get(JSON.parse(job.message.value ?? "").task) ?? DEFAULT_POLICY);
-    } catch {
-      return DEFAULT_POLICY;
-    }
+    return (job.policy ??= this.#tasks.get(taskOf(job) ?? "") ?? DEFAULT_POLICY);
   }
 
   /** Ends the children, which have no jobs any more. */
@@ -304,7 +305,7 @@ export class Pool implements Runner {
       else again.push(Object.assign(job, { isIsolated: !isCauseKnown || job.excuses > 0, excuses: job.excuses + 1 }));
     }
     const isExpected = this.#load || this.#isInterrupted || this.#closer.signal.aborted || child.hasLeftovers || (child.isRetiring && child.process.exitCode === 0);
-    if (again.length > 0) this.options.log(`${text}\nThese jobs keep their attempt, and run again: ${again.map((job) => job.id).join(" ")}`);
+    if (again.length > 0) this.options.log(`${text}\nThese jobs keep their attempt, and run again: ${again.join(", ")}`);
     else if (child.running.size === 0 && !isExpected) this.options.log(text);
     this.worker?.putBack([...again, ...[...child.queued.values()].map(({ job }) => job)]);
     child.queued.clear();

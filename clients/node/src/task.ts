@@ -88,7 +88,7 @@ export class Task<Args extends unknown[], Result> {
   /** In a task, sends a job if that task succeeds, atomically with its acknowledgement. */
   chain(...args: Args): void {
     const { client, running } = this.#owner;
-    running().followUps(client).jobs.push(encode({ ...client.message(this.#job(args)), topic: this.queue }));
+    running().addFollowUp(client, this.queue, client.message(this.#job(args)));
   }
 
   /** Sends a job for each item, either all of them or none. `options({ id })` makes it safe to send the batch twice. */

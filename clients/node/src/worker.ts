@@ -10,8 +10,9 @@ import { GatewayError, Interrupted, Retry, explained, isRetriable } from "./erro
 import { type Address, Gateway, backoff } from "./gateway.js";
 import { type Message, type Outcome, type Policy, RELEASE, RESULT_BYTES_MAX, failure } from "./job.js";
 import { keeperInThread } from "./lease-thread.js";
-import { type Keeper, type KeeperEvent, LEASES_MAX, LeaseKeeper, type Received } from "./leases.js";
+import { CONNECTING, type Keeper, type KeeperEvent, LEASES_MAX, LeaseKeeper, type Received } from "./leases.js";
 import { watchPrograms } from "./programs.js";
+import { endOf, nameOf, runsField } from "./runs.js";
 import { type Duration, type Limits, milliseconds, rejectOptions, takeBatch, printable } from "./values.js";
 
 export const LEASE_RANGE = [1000, 12 * 3_600_000] as const;
@@ -74,6 +75,8 @@ export class HeldJob {
   readonly id: string;
   /** When its handler was called. */
   begin = Infinity;
+  /** How long it ran. */
+  ms = NaN;
   outcome = RELEASE;
   policy?: Policy;
   isLost = false;
@@ -88,6 +91,10 @@ export class HeldJob {
 
   constructor(readonly message: Message, readonly source: Source, public received: number) {
     this.id = `${message.partition}:${message.offset}`;
+  }
+
+  toString(): string {
+    return nameOf(this);
   }
 }
 
@@ -115,6 +122,12 @@ export class Worker {
   waiting: HeldJob[] = [];
   /** Whether a signal has stopped the worker. It is undefined if the application handles the signals. */
   isSignalled?: boolean;
+  /** Why the last request has failed. */
+  outage?: string = CONNECTING;
+  /** Whether a probe or systemd looks at `outage`. */
+  isWatched = false;
+  logsJobs = false;
+  readonly ends = { succeeded: 0, failed: 0, snoozed: 0 };
   readonly options;
   readonly #stopper = new AbortController();
   readonly hasRoom = new Condition();
@@ -131,6 +144,8 @@ export class Worker {
   #suspect?: { job: HeldJob; isParked: boolean };
   #isStopping = false;
   #isReceiving = true;
+  #sendsRuns = false;
+  #hasLostRuns = false;
   #interruptAt = Infinity;
   #polls = 0;
   #requested = 0; // the jobs that further receives have asked for
@@ -154,6 +169,10 @@ export class Worker {
     if (sources.some((source) => source.taskAttempts === 1)) this.options.prefetch = 0;
     if (!signal) this.isSignalled = false;
     runner.worker = this;
+  }
+
+  get isStopping(): boolean {
+    return this.#isStopping;
   }
 
   async run(): Promise<void> {
@@ -184,9 +203,9 @@ export class Worker {
 
   /** Returns the running jobs of a stopping worker to their queues. */
   interrupt(): void {
-    const running = [...this.#taken].filter((job) => job.begin < Infinity).map((job) => job.id);
+    const running = [...this.#taken].filter((job) => job.begin < Infinity);
     this.#interruptAt = Infinity;
-    if (running.length > 0) this.#error ??= new Interrupted(`These jobs were interrupted, and will run again: ${running.join(" ")}`);
+    if (running.length > 0) this.#error ??= new Interrupted(`These jobs were interrupted, and will run again: ${running.join(", ")}`);
     this.runner.interrupt();
   }
 
@@ -220,6 +239,7 @@ export class Worker {
   }
 
   finish(job: HeldJob, outcome: Outcome, ms?: number): void {
+    job.ms = ms ?? performance.now() - job.begin;
     this.#taken.delete(job);
     this.#conclude(job, outcome);
     this.hasRoom.notify();
@@ -262,7 +282,8 @@ export class Worker {
     const notify = (event: KeeperEvent) => {
       if ("lost" in event) this.#lose(event.path, new Set(event.lost));
       else if ("cancelled" in event) this.#cancel(event.path, new Set(event.cancelled));
-      else this.#warn(event.warning);
+      else if ("warning" in event) this.#warn(event.warning);
+      else this.outage = event.outage;
     };
     if (blocked === undefined) return new LeaseKeeper(options, notify);
     return keeperInThread(options, notify).catch((error: unknown) => {
@@ -312,7 +333,7 @@ export class Worker {
     for (const job of this.#taken) {
       if (job.isSlow || now < job.begin + SLOW_MS) continue;
       job.isSlow = true;
-      this.options.log(`Job ${job.id} of queue ${job.source.name} has been running for ${SLOW_MS / 60_000} minutes`);
+      this.options.log(`Job ${job} has been running for ${SLOW_MS / 60_000} minutes`);
     }
     this.runner.sweep(now);
     this.hasRoom.notify(); // the runner may have taken the jobs that had waited too long for #roomIn
@@ -334,7 +355,7 @@ export class Worker {
     for (const job of this.#held) {
       if (job.isCancelled || job.source.path !== path || !leases.has(job.message.lease)) continue;
       job.isCancelled = true;
-      this.options.log(`Job ${job.id} of queue ${job.source.name} was cancelled`);
+      this.options.log(`Job ${job} was cancelled`);
     }
     this.#release((job) => job.isCancelled);
   }
@@ -398,11 +419,13 @@ export class Worker {
       if (isFurther) this.#requested += count;
       try {
         const begin = performance.now();
-        const reply: Received = await keeper.receive(source.path, { ...request, max_messages: count, ...(isFurther && { wait_ms: 0 }) });
+        const isBrief = isFurther || (this.isWatched && this.outage); // a long poll would not show that the worker is ready
+        const reply: Received = await keeper.receive(source.path, { ...request, max_messages: count, ...(isBrief && { wait_ms: 0 }) });
         // Only a full response to a request for several jobs is unlikely to have waited for them.
         hasBacklog = count > 1 && reply.messages.length === count;
         if (hasBacklog) this.#aheadMs = Math.min(WAITING_MS / 2, Math.max(AHEAD_MS, 2 * (performance.now() - begin)));
         failures = 0;
+        if (reply.messages.length > 0) this.#sendsRuns = !!reply.history;
         this.#accept(source, reply);
         hadSuspect = this.#suspect !== undefined;
       } catch (error) {
@@ -483,7 +506,7 @@ export class Worker {
     if (jobs) jobs.push(job);
     else this.#outcomes.set(key, [job]);
     this.#hasOutcomes.notify();
-    if (log && job.outcome !== outcome) this.options.log(`Job ${job.id} of queue ${job.source.name} ${log}`);
+    if (log && job.outcome !== outcome) this.options.log(`Job ${job} ${log}`);
     job.outcome = outcome;
   }
 
@@ -493,9 +516,21 @@ export class Worker {
     if (route === "nack" && source.taskAttempts) headers["Drmq-No-Breaker"] = "1"; // one task's failures must not pause the others
     const list = (name: string, field: "result" | "followUps") => `,"${name}":[${jobs.map((job) => job.outcome[field] ?? "null").join()}]`;
     const lists = (jobs.some((job) => job.outcome.result) ? list("results", "result") : "") + (followUps ? list("follow_ups", "followUps") : "");
-    const stale = new Set(await keeper.settle(source.path, route, jobs.map((job) => job.message.lease), fields + lists, headers));
-    const late = jobs.filter((job) => stale.has(job.message.lease)).map((job) => job.id);
-    if (late.length > 0 && route !== "release") this.options.log(`The leases of these jobs ended too early: ${late.join(" ")}`);
+    const end = endOf(jobs[0].outcome);
+    const runs = end && this.#sendsRuns ? runsField(jobs) : "";
+    const post = (more: string) => keeper.settle(source.path, route, jobs.map((job) => job.message.lease), fields + lists + more, headers);
+    const stale = new Set(await post(runs).catch(async (error: unknown) => {
+      if (!runs || !(error instanceof GatewayError && [400, 413, 501].includes(error.status))) throw error;
+      const leases = await post(""); // this gateway may be an older one
+      if (!this.#hasLostRuns) this.options.log(`The history lacks the tasks and times of some jobs: ${error.message}`);
+      this.#hasLostRuns = true;
+      return leases;
+    }));
+    const late = jobs.filter((job) => stale.has(job.message.lease));
+    if (end) this.ends[end] += jobs.length - late.length;
+    for (const job of end && this.logsJobs ? jobs : [])
+      if (!stale.has(job.message.lease)) this.options.log(`Job ${job} ${end} after ${(job.ms / 1000).toFixed(3)} s`);
+    if (late.length > 0 && route !== "release") this.options.log(`The leases of these jobs ended too early: ${late.join(", ")}`);
   }
 
   async #report(keeper: Keeper): Promise<void> {

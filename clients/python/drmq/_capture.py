@@ -12,7 +12,7 @@ from urllib.parse import unquote
 from ._app import Task
 from ._batch import Batch
 from ._errors import Error, GatewayError, JobFailed
-from ._job import Job, current
+from ._job import Job, TaskJob, current
 from ._queue import Capturing, Queue
 from ._values import KEEP_HEADER, encode
 
@@ -135,7 +135,7 @@ class Capture:
             return finish_async(result) if inspect.isawaitable(result) else finish(result)
 
 
-class CapturingJob(Job):
+class CapturingJob(TaskJob):
     lost = False
 
     def progress(self, done: float | None = None, total: float | None = None, message: str | None = None) -> None:

@@ -3,6 +3,7 @@
 
 The child writes the serial number of each job to its slot of the board before it starts the job, and the negative
 number after it. It sends a message for a job only if there is more to report than a plain acknowledgement.
+The times are shared too: job N of a list runs from times[N] to times[N + 1].
 
 With --concurrency, it gets single jobs instead, each with a slot of its own, and sends a message for every one.
 """
@@ -12,7 +13,6 @@ import contextlib
 import ctypes
 import faulthandler
 import importlib
-import logging
 import mmap
 import os
 import resource
@@ -28,18 +28,18 @@ from typing import Any, cast
 
 from ._app import App
 from ._family import kill_family
-from ._job import ACK, CHECK_SECONDS, Job, Outcome, Process, current
+from ._job import ACK, CHECK_SECONDS, Outcome, Process, TaskJob, current
 from ._keeper import BEAT, LOST, RUNNING, STOP, Board, now_ms
-from ._log import log
+from ._log import log, log_to_stderr
 from ._signals import STOP_SIGNALS, Programs, handle
 from ._worker import exit_if_forked
 
-LOG_FORMAT = "%(asctime)s %(levelname)s drmq-tasks[%(process)d]: %(message)s"
 PR_SET_PDEATHSIG = 1
 
 
 class Parent:
-    def __init__(self, fd: int, slots: list[memoryview]) -> None:
+    def __init__(self, fd: int, slots: list[memoryview], times_fd: int) -> None:
+        self.times = memoryview(mmap.mmap(times_fd, 0)).cast("d")
         os.set_inheritable(fd, False)
         self.connection, self.slots, self.pid = Connection(fd), slots, os.getpid()
         self._lock = threading.Lock()
@@ -50,7 +50,7 @@ class Parent:
                 self.connection.send(message)
 
 
-class ChildJob(Job):
+class ChildJob(TaskJob):
     _parent: Parent
     _slot: memoryview
 
@@ -136,8 +136,9 @@ def perform(app: App, job: ChildJob, slot: memoryview) -> Outcome:
 
 def run_jobs(app: App, parent: Parent, deadline: float, jobs: list[Any], max_memory: int) -> bool:
     """Returns whether the process has become too large."""
-    slot, previous = parent.slots[0], 0
-    for serial, queue, message in jobs:
+    slot, times, previous = parent.slots[0], parent.times, 0
+    times[0] = time.monotonic()
+    for n, (serial, queue, message) in enumerate(jobs, 1):
         # The parent takes back the later jobs once the deadline has passed. Writing first and reading the clock
         # second guarantees that it sees every job that starts.
         slot[RUNNING] = serial
@@ -145,7 +146,9 @@ def run_jobs(app: App, parent: Parent, deadline: float, jobs: list[Any], max_mem
             slot[RUNNING] = -previous
             break
         Process.job = job = ChildJob(queue, message, serial)
-        if (outcome := perform(app, job, slot)) is not ACK:
+        outcome = perform(app, job, slot)
+        times[n] = time.monotonic()
+        if outcome is not ACK:
             parent.send("outcome", serial, outcome, job._result, job._follow_up)
         slot[RUNNING], previous = -serial, serial
         if max_memory and resident_bytes() > max_memory:
@@ -164,7 +167,7 @@ def run_concurrently(app: App, parent: Parent, concurrency: int, max_memory: int
             outcome = perform(app, job, parent.slots[index])
             flush_output()
             is_large = max_memory > 0 and resident_bytes() > max_memory
-            parent.send("outcome", serial, outcome, job._result, job._follow_up, is_large, time.monotonic() - begin)
+            parent.send("outcome", serial, outcome, job._result, job._follow_up, is_large, begin, time.monotonic())
         except BaseException:
             log.exception("Cannot report the outcome of a job")
             kill_family(parent.pid)
@@ -193,8 +196,9 @@ def run_concurrently(app: App, parent: Parent, concurrency: int, max_memory: int
             loop.run_until_complete(beating)
 
 
-def main(fd: int, board_fd: int, index: int) -> None:
-    ChildJob._parent = parent = Parent(fd, Board(board_fd).slots[index:])
+def main(fd: int, board_fd: int, index: int, times_fd: int) -> None:
+    ChildJob._parent = parent = Parent(fd, Board(board_fd).slots[index:], times_fd)
+    os.close(times_fd)
     os.close(board_fd)
     detach(parent)
     with contextlib.suppress(EOFError, ConnectionError):  # the parent has no more jobs for this child
@@ -205,8 +209,7 @@ def main(fd: int, board_fd: int, index: int) -> None:
         except BaseException as error:
             parent.send("error", "".join(traceback.format_exception(error)).rstrip())
             return
-        logging.basicConfig(level=logging.INFO, format=LOG_FORMAT)
-        log.disabled = False  # an app's dictConfig disables the loggers that exist already
+        log_to_stderr()
         # The parent cannot load the app's exception classes, and does not need them.
         policies = {name: task._policy._replace(delays_ms={}) for name, task in app.tasks.items()}
         default = app._policy._replace(delays_ms={})

@@ -2,12 +2,12 @@
 """The command line of drmq-tasks."""
 
 import argparse
-import logging
 import os
 import re
 
 from . import _outbox_command
-from ._child import LOG_FORMAT
+from ._health import Health
+from ._log import log, log_to_stderr
 from ._sharing import SharingSupervisor
 from ._supervisor import Supervisor
 
@@ -30,6 +30,13 @@ def size(text: str) -> int:
     return int(match[1]) << (10 * " KMG".index(match[2]))
 
 
+def address(text: str) -> tuple[str, int]:
+    match = re.fullmatch(r"(?:(?:\[([\w:.]+)\]|([\w.-]*)):)?(\d{1,5})", text, re.ASCII)
+    if not match or int(match[3]) > 65535:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a port or an address such as 127.0.0.1:8081")
+    return match[1] or match[2] or "", int(match[3])
+
+
 def main() -> int:
     cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     parser = argparse.ArgumentParser(
@@ -48,6 +55,8 @@ def main() -> int:
     option("--lease", metavar="TIME", default="30s", help="when the jobs of a lost machine run again (default: 30s)")
     option("--stop-timeout", metavar="TIME", default="25s", help="how long a stop waits for jobs (default: 25s)")
     option("--prefetch", metavar="N", type=int, default=8000, help="the most jobs to fetch ahead (default: 8000)")
+    option("--health", metavar="[HOST:]PORT", type=address, help="answer HTTP probes at /live and /ready")
+    option("--log-jobs", action="store_true", help="log each finished job with its duration")
     option("--outbox", metavar=("VERB", "ROW"), nargs="+", help="run no tasks, but create, list or forward the outbox,"
            " or retry or drop its rows; list exits with 1 if rows have failed or are late")
     given = parser.parse_args()
@@ -61,5 +70,10 @@ def main() -> int:
         parser.error(str(error))
     if outbox:
         return _outbox_command.run(given.app, *outbox)
-    logging.basicConfig(level=logging.INFO, format=LOG_FORMAT)
-    return supervisor.run()
+    log_to_stderr()
+    try:
+        health = Health(given.health)
+    except (OSError, UnicodeError) as error:
+        log.error("Cannot listen for probes: %s", error)
+        return 1
+    return supervisor.run(health, given.log_jobs)

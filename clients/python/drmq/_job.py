@@ -2,6 +2,7 @@
 """A job as its handler sees it, and the outcome that a worker reports for it."""
 
 import asyncio
+import contextlib
 import contextvars
 import functools
 import itertools
@@ -14,7 +15,7 @@ import time
 from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from . import _trace
+from . import _trace, _values
 from ._errors import Error, PermanentFailure, Retry, Snooze
 from ._log import log
 from ._reason import describe, headline
@@ -30,6 +31,8 @@ FOLLOW_UPS_MAX = 10_000
 DECLINE_MS_MAX = 60_000
 CHECK_SECONDS = 0.2  # how soon a coroutine notices that its job is cancelled
 JITTER = (0.9, 0.95, 1, 1.05, 1.1)  # few steps, so that jobs which fail together still share requests
+NAME_MAX = 255  # of a task in the log and the history
+PLAIN_TASK = re.compile(r'\{"task":"([ !#-\[\]-~]{1,255})"')
 
 Backoff = Duration | tuple[Duration, Duration]
 
@@ -86,6 +89,12 @@ class Outcome(NamedTuple):
     is_excusable: bool = False  # a stop signal has reached the job's programs or its process
     snooze_ms: int | None = None
 
+    def end(self) -> str | None:
+        """How the job's run has ended, if it counts as one."""
+        if self.route == "nack" and not self.is_declined:
+            return "failed" if self.snooze_ms is None else "snoozed"
+        return "succeeded" if self.route == "ack" else None
+
 
 ACK, RELEASE = Outcome("ack"), Outcome("release")
 GROUP_POLICY = Policy()
@@ -96,16 +105,18 @@ class UnknownTask(Error, LookupError):
 
 
 class Job:
-    """The argument of a handler. `id` is PARTITION:OFFSET.
+    """The argument of a handler. `id` is PARTITION:OFFSET, and `task` is None in a plain queue.
 
     `attempt` counts from 1. `delivery` also counts the times that a worker returned the job without running it.
     `snoozes` is the number of times that a handler has put it off.
     """
 
     data: Any
+    _is_task = False
     _policy = GROUP_POLICY
     _deadline = 0.0  # of the lease; 0 once it is known to have ended
     _since = 0.0  # when it was received, and later when it was started
+    _began = _ended = 0.0  # of its run, by the monotonic clock; 0 if unknown
     _result = _follow_up = _progress = _sent_progress = ""  # as JSON for the gateway
     _chained: dict[str, list[str]] | None = None
     _is_finished = _is_logged = _is_cancelled = False
@@ -124,13 +135,28 @@ class Job:
         self._message, self._serial = message, serial or next(serials)
 
     def __str__(self) -> str:
-        return f"{self.id} of queue {self.queue}"
+        task, id = self.task and encode(str(self.task)[:NAME_MAX])[1:-1], self.own_id and f"id {encode(self.own_id)}"
+        names = ", ".join(filter(None, (task, id)))
+        return f"{self.id} of queue {self.queue}" + (names and f" ({names})")
+
+    @functools.cached_property
+    def own_id(self) -> str | None:
+        """The id that it was sent with, as the tools show it. An older cluster does not report it."""
+        return self._message.get("id")
+
+    @functools.cached_property
+    def task(self) -> str | None:
+        with contextlib.suppress(ValueError, LookupError, TypeError, RecursionError):
+            if self._is_task and isinstance(name := json.loads(self._message["value"])["task"], str):
+                return name
+        return None
 
     @functools.cached_property
     def headers(self) -> dict[str, str]:
         """The headers that are text. Of a repeated one, it has the last value."""
         headers = self._message["headers"]
         pairs = headers.items() if isinstance(headers, dict) else ((one["key"], one["value"]) for one in headers)
+        pairs = (pair for pair in pairs if pair[0] != _values.PARENT_HEADER)  # a handler may pass its headers on
         last = ((name, value[-1] if isinstance(value, list) else value) for name, value in pairs)
         return {name: value for name, value in last if isinstance(name, str) and isinstance(value, str)}
 
@@ -248,6 +274,10 @@ class Job:
         reason = describe(error, REASON_BYTES_MAX)
         delay = "" if delay_ms is None else f',"delay_ms":{delay_ms}'
         return Outcome("nack", f',"reason":{reason_json(reason)},"reject":{encode(is_last)}{delay}')
+
+
+class TaskJob(Job):
+    _is_task = True
 
 
 def reason_json(text: str) -> str:

@@ -40,6 +40,16 @@ def tick_seconds(lease_ms: int) -> float:
     return min(0.5, lease_ms / 10_000)
 
 
+def shared_file(cells: int) -> int:
+    if hasattr(os, "memfd_create"):
+        fd = os.memfd_create("drmq")
+    else:
+        fd, path = tempfile.mkstemp()
+        os.unlink(path)
+    os.ftruncate(fd, 8 * cells)
+    return fd
+
+
 class Board:
     """Numbers in shared memory, which outlive a crash and cost no system call. Each runner of jobs has a slot."""
 
@@ -49,13 +59,7 @@ class Board:
 
     @classmethod
     def create(cls, slots: int) -> "Board":
-        if hasattr(os, "memfd_create"):
-            fd = os.memfd_create("drmq")
-        else:
-            fd, path = tempfile.mkstemp()
-            os.unlink(path)
-        os.ftruncate(fd, 8 * (2 + SLOT_CELLS * slots))
-        return cls(fd)
+        return cls(shared_file(2 + SLOT_CELLS * slots))
 
 
 class Keeper:

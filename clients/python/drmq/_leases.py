@@ -6,24 +6,26 @@ A job is in `_held` from its receipt until its outcome is reported, and its leas
 """
 
 import contextlib
-import itertools
 import functools
+import itertools
 import math
 import os
 import signal
 import socket
 import threading
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterator
-from typing import ClassVar, NamedTuple
+from typing import Any, ClassVar, NamedTuple
 from urllib.parse import quote
 
 from ._errors import GatewayError, Retry, explained
 from ._gateway import POLL_SECONDS, RESPONSE_SECONDS, Gateway, backoff
-from ._job import RELEASE, Job, Outcome, Policy
+from ._health import CONNECTING
+from ._job import RELEASE, Job, Outcome, Policy, TaskJob
 from ._keeper import EXTENDED_UNTIL, HEARTBEAT, LEASES_MAX, Board, Keeper, now_ms, tick_seconds
 from ._log import log
+from ._runs import runs_field
 from ._signals import handle
 from ._values import Duration, Limits, encode, milliseconds
 
@@ -102,6 +104,9 @@ class LeaseHolder:
         self._requested = self._report_failures = 0  # the first counts the jobs that further receives have asked for
         self._give_up = 0.0
         self._sends_progress = True
+        self._sends_runs = self._has_lost_runs = self._logs_jobs = self._is_watched = False
+        self._outage: str | None = CONNECTING  # according to the last request
+        self._ends: Counter[str] = Counter()
         self._is_signalled = False
         self._doubtful: list[tuple[Job, Outcome]] = []  # failures that wait for a signal until _doubt_end
         self._doubt_end = -math.inf
@@ -113,6 +118,9 @@ class LeaseHolder:
 
     def _watch(self, now: float) -> None:
         """Enforces the time limits. The caller has the lock."""
+
+    def _beat(self) -> None:
+        """Reports that the worker is alive."""
 
     def _policy_of(self, job: Job) -> Policy:
         return job._policy
@@ -199,7 +207,7 @@ class LeaseHolder:
         """Returns when the worker has stopped, and all outcomes are reported."""
         gateway = self._source.gateway
         headers = {"Drmq-Report-Pause": "1", "Drmq-Confirm-From": str(self._source.task_attempts or 2**32 - 1)}
-        polls = Gateway(gateway.url, gateway.token, gateway.ca, headers)
+        polls = Gateway(gateway.url, gateway.token, gateway.ca, headers | {"Drmq-Job-Details": "1"})
         self._keeper = Keeper(gateway, self._board, self._lease_ms, stall_seconds)
         self._is_receiving = True
         self._board.cells[HEARTBEAT] = now_ms()
@@ -226,6 +234,7 @@ class LeaseHolder:
                 while self._doubtful and (self._is_signalled or time.monotonic() > self._doubt_end):
                     self._settle(*self._doubtful.pop(0))
                 self._advance()
+                self._beat()
         self._keeper.close()
 
     def _check_settings(self) -> None:
@@ -251,6 +260,8 @@ class LeaseHolder:
         return f"/consumer-groups/{quote(self._source.group, safe='')}/topics/{quote(queue, safe='')}"
 
     def _warn(self, action: str, error: GatewayError) -> None:
+        if error.retriable and error.status != 429:
+            self._outage = f"The gateway returns status {error.status}" if error.status else "No gateway responds"
         if time.monotonic() >= self._next_warning:
             self._next_warning = time.monotonic() + 10
             log.warning("Cannot %s jobs, and will try again: %s", action, error)
@@ -301,7 +312,7 @@ class LeaseHolder:
         failures, most, has_backlog, path = 0, LEASES_MAX, False, f"{self._path(queue)}/receive"
         notices: dict[str, str | None] = {}
         further: deque[threading.Thread] = deque()
-        limits = self._source.limits.get(queue, {})
+        limits, kind = self._source.limits.get(queue, {}), TaskJob if self._source.task_attempts else Job
         request = {
             "lease_ms": self._lease_ms, "max_attempts": self._source.attempts[queue], "wait_for_topic": True,
             "consumer_id": f"{socket.gethostname()[:64]}:{os.getpid()}", **limits,
@@ -322,8 +333,9 @@ class LeaseHolder:
                 self._stopping.wait(backoff(failures))
                 failures += 1
                 return
-            failures, messages = 0, reply["messages"]
+            failures, messages, self._outage = 0, reply["messages"], None
             if messages:
+                self._sends_runs = bool(reply.get("history"))
                 is_limited = reply.get("limited", limits.get("queue_concurrency"))
                 (self._limited.add if is_limited else self._limited.discard)(queue)
             if has_backlog := len(messages) == count > 1:  # the jobs were there, so this was the time of a round trip
@@ -334,7 +346,7 @@ class LeaseHolder:
                 log.warning("The gateway is too old to report attempts, so job.attempt counts deliveries")
             if messages:
                 # After a crash, the next jobs are probably those of the same worker.
-                most = 1 if self._accept([Job(queue, message) for message in messages], begin) else LEASES_MAX
+                most = 1 if self._accept([kind(queue, message) for message in messages], begin) else LEASES_MAX
             elif reply.get("paused"):
                 self._stopping.wait(0.25)
 
@@ -352,8 +364,8 @@ class LeaseHolder:
                     with self._lock:
                         self._requested += room
                     self._spawn_beside(further, receive_further, room)
-                else:
-                    receive_once(min(room, most), POLL_SECONDS * 1000)
+                else:  # a long poll would not show that the worker is ready
+                    receive_once(min(room, most), 0 if self._outage and self._is_watched else POLL_SECONDS * 1000)
         finally:
             for thread in further:
                 thread.join()
@@ -483,18 +495,34 @@ class LeaseHolder:
         path, headers = f"{self._path(queue)}/{outcome.route}", {"Drmq-Decline": "1"} if outcome.is_declined else {}
         if outcome.route == "nack" and self._source.task_attempts:  # one task's failures must not pause the others
             headers["Drmq-No-Breaker"] = "1"
-        try:
-            reply = self._source.gateway.once("POST", path, body + "}", timeout=timeout, headers=headers)
-        except GatewayError as error:
-            if "stale" not in error.problem:
-                raise
-            reply = error.problem
+        runs = runs_field(jobs, jobs[0]._is_task) if self._sends_runs and outcome.end() else ""
+        reply, self._outage = self._post_body(path, body, runs, timeout, headers), None
         stale, cancelled = set(reply.get("stale", ())), set(reply.get("cancelled", ()))
         for job in jobs if cancelled else ():
             if job._message["lease"] in cancelled and not job._is_cancelled:
                 log.info("Job %s was cancelled", job)
                 job._is_cancelled, job._stop_time = True, min(job._stop_time, time.monotonic())
         return [job for job in jobs if job._message["lease"] in stale] if stale else []
+
+    def _post_body(self, path: str, body: str, runs: str, timeout: float, headers: dict[str, str]) -> dict[str, Any]:
+        try:
+            return self._source.gateway.once("POST", path, body + runs + "}", timeout=timeout, headers=headers)
+        except GatewayError as error:
+            if "stale" in error.problem:
+                return error.problem
+            if not runs or error.status not in (400, 413, 501):
+                raise
+            reply = self._post_body(path, body, "", timeout, headers)  # this gateway may be an older one
+            if not self._has_lost_runs:
+                self._has_lost_runs = True
+                log.warning("The history lacks the tasks and times of some jobs: %s", error)
+            return reply
+
+    def _count(self, end: str, jobs: list[Job]) -> None:
+        with self._lock:
+            self._ends[end] += len(jobs)
+        for job in jobs if self._logs_jobs else ():
+            log.info("Job %s %s%s", job, end, f" after {job._ended - job._began:.3f} s" if job._began else "")
 
     def _next_report(self) -> tuple[str, Outcome, list[Job]] | None:
         with self._lock:
@@ -524,7 +552,9 @@ class LeaseHolder:
         again = None
         try:
             if (stale := self._post(queue, outcome, jobs)) and outcome != RELEASE:
-                log.warning("The leases of these jobs ended too early: %s", " ".join(job.id for job in stale))
+                log.warning("The leases of these jobs ended too early: %s", ", ".join(map(str, stale)))
+            if end := outcome.end():
+                self._count(end, [job for job in jobs if job not in stale] if stale else jobs)
             self._report_failures, self._give_up = 0, 0.0
         except GatewayError as error:
             if self._stopping.is_set():

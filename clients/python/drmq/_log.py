@@ -3,6 +3,7 @@
 
 import logging
 import re
+import time
 
 CONTROLS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
@@ -17,6 +18,16 @@ def escape_controls(record: logging.LogRecord) -> bool:
     if record.exc_info:
         record.exc_text = printable(logging.Formatter().formatException(record.exc_info))
     return True
+
+
+def log_to_stderr() -> None:
+    """Unless the app has its own handlers. Times are in UTC, because Django changes the zone of the children."""
+    pattern = "%(asctime)s.%(msecs)03dZ %(levelname)s drmq-tasks[%(process)d]: %(message)s"
+    handler, formatter = logging.StreamHandler(), logging.Formatter(pattern, "%Y-%m-%d %H:%M:%S")
+    formatter.converter = time.gmtime
+    handler.setFormatter(formatter)
+    logging.basicConfig(level=logging.INFO, handlers=[handler])
+    log.disabled = False  # an app's dictConfig disables the loggers that exist already
 
 
 log = logging.getLogger("drmq")

@@ -2,7 +2,6 @@
 """`drmq-tasks --outbox VERB`, and the process in which a worker forwards the outbox."""
 
 import contextlib
-import logging
 import os
 import re
 import signal
@@ -11,10 +10,10 @@ import sys
 import threading
 
 from ._app import App
-from ._child import LOG_FORMAT, load
+from ._child import load
 from ._errors import Error
 from ._forwarder import CLAIM_MS, LATE_MS, Forwarder, Summary
-from ._log import log
+from ._log import log, log_to_stderr
 from ._outbox_table import VERSION, Connector, Database, lenient
 from ._values import encode
 
@@ -82,8 +81,7 @@ def run(target: str, verb: str, rows: list[int], is_child: bool = False) -> int:
     """Returns the exit status."""
     sys.path.insert(0, os.getcwd())
     app = load(target)
-    logging.basicConfig(level=logging.INFO, format=LOG_FORMAT)
-    log.disabled = False
+    log_to_stderr()
     try:
         if not app._outbox:
             raise Error(f"{target} has no option outbox")

@@ -400,6 +400,8 @@ class Queue:
         self._check_follows(parent._url_of and parent._url_of(parent.queue))
         with _trace.sending(name, self.name) as trace:
             message = message_of(NewJob(data, **options), False, self._result_group, trace)
+            if "due_at" in parent._message:  # the cluster has a history
+                message.setdefault("headers", {})[_values.PARENT_HEADER] = f"{parent.queue}/{parent.id}"
             parent._add_follow_up("jobs", encode(message | {"topic": self.name}))
 
     def _check_follows(self, url: str | None) -> None:

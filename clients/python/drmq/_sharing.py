@@ -92,6 +92,9 @@ class SharingSupervisor(Supervisor):
                 shared.child.process.send_signal(signal.SIGQUIT)  # it has until the next call to log its stacks
         self._count_slots()
 
+    def _count_running(self) -> int:
+        return sum(len(shared.jobs) for shared in self._children)
+
     def _count_slots(self) -> None:
         """The worker fetches no jobs for a child that would not take them."""
         before = self._concurrency
@@ -138,7 +141,7 @@ class SharingSupervisor(Supervisor):
         if message[0] == "progress":
             job._progress = message[2]
             return
-        outcome, job._result, job._follow_up, is_large, seconds = message[2:]
+        outcome, job._result, job._follow_up, is_large, job._began, job._ended = message[2:]
         if outcome == RELEASE:  # it has stopped on request, but the programs that it started may not have
             outcome = RELEASE if job.cancelled else self._timed_out(job)
             shared.has_leftovers = shared.has_leftovers or has_programs(pid)
@@ -146,7 +149,7 @@ class SharingSupervisor(Supervisor):
             log.info("Process %d uses more than --max-memory, and is replaced", pid)
         with self._lock:
             shared.is_retiring = shared.is_retiring or is_large or shared.has_leftovers
-            self._ran(1, seconds)
+            self._ran(1, job._ended - job._began)
             self._finish(shared, job, outcome)
 
     def _finish(self, shared: SharedChild, job: Job, outcome: Outcome) -> None:
@@ -167,6 +170,7 @@ class SharingSupervisor(Supervisor):
                 log.warning("An idle process %s, and is replaced", how)
             for job, _ in list(shared.jobs.values()):
                 self._policy_of(job)
+                job._began, job._ended = job._since if job._since < now else 0, now
                 if job.cancelled:
                     self._finish(shared, job, RELEASE)
                 elif job in started and now > self._stop_deadline:

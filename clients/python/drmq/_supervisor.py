@@ -2,8 +2,8 @@
 """The parent process of drmq-tasks. It holds the leases, and never loads the app. One thread serves each child."""
 
 import contextlib
-import json
 import math
+import mmap
 import os
 import select
 import signal
@@ -19,14 +19,16 @@ from typing import Any
 from ._errors import Error
 from ._family import has_programs, kill_family
 from ._gateway import Gateway
+from ._health import LOADING, STOPPING, Health
 from ._job import ACK, RELEASE, Job, Outcome, Policy
-from ._keeper import LOST, PID, RUNNING, STOP, Board
+from ._keeper import LOST, PID, RUNNING, STOP, Board, shared_file
 from ._leases import AHEAD_SECONDS, SPARE_ATTEMPTS, LeaseHolder, Source
 from ._log import log
 from ._outbox_command import supervise_forwarder
 from ._values import Duration
 
 LIST_SECONDS = 0.01  # a child gets the jobs for this much time at once, and starts none of them after AHEAD_SECONDS
+LIST_MAX = 4000
 LOAD_SECONDS = 300.0
 LOAD_TRIES = 3  # for a child that replaces another
 IDLE_SECONDS = 60.0  # how long a process may be unresponsive outside of a job
@@ -48,13 +50,14 @@ class Child:
     def __init__(self, board: Board, index: int) -> None:
         self.index, self.slot, self.jobs_done = index, board.slots[index], 0
         self.slot[RUNNING] = 0
-        ours, theirs = socket.socketpair()
+        (ours, theirs), times_fd = socket.socketpair(), shared_file(LIST_MAX + 1)
+        self.times = memoryview(mmap.mmap(times_fd, 0)).cast("d")
         program = f"import sys; sys.path[:] = {[os.getcwd(), *sys.path]!r}\n"
-        program += f"from drmq._child import main; main({theirs.fileno()}, {board.fd}, {index})"
-        with ours, theirs:
+        program += f"from drmq._child import main; main({theirs.fileno()}, {board.fd}, {index}, {times_fd})"
+        with ours, theirs, open(times_fd, "rb"):
             self.process = subprocess.Popen(
-                [sys.executable, "-c", program], stdin=subprocess.DEVNULL, pass_fds=[theirs.fileno(), board.fd],
-                start_new_session=True,
+                [sys.executable, "-c", program], stdin=subprocess.DEVNULL, start_new_session=True,
+                pass_fds=[theirs.fileno(), board.fd, times_fd],
             )
             self.connection = Connection(ours.detach())
         self.slot[PID] = self.process.pid
@@ -105,8 +108,9 @@ class Supervisor(LeaseHolder):
         self._policies: dict[str, Policy] = {}
         self._is_loaded = self._has_outbox = False
 
-    def run(self) -> int:
+    def run(self, health: Health, logs_jobs: bool) -> int:
         """Returns the exit status."""
+        self._health, self._is_watched, self._logs_jobs = health, health.is_watched, logs_jobs
 
         def hurry(*_: object) -> None:
             self._stop_seconds, self._stop_deadline = 0, min(self._stop_deadline, time.monotonic())
@@ -115,7 +119,7 @@ class Supervisor(LeaseHolder):
         with self._signals(hurry, *hangup):
             threads = [self._spawn(self._serve, n * self._slots_per_child) for n in range(self._processes)]
             while not self._is_loaded and not self._stopping.wait(0.01):
-                pass
+                self._beat()
             if self._is_loaded:
                 log.info("Serving the queues %s; processes: %d", ", ".join(self._source.attempts), self._processes)
                 if self._has_outbox:
@@ -123,8 +127,17 @@ class Supervisor(LeaseHolder):
                 self._hold_leases(IDLE_SECONDS)
             self._ended.set()
             for thread in threads:
+                self._beat()
                 thread.join()
         return 1 if self._error else 3 if self._interrupted else 0
+
+    def _count_running(self) -> int:
+        return sum(slot[RUNNING] > 0 for slot in self._board.slots if slot[PID])
+
+    def _beat(self) -> None:
+        problem = STOPPING if self._stopping.is_set() else self._outage if self._is_loaded else LOADING
+        counts = f"{self._count_running()} running, {self._ends['succeeded']} succeeded, {self._ends['failed']} failed"
+        self._health.beat(problem, counts)
 
     def _dispatch(self) -> None:
         if self._waiting or self._stopping.is_set():
@@ -132,9 +145,7 @@ class Supervisor(LeaseHolder):
 
     def _policy_of(self, job: Job) -> Policy:
         if job._policy.attempts is None:
-            job._policy = self._default_policy
-            with contextlib.suppress(ValueError, LookupError, TypeError, RecursionError):
-                job._policy = self._policies[json.loads(job._message["value"])["task"]]
+            job._policy = self._policies.get(job.task or "", self._default_policy)
         return job._policy
 
     def _must_run_alone(self, job: Job) -> bool:
@@ -199,7 +210,7 @@ class Supervisor(LeaseHolder):
                     continue
                 fitting = int(LIST_SECONDS / self._job_seconds) if self._job_seconds else 1
                 share = math.ceil(len(self._waiting) / self._concurrency)
-                for _ in range(max(1, min(fitting, share, self._max_jobs - child.jobs_done))):
+                for _ in range(max(1, min(fitting, share, LIST_MAX, self._max_jobs - child.jobs_done))):
                     if jobs and self._waiting[0]._message.get("confirm"):  # only the first of a list starts at once
                         break
                     if (job := self._waiting.popleft()).lost or job._is_cancelled:
@@ -249,7 +260,8 @@ class Supervisor(LeaseHolder):
             with self._lock:
                 count = len(jobs)
                 while last in jobs and (jobs[0] is not last or position < 0 or last in outcomes):
-                    job = jobs.popleft()
+                    job, n = jobs.popleft(), child.jobs_done - done_before
+                    job._began, job._ended = child.times[n], child.times[n + 1]
                     self._settle(job, outcomes.get(job, ACK))
                     child.jobs_done += 1
                     if job is last:
@@ -287,6 +299,7 @@ class Supervisor(LeaseHolder):
             child.kill()  # a cancelled job has stopped, but the programs that it started may not have
         if job := collect(True):
             self._policy_of(job)
+            job._began, job._ended = child.times[child.jobs_done - done_before], time.monotonic()
             if job.cancelled:
                 outcome = RELEASE
             elif time.monotonic() > self._stop_deadline:

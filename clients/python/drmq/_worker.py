@@ -180,7 +180,8 @@ class Worker(LeaseHolder):
             slot[RUNNING] = 0
             self._free_slots.append(slot)
             self._running -= 1
-            self._ran(1, time.monotonic() - job._since)
+            job._began, job._ended = job._since if job._since < math.inf else 0, time.monotonic()
+            self._ran(1, job._ended - job._since)
             self._settle(job, outcome)
             self._dispatch()
             if self._room() > 0:

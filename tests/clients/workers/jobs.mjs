@@ -32,6 +32,7 @@ const handlers = {
     job.chain(new Queue(queue), "must not be sent");
     throw new Snooze(job.snoozes ? "1h" : 0);
   },
+  chaining: (job) => ("drmq-batch" in job.headers ? job.chain(new Queue(queue), { task: job.task }) : assert.deepEqual(job.headers, {})),
   // A worker fetches many of these ahead.
   quick() {},
   async forking() {

@@ -68,6 +68,13 @@ def snoozing():
         raise drmq.Snooze("1h" if job.snoozes else 0)
 
 
+def chaining(*_):
+    if "drmq-batch" in (job := drmq.current_job()).headers:
+        job.chain(app.queue(queue), {"task": job.task})
+    else:
+        assert not job.headers
+
+
 def quick():
     """A worker fetches many of these ahead."""
 
@@ -78,7 +85,7 @@ def work(name):
         stop_timeout=os.environ["STOP"], **limits)
 
 
-for function in stubborn, polite, blocking, printing, failing, forking, snoozing, quick:
+for function in stubborn, polite, blocking, printing, failing, forking, snoozing, chaining, quick:
     app.task(name=function.__name__, queue=queue, **limits)(function)
     app.task(name=f"limited-{function.__name__}", queue=queue, timeout="2s", **limits)(function)
 

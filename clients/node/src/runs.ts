@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+// How a job appears in the log and in the history of runs: its task, its times, and the job or batch that it came from.
+import type { Outcome } from "./job.js";
+import { BATCH_HEADER, PARENT_HEADER, encode } from "./values.js";
+import type { HeldJob } from "./worker.js";
+
+const NAME_MAX = 255;
+// It finds most names without parsing the arguments.
+const PLAIN_TASK = /^\{"task":("[ !#-[\]-~]{1,255}")/;
+
+/** The gateway accepts neither a zero nor half of a surrogate pair. */
+const jsonOf = (name?: string) => (name ? encode(Buffer.from(name.slice(0, NAME_MAX).replaceAll("\0", " ")).toString()) : "null");
+
+export function taskOf({ source, message }: HeldJob): string | undefined {
+  try {
+    const task: unknown = source.taskAttempts && JSON.parse(message.value ?? "").task;
+    return typeof task === "string" ? task : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+export function nameOf(job: HeldJob): string {
+  const [task, id] = [taskOf(job), job.message.id];
+  const names = [task && jsonOf(task).slice(1, -1), id && `id ${encode(id)}`].filter(Boolean).join(", ");
+  return `${job.id} of queue ${job.source.name}${names && ` (${names})`}`;
+}
+
+/** How a job's run has ended, if it counts as one. */
+export function endOf({ route, isDeclined, snoozeMs }: Outcome): "succeeded" | "failed" | "snoozed" | undefined {
+  if (route === "nack" && !isDeclined) return snoozeMs === undefined ? "failed" : "snoozed";
+  return route === "ack" ? "succeeded" : undefined;
+}
+
+export function runsField(jobs: HeldJob[]): string {
+  const epoch = Date.now() - performance.now();
+  const runs = jobs.map((job) => {
+    const { value, due_at = null, headers: { [BATCH_HEADER]: batch, [PARENT_HEADER]: parent } } = job.message;
+    const task = job.source.taskAttempts ? (PLAIN_TASK.exec(value ?? "")?.[1] ?? jsonOf(taskOf(job))) : "null";
+    const origin = typeof batch === "string" ? `batch:${batch}` : typeof parent === "string" ? `job:${parent}` : "";
+    return `[${task},${due_at},${Math.round(epoch + job.begin)},${Math.round(job.ms * 1000)}${origin && `,${jsonOf(origin)}`}]`;
+  });
+  return `,"runs":[${runs.join()}]`;
+}

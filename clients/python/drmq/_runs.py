@@ -1,0 +1,30 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What a worker adds to the history of runs: each job's task, its times, and the job or batch that it came from."""
+
+import time
+
+from ._job import NAME_MAX, PLAIN_TASK, Job, reason_json
+from ._values import BATCH_HEADER, PARENT_HEADER
+
+
+def origin(job: Job) -> str:
+    if isinstance(headers := job._message["headers"], dict):
+        for kind, name in ("batch", BATCH_HEADER), ("job", PARENT_HEADER):
+            if isinstance(value := headers.get(name), str):
+                return "," + reason_json(f"{kind}:{value[:NAME_MAX]}")
+    return ""
+
+
+def runs_field(jobs: list[Job], are_tasks: bool) -> str:
+    """Jobs mostly have the same task as the one before, which costs only a comparison."""
+    epoch, runs, prefix, task = time.time() - time.monotonic(), [], "", "null"
+    for job in jobs:
+        message, began = job._message, job._began
+        if are_tasks and not (prefix and (message.get("value") or "").startswith(prefix)):
+            if match := PLAIN_TASK.match(message.get("value") or ""):
+                prefix, task = match[0], f'"{match[1]}"'
+            else:
+                prefix, task = "", reason_json(job.task[:NAME_MAX]) if job.task else "null"
+        times = f"{int((epoch + began) * 1e3)},{int((job._ended - began) * 1e6)}" if began else "null,null"
+        runs.append(f'{task},{message.get("due_at") or "null"},{times}{origin(job) if message["headers"] else ""}')
+    return f',"runs":[[{"],[".join(runs)}]]'
