@@ -93,7 +93,7 @@ build/clients/built: tests/clients/install.sh tests/clients/requirements.txt \
 	$(quiet)tests/clients/install.sh && touch $@
 build/example-node/installed: $(addprefix docs/examples/typescript-service/,package.json package-lock.json .npmrc) | clients
 	$(call say,NPM)mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --silent --ignore-scripts && touch $(@F)
-check-clients: deps-check clients build/example-node/installed $(addprefix $(B)/bin/,$(tools))
+check-clients: deps-check clients build/bullmq/installed build/example-node/installed $(addprefix $(B)/bin/,$(tools))
 	$(call run_tests,$(sort $(wildcard tests/clients/*.bats)))
 
 .PHONY: check-matrix
@@ -188,7 +188,7 @@ DRMQ_INSTALL ?= deb
 from_build := $(filter make,$(DRMQ_INSTALL))
 systemd_suites := $(filter-out $(if $(from_build),%/packages.bats %/production.sh),$(sort $(wildcard tests/systemd/*.bats)) tests/systemd/production.sh)
 .PHONY: check-systemd deps-systemd
-deps-systemd: deps-check
+deps-systemd: deps-check clients
 	@make/deps.sh systemd
 check-systemd: deps-systemd $(if $(from_build),product,deb)
 	@bash -c '. tests/cold/stores.bash && store_install minio'
