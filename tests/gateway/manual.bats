@@ -20,6 +20,7 @@ small_tree() {
 
 @test "the manual has no broken link, and can be read and searched from file://" {
         env -u MAKEFLAGS make -s -C "$root" manual B="$BATS_TEST_TMPDIR"
+        node "$BATS_TEST_DIRNAME/manual-search.mjs" "$BATS_TEST_TMPDIR/manual"
         url=file://$BATS_TEST_TMPDIR/manual node "$root/drmq-gateway/web/tests/manual.js" 3>&-
 }
 

@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+// manual-search.mjs SITE: the answer to each question is among the first three results, and the first is of the same kind.
+import { readFileSync } from "node:fs";
+
+const QUESTIONS = {
+  "retry failed job": "docs/(work-queues.html#dead-letters|tasks.html#retr)",
+  "periodic": "docs/work-queues.html#recurring-jobs",
+  "cron django": "docs/tasks.html#django",
+  "How do I run a job later?": "docs/work-queues.html#urgent-delayed",
+  "cancelling tasks": "docs/clients.html#cancel-a-job",
+  "unique jobs": "docs/work-queues.html#send-a-job-only-once",
+  "debounce": "docs/work-queues.html#replace-snooze",
+  "rate limit a queue": "docs/(tasks|work-queues).html#replace-snooze",
+  "worker crashed": "docs/work-queues.html#when-a-worker-dies",
+  "which task is slow": "docs/tasks.html#history",
+  "k8s liveness probe": "docs/tasks.html#health",
+  "send errors to sentry": "docs/tasks.html#sentry",
+  "celery chord": "docs/celery-and-bullmq",
+  "move from bullmq": "docs/celery-and-bullmq",
+  "unit testing tasks": "docs/clients.html#unit-tests",
+  "disk is full": "docs/runbooks.html#a-full-disk",
+  "restore a deleted topic": "docs/production.html#restore-a-deleted-topic",
+  "renew ssl certificates": "docs/tls.html#renew-a-certificate",
+  "adding users": "docs/security.html#add-a-user",
+  "docker compose": "docs/containers.html#compose",
+  "gossip_fanout": "man/drmq.conf.5.html#cluster.gossip_fanout",
+  "drmq_producer_flush": "man/drmq_producer.3",
+};
+
+const code = ["passages.js", "manual.js"].map((name) => readFileSync(`${process.argv[2]}/${name}`, "utf8")).join("\n");
+const ask = new Function(`${code}\nreturn (question) => search(passages, question).found.slice(0, 3).map(({ href }) => href);`)();
+for (const [question, answer] of Object.entries(QUESTIONS)) {
+  const best = ask(question);
+  const isGood = best.some((href) => href.match(answer)) && best[0].startsWith(answer.split("/")[0]);
+  console.log(`${isGood ? "good" : "BAD"}: ${question}: ${best.join(" ")}`);
+  if (!isGood) process.exitCode = 1;
+}
