@@ -53,7 +53,10 @@ def test_the_log_is_in_utc_and_has_durations_also_after_a_crash(w, log):
     w.still_works()
     w.send("false")
     history(w, 2)
-    crashing = w.send("sleep 1; kill -9 $PPID", "stubborn", id='a"b')
+    crashing = w.send(f"{WAIT}; kill -9 $PPID", "stubborn", id='a"b')
+    until(Path("pids").exists)
+    let_time_pass(1, "the job's duration")
+    Path("go").touch()
     run = history(w, 3)[crashing.id]
     assert (run["task"], run["outcome"]) == ("stubborn", "dead") and run["duration_ms"] > 0
     for text in r"Job 0:0 .* succeeded after [\d.]+ s", r'\(stubborn, id "a\\"b"\) failed after [\d.]+ s':
