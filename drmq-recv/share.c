@@ -147,6 +147,7 @@ static int hand_on(struct share *s, size_t i) {
         if (message_show(m, wants_headers ? &s->headers : NULL, &shown) < 0)
                 return log_oom();
         shown.delivery = drmq_message_delivery(m);
+        shown.due_ms = message_due_ms(m);
         drmq_member_lease(s->member, i, &lease);
         s->n_bytes += shown.n_value;
         return s->worker ? worker_start(s->worker, &shown, &lease) : print(s, &shown, &lease);

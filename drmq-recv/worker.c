@@ -94,6 +94,8 @@ struct job {
         char *output;
         size_t n_output, n_output_allocated;
         struct drmq_lease lease;
+        struct run_report run;
+        char task[RUN_TEXT_MAX + 1];
         char topic[TOPIC_NAME_MAX + 1];
         uint32_t partition;
         void *key; /* with config.to */
@@ -615,6 +617,8 @@ static int job_settle(struct worker *w, struct job *j) {
         if (interrupt_count() < 2)
                 drmq_client_resume(w->client);
         client_set_waits_for_space(w->client, false);
+        if (!w->config->on_outcome)
+                member_note_run(w->member, &j->lease, &j->run);
         r = judge(w, j);
         client_set_waits_for_space(w->client, true);
         interrupt_hold(false);
@@ -782,7 +786,7 @@ static int job_on_exit(struct worker *w, struct job *j, int status) {
         if (WIFSIGNALED(status) && !is_stop_status(status) && !j->is_overdue)
                 family_signal(&j->family, j->pid, &lineage, SIGKILL);
         j->status = status;
-        w->job_usec = usec_sub(now_monotonic_usec(), j->started_usec);
+        j->run.duration_usec = w->job_usec = usec_sub(now_monotonic_usec(), j->started_usec);
         if (!j->is_overdue)
                 j->signal_usec = USEC_INFINITY;
         /* An overdue job ends with its last child, unless that survives even SIGKILL. */
@@ -979,6 +983,10 @@ int worker_start(struct worker *w, const struct shown *m, const struct drmq_leas
         j->is_empty = m->n_value == 0;
         (void) snprintf(j->topic, sizeof(j->topic), "%s", m->topic);
         j->started_usec = now_monotonic_usec();
+        run_text_format(run_task_of(m->value, m->n_value), j->task, sizeof(j->task));
+        j->run = (struct run_report){ .task = run_text_of(j->task),
+                                      .due_ms = MIN((uint64_t) m->due_ms, RUN_NUMBER_MAX - 1),
+                                      .started_ms = (uint64_t) now_wall_ms() };
         j->signal_usec = usec_add(j->started_usec, w->config->time_limit_usec ?: USEC_INFINITY);
         if (w->first_usec == 0)
                 w->first_usec = j->started_usec;

@@ -48,7 +48,7 @@ extern const struct verb balance_verbs[], clean_verbs[], cold_verbs[], config_ve
         recover_verbs[], schedules_verbs[], scrub_verbs[], shards_verbs[], shell_verbs[],
         status_verbs[], top_verbs[], topics_verbs[], transactions_verbs[], users_verbs[],
         watch_verbs[], setup_verbs[];
-extern const struct verb apply_verbs[], batches_verbs[];
+extern const struct verb apply_verbs[], batches_verbs[], runs_verbs[];
 
 /* Warns of each missing or unreadable pack and each lost manifest in a data directory. Returns their number. */
 unsigned log_warn_of_packs(const char *path);

@@ -401,6 +401,19 @@ groups:
           description: >-
             Check that its workers run, and run "drmq-tasks APP --outbox list". The metric drmq_outbox_rows names the database.
 
+      - alert: DrmqTaskFailing
+        expr: |-
+          sum by (cluster, group, topic, task) (rate(drmq_task_runs_total{job="drmq",outcome=~"failed|dead"}[10m]))
+          > sum by (cluster, group, topic, task) (rate(drmq_task_runs_total{job="drmq"}[10m])) / 2
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-poison-message
+          summary: >-
+            Most runs of task {{ $labels.task }} in topic {{ $labels.topic }} fail.
+          description: >-
+            Run "sudo drmqctl jobs history" with the topic and --failed for the errors.
+
       - alert: DrmqDeadLetters
         expr: |-
           sum by (cluster, group, topic) (drmq_group_dead_total{job="drmq"})

@@ -13,12 +13,16 @@
 #include "dlq/job-text.h"
 
 #include "drmq-gateway/api/results.h"
+#include "drmq-gateway/api/scan.h"
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/steps/relay.h"
 
 #define WAIT_USEC_MAX USEC_PER_MINUTE
 #define PAGE_JOBS_MAX 1000u
 #define PAGE_BULK_REQUESTS 100u
+/* Of each partition. */
+#define ENDED_MAX 100u
+#define ENDED_SCANNED_MAX 10000u
 #define PAGE_BYTES ((size_t) 4 << 20)
 
 int steps_fail(struct http_request *q, int error, const struct step_check *k, const char *what) {
@@ -490,12 +494,78 @@ static int add_batch(const struct batch_info *b, void *userdata) {
         return json_array_append_new(userdata, row) < 0 ? -ENOMEM : 0;
 }
 
-static int list_batches(struct http_request *q, drmq_client *c) {
-        json_auto_t *batches = json_array();
-        int r = http_query_allow(q, "");
+static int add_ended(const drmq_message *m, _unused_ size_t hit, void *userdata) {
+        const json_int_t ms = drmq_message_timestamp_ms(m);
+        size_t n, n_key, at = 0;
+        const char *value = drmq_message_value(m, &n), *key = drmq_message_key(m, &n_key);
+        json_auto_t *summary = json_loadb(value, n, 0, NULL);
 
+        if (!text_of(summary, "batch") || !text_of(summary, "state"))
+                return 0;
+        while (number_of(json_array_get(userdata, at), "since") > (uint64_t) ms)
+                at++;
+        return json_object_update_new(
+                       summary,
+                       json_pack("{sI ss% sn}", "since", ms, "step", key ?: "", n_key, "problem")) <
+                                       0 ||
+                               json_array_insert(userdata, at, summary) < 0
+                       ? -ENOMEM
+                       : 0;
+}
+
+/* The summary of a batch is the result of its last step. Return: as client_list_batches(). */
+static int list_ended(struct http_request *q, drmq_client *c, json_t *batches) {
+        const usec_t timeout_usec = q->gateway->config.timeout_usec;
+        char steps[STEP_NAME_SIZE], name[RESULT_NAME_SIZE];
+        _cleanup_(mem_freep) struct drmq_partition_info *partitions = NULL;
+        struct search text;
+        const struct scan_query query = { .client = c,
+                                          .topic = result_topic_name(step_name(q->topic, steps),
+                                                                     name),
+                                          .filter.text = &text,
+                                          .is_backward = true,
+                                          .hits_max = ENDED_MAX,
+                                          .bytes_max = UINT64_MAX,
+                                          .timeout_usec = timeout_usec };
+        const struct drmq_topic_info *t;
+        bool has_more = false;
+        int r;
+
+        r = drmq_topic_describe(c, q->topic, &t);
+        if (r < 0 || strlen(q->topic) > STEP_ORIGIN_MAX)
+                return MIN(r, 0);
+        r = drmq_topic_describe(c, name, &t);
+        if (r < 0)
+                return r == -ENOENT ? 0 : r;
+        partitions = mem_dup(t->partitions, t->n_partitions * sizeof(*partitions));
+        if (!partitions)
+                return http_fail_errno(q, -ENOMEM, NULL);
+        (void) search_init(&text, "\"pending\":0,\"succeeded\":");
+        for (uint32_t i = 0, n = (uint32_t) t->n_partitions; r >= 0 && i < n; i++) {
+                struct scan s = { .partition = i,
+                                  .begin = partitions[i].first_offset,
+                                  .end = partitions[i].next_offset,
+                                  .position = partitions[i].next_offset };
+
+                r = scan_run(&query, &s, ENDED_SCANNED_MAX, q->begin_usec + timeout_usec);
+                if (r >= 0 && s.n_hits > 0)
+                        r = scan_fetch(&query, &s, s.n_hits, add_ended, batches);
+                has_more |= s.position > s.begin;
+                mem_free(s.hits);
+        }
+        return r < 0 ? r : has_more;
+}
+
+static int list_batches(struct http_request *q, drmq_client *c) {
+        const char *state = http_query(q, "state");
+        json_auto_t *batches = json_array();
+        int r = http_query_allow(q, "state");
+
+        if (r >= 0 && state && !streq(state, "ended"))
+                return http_fail(q, 400, "\"state\" must be ended, or be left out.");
         if (r >= 0)
-                r = client_list_batches(c, q->topic, add_batch, batches);
+                r = state ? list_ended(q, c, batches)
+                          : client_list_batches(c, q->topic, add_batch, batches);
         return r < 0 ? r
                      : http_reply_json(
                                q,

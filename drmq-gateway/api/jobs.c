@@ -16,9 +16,12 @@
 #include "dlq/job-text.h"
 #include "dlq/letters.h"
 
+#include "drmq-gateway/api/runs.h"
 #include "drmq-gateway/server/areas.h"
 
 #define LIST_LIMIT_DEFAULT 100u
+/* The jobs that one request groups. */
+#define FAILURES_MAX 10000u
 /* A request names at most this many jobs, and a retry of all dead letters ends after about as many. */
 #define CHANGE_JOBS_MAX 1000u
 
@@ -49,7 +52,7 @@ static json_t *number_or_null(bool is_known, int64_t v) {
 }
 
 static json_t *job_to_json(const struct drmq_job *j,
-                           uint32_t n_snoozes,
+                           const struct job_extra *x,
                            const char *state_name,
                            enum drmq_job_state state) {
         const bool has_member =
@@ -60,7 +63,7 @@ static json_t *job_to_json(const struct drmq_job *j,
         char id[JOB_ID_SIZE];
         /* clang-format off */
         json_auto_t *job = json_pack(
-                "{ss sI sI ss sI sI sI so so so ss? so sI sb sb}",
+                "{ss sI sI ss sI sI sI so so so ss? so sI sb sb ss? ss? so}",
                 "job", job_id_format(j->id, id),
                 "partition", (json_int_t) j->id.partition,
                 "offset", (json_int_t) j->id.offset,
@@ -68,14 +71,17 @@ static json_t *job_to_json(const struct drmq_job *j,
                 "priority", (json_int_t) j->priority,
                 "attempts", (json_int_t) j->n_failures + (state == DRMQ_JOB_RUNNING),
                 "deliveries", (json_int_t) j->n_deliveries,
-                "snoozes", number_or_null(state != DRMQ_JOB_DEAD, n_snoozes),
+                "snoozes", number_or_null(state != DRMQ_JOB_DEAD, x->n_snoozes),
                 "due_at", number_or_null(state != DRMQ_JOB_DEAD && j->time_ms > 0, j->time_ms),
                 "dead_at", number_or_null(state == DRMQ_JOB_DEAD && j->time_ms > 0, j->time_ms),
                 "member", has_member ? j->member_name : NULL,
                 "exit_status", number_or_null(j->exit_status >= 0, j->exit_status),
                 "value_bytes", (json_int_t) j->value_size,
                 "truncated", n_key < j->key_size || n_value < j->value_size,
-                "unreadable", j->is_unreadable);
+                "unreadable", j->is_unreadable,
+                "id", x->id,
+                "task", x->task,
+                "sent_at", number_or_null(x->sent_ms > 0, x->sent_ms));
         /* clang-format on */
 
         if (set_bytes(job, "error", "error_base64", j->error, j->error_size) < 0 ||
@@ -93,67 +99,178 @@ static bool set_progress(size_t i, const struct job_report *report, void *userda
         return true;
 }
 
-/* The list is complete without progress, which a node of an earlier release cannot report. It invalidates @jobs. */
-static void add_progress(struct http_request *q,
-                         drmq_client *c,
-                         const struct drmq_job *jobs,
-                         size_t n,
-                         json_t *list) {
-        struct job_query queries[DRMQ_JOBS_PAGE_MAX];
+struct listing {
+        const char *state_name, *task, *id;
+        int64_t since_ms, until_ms;
+        enum drmq_job_state state;
+        struct drmq_job_cursor cursor;
+        char next[JOB_CURSOR_SIZE];
+        const struct drmq_job *jobs;
+        struct job_list_extras extras;
+        size_t n;
+};
 
-        for (size_t i = 0; i < n; i++)
-                queries[i] = (struct job_query){ .partition = jobs[i].id.partition,
-                                                 .offset = jobs[i].id.offset };
-        (void) client_query_jobs(c, q->topic, q->group, queries, n, set_progress, list);
+static int listing_init(struct listing *l, struct http_request *q, const char *default_state) {
+        const char *from = http_query(q, "cursor");
+
+        *l = (struct listing){ .state_name = http_query(q, "state") ?: default_state,
+                               .task = http_query(q, "task"),
+                               .id = http_query(q, "id"),
+                               .since_ms = INT64_MIN,
+                               .until_ms = INT64_MAX };
+        if (job_state_parse(l->state_name, &l->state) < 0)
+                return http_fail(q, 400, "\"state\" must be " JOB_STATES ".");
+        if (from && job_cursor_parse(from, &l->cursor) < 0)
+                return http_fail(
+                        q, 400, "\"cursor\" must be the \"next_cursor\" of an earlier response.");
+        return runs_query_range(q, &l->since_ms, &l->until_ms);
+}
+
+static int listing_next(struct listing *l, struct http_request *q, drmq_client *c, size_t limit) {
+        return client_list_jobs(
+                c, q->group, q->topic, l->state, &l->cursor, limit, &l->jobs, &l->n, &l->extras);
+}
+
+static int64_t listed_time_ms(const struct listing *l, size_t i) {
+        return l->state == DRMQ_JOB_DEAD ? l->jobs[i].time_ms : l->extras.jobs[i].sent_ms;
+}
+
+static bool is_selected(const struct listing *l, size_t i) {
+        const struct job_extra *x = l->extras.jobs + i;
+
+        return (!l->task || streq(l->task, x->task ?: "")) &&
+               (!l->id || strstr(x->id ?: "", l->id)) && listed_time_ms(l, i) >= l->since_ms &&
+               listed_time_ms(l, i) <= l->until_ms;
 }
 
 static int list_jobs(struct http_request *q, drmq_client *c) {
-        const char *state_name = http_query(q, "state"), *from = http_query(q, "cursor");
+        struct job_query shown[DRMQ_JOBS_PAGE_MAX];
         json_auto_t *list = json_array();
         json_t *warning = NULL;
         uint64_t limit = LIST_LIMIT_DEFAULT;
-        struct drmq_job_cursor cursor = {};
-        char next[JOB_CURSOR_SIZE];
-        const struct drmq_job *jobs;
-        enum drmq_job_state state;
+        struct listing l;
         int has_more, r;
-        struct job_list_extras extras = {};
-        size_t n;
+        size_t n = 0;
 
-        if (http_query_allow(q, "state limit cursor") < 0 ||
-            http_query_uint(q, "limit", 1, DRMQ_JOBS_PAGE_MAX, &limit) < 0)
+        if (http_query_allow(q, "state limit cursor task id since until") < 0 ||
+            http_query_uint(q, "limit", 1, DRMQ_JOBS_PAGE_MAX, &limit) < 0 ||
+            listing_init(&l, q, "") < 0)
                 return -EINVAL;
-        if (!state_name || job_state_parse(state_name, &state) < 0)
-                return http_fail(q, 400, "\"state\" must be " JOB_STATES ".");
-        if (from && job_cursor_parse(from, &cursor) < 0)
-                return http_fail(
-                        q, 400, "\"cursor\" must be the \"next_cursor\" of an earlier response.");
-
-        has_more =
-                client_list_jobs(c, q->group, q->topic, state, &cursor, limit, &jobs, &n, &extras);
+        has_more = listing_next(&l, q, c, limit);
         if (has_more < 0)
                 return has_more;
-        for (size_t i = 0; i < n; i++)
+        for (size_t i = 0; i < l.n; i++) {
+                if (!is_selected(&l, i))
+                        continue;
+                shown[n++] = (struct job_query){ .partition = l.jobs[i].id.partition,
+                                                 .offset = l.jobs[i].id.offset };
                 if (json_array_append_new(
-                            list, job_to_json(jobs + i, extras.n_snoozes[i], state_name, state)) <
-                    0)
+                            list,
+                            job_to_json(l.jobs + i, l.extras.jobs + i, l.state_name, l.state)) < 0)
                         return http_fail_errno(q, -ENOMEM, NULL);
-        if (n > 0 && state == DRMQ_JOB_RUNNING)
-                add_progress(q, c, jobs, n, list);
-        r = n == 0 && state == DRMQ_JOB_DEAD ? check_group(q, c) : 0;
+        }
+        /* The list is complete without progress, which a node of an earlier release cannot report. */
+        if (n > 0 && l.state == DRMQ_JOB_RUNNING)
+                (void) client_query_jobs(c, q->topic, q->group, shown, n, set_progress, list);
+        r = l.n == 0 && l.state == DRMQ_JOB_DEAD ? check_group(q, c) : 0;
         if (r < 0)
                 return r;
-        if (extras.n_unjoined > 0)
-                warning = json_sprintf(UNJOINED_WARNING ".", q->group, extras.n_unjoined, q->topic);
+        if (l.extras.n_unjoined > 0)
+                warning =
+                        json_sprintf(UNJOINED_WARNING ".", q->group, l.extras.n_unjoined, q->topic);
         return http_reply_json(q,
                                200,
                                json_pack("{sO ss? so*}",
                                          "jobs",
                                          list,
                                          "next_cursor",
-                                         has_more ? job_cursor_format(&cursor, next) : NULL,
+                                         has_more ? job_cursor_format(&l.cursor, l.next) : NULL,
                                          "warning",
                                          warning));
+}
+
+/* ---- Failures ---- */
+
+static json_int_t integer_of(const json_t *object, const char *name) {
+        return json_integer_value(json_object_get(object, name));
+}
+
+/* Adds job @i to its group. Digits are left out of the key, because they usually name the job. Return: 0; -1. */
+static int add_failure(json_t *groups, const struct listing *l, size_t i) {
+        char error[RUN_TEXT_MAX + 1], key[3 * RUN_TEXT_MAX], id[JOB_ID_SIZE];
+        const json_int_t ms = listed_time_ms(l, i);
+        const char *task = l->extras.jobs[i].task;
+        const struct drmq_job *j = l->jobs + i;
+        struct run_text line = { .n = j->error_size };
+        size_t n = (size_t) snprintf(key, sizeof(key), "%.255s\n%d\n", task ?: "", j->exit_status);
+        json_t *g;
+
+        line.p = job_error_line(j->error ?: "", &line.n, /* is_output= */ j->exit_status >= 0);
+        for (const char *p = run_text_format(line, error, sizeof(error)); *p; p++)
+                if (*p < '0' || *p > '9')
+                        key[n++] = *p;
+        if (!error[0] && j->exit_status >= 0)
+                (void) snprintf(error, sizeof(error), "exit status %d", j->exit_status);
+        if (!json_object_getn(groups, key, n))
+                (void) json_object_setn_new_nocheck(groups,
+                                                    key,
+                                                    n,
+                                                    json_pack("{ss? ss? si sn sn s[]}",
+                                                              "task",
+                                                              task,
+                                                              "error",
+                                                              error[0] ? error : NULL,
+                                                              "count",
+                                                              0,
+                                                              "first_at",
+                                                              "last_at",
+                                                              "jobs"));
+        g = json_object_getn(groups, key, n);
+        if (ms > 0 && ms < (integer_of(g, "first_at") ?: INT64_MAX))
+                (void) json_object_set_new(g, "first_at", json_integer(ms));
+        if (ms > integer_of(g, "last_at"))
+                (void) json_object_set_new(g, "last_at", json_integer(ms));
+        (void) json_integer_set(json_object_get(g, "count"), integer_of(g, "count") + 1);
+        return json_array_append_new(json_object_get(g, "jobs"),
+                                     json_string(job_id_format(j->id, id)));
+}
+
+static int list_failures(struct http_request *q, drmq_client *c) {
+        json_auto_t *groups = json_object(), *list = json_array();
+        int has_more = 1, r = 0;
+        struct listing l;
+
+        if (http_query_allow(q, "state cursor task id since until") < 0 ||
+            listing_init(&l, q, "dead") < 0)
+                return -EINVAL;
+        for (size_t n = 0; has_more && n < FAILURES_MAX; n += l.n) {
+                has_more = listing_next(&l, q, c, DRMQ_JOBS_PAGE_MAX);
+                if (has_more < 0)
+                        return has_more;
+                for (size_t i = 0; i < l.n; i++)
+                        r |= is_selected(&l, i) ? add_failure(groups, &l, i) : 0;
+        }
+        for (void *i = json_object_iter(groups); i; i = json_object_iter_next(groups, i)) {
+                json_t *g = json_object_iter_value(i);
+                size_t at = json_array_size(list);
+
+                while (at > 0 &&
+                       integer_of(json_array_get(list, at - 1), "count") < integer_of(g, "count"))
+                        at--;
+                r |= json_array_insert(list, at, g);
+        }
+        if (r < 0)
+                return http_fail_errno(q, -ENOMEM, NULL);
+        r = l.n == 0 ? check_group(q, c) : 0;
+        return r < 0 ? r
+                     : http_reply_json(
+                               q,
+                               200,
+                               json_pack("{sO ss?}",
+                                         "failures",
+                                         list,
+                                         "next_cursor",
+                                         has_more ? job_cursor_format(&l.cursor, l.next) : NULL));
 }
 
 /* ---- Find ---- */
@@ -227,13 +344,14 @@ static int find_job(struct http_request *q, drmq_client *c) {
 
         /* clang-format off */
         return http_reply_json(q, 200, json_pack(
-                "{ss ss so so ss sI sI so so so so so so sb so so so sO*}",
+                "{ss ss so so so ss so sI so so so so so so sb so so so sO*}",
                 "job", job_id_format(d.position, position),
                 "first_job", job_id_format(d.first_position, first),
                 "group", text_or_null(d.group),
+                "id", text_or_null(d.id),
                 "task", text_or_null(d.task),
                 "state", d.state,
-                "attempts", (json_int_t) d.attempts,
+                "attempts", number_or_null(d.knows_attempts, d.attempts),
                 "retries", (json_int_t) d.n_retries,
                 "snoozes", number_or_null(d.is_pending, d.n_snoozes),
                 "worker", text_or_null(d.worker),
@@ -412,6 +530,7 @@ static int delete_letters(struct http_request *q, drmq_client *c) {
 
 static const struct route routes[] = {
         { "GET", "/consumer-groups/{group}/topics/{topic}/jobs", .work = list_jobs },
+        { "GET", "/consumer-groups/{group}/topics/{topic}/failures", .work = list_failures },
         { "GET", "/topics/{topic}/jobs/find", .work = find_job },
         { "POST", "/topics/{topic}/jobs/cancel", .work = cancel_jobs },
         { "POST", "/consumer-groups/{group}/topics/{topic}/jobs/run", .work = run_jobs },

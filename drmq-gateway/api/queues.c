@@ -12,6 +12,7 @@
 #include "base/queue-scope.h"
 #include "cli/group-settings.h"
 
+#include "drmq-gateway/api/runs.h"
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/api/batches.h"
@@ -291,12 +292,24 @@ static void put_notice(struct writer *w, const char *name, const char *text) {
         writer_put_tree(w, json_lossy_string(text));
 }
 
+static void put_details(struct writer *w, const drmq_message *m, struct run_text id) {
+        char text[RUN_TEXT_MAX + 1];
+
+        writer_put_string(w, ",\"due_at\":");
+        writer_put_int(w, message_due_ms(m));
+        if (id.n == 0)
+                return;
+        writer_put_string(w, ",\"id\":");
+        writer_put_json(w, run_text_format(id, text, sizeof(text)), id.n);
+}
+
 static void on_received(void *userdata) {
         struct http_request *q = userdata;
         const int r = drmq_operation_wait(q->userdata);
         const bool awaits_topic =
                 r == -ENOENT && json_is_true(json_object_get(q->json, "wait_for_topic"));
         const int n = r == -ECANCELED || awaits_topic ? 0 : r; /* a pause or a stop cancels it */
+        const bool with_details = http_header(q, "Drmq-Job-Details");
         size_t n_charged = 0;
         struct writer w;
         int i;
@@ -325,6 +338,8 @@ static void on_received(void *userdata) {
 
                 writer_put_string(&w, i > 0 ? ",{" : "{");
                 message_put_fields(&w, m);
+                if (with_details)
+                        put_details(&w, m, operation_job_id(q->userdata, (size_t) i));
                 writer_put_string(&w, ",\"delivery\":");
                 writer_put_uint(&w, drmq_message_delivery(m));
                 if (attempt > 0) {
@@ -362,6 +377,8 @@ static void on_received(void *userdata) {
         put_notice(&w, ",\"paused\":", operation_why_paused(q->userdata));
         if (i > 0 && operation_is_limited(q->userdata, 0))
                 writer_put_string(&w, ",\"limited\":true");
+        if (i > 0 && with_details)
+                writer_put_string(&w, ",\"history\":true");
         put_notice(&w, ",\"warning\":", relay_keep(q) ?: warning_of_limits(q));
         writer_put_string(&w, "}\n");
         keep_until_sent(q, (size_t) i);
@@ -389,6 +406,7 @@ static int receive(struct http_request *q) {
         drmq_operation *op = NULL;
         const char *name = NULL;
         struct queue_limits limits;
+        _cleanup_(mem_freep) struct run_report *runs = NULL;
         struct leases acks;
         int r;
 
@@ -396,9 +414,10 @@ static int receive(struct http_request *q) {
             http_query_allow(q, "wait wait_ms") < 0 ||
             http_json_large(
                     q,
-                    "max_messages lease_ms wait wait_ms wait_for_topic max_attempts consumer_id ack queue_rate queue_concurrency") <
+                    "max_messages lease_ms wait wait_ms wait_for_topic max_attempts consumer_id ack runs queue_rate queue_concurrency") <
                     0 ||
             parse_limits(q, &limits) < 0 || parse_acks(q, &acks) < 0 ||
+            runs_parse(q, acks.n, &runs) < 0 ||
             http_json_uint(q, "max_messages", 1, DRMQ_RECEIPTS_MAX, &n_max) < 0 ||
             http_json_uint(q, "lease_ms", LEASE_MS_MIN, LEASE_MS_MAX, &lease_ms) < 0 ||
             parse_wait(q, &wait_usec) < 0 ||
@@ -415,6 +434,7 @@ static int receive(struct http_request *q) {
         (void) relay_keep(q);
         r = operation_receive(http_receive_client(q),
                               acks.receipts,
+                              runs,
                               acks.n,
                               &(struct drmq_receive_request){
                                       .group = q->group,
@@ -599,9 +619,13 @@ static void chain_free(struct http_request *q) {
 
 static int store_chain(struct http_request *q, drmq_client *c) {
         const json_t *list = json_object_get(q->json, "follow_ups");
+        _cleanup_(mem_freep) struct run_report *runs = NULL;
         struct chain *x = q->userdata;
         drmq_operation *op = NULL;
         int r = 0;
+
+        if (runs_parse(q, x->leases.n, &runs) < 0)
+                return -EINVAL;
 
         for (size_t i = 0; i < x->leases.n; i++) {
                 const json_t *item = json_array_get(list, i);
@@ -623,6 +647,7 @@ static int store_chain(struct http_request *q, drmq_client *c) {
         if (r >= 0)
                 r = operation_complete_with_steps(c,
                                                   x->leases.receipts,
+                                                  runs,
                                                   x->results,
                                                   (const char *const *) x->steps,
                                                   x->leases.n,
@@ -658,13 +683,14 @@ start_chain(struct http_request *q, const struct leases *l, const struct job_res
 }
 
 static int ack(struct http_request *q) {
+        _cleanup_(mem_freep) struct run_report *runs = NULL;
         struct job_result results[DRMQ_RECEIPTS_MAX];
         drmq_operation *op = NULL;
         const json_t *list;
         struct leases l;
         int r;
 
-        r = parse_leases(q, "lease leases results follow_ups", &l);
+        r = parse_leases(q, "lease leases results follow_ups runs", &l);
         if (r < 0)
                 return r;
         list = json_object_get(q->json, "results");
@@ -672,11 +698,14 @@ static int ack(struct http_request *q) {
                 return -EINVAL;
         if (json_object_get(q->json, "follow_ups"))
                 return start_chain(q, &l, list ? results : NULL);
-        r = operation_complete(client_of(q), l.receipts, list ? results : NULL, l.n, &op);
+        if (runs_parse(q, l.n, &runs) < 0)
+                return -EINVAL;
+        r = operation_complete(client_of(q), l.receipts, runs, list ? results : NULL, l.n, &op);
         return await_operation(q, r, op, on_settled);
 }
 
 static int nack(struct http_request *q) {
+        _cleanup_(mem_freep) struct run_report *runs = NULL;
         drmq_operation *op = NULL;
         const char *reason = "";
         _cleanup_(mem_freep) char *marked = NULL;
@@ -685,8 +714,8 @@ static int nack(struct http_request *q) {
         struct leases l;
         int has_delay, r;
 
-        if (parse_leases(q, "lease leases delay_ms reject reason crashed snooze", &l) < 0 ||
-            http_json_bool(q, "snooze", &is_snoozed) < 0 ||
+        if (parse_leases(q, "lease leases delay_ms reject reason crashed snooze runs", &l) < 0 ||
+            runs_parse(q, l.n, &runs) < 0 || http_json_bool(q, "snooze", &is_snoozed) < 0 ||
             http_json_bool(q, "crashed", &has_crashed) < 0 ||
             http_json_bool(q, "reject", &is_rejected) < 0 ||
             http_json_string(q, "reason", &reason) < 0)
@@ -721,6 +750,7 @@ static int nack(struct http_request *q) {
                         .disables_breaker = http_header(q, "Drmq-No-Breaker"),
                         .delay_usec = has_delay ? MAX(delay_ms, UINT64_C(1)) * USEC_PER_MSEC : 0,
                         .reason = reason,
+                        .runs = runs,
                 },
                 &op);
         return await_operation(q, r, op, on_settled);

@@ -28,6 +28,7 @@
         X(queue_admin) \
         X(group_settings) \
         X(jobs) \
+        X(runs) \
         X(results) \
         X(batches) \
         X(consumer_groups) \

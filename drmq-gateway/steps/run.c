@@ -122,6 +122,7 @@ static int complete(struct run *x, struct step *s, const char *value, uint64_t k
         const int r =
                 value ? operation_complete(x->client,
                                            &s->receipt,
+                                           /* runs= */ NULL,
                                            &(struct job_result){ value, strlen(value), keep_ms },
                                            1,
                                            &s->settling)

@@ -6,6 +6,9 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "api/jobs/unjoined.h"
+#include "base/map.h"
+#include "base/runs.h"
 #include "base/text/plural.h"
 #include "base/alloc.h"
 #include "base/logging.h"
@@ -17,6 +20,7 @@
 #include "cli/interrupt.h"
 #include "cli/progress.h"
 #include "cli/writer.h"
+#include "dlq/job-text.h"
 #include "dlq/redrive.h"
 #include "drmqctl/groups/dlq.h"
 #include "drmqctl/view.h"
@@ -220,12 +224,25 @@ static const struct output_column letter_columns[] = {
         { "EXIT", "exit_status", OUTPUT_NUMBER },
         { "STDERR", "stderr", OUTPUT_TEXT },
         { NULL, "stderr_base64", OUTPUT_TEXT },
+        { NULL, "job", OUTPUT_TEXT },
+        { "ID", "id", OUTPUT_TEXT },
+        { "TASK", "task", OUTPUT_TEXT },
 };
 
 /* The index of ERROR. Scripts read VALUE as the last column, so a pipe gets none from here on. */
 #define PIPED_COLUMNS 12u
 
+/* The ids of this many letters are shown. */
+#define NAMED_MAX 100000u
+
+struct named_job {
+        struct map_node node;
+        struct drmq_job_id job;
+        char id[];
+};
+
 struct show {
+        struct map ids; /* struct named_job */
         const struct view *view;
         const struct dead_topic *letters;
         struct output_column columns[ELEMENTSOF(letter_columns)];
@@ -350,6 +367,57 @@ static int read_raw_batch(const struct show *s, const drmq_message *m, struct ra
         return read_letters(s->view->client, &t, take_raw_batch, ret);
 }
 
+static int named_compare(const void *key, const struct map_node *n) {
+        const struct drmq_job_id *a = key, *b = &CONTAINER_OF(n, struct named_job, node)->job;
+
+        return CMP(a->partition, b->partition) ?: CMP(a->offset, b->offset);
+}
+
+/* A letter does not contain its job's id, so that comes from the list of dead jobs. If a node is too old for the list, or
+ * the user may not see it, the ids are unknown. */
+static void load_ids(struct show *s) {
+        struct job_list_extras extras = {};
+        struct drmq_job_cursor cursor = {};
+        const struct drmq_job *jobs;
+        int r = 1;
+
+        for (size_t n = 0, n_seen = 0; r > 0 && n_seen < NAMED_MAX; n_seen += n) {
+                r = client_list_jobs(s->view->client,
+                                     s->letters->group,
+                                     s->letters->topic,
+                                     DRMQ_JOB_DEAD,
+                                     &cursor,
+                                     DRMQ_JOBS_PAGE_MAX,
+                                     &jobs,
+                                     &n,
+                                     &extras);
+                for (size_t i = 0; r >= 0 && i < n; i++) {
+                        const struct run_text id = run_text_of(extras.jobs[i].id);
+                        struct named_job *x = id.n > 0 ? mem_alloc0(sizeof(*x) + id.n + 1) : NULL;
+
+                        if (!x)
+                                continue;
+                        x->job = jobs[i].id;
+                        memcpy(x->id, id.p, id.n);
+                        if (map_insert(&s->ids, &x->job, &x->node, /* ret_existing= */ NULL) < 0)
+                                mem_free(x);
+                }
+        }
+}
+
+static void put_names(const struct show *s, const drmq_message *m, struct run_text task) {
+        uint64_t partition = 0, offset = 0;
+        const bool has_job = dead_header_number(m, DEAD_HEADER_PARTITION, &partition) &&
+                             dead_header_number(m, DEAD_HEADER_OFFSET, &offset);
+        const struct drmq_job_id job = { (uint32_t) partition, offset };
+        const struct map_node *n = has_job ? map_find(&s->ids, &job) : NULL;
+        char text[RUN_TEXT_MAX + 1];
+
+        output_text(s->output, has_job ? job_id_format(job, text) : NULL);
+        output_text(s->output, n ? CONTAINER_OF(n, struct named_job, node)->id : NULL);
+        output_text(s->output, task.n > 0 ? run_text_format(task, text, sizeof(text)) : NULL);
+}
+
 static int show_letter(const drmq_message *m, void *userdata) {
         _cleanup_(mem_freep) void *raw_bytes = NULL;
         _cleanup_(mem_freep) char *why = dead_header_text(m, DEAD_HEADER_WHY);
@@ -390,6 +458,7 @@ static int show_letter(const drmq_message *m, void *userdata) {
         put_number(o, m, DEAD_HEADER_EXIT_STATUS);
         if (!put_header(s, m, DEAD_HEADER_STDERR))
                 return log_oom();
+        put_names(s, m, run_task_of(value, n_value));
         return ++s->n_rows < SHOW_ROWS ? 0 : show_rows(s);
 }
 
@@ -421,8 +490,15 @@ static int dlq_show(char **args, size_t n_args, void *userdata) {
         r = find_letters(s.view, args, &t);
         if (r == -ENOENT)
                 return none_there(s.view, args[0], args[1]);
+        map_init(&s.ids, named_compare);
+        if (r >= 0 && s.columns[PIPED_COLUMNS].title)
+                load_ids(&s);
         if (r >= 0)
                 r = read_letters(s.view->client, &t, show_letter, &s);
+        MAP_FOREACH(&s.ids, n) {
+                map_remove(&s.ids, n);
+                mem_free(n);
+        }
         if (r >= 0 || r == -ECANCELED)
                 r = show_rows(&s) ?: MIN(r, 0);
         output_free(s.output);

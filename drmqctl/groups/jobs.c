@@ -52,6 +52,8 @@ static const struct output_column job_columns[] = {
         { NULL, "value_bytes", OUTPUT_NUMBER },
         { NULL, "truncated", OUTPUT_YES_NO },
         { NULL, "unreadable", OUTPUT_YES_NO },
+        { "ID", "id", OUTPUT_TEXT },
+        { "TASK", "task", OUTPUT_TEXT },
 };
 
 /* Writes the start of any bytes as one short line. The output layer replaces the control characters. */
@@ -98,7 +100,7 @@ static bool put_job(const struct view *v,
                     struct output *o,
                     enum drmq_job_state state,
                     const struct drmq_job *j,
-                    uint32_t n_snoozes) {
+                    const struct job_extra *x) {
         char id[JOB_ID_SIZE];
         bool is_complete;
 
@@ -109,7 +111,7 @@ static bool put_job(const struct view *v,
         output_number(o, j->priority);
         output_number(o, j->n_failures + (state == DRMQ_JOB_RUNNING));
         output_number(o, j->n_deliveries);
-        output_number_if_known(o, state != DRMQ_JOB_DEAD, n_snoozes);
+        output_number_if_known(o, state != DRMQ_JOB_DEAD, x->n_snoozes);
         output_time(o, state == DRMQ_JOB_DEAD ? 0 : j->time_ms);
         output_time(o, state == DRMQ_JOB_DEAD ? j->time_ms : 0);
         output_text(o, j->member_name[0] ? j->member_name : NULL);
@@ -124,6 +126,8 @@ static bool put_job(const struct view *v,
         output_number(o,
                       j->key_preview_size < j->key_size || j->value_preview_size < j->value_size);
         output_number(o, j->is_unreadable);
+        output_text(o, x->id);
+        output_text(o, x->task);
         if (j->is_unreadable)
                 log_warning("The message of job %s is corrupt or cannot be decoded", id);
         return is_complete;
@@ -132,14 +136,14 @@ static bool put_job(const struct view *v,
 static int show_page(const struct view *v,
                      enum drmq_job_state state,
                      const struct drmq_job *jobs,
-                     const uint32_t *n_snoozes,
+                     const struct job_extra *extras,
                      size_t n) {
         _cleanup_(output_freep) struct output *o = NULL;
 
         if (output_new(job_columns, ELEMENTSOF(job_columns), OUTPUT_ROWS, &o) < 0)
                 return log_oom();
         for (size_t i = 0; i < n; i++)
-                if (!put_job(v, o, state, jobs + i, n_snoozes[i]))
+                if (!put_job(v, o, state, jobs + i, extras + i))
                         return log_oom();
         return view_show(v, o);
 }
@@ -173,7 +177,7 @@ static int jobs_list(char **args, _unused_ size_t n_args, void *userdata) {
                         v->client, args[0], args[1], state, &cursor, n_max, &jobs, &n, &extras);
                 if (has_more < 0)
                         return connect_error(v->client, has_more, "Cannot list jobs");
-                r = n > 0 || n_shown == 0 ? show_page(v, state, jobs, extras.n_snoozes, n) : 0;
+                r = n > 0 || n_shown == 0 ? show_page(v, state, jobs, extras.jobs, n) : 0;
                 if (r < 0)
                         return r;
                 n_shown += n;
@@ -207,6 +211,7 @@ static int jobs_show(char **args, _unused_ size_t n_args, void *userdata) {
                 { "Job", "job", OUTPUT_TEXT },
                 { "First position", "first_job", OUTPUT_TEXT },
                 { "Group", "group", OUTPUT_TEXT },
+                { "Id", "id", OUTPUT_TEXT },
                 { "Task", "task", OUTPUT_TEXT },
                 { "State", "state", OUTPUT_TEXT },
                 { "Attempts", "attempts", OUTPUT_NUMBER },
@@ -242,9 +247,10 @@ static int jobs_show(char **args, _unused_ size_t n_args, void *userdata) {
         output_text(o, job_id_format(d.position, text));
         output_text(o, job_id_format(d.first_position, text));
         output_text(o, d.group);
+        output_text(o, d.id);
         output_text(o, d.task);
         output_text(o, d.state);
-        output_number(o, d.attempts);
+        output_number_if_known(o, d.knows_attempts, d.attempts);
         output_number_if_known(o, d.is_pending, d.n_snoozes);
         output_number(o, d.n_retries);
         output_text(o, d.worker);

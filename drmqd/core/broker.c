@@ -33,6 +33,7 @@
 #include "drmqd/core/front/native.h"
 #include "drmqd/core/front/relay.h"
 #include "drmqd/core/front/request-table.h"
+#include "drmqd/core/groups/history-limits.h"
 #include "drmqd/core/groups/idle.h"
 #include "drmqd/core/groups/outputs.h"
 #include "drmqd/core/groups/ordered-coordinator.h"
@@ -128,6 +129,8 @@ void broker_config_init(struct broker_config *c) {
                              .grace_usec = TIERING_GRACE_USEC_DEFAULT },
                 .dedup_ids = KEYS_MAX,
                 .dedup_age_usec = KEY_AGE_MS_MAX * USEC_PER_MSEC,
+                .history_bytes = HISTORY_BYTES_DEFAULT,
+                .history_age_usec = USEC_PER_DAY,
                 .snapshots_max = SNAPSHOTS_MAX_DEFAULT,
                 .idle_usec = IDLE_USEC_DEFAULT,
                 .election_timeout_usec = ELECTION_TIMEOUT_USEC_DEFAULT,
@@ -400,8 +403,10 @@ static void on_settle(struct broker *b) {
                 classic_settle(b->classic);
                 for (size_t i = 0; i < b->n_shards; i++) {
                         scheduler_settle(b->shards[i]->scheduler);
-                        if (surveys)
+                        if (surveys) {
                                 coordinator_follow_window(b->shards[i]->coordinator);
+                                history_follow_limits(b, b->shards[i]);
+                        }
                         receivers_settle(b->shards[i]);
                         coordinator_settle(b->shards[i]->coordinator);
                 }
@@ -892,6 +897,8 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
         b->dedup_ids = config->dedup_ids;
         b->tiering = config->tiering;
         b->dedup_age_ms = (int64_t) (config->dedup_age_usec / USEC_PER_MSEC);
+        b->history_bytes = config->history_bytes;
+        b->history_age_ms = config->history_age_usec / USEC_PER_MSEC;
         b->snapshots_max = config->snapshots_max;
         budget_set_limit(&b->requests, request_bytes, request_bytes / 2);
         budget_set_limit(&b->small_requests, request_bytes / 8, request_bytes / 16);

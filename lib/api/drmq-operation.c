@@ -20,6 +20,7 @@
 #include "api/sqs-messages.h"
 #include "base/alloc.h"
 #include "base/queue-scope.h"
+#include "client/haul.h"
 #include "client/leaser.h"
 #include "client/once.h"
 #include "client/result-wait.h"
@@ -498,6 +499,7 @@ _public_ int
 drmq_receive(drmq_client *c, const struct drmq_receive_request *q, drmq_operation **ret) {
         return operation_receive(c,
                                  /* receipts= */ NULL,
+                                 /* runs= */ NULL,
                                  0,
                                  q,
                                  /* confirms_from= */ 0,
@@ -510,20 +512,27 @@ _public_ int drmq_acknowledge_and_receive(drmq_client *c,
                                           size_t n,
                                           const struct drmq_receive_request *q,
                                           drmq_operation **ret) {
-        return operation_receive(
-                c, receipts, n, q, /* confirms_from= */ 0, (struct queue_limits){}, ret);
+        return operation_receive(c,
+                                 receipts,
+                                 /* runs= */ NULL,
+                                 n,
+                                 q,
+                                 /* confirms_from= */ 0,
+                                 (struct queue_limits){},
+                                 ret);
 }
 
 /* The acknowledgements go first, in the same write, so the leader logs both in one entry. As a request of their own,
  * they reach other shards too, and do not wait for the quota of consumed bytes. */
 int operation_receive(drmq_client *c,
                       const struct drmq_receipt *receipts,
+                      const struct run_report *runs,
                       size_t n,
                       const struct drmq_receive_request *q,
                       uint32_t confirms_from,
                       struct queue_limits limits,
                       drmq_operation **ret) {
-        const struct receipts_config extras = { .on_done = operation_relink };
+        const struct receipts_config extras = { .on_done = operation_relink, .runs = runs };
         char name[SHARER_NAME_MAX + 1], host[65] = "";
         drmq_operation *op;
         int r;
@@ -719,6 +728,7 @@ int operation_nack(drmq_client *c,
                    const struct nack *nack,
                    drmq_operation **ret) {
         const struct receipts_config extras = { .reason = nack->reason,
+                                                .runs = nack->runs,
                                                 .is_declined = nack->is_declined,
                                                 .disables_breaker = nack->disables_breaker };
 
@@ -788,6 +798,7 @@ _public_ int drmq_operation_receipt_result(const drmq_operation *op, size_t i) {
 
 int operation_complete(drmq_client *c,
                        const struct drmq_receipt *receipts,
+                       const struct run_report *runs,
                        const struct job_result *results,
                        size_t n,
                        drmq_operation **ret) {
@@ -796,20 +807,23 @@ int operation_complete(drmq_client *c,
                               receipts,
                               n,
                               0,
-                              &(struct receipts_config){ .results = results },
+                              &(struct receipts_config){ .results = results, .runs = runs },
                               ret);
 }
 
 int operation_complete_with_steps(drmq_client *c,
                                   const struct drmq_receipt *receipts,
+                                  const struct run_report *runs,
                                   const struct job_result *results,
                                   const char *const *steps,
                                   size_t n,
                                   const struct step_topics *topics,
                                   drmq_operation **ret) {
-        const struct receipts_config extras = {
-                .results = results, .steps = steps, .topics = topics->names, .n_topics = topics->n
-        };
+        const struct receipts_config extras = { .results = results,
+                                                .runs = runs,
+                                                .steps = steps,
+                                                .topics = topics->names,
+                                                .n_topics = topics->n };
 
         return receipts_start(c, SETTLE_ACK, receipts, n, 0, &extras, ret);
 }
@@ -840,6 +854,16 @@ bool operation_awaits_start(const drmq_operation *op, size_t i) {
 
 uint32_t operation_snoozes(const drmq_operation *op, size_t i) {
         return operation_fallback(op) ? 0 : leaser_message(op->leaser, i)->n_snoozes;
+}
+
+struct run_text operation_job_id(const drmq_operation *op, size_t i) {
+        if (operation_fallback(op))
+                return (struct run_text){};
+        return CONTAINER_OF(leaser_message(op->leaser, i), struct haul_item, message)->id;
+}
+
+int64_t message_due_ms(const drmq_message *m) {
+        return ((const struct consumer_message *) m)->due_ms;
 }
 
 bool operation_is_limited(const drmq_operation *op, size_t i) {

@@ -24,6 +24,7 @@ struct shown {
         uint64_t offset;
         int64_t timestamp_ms;
         int64_t deliver_at_ms, expires_at_ms; /* 0: none */
+        int64_t due_ms;                       /* of a leased message, as message_due_ms() */
         unsigned priority;
         const void *key; /* NULL: none */
         size_t n_key;

@@ -105,6 +105,7 @@ struct consumer_message {
         uint32_t partition;
         uint32_t delivery;     /* to a group's member, from 1 on; 0: to nobody */
         int64_t deliver_at_ms; /* groups get it then; 0: at once, or a member has it now */
+        int64_t due_ms;        /* only for a member or a receive: when its first attempt was due */
         int64_t expires_at_ms; /* 0: never */
         uint8_t priority;      /* as stored */
         bool is_limited;       /* these two: of a receive, as in GroupDelivery */

@@ -12,6 +12,7 @@ struct haul_batch {
         struct haul_batch *next;
         struct slice bytes;
         struct batch_iterator iterator;
+        uint8_t ids[];
 };
 
 void haul_done(struct haul *h) {
@@ -103,6 +104,8 @@ static int fill_run(struct haul *h,
                 items[i].message.record = record;
                 items[i].message.expires_at_ms = (int64_t) le64_get(row->expires_at_ms);
                 items[i].message.priority = row->priority;
+                items[i].message.due_ms =
+                        (int64_t) MAX(le64_get(row->append_time_ms), le64_get(row->not_before_ms));
                 items[i].fate = 0;
         }
         for (size_t i = 0; r == -ENOMEM && i < n; i++)
@@ -147,6 +150,24 @@ static int add_deliveries(struct haul *h,
         return 0;
 }
 
+/* Without memory, the ids stay unknown. */
+static void add_ids(struct haul *h, size_t first, ProtobufCBinaryData ids) {
+        struct haul_batch *b = ids.len > 0 ? mem_alloc0(sizeof(*b) + ids.len) : NULL;
+        struct byte_reader r;
+
+        if (!b)
+                return;
+        b->next = h->batches;
+        h->batches = b;
+        byte_reader_init(&r, memcpy(b->ids, ids.data, ids.len), ids.len);
+        for (size_t i = first; i < h->n; i++) {
+                struct run_text *id = &h->items[i].id;
+
+                id->p = byte_reader_blob(&r, &id->n);
+                id->n = MIN(id->n, (size_t) RUN_TEXT_MAX);
+        }
+}
+
 int haul_add(struct haul *h,
              const struct haul_source *source,
              const Drmq__Proto__GroupFetchResponse *m,
@@ -156,6 +177,7 @@ int haul_add(struct haul *h,
         const int r = add_deliveries(h, source, m, table, body);
         const struct haul_item *previous = NULL;
 
+        add_ids(h, first, m->job_ids);
         for (size_t i = first; i < h->n; i++) {
                 struct haul_item *item = h->items + i;
 

@@ -94,7 +94,9 @@ static int part_start(struct receipts *t,
         Drmq__Proto__GroupSettleRequest settle = DRMQ__PROTO__GROUP_SETTLE_REQUEST__INIT;
         Drmq__Proto__GroupHoldRequest hold = DRMQ__PROTO__GROUP_HOLD_REQUEST__INIT;
         Drmq__Proto__StepRequest step = DRMQ__PROTO__STEP_REQUEST__INIT;
-        _cleanup_(byte_writer_done) struct byte_writer results = {};
+        _cleanup_(byte_writer_done) struct byte_writer results = {}, runs = {};
+        struct run_report last = {};
+        ProtobufCBinaryData reports;
         const bool is_hold = config->kind == SETTLE_EXTEND && !config->is_start;
         struct part *p = new0(struct part, 1);
 
@@ -118,6 +120,8 @@ static int part_start(struct receipts *t,
                 }
                 if (config->steps || config->progress)
                         write_text(&results, (config->steps ?: config->progress)[i]);
+                if (config->runs)
+                        sharer_run_write_report(&runs, run, config->runs[i], &last);
                 t->results[i] = -EINPROGRESS;
                 t->numbers[t->n_rows] = i;
                 t->rows[t->n_rows++] = (struct settle_row){
@@ -153,6 +157,9 @@ static int part_start(struct receipts *t,
         settle.disables_breaker = config->disables_breaker;
         step.topic = (char **) config->topics;
         step.n_topic = config->n_topics;
+        reports = (ProtobufCBinaryData){ runs.size, runs.data };
+        settle.runs = step.runs = &reports;
+        settle.n_runs = step.n_runs = runs.size > 0 && !runs.failed;
         return call_start_with(&p->call,
                                c,
                                shard,

@@ -7,6 +7,7 @@
  * receipt has a result of its own.
  */
 
+#include "base/runs.h"
 #include "base/text/job-result.h"
 #include "client/sharer.h"
 
@@ -35,6 +36,8 @@ struct receipts_config {
         /* With results, whose keep_ms may then be 0: each receipt's step or NULL, and the topics of all steps. */
         const char *const *steps, *const *topics;
         size_t n_topics;
+        const struct run_report
+                *runs;               /* optional: one for each receipt, which supplies its token */
         const char *const *progress; /* of SETTLE_EXTEND, optional: each receipt's text or NULL */
 };
 

@@ -68,7 +68,7 @@ struct parcel {
         struct share *share;
         struct slice bytes;
         struct batch_view view;
-        int64_t expires_at_ms;
+        int64_t due_ms, expires_at_ms;
         uint8_t priority;
         struct batch_iterator iterator;
         bool has_iterator;

@@ -97,10 +97,9 @@ int share_settle(
         return r;
 }
 
-void sharer_report_failure(struct sharer *s,
-                           const struct sharer_run *run,
-                           const Drmq__Proto__GroupFailure *report) {
-        Drmq__Proto__GroupSettleRequest m = DRMQ__PROTO__GROUP_SETTLE_REQUEST__INIT;
+static void add_to_header(struct sharer *s,
+                          const struct sharer_run *run,
+                          const Drmq__Proto__GroupSettleRequest *m) {
         struct share *sh = share_find(s, run->partition_id);
         struct settling *g = sh ? list_last(&sh->seat->settlings, struct settling, link) : NULL;
 
@@ -109,10 +108,41 @@ void sharer_report_failure(struct sharer *s,
                 return; /* the lease was stale, so no row was added */
 
         /* Concatenating packed messages merges their repeated fields. */
+        if (message_pack(m, &g->header) < 0)
+                byte_writer_done(&g->header);
+}
+
+void sharer_report_failure(struct sharer *s,
+                           const struct sharer_run *run,
+                           const Drmq__Proto__GroupFailure *report) {
+        Drmq__Proto__GroupSettleRequest m = DRMQ__PROTO__GROUP_SETTLE_REQUEST__INIT;
+
         m.failure = (Drmq__Proto__GroupFailure **) &report;
         m.n_failure = 1;
-        if (message_pack(&m, &g->header) < 0)
-                byte_writer_done(&g->header);
+        add_to_header(s, run, &m);
+}
+
+void sharer_run_write_report(struct byte_writer *w,
+                             const struct sharer_run *run,
+                             struct run_report report,
+                             struct run_report *last) {
+        report.partition_id = run->partition_id;
+        report.group_id = run->group_id;
+        report.offset = run->first_offset;
+        report.delivery = run->delivery;
+        run_report_write(w, &report, last);
+}
+
+void sharer_report_run(struct sharer *s,
+                       const struct sharer_run *run,
+                       const struct run_report *report) {
+        Drmq__Proto__GroupSettleRequest m = DRMQ__PROTO__GROUP_SETTLE_REQUEST__INIT;
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+
+        sharer_run_write_report(&w, run, *report, &(struct run_report){});
+        m.runs = &(ProtobufCBinaryData){ w.size, w.data };
+        m.n_runs = !w.failed;
+        add_to_header(s, run, &m);
 }
 
 /* ---- Answers ---- */

@@ -172,6 +172,8 @@ int share_add_parcel(struct share *sh,
                 .view = *v,
                 .expires_at_ms = (int64_t) le64_get(row->expires_at_ms),
                 .priority = row->priority,
+                .due_ms =
+                        (int64_t) MAX(le64_get(row->append_time_ms), le64_get(row->not_before_ms)),
                 .n_losses = sh->n_losses,
                 .n = n,
         };
@@ -294,6 +296,7 @@ static int parcel_take_run(struct parcel *p, uint64_t last, size_t n_max, uint64
                 m->deliver_at_ms = 0;
                 m->expires_at_ms = p->expires_at_ms;
                 m->priority = p->priority;
+                m->due_ms = p->due_ms;
                 atomic_init(&m->header_cursor, 0);
                 m++;
                 next++;

@@ -21,6 +21,7 @@
  * Leases are extended while the loop runs, whether messages were handed out or wait here.
  */
 
+#include "base/runs.h"
 #include "client/consumer.h"
 #include "proto/table.h"
 
@@ -181,6 +182,15 @@ int sharer_settle(struct sharer *s,
 void sharer_report_failure(struct sharer *s,
                            const struct sharer_run *run,
                            const Drmq__Proto__GroupFailure *report);
+/* Likewise for the report of a run, about the first message of @run. */
+void sharer_report_run(struct sharer *s,
+                       const struct sharer_run *run,
+                       const struct run_report *report);
+/* Like run_report_write(), with the token of the first message of @run. */
+void sharer_run_write_report(struct byte_writer *w,
+                             const struct sharer_run *run,
+                             struct run_report report,
+                             struct run_report *last);
 /* Sends what waits to be sent, as far as it may be. */
 void sharer_push(struct sharer *s);
 /* For a caller that does not run the loop between messages; call it after settling. Calls sharer_push(),

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "api/jobs/run-history.h"
 #include "dlq/job-text.h"
 
 #include <inttypes.h>
@@ -89,6 +90,29 @@ int job_check_ambiguity(drmq_client *c,
                 job_id_format(named, other),
                 text);
         return 1;
+}
+
+int job_time_parse(const char *text, int64_t *ret_ms) {
+        const int64_t now_ms = now_wall_ms();
+        usec_t usec;
+
+        if (parse_duration(text, &usec) >= 0 && !duration_lacks_unit(text))
+                *ret_ms = now_ms - (int64_t) (usec / USEC_PER_MSEC);
+        else if (parse_nearest_time_ms(text, now_ms, -1, ret_ms) < 0)
+                return -EINVAL;
+        *ret_ms = MAX(*ret_ms, INT64_C(1));
+        return 0;
+}
+
+/* The history can outlast the record of an id, and an id from an earlier release has no text, so it uses both. */
+int job_select_runs(drmq_client *c, const char *text, struct run_filter *f) {
+        int r;
+
+        if (job_id_parse(text, &f->job) < 0)
+                f->id = text + (strncmp(text, "id:", strlen("id:")) == 0 ? strlen("id:") : 0);
+        r = job_resolve(c, f->topic, text, &f->job);
+        f->has_job = r > 0;
+        return MIN(r, 0);
 }
 
 int job_cursor_parse(const char *text, struct drmq_job_cursor *ret) {

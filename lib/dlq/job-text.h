@@ -27,6 +27,14 @@ int job_check_ambiguity(drmq_client *c,
                         const char *text,
                         char ret_warning[static JOB_WARNING_SIZE]);
 
+/* Parses a time in the past, or a duration that counts back from now. */
+int job_time_parse(const char *text, int64_t *ret_ms);
+#define JOB_TIME_RULE "a duration with a unit such as 1h, or a time such as 2026-11-20T10:00:00Z"
+
+/* Restricts @f, which has a topic, to the job that @text names as for job_resolve(). Return: 0; an error of libdrmq. */
+struct run_filter;
+int job_select_runs(drmq_client *c, const char *text, struct run_filter *f);
+
 /* These return @text. */
 char *job_id_format(struct drmq_job_id id, char text[static JOB_ID_SIZE]);
 char *job_cursor_format(const struct drmq_job_cursor *cursor, char text[static JOB_CURSOR_SIZE]);

@@ -28,6 +28,7 @@
 #include "offline/walk.h"
 #include "state/cluster/balancing.h"
 #include "state/groups/group-progress.h"
+#include "state/groups/job-id-texts.h"
 #include "state/groups/jobs-moved.h"
 #include "state/groups/starts.h"
 #include "state/groups/timer-clock.h"
@@ -1187,18 +1188,20 @@ static int salvage_job_records(struct writer_log *l, const struct state *message
 
                 while (r >= 0 && listing.offset != UINT64_MAX) {
                         _cleanup_(byte_writer_done) struct byte_writer records = {};
-                        _cleanup_(byte_writer_done) struct byte_writer replacements = {};
+                        _cleanup_(byte_writer_done) struct byte_writer replacements = {}, ids = {};
                         struct byte_writer w = {};
 
                         listing.replacements = &replacements;
+                        listing.id_texts = &ids;
                         job_records_list(&messages->groups.ids, &listing, &records);
-                        if (records.failed || replacements.failed)
+                        if (records.failed || replacements.failed || ids.failed)
                                 return -ENOMEM;
                         if (records.size == 0)
                                 continue;
                         job_write_records(&w, listing.partition_id, records.data, records.size);
                         replacements_write(
                                 &w, listing.partition_id, replacements.data, replacements.size);
+                        job_id_texts_write(&w, listing.partition_id, ids.data, ids.size);
                         r = append_operations(l, &w);
                 }
         }

@@ -167,6 +167,7 @@ enum frame_type {
         FRAME_OUTBOX_REPORT = 117,
         FRAME_BACKUP = 118,
         FRAME_BACKUP_STEP = 119, /* between nodes */
+        FRAME_RUNS = 120,
         _FRAME_TYPE_MAX,
 };
 

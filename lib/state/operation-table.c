@@ -7,6 +7,7 @@
 #include "state/groups/fairness.h"
 #include "state/groups/group-keys.h"
 #include "state/groups/group-receive.h"
+#include "state/groups/job-id-texts.h"
 #include "state/groups/job-progress.h"
 #include "state/groups/group-slots.h"
 #include "state/groups/group-stored.h"
@@ -354,6 +355,13 @@ static const struct operation_type group_rows[] = {
                 .text = "partition {id}: ids of jobs, bytes {n}" },
         [GROUP_OP_REPLACE] = { FEATURE_LEVEL_REPLACE, replacements_apply, { ULEB(id), BLOB },
                 .text = "partition {id}: jobs that replace or are replaced, bytes {n}" },
+        [GROUP_OP_JOB_ID_TEXTS] = { FEATURE_LEVEL_HISTORY, job_id_texts_apply, { ULEB(id), BLOB },
+                .text = "partition {id}: texts of ids, bytes {n}" },
+        [GROUP_OP_HISTORY] = { FEATURE_LEVEL_HISTORY, run_history_apply_limits,
+                { ULEB(n_bytes), ULEB(duration_ms), ULEB(time_ms), U8(flag) }, .has_result = true,
+                .text = "keep {n_bytes} bytes of runs for {duration_ms} ms{flag||, and drop new ones}" },
+        [GROUP_OP_RUN_REPORTS] = { FEATURE_LEVEL_HISTORY, run_history_apply_reports, { BLOB },
+                .text = "reports of runs, bytes {n}", .has_result = true },
         [GROUP_OP_JOB_LINK] = { FEATURE_LEVEL_JOB_IDS, job_link_apply,
                 { ULEB(id), ULEB(offset), ULEB(number), NAME(group), U8(flag) },
                 .text = "partition {id}: {offset} goes on at {number} for group {group}" },

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "state/groups/job-id-texts.h"
 #include "state/sections.h"
 
 #include "state/cluster/balancing.h"
@@ -93,6 +94,8 @@ static const struct section sections[] = {
         { 117, queue_limits_are_used, queue_limits_encode, queue_limits_decode },
         { 118, snoozes_are_used, snoozes_encode, snoozes_decode },
         { 122, replacements_are_used, replacements_encode, replacements_decode },
+        { 126, run_history_is_used, run_history_encode, run_history_decode },
+        { 128, job_id_texts_are_used, job_id_texts_encode, job_id_texts_decode },
         { 0 },
 };
 

@@ -643,6 +643,26 @@ tests:
               description: >-
                 Check that its workers run, and run "drmq-tasks APP --outbox list". The metric drmq_outbox_rows names the database.
 
+  - name: DrmqTaskFailing
+    interval: 1m
+    input_series:
+      - {series: 'drmq_task_runs_total{job="drmq",cluster="bad",instance="bad:9092",group="g",topic="mail",task="welcome",outcome="failed"}', values: 0+6x30}
+      - {series: 'drmq_task_runs_total{job="drmq",cluster="bad",instance="bad:9092",group="g",topic="mail",task="welcome",outcome="done"}', values: 0+4x30}
+      - {series: 'drmq_task_runs_total{job="drmq",cluster="good",instance="good:9092",group="g",topic="mail",task="welcome",outcome="failed"}', values: 0+4x30}
+      - {series: 'drmq_task_runs_total{job="drmq",cluster="good",instance="good:9092",group="g",topic="mail",task="welcome",outcome="done"}', values: 0+6x30}
+    alert_rule_test:
+      - {alertname: DrmqTaskFailing, eval_time: 14m, exp_alerts: []}
+      - alertname: DrmqTaskFailing
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad", group: "g", topic: "mail", task: "welcome"}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-poison-message
+              summary: >-
+                Most runs of task welcome in topic mail fail.
+              description: >-
+                Run "sudo drmqctl jobs history" with the topic and --failed for the errors.
+
   - name: DrmqDeadLetters
     interval: 1m
     input_series:

@@ -150,6 +150,10 @@ has_alert() { has_result "ALERTS{$1}" 2>/dev/null; }
         pids+=($!)
         yes "$(printf '%01000d' 0)" 2>/dev/null 3>&- | drmq-send orders --rate 500 --linger 50ms >/dev/null 2>&1 3>&- &
         pids+=($!)
+        drmq-recv tasks -g workers --exec true >/dev/null 2>&1 3>&- &
+        pids+=($!)
+        yes '{"task":"welcome"}' 2>/dev/null 3>&- | drmq-send tasks --rate 5 >/dev/null 2>&1 3>&- &
+        pids+=($!)
 
         # Rates need a sample from before the event.
         patience=60 wait_until has_result 'count(drmq_build_info) == 3' 2>/dev/null

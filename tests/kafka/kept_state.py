@@ -273,7 +273,13 @@ def job_ids(t: str) -> Probe:
     sh(f"drmq-send {t} --id a a; drmq-recv {t} -g {t} -n 1 --exec 'exit 100'", (0, 7))
     prints(f"drmqctl dlq show {t} {t}", "a")
     sh(f"drmqctl dlq retry {t} {t} a")
-    return fields(f"jobs show {t} a", "job sent_time", "0:1")
+    return fields(f"jobs show {t} a", "job sent_time id", "0:1")
+
+
+@kind
+def history_of_runs(t: str) -> Probe:
+    sh(f"drmq-send {t} a; drmq-recv {t} -g {t} -n 1 --exec true")
+    return prints(f"drmqctl jobs history {t} --json", '"outcome":"done"')
 
 
 @kind

@@ -566,6 +566,17 @@ void check_step(struct check *k, const void *message) {
                 deny(k, RIGHT_READ, RESOURCE_GROUP, q->group);
 }
 
+/* The handler leaves out the runs that the client may not read. Only asking for them by name is an error. */
+void check_runs(struct check *k, const void *message) {
+        const Drmq__Proto__RunsRequest *q = message;
+
+        if (q->topic[0])
+                need(k, RIGHT_READ, RESOURCE_TOPIC, q->topic);
+        if (q->topic[0] && q->group[0] && !is_settled(k, RIGHT_READ) &&
+            !(grants_group_rights(&k->grants, q->group, q->topic) & RIGHT_READ))
+                deny(k, RIGHT_READ, RESOURCE_GROUP, q->group);
+}
+
 void check_batch_list(struct check *k, const void *message) {
         need_partition(
                 k, RIGHT_DESCRIBE, ((const Drmq__Proto__BatchListRequest *) message)->partition_id);

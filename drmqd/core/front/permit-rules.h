@@ -51,6 +51,7 @@ void describe_transaction(const struct broker *b, const void *message, char *des
 void check_group_config(struct check *k, const void *message);
 void check_group_why(struct check *k, const void *message);
 void check_result_get(struct check *k, const void *message);
+void check_runs(struct check *k, const void *message);
 void check_batch_list(struct check *k, const void *message);
 void describe_step_approval(const struct broker *b, const void *message, char *dest, size_t n);
 void check_step(struct check *k, const void *message);

@@ -191,6 +191,10 @@ static const struct request_type types[_FRAME_TYPE_MAX] = {
                 .name = "batch_list", .client = handle_batch_list, .peer = handle_batch_list,
                 .what = "list batches", .role = ROLE_USER,
                 .descriptor = MESSAGE(batch_list), .check = check_batch_list },
+        [FRAME_RUNS] = {
+                .name = "runs", .client = handle_runs,
+                .what = "read the history of runs", .role = ROLE_USER,
+                .descriptor = MESSAGE(runs), .check = check_runs },
         [FRAME_STEP_APPROVE] = {
                 .name = "step_approve", .client = handle_step_approve,
                 .what = "approve a held step", .role = ROLE_ADMIN, .is_change = true,

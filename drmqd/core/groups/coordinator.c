@@ -13,6 +13,7 @@
 #include "drmqd/core/groups/admission.h"
 #include "drmqd/core/groups/ages.h"
 #include "drmqd/core/groups/dead-letter.h"
+#include "drmqd/core/groups/history-limits.h"
 #include "drmqd/core/groups/idle.h"
 #include "drmqd/core/groups/outputs.h"
 #include "drmqd/core/groups/removed.h"
@@ -152,6 +153,10 @@ void coordinator_ask(struct coordinator *c,
         ask->first = c->n_ops;
         ask->on_done = on_done;
         list_append(&c->asks, &ask->link);
+}
+
+void coordinator_skip_results(const struct coordinator *c, struct group_ask *ask) {
+        ask->first = c->n_ops;
 }
 
 void coordinator_wait(struct coordinator *c,
@@ -534,6 +539,9 @@ write_reason(struct coordinator *c, const struct member *m, const char *what, co
                 return;
         (void) snprintf(text, sizeof(text), "%s%s%s %s", what, m->name[0] ? " " : "", m->name, how);
         report.failure.n_text = strlen(text);
+        if (m->n_leased > 0 &&
+            lease_has_history(list_entry(m->leases.next, struct lease, of_member)))
+                (void) history_prepare(c->broker, c->shard, /* w= */ NULL);
         failures_write(&c->body, &report, 1);
 }
 

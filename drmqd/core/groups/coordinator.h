@@ -71,6 +71,8 @@ struct byte_writer *coordinator_write(struct coordinator *c);
 void coordinator_ask(struct coordinator *c,
                      struct group_ask *ask,
                      void (*on_done)(struct group_ask *ask, int error, const uint8_t *results));
+/* The results of @ask begin with the next operation instead. */
+void coordinator_skip_results(const struct coordinator *c, struct group_ask *ask);
 void coordinator_wait(struct coordinator *c,
                       struct group_barrier *barrier,
                       void (*run)(struct group_barrier *barrier, int error));

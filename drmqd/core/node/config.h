@@ -172,6 +172,8 @@ struct broker_config {
         uint64_t delayed_max, failed_max; /* messages, per shard */
         uint64_t dedup_ids;               /* per shard */
         usec_t dedup_age_usec;
+        uint64_t history_bytes;
+        usec_t history_age_usec;
         uint64_t snapshots_max; /* that may be held at a time */
         struct transaction_limits transactions;
         /* half a frame, no greeting, or answers not taken for so long end a connection */

@@ -96,6 +96,7 @@ struct broker {
         uint64_t delayed_max, failed_max;
         uint64_t dedup_ids;
         int64_t dedup_age_ms;
+        uint64_t history_bytes, history_age_ms;
         struct transaction_limits transaction_limits;
         struct tiering_config tiering;
         uint64_t snapshots_max;

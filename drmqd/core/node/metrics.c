@@ -27,6 +27,7 @@ void metrics_done(struct metrics *m) {
         if (!m)
                 return;
 
+        task_metrics_done(&m->tasks);
         MAP_FOREACH(&m->partitions, n) {
                 map_remove(&m->partitions, n);
                 mem_free(CONTAINER_OF(n, struct partition_traffic, by_id));

@@ -19,6 +19,7 @@
 
 #include "base/histogram.h"
 #include "base/map.h"
+#include "drmqd/core/node/task-metrics.h"
 #include "proto/error.h"
 #include "proto/frame.h"
 
@@ -73,6 +74,7 @@ struct metrics {
         uint32_t n_partitions_max;
         struct traffic rest;
         struct traffic deleted;
+        struct task_metrics tasks;
         uint64_t n_duplicates;                        /* batches that were there already */
         uint64_t n_job_changes[4];                    /* by the JobAction of drmq.proto */
         uint64_t n_schedules[_SCHEDULE_STATE_MAX];    /* on the shards that this node leads */

@@ -155,6 +155,7 @@ static void put_bucket(struct exposition *e,
                        const struct label *labels,
                        size_t n,
                        unsigned bucket,
+                       unsigned scale,
                        uint64_t n_below) {
         put_text(e, e->family);
         put_text(e, "_bucket");
@@ -162,7 +163,7 @@ static void put_bucket(struct exposition *e,
                 put_label(e, i == 0, labels + i);
         put_text(e, n > 0 ? ",le=\"" : "{le=\"");
         if (bucket < HISTOGRAM_BOUNDS)
-                put_seconds(e, histogram_bound_usec(bucket));
+                put_seconds(e, histogram_bound_usec(bucket) * scale);
         else
                 put_text(e, "+Inf");
         put_text(e, "\"} ");
@@ -174,6 +175,14 @@ void exposition_histogram(struct exposition *e,
                           const struct label *labels,
                           size_t n,
                           const struct histogram *h) {
+        exposition_scaled_histogram(e, labels, n, h, 1);
+}
+
+void exposition_scaled_histogram(struct exposition *e,
+                                 const struct label *labels,
+                                 size_t n,
+                                 const struct histogram *h,
+                                 unsigned scale) {
         uint64_t n_below = 0;
 
         assert(e);
@@ -182,7 +191,7 @@ void exposition_histogram(struct exposition *e,
 
         for (unsigned i = 0; i <= HISTOGRAM_BOUNDS; i++) {
                 n_below += h->counts[i];
-                put_bucket(e, labels, n, i, n_below);
+                put_bucket(e, labels, n, i, scale, n_below);
         }
         begin_sample(e, "_sum", labels, n);
         put_seconds(e, h->sum_usec);

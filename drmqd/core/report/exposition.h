@@ -40,3 +40,9 @@ void exposition_histogram(struct exposition *e,
                           const struct label *labels,
                           size_t n,
                           const struct histogram *h);
+/* Like exposition_histogram(), with each bound multiplied by @scale. */
+void exposition_scaled_histogram(struct exposition *e,
+                                 const struct label *labels,
+                                 size_t n,
+                                 const struct histogram *h,
+                                 unsigned scale);

@@ -11,6 +11,7 @@
 
 #include "base/alloc.h"
 #include "base/text/format.h"
+#include "drmqd/core/report/report-tasks.h"
 #include "log/journal/journal.h"
 #include "log/segments/buffers.h"
 #include "drmqd/core/backup/snapshot.h"
@@ -947,6 +948,7 @@ static void report_all(struct report *r, const struct group_sums *sums) {
         report_logs(r);
         report_states(r);
         report_schedules(&r->e, r->broker);
+        report_tasks(&r->e, r->broker);
         report_mirrors(&r->e, r->broker);
         report_outboxes(&r->e, r->broker);
         report_backups(&r->e, r->broker);

@@ -449,6 +449,7 @@ member_answer(struct fetch *f, const struct fetch_slice *rows, const struct slic
         _cleanup_(mem_freep) Drmq__Proto__GroupFetchPartition **partition_pointers =
                 new (Drmq__Proto__GroupFetchPartition *, f->n_items);
         _cleanup_(mem_freep) Drmq__Proto__Error *errors = new (Drmq__Proto__Error, f->n_items);
+        _cleanup_(byte_writer_done) struct byte_writer ids = {};
         Drmq__Proto__GroupFetchResponse answer = DRMQ__PROTO__GROUP_FETCH_RESPONSE__INIT;
         struct request *r;
 
@@ -458,6 +459,8 @@ member_answer(struct fetch *f, const struct fetch_slice *rows, const struct slic
         }
         answer.n_delivery = fetch_member_fill_deliveries(f, deliveries, pointers);
         answer.delivery = pointers;
+        if (f->is_receive)
+                deliveries_add_ids(broker_find_shard(f->broker, f->receive.shard), &answer, &ids);
         answer.n_partition =
                 fetch_member_fill_partitions(f, partitions, partition_pointers, errors);
         answer.partition = partition_pointers;

@@ -14,11 +14,10 @@
 #include "proto/id-list.h"
 #include "proto/table.h"
 #include "drmqd/core/service/produce-replace.h"
+#include "state/groups/job-id-texts.h"
 
 /* DRMQ's own programs use such ids to repeat requests. They name no job, unless they last until it has finished. */
 #define INTERNAL_ID_PREFIX "drmq-"
-/* How the job libraries begin the job of a task. */
-#define TASK_PREFIX "{\"task\":\""
 
 /* A batch from an outbox has a random key with this prefix, which workers with any login may repeat. */
 #define OUTBOX_KEY_PREFIX "drmq-outbox:"
@@ -126,20 +125,6 @@ bool produce_keys_is_known(const struct produce_keys *ks,
                is_elsewhere(ks, k, s);
 }
 
-/* Returns the length of the task's name, which follows TASK_PREFIX, or 0. */
-static size_t task_length(const struct record *record) {
-        const size_t start = strlen(TASK_PREFIX);
-
-        if (!has_prefix(record->value, record->value_size, TASK_PREFIX))
-                return 0;
-        for (size_t i = start; i < MIN(record->value_size, start + JOB_TASK_MAX + 1); i++) {
-                if (record->value[i] == '"')
-                        return memchr(record->value, '\0', i) ? 0 : i - start;
-                i += record->value[i] == '\\';
-        }
-        return 0;
-}
-
 void produce_keys_write_jobs(const struct produce_keys *ks,
                              const struct shard *shard,
                              struct entry_slice *slices,
@@ -149,6 +134,7 @@ void produce_keys_write_jobs(const struct produce_keys *ks,
 
         for (struct entry_slice *s = slices; ks->is_id && s < slices + n_slices; s++) {
                 _cleanup_(batch_iterator_done) struct batch_iterator it = {};
+                _cleanup_(byte_writer_done) struct byte_writer ids = {};
                 struct batch_view v = {};
                 const bool is_open = batch_view_init(s->batch, s->batch_bytes, &v) == 0 &&
                                      batch_codec(&v) == CODEC_NONE &&
@@ -156,24 +142,31 @@ void produce_keys_write_jobs(const struct produce_keys *ks,
 
                 for (int32_t i = 0; i < v.n_records; i++, x++) {
                         struct record record;
-                        const size_t n = is_open && batch_iterator_next(&it, &record) > 0
-                                                 ? task_length(&record)
-                                                 : 0;
+                        const struct run_text task =
+                                is_open && batch_iterator_next(&it, &record) > 0
+                                        ? run_task_of(record.value, record.value_size)
+                                        : (struct run_text){};
 
                         while (x < end && ks->is_list && !x->has_message)
                                 x++;
                         if (x == end)
-                                return;
+                                break;
                         if (x->job.hash != 0)
                                 job_write_id(w,
                                              s->partition_id,
                                              s->base_offset + (uint64_t) i,
                                              &x->job,
-                                             n > 0 ? record.value + strlen(TASK_PREFIX) : NULL,
-                                             n);
+                                             task.p,
+                                             task.n);
+                        if (x->job.hash != 0)
+                                job_id_text_encode(&ids, s->base_offset + (uint64_t) i, x->text);
                         if (ks->replaces)
                                 replace_write(w, shard, x, s, s->base_offset + (uint64_t) i);
                 }
+                w->failed |= ids.failed;
+                if (broker_metadata_state(ks->broker)->cluster.feature_level >=
+                    FEATURE_LEVEL_HISTORY)
+                        job_id_texts_write(w, s->partition_id, ids.data, ids.size);
         }
 }
 
@@ -267,6 +260,7 @@ static void add_token(struct produce_keys *ks, struct hasher *h, const void *id,
 static void add_key(struct produce_keys *ks, struct hasher *h, const void *text, size_t n) {
         const bool is_named = ks->owner != KEY_OWNER_UNKNOWN;
 
+        ks->keys[ks->n].text = (struct run_text){ text, n };
         if (ks->records_jobs && (ks->until_finished || !has_prefix(text, n, INTERNAL_ID_PREFIX)))
                 ks->keys[ks->n].job = ks->claims[ks->n].key = job_key_of(h->user, text, n);
         if (ks->until_finished)

@@ -3,6 +3,7 @@
 
 /* The idempotency key or the de-duplication ids of one produce request, hashed and looked up in its shard. */
 
+#include "base/runs.h"
 #include "drmqd/core/conn/request.h"
 #include "drmqd/core/service/jobs/id-guard.h"
 #include "drmqd/core/shard/shard.h"
@@ -13,6 +14,7 @@ struct senders;
 
 struct produce_key {
         struct key_hash hash;
+        struct run_text text; /* borrowed from the request's message */
         uint64_t fingerprint;
         uint64_t owner_flag; /* KEY_OWNER_REQUESTS or 0 */
         bool has_message;    /* in a list of ids */

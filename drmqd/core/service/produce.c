@@ -600,6 +600,7 @@ static int produce_add_settles(const struct produce *p,
         struct byte_writer w;
 
         byte_writer_init(&w, 0);
+        run_reports_log(p->request->broker, s, &w, p->settles, p->n_settles, /* lists= */ NULL, 0);
         for (size_t i = 0; i < p->n_settles; i++)
                 settle_row_write(p->request->broker, s, &w, p->settles + i);
         if (job_link_redriven(p->request, s, proposal, &w, p->message, k) < 0) {

@@ -104,6 +104,21 @@ void handle_group_why(struct request *r);
 
 /* job-list.c, job-change.c, job-call.c */
 void handle_job_list(struct request *r);
+void handle_runs(struct request *r);
+/* Logs what the history needs before the operations of @rows: to @w, or without that to the coordinator. */
+void run_reports_log(struct broker *b,
+                     struct shard *s,
+                     struct byte_writer *w,
+                     const struct settle_row *rows,
+                     size_t n_rows,
+                     const ProtobufCBinaryData *lists,
+                     size_t n_lists);
+/* Sets m->job_ids, which borrows from @w. @s may be NULL. */
+void deliveries_add_ids(const struct shard *s,
+                        Drmq__Proto__GroupFetchResponse *m,
+                        struct byte_writer *w);
+/* Returns the id of the batch that waits for a job, or NULL if this leader knows none. */
+const char *batch_of_job(const struct shard *s, uint64_t partition_id, uint64_t offset);
 void handle_job_change(struct request *r);
 void job_calls_free(struct broker *b);
 

@@ -27,6 +27,15 @@
 
 #define SNOOZE_LEVEL 12u /* FEATURE_LEVEL_SNOOZES of the broker */
 
+/* A run that has ended, and whose lease is not settled yet. */
+struct noted_run {
+        struct drmq_lease lease;
+        struct run_report report;
+        char task[RUN_TEXT_MAX];
+};
+/* More than drmq-recv has commands whose output is waiting for its reader. */
+#define NOTED_RUNS_MAX 4096u
+
 struct drmq_member {
         drmq_client *client;
         struct list link; /* client->members */
@@ -39,6 +48,8 @@ struct drmq_member {
         char *group, *name;
         usec_t polled_usec;
         uint64_t n_stale_told;
+        struct noted_run *noted;
+        size_t n_noted, n_noted_allocated;
         drmq_producer *producer; /* NULL: nothing was sent with an acknowledgement */
         unsigned priority;       /* of those messages */
 };
@@ -96,6 +107,7 @@ _public_ drmq_member *drmq_member_free(drmq_member *m) {
         }
         drmq_producer_free(m->producer);
         sharer_free(m->sharer);
+        mem_free(m->noted);
         mem_free(m->group);
         mem_free(m->name);
         list_remove(&m->link);
@@ -560,6 +572,42 @@ static void member_push(drmq_member *m) {
         (void) client_poll(m->client); /* an interruption shows in the next call */
 }
 
+/* Moves the note about @lease to @ret. Returns its report, or NULL. */
+static const struct run_report *
+take_run(drmq_member *m, const struct drmq_lease *lease, struct noted_run *ret) {
+        for (size_t i = 0; i < m->n_noted; i++) {
+                const struct drmq_lease *l = &m->noted[i].lease;
+
+                if (l->offset != lease->offset || l->partition_id != lease->partition_id ||
+                    l->delivery != lease->delivery)
+                        continue;
+                *ret = m->noted[i];
+                ret->report.task.p = ret->task;
+                m->noted[i] = m->noted[--m->n_noted];
+                return &ret->report;
+        }
+        return NULL;
+}
+
+void member_note_run(drmq_member *m,
+                     const struct drmq_lease *lease,
+                     const struct run_report *report) {
+        (void) take_run(m, lease, &(struct noted_run){});
+        if (m->n_noted == NOTED_RUNS_MAX || !grow(m->noted, m->n_noted_allocated, m->n_noted + 1))
+                return;
+        m->noted[m->n_noted] = (struct noted_run){ .lease = *lease, .report = *report };
+        memcpy(m->noted[m->n_noted++].task, report->task.p ?: "", report->task.n);
+}
+
+static void report_runs(drmq_member *m, const struct drmq_lease *l, const struct drmq_lease *end) {
+        for (struct noted_run note; m->n_noted > 0 && l < end; l++) {
+                const struct sharer_run run = lease_run(l);
+
+                if (take_run(m, l, &note))
+                        sharer_report_run(m->sharer, &run, &note.report);
+        }
+}
+
 static int member_settle(drmq_member *m,
                          const struct drmq_lease *leases,
                          size_t n,
@@ -598,6 +646,7 @@ static int member_settle(drmq_member *m,
                         return member_fail(m, r);
                 if (report)
                         sharer_report_failure(m->sharer, &run, report);
+                report_runs(m, leases + i - (run.last_offset - run.first_offset + 1), leases + i);
         }
         member_push(m);
         return 0;
@@ -920,6 +969,7 @@ int member_ack_run_with(drmq_member *m,
 
         run = lease_run(lease);
         run.last_offset += n_leases - 1;
+        (void) take_run(m, lease, &(struct noted_run){}); /* a produce request has no reports */
         is_nonblocking = m->client->is_nonblocking;
         m->client->is_nonblocking = false; /* for this call */
         r = member_send_with(m,
@@ -942,7 +992,12 @@ member_report(drmq_member *m, const struct drmq_receipt *receipt, const struct j
         int r;
 
         m->client->is_nonblocking = false; /* for this call */
-        r = result ? operation_complete(m->client, receipt, result, 1, &op)
+        r = result ? operation_complete(m->client,
+                                        receipt,
+                                        take_run(m, &receipt->lease, &(struct noted_run){}),
+                                        result,
+                                        1,
+                                        &op)
                    : operation_confirm_start(m->client, receipt, 1, &op);
         if (r >= 0)
                 r = drmq_operation_wait(op);

@@ -14,6 +14,7 @@
 #include "api/topics.h"
 #include "base/alloc.h"
 #include "base/dead-letter-name.h"
+#include "base/runs.h"
 
 static int call_leader(drmq_client *c,
                        const struct drmq_partition_info *p,
@@ -110,6 +111,18 @@ static bool take_job(drmq_client *c, const Drmq__Proto__Job *m, struct drmq_job 
                keep_bytes(c, m->value, m->value_size >= 0, &j->value_preview);
 }
 
+static bool keep_text(drmq_client *c, ProtobufCBinaryData b, const char **ret) {
+        char *copy = b.len > 0 ? client_keep(c, b.len + 1) : NULL;
+
+        *ret = copy ? run_text_format((struct run_text){ b.data, b.len }, copy, b.len + 1) : NULL;
+        return copy || b.len == 0;
+}
+
+static bool take_extra(drmq_client *c, const Drmq__Proto__Job *m, struct job_extra *x) {
+        *x = (struct job_extra){ .sent_ms = m->sent_ms, .n_snoozes = m->n_snoozes };
+        return keep_text(c, m->id, &x->id) && keep_text(c, m->task, &x->task);
+}
+
 static void cursor_advance(struct drmq_job_cursor *cursor, const Drmq__Proto__JobListResponse *m) {
         if (m && m->has_more) {
                 cursor->due_ms = m->next_due_ms;
@@ -127,7 +140,8 @@ static int on_page(int r, const ProtobufCMessage *answer, void *userdata) {
         if (m->n_job > p->n_max - p->n)
                 return client_no_sense(p->client);
         for (size_t i = 0; p->extras && i < m->n_job; i++)
-                p->extras->n_snoozes[p->n + i] = m->job[i]->n_snoozes;
+                if (!take_extra(p->client, m->job[i], p->extras->jobs + p->n + i))
+                        return client_no_memory(p->client);
         for (size_t i = 0; i < m->n_job; i++)
                 if (!take_job(p->client, m->job[i], p->jobs + p->n++))
                         return client_no_memory(p->client);

@@ -142,6 +142,7 @@ static int on_described(int r, const ProtobufCMessage *answer, void *userdata) {
         d->position.offset = job->offset;
         d->first_position.offset = job->first_offset;
         d->group = keep_text(s, job->group, strlen(job->group));
+        d->id = keep_text(s, job->id.data, job->id.len);
         d->task = keep_text(s, job->task, strlen(job->task));
         d->worker = keep_text(s, job->worker, strlen(job->worker));
         d->attempts = MAX(d->attempts, job->attempts);
@@ -258,5 +259,7 @@ int client_describe_job(drmq_client *c,
                 ret->state = "done";
         else if (s.is_dead && streq(ret->state, "gone"))
                 ret->state = "dead";
+        ret->knows_attempts =
+                ret->attempts > 0 || ret->is_pending || ret->id || streq(ret->state, "cancelled");
         return 0;
 }

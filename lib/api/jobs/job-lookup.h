@@ -26,10 +26,10 @@ int client_follow_job(drmq_client *c,
 struct job_description {
         struct drmq_job_id position, first_position;
         const char *state; /* as in drmqctl(1), jobs show */
-        const char *group, *task, *worker, *error, *progress;
+        const char *id, *group, *task, *worker, *error, *progress;
         uint32_t attempts, n_retries, exit_status;
         int64_t sent_ms, due_ms, started_ms, ended_ms;
-        bool has_result;
+        bool has_result, knows_attempts;
         bool is_pending; /* otherwise, n_snoozes is unknown */
         uint32_t n_snoozes;
 };

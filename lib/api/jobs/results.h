@@ -4,6 +4,7 @@
 /* The results of jobs, for the tools and drmq-gateway. libdrmq does not export these functions. */
 
 #include "base/bytes.h"
+#include "base/runs.h"
 #include "base/settings.h"
 #include "base/text/job-result.h"
 #include "drmq.h"
@@ -29,15 +30,18 @@ struct job_report {
 /* Says why a job that is cancelled or gone has no result. */
 const char *job_report_explain(const struct job_report *r);
 
-/* Like an acknowledgement by drmq_receipts_settle(), with a result for each receipt unless @results is NULL. */
+/* Like an acknowledgement by drmq_receipts_settle(), with a result for each receipt unless @results is NULL.
+ * Here and below, @runs is NULL or has a report for each receipt. */
 int operation_complete(drmq_client *c,
                        const struct drmq_receipt *receipts,
+                       const struct run_report *runs,
                        const struct job_result *results,
                        size_t n,
                        drmq_operation **ret);
 /* Also stores a step for each receipt, unless it is NULL. A result whose keep_ms is 0 is not stored. */
 int operation_complete_with_steps(drmq_client *c,
                                   const struct drmq_receipt *receipts,
+                                  const struct run_report *runs,
                                   const struct job_result *results,
                                   const char *const *steps,
                                   size_t n,
@@ -56,6 +60,7 @@ uint32_t operation_attempt(const drmq_operation *op, size_t i, bool *ret_has_cra
 /* Like drmq_acknowledge_and_receive(), for a worker that confirms starts. @confirms_from is as in GroupJoinRequest. */
 int operation_receive(drmq_client *c,
                       const struct drmq_receipt *receipts,
+                      const struct run_report *runs,
                       size_t n,
                       const struct drmq_receive_request *q,
                       uint32_t confirms_from,
@@ -64,6 +69,14 @@ int operation_receive(drmq_client *c,
 /* After a receive: how often job @i has been snoozed, and whether a concurrency applies to it. */
 uint32_t operation_snoozes(const drmq_operation *op, size_t i);
 bool operation_is_limited(const drmq_operation *op, size_t i);
+/* After a receive: the id of job @i. */
+struct run_text operation_job_id(const drmq_operation *op, size_t i);
+/* When the first attempt at a leased message was due. */
+int64_t message_due_ms(const drmq_message *m);
+/* Keeps a copy of @report, to send it when @lease is settled. */
+void member_note_run(drmq_member *m,
+                     const struct drmq_lease *lease,
+                     const struct run_report *report);
 /* Whether the client has seen a feature level at which no node ignores the limits of a receive. */
 bool client_has_queue_limits(const drmq_client *c);
 /* After a receive: whether job @i must not run before operation_confirm_start() has succeeded. */
@@ -80,6 +93,7 @@ struct nack {
                 disables_breaker; /* the last two are as in GroupSettleRequest */
         uint64_t delay_usec;
         const char *reason;
+        const struct run_report *runs;
 };
 /* Like drmq_receipts_nack_with_reason(). */
 int operation_nack(drmq_client *c,

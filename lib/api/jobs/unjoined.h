@@ -17,7 +17,11 @@ size_t survey_n_unjoined(const struct drmq_groups_survey *survey, size_t i);
 /* What struct drmq_job has no room for. Zero-initialize it for the first page. */
 struct job_list_extras {
         size_t n_unjoined; /* the unjoined partitions that all pages have passed */
-        uint32_t n_snoozes[DRMQ_JOBS_PAGE_MAX]; /* for each job of the last page */
+        struct job_extra {
+                const char *id, *task; /* valid UTF-8, or NULL */
+                int64_t sent_ms;
+                uint32_t n_snoozes;
+        } jobs[DRMQ_JOBS_PAGE_MAX]; /* for each job of the last page */
 };
 /* Like drmq_jobs_list(). @extras may be NULL. */
 int client_list_jobs(drmq_client *c,

@@ -75,6 +75,7 @@ static int lease_separate(struct lease *l, uint64_t offset) {
                 return -ENOMEM;
         l = group_lease(m->group, offset);
         l->begun_usec = old.begun_usec;
+        l->due_ms = old.due_ms;
         lease_sent(l, offset);
         if (list_is_empty(&m->assigned))
                 list_append(&m->group->groups->assigned, &m->assigned);

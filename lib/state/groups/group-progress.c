@@ -11,7 +11,7 @@
 
 /* These numbers are stored. Records are sorted by kind, and then by offset. */
 enum run_kind {
-        RUN_DONE = 0,
+        RUN_FINISHED = 0,
         RUN_LATE = 1,
         RUN_EARLY = 2,
         RUN_WAITING = 3,
@@ -151,7 +151,7 @@ static void put_group(struct sink *s, struct group *g) {
                 put(s, g->n_resets);
         else if (byte_reader_uleb(&s->reader) > g->n_resets)
                 s->reader.failed = true;
-        put_set(s, RUN_DONE, &g->done, g->first_offset);
+        put_set(s, RUN_FINISHED, &g->done, g->first_offset);
         put_set(s, RUN_LATE, jobs_marks(g, MARK_LATE), 0);
         put_set(s, RUN_EARLY, jobs_marks(g, MARK_EARLY), g->first_offset);
         put_waiting(s, g);
@@ -324,7 +324,7 @@ static int apply_run(struct group *g, const struct run *r, unsigned *n_taken) {
         if (first >= end)
                 return 0;
         switch (r->kind) {
-        case RUN_DONE:
+        case RUN_FINISHED:
                 return group_finish_ready(g, first, end - 1);
         case RUN_EARLY:
                 return release(g, first, end, n_taken) ?: jobs_mark(g, MARK_EARLY, first, end);

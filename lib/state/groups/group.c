@@ -92,6 +92,7 @@ void groups_init(struct groups *gs) {
         delays_init(&gs->delays);
         jobs_init(&gs->jobs);
         job_ids_init(&gs->ids);
+        run_history_init(&gs->history);
         group_pools_init(&gs->pools);
         failures_init(&gs->failures);
 }
@@ -314,6 +315,7 @@ int lease_new(struct member *m,
               uint32_t delivery,
               uint32_t n_failures,
               struct lease *like) {
+        const struct waiting *w = delivery > 1 ? group_waiting(m->group, first) : NULL;
         struct lease *l = new0(struct lease, 1);
 
         if (!l)
@@ -326,6 +328,7 @@ int lease_new(struct member *m,
         l->n_held = n_held;
         l->delivery = delivery;
         l->n_failures = n_failures;
+        l->due_ms = like ? like->due_ms : w ? w->due_ms : 0;
         l->level = priority_of(m->group->partition, last);
         l->recalled_offset = UINT64_MAX;
         list_init(&l->by_deadline);
@@ -644,6 +647,7 @@ void groups_done(struct groups *gs) {
         delays_done(&gs->delays);
         jobs_done(&gs->jobs);
         job_ids_done(&gs->ids);
+        run_history_done(&gs->history);
         group_pools_done(&gs->pools);
         failures_clear(&gs->failures);
         gs->results = mem_free(gs->results);
@@ -786,6 +790,24 @@ static void fate_of(const struct group *g,
         }
 }
 
+/* Stores why the messages of @w return from their lease. Return: 0; -ENOMEM. */
+static int note_attempt(const struct lease *l, const struct waiting *w) {
+        struct group *g = l->member->group;
+
+        if (w->is_snoozed)
+                return snoozes_add(g, w->first, w->last, 1)
+                               ?: run_history_add(l, w->first, w->last, RUN_SNOOZED);
+        if (w->n_failures <= l->n_failures)
+                return 0;
+        if (failures_on_failed(g, w->first, w->last, l->delivery) < 0)
+                return -ENOMEM;
+        return w->is_declined ? 0
+                              : run_history_add(l,
+                                                w->first,
+                                                w->last,
+                                                w->state == WAITING_DYING ? RUN_DEAD : RUN_FAILED);
+}
+
 /* @q->first..@q->last are within @l, @n_held of them held. */
 int lease_settle(struct lease *l, const struct group_settle *q, uint64_t n_held, int64_t time_ms) {
         struct member *m = l->member;
@@ -794,6 +816,8 @@ int lease_settle(struct lease *l, const struct group_settle *q, uint64_t n_held,
         int r;
 
         job_ids_on_settled(l, q->first, q->last, q->outcome);
+        if (q->outcome == OUTCOME_ACK && run_history_add(l, q->first, q->last, RUN_DONE) < 0)
+                return -ENOMEM;
         if (q->outcome == OUTCOME_ACK)
                 expiring_on_ended(&g->partition->policy.expiring, q->first, q->last);
         m->n_leased -= n_held;
@@ -815,12 +839,7 @@ int lease_settle(struct lease *l, const struct group_settle *q, uint64_t n_held,
                 fate_of(g, l, q, time_ms, &w);
                 w.n_held = n_held;
                 g->groups->is_fair |= w.is_snoozed; /* it must return as a retry (fairness.h) */
-                if (w.is_snoozed)
-                        r = snoozes_add(g, q->first, q->last, 1);
-                else
-                        r = w.n_failures > l->n_failures
-                                    ? failures_on_failed(g, q->first, q->last, l->delivery)
-                                    : 0;
+                r = note_attempt(l, &w);
                 if (r >= 0)
                         r = lease_cut(l, q->first, q->last);
                 if (r >= 0)
@@ -1228,6 +1247,7 @@ int lease_hold(struct lease *l, uint64_t offset, int64_t until_ms) {
         _cleanup_(mem_freep) char *progress = TAKE_PTR(l->progress);
         const bool is_progress_logged = l->is_progress_logged, is_started = l->is_started;
         const usec_t begun_usec = l->begun_usec;
+        const int64_t due_ms = l->due_ms;
         struct member *m = l->member, *holder;
         struct group *g = m->group;
 
@@ -1240,6 +1260,7 @@ int lease_hold(struct lease *l, uint64_t offset, int64_t until_ms) {
         l->is_progress_logged = is_progress_logged;
         l->is_started = is_started && holder->confirms_from > 0;
         l->begun_usec = begun_usec;
+        l->due_ms = due_ms;
         m->n_leased--;
         holder->n_leased++;
         list_remove(&holder->vacant);
@@ -1475,6 +1496,7 @@ void groups_begin(struct groups *gs) {
         while (list_pop(&gs->trimmed, struct group, trimmed))
                 ;
         gs->n_results = 0;
+        run_history_begin_entry(gs);
 }
 
 void groups_on_messages(struct groups *gs, struct partition *p) {
@@ -1563,6 +1585,7 @@ void groups_on_partition_gone(struct groups *gs, struct partition *p) {
         (void) delays_trim(&gs->delays, p->id, UINT64_MAX); /* removing all needs no memory */
         (void) jobs_drop(&gs->jobs, p->id, 0, UINT64_MAX);
         job_ids_forget(&gs->ids, p->id);
+        run_history_forget(&gs->history, p->id);
         priorities_free(p);
 }
 

@@ -67,6 +67,7 @@
 #include "state/groups/delays.h"
 #include "state/groups/failures.h"
 #include "state/groups/group-limits.h"
+#include "state/groups/history.h"
 #include "state/groups/job-ids.h"
 #include "state/groups/jobs.h"
 #include "state/groups/offsets.h"
@@ -264,6 +265,7 @@ struct lease {
         struct list by_deadline;
         usec_t deadline_usec;     /* by_deadline is empty: it has none yet */
         usec_t begun_usec;        /* when this replica first saw it; 0: not noted yet */
+        int64_t due_ms;           /* of a retry; 0: unknown */
         uint64_t next_offset;     /* to be sent */
         uint64_t recalled_offset; /* from here on others get it; UINT64_MAX: nothing of it */
         bool is_recalling;        /* that is on its way to the log: it was not refused */
@@ -376,6 +378,7 @@ struct groups {
         struct delays delays;
         struct jobs jobs;
         struct job_ids ids;
+        struct run_history history;
         bool has_priorities; /* since a GROUP_OP_INDEX_PRIORITIES */
         bool is_fair;        /* since a GROUP_OP_FAIR */
         struct list unread;  /* groups that may have messages for the leader to admit */

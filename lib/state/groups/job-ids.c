@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The invariants are those of job-ids.h. */
+#include "state/groups/job-id-texts.h"
 #include "state/groups/job-ids-internal.h"
 
 #include "base/alloc.h"
@@ -113,6 +114,7 @@ static void record_clear(struct job_ids *x, struct job_table *t, struct job_reco
                 mem_free(run);
         }
         (void) job_name_set(x, &r->task, NULL);
+        job_id_text_clear(x, r);
         x->n_records--;
 }
 

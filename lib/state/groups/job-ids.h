@@ -6,7 +6,7 @@
  * is at the job's *first* offset, and has a *run* for each group that has leased it. A retry has a later offset in
  * the same partition, and a record whose run leads back to the first one.
  *
- * An id is stored as 96 bits of a cryptographic hash, so it is not in the message, and is the same for all users.
+ * An id is found by 96 bits of a cryptographic hash. It is not in the message, and is the same for all users.
  *
  *  I1  Until GROUP_OP_JOB_RULES, an id and its sender name at most one record in a partition: the newest. After it,
  *      earlier records keep their ids, and the record of a retry has the id of its job.
@@ -72,6 +72,7 @@ struct job_record {
         struct job_key key; /* the hash is 0 if the job has no id */
         uint64_t sent_ms;   /* 0: unknown */
         const char *task;   /* as it is written in the job's JSON; may be NULL */
+        char *id;           /* state/groups/job-id-texts.h; may be NULL */
         struct job_run *runs;
 };
 
@@ -84,7 +85,7 @@ struct job_milestone {
 struct job_ids {
         struct map tables; /* by partition id; none is empty */
         struct map names;
-        uint64_t n_records, n_runs;
+        uint64_t n_records, n_runs, id_bytes;
         uint64_t n_overtaken;            /* state/groups/replacements.h */
         uint64_t swept_id, swept_offset; /* where the search for records to remove goes on */
         uint64_t crowded_ms;             /* the last time at which I4 may have applied */
@@ -171,6 +172,7 @@ struct job_listing {
         uint64_t end;        /* only those whose offsets are below it */
         uint64_t skipped_ms; /* lowered to the change of each record that is left out for that */
         struct byte_writer *replacements; /* optional: gets the items for replacements_write() */
+        struct byte_writer *id_texts;     /* likewise, for job_id_texts_write() */
         /* Only for another cluster, in which the places of dead letters mean nothing. */
         bool (*shows_group)(const char *group, void *userdata);
         void *userdata;

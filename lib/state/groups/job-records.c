@@ -2,6 +2,7 @@
 /* The records of state/groups/job-ids.h as bytes. Log entries, checkpoints and mirrors use the same form. */
 #include "base/alloc.h"
 #include "base/text/parse.h"
+#include "state/groups/job-id-texts.h"
 #include "state/groups/job-ids-internal.h"
 #include "state/operation.h"
 #include "state/groups/replacements.h"
@@ -168,7 +169,8 @@ void job_records_list(const struct job_ids *x, struct job_listing *l, struct byt
         const struct job_table *t = job_table_find(x, l->partition_id);
         const struct job_record *r = job_record_from(t, l->offset);
 
-        for (unsigned n = 0; r && n < LISTED_RECORDS && w->size < LISTED_BYTES;
+        for (unsigned n = 0; r && n < LISTED_RECORDS &&
+                             w->size + (l->id_texts ? l->id_texts->size : 0) < LISTED_BYTES;
              n++, r = job_record_from(t, r->offset + 1)) {
                 const struct replacement *item =
                         l->replacements ? replacement_at(t, r->offset) : NULL;
@@ -182,6 +184,8 @@ void job_records_list(const struct job_ids *x, struct job_listing *l, struct byt
                         continue;
                 if (last < l->end && item)
                         replacement_encode(l->replacements, item);
+                if (last < l->end && l->id_texts)
+                        job_id_text_encode(l->id_texts, r->offset, run_text_of(r->id));
                 if (last < l->end)
                         write_record(w, r, l);
                 else

@@ -133,7 +133,7 @@ tally_new(struct state *s, const uint64_t *key, struct partition *p, char **grou
         return t;
 }
 
-static struct batch_tally *tally_of(const struct state *s, uint64_t partition_id, uint64_t offset) {
+struct batch_tally *tally_of(const struct state *s, uint64_t partition_id, uint64_t offset) {
         const struct tally_run *run =
                 (void *) map_find_le(&s->steps.runs, KEY(partition_id, offset));
 

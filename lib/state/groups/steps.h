@@ -84,6 +84,8 @@ const struct step_receipt *step_receipt_next_pair(const struct state *s,
                                                   const struct step_receipt *previous);
 
 struct batch_tally *tally_find(const struct state *s, uint64_t source_id, uint64_t step);
+/* Returns the tally that waits for a job, or NULL. */
+struct batch_tally *tally_of(const struct state *s, uint64_t partition_id, uint64_t offset);
 uint64_t tally_n_succeeded(struct batch_tally *t);
 uint64_t tally_n_pending(const struct state *s, struct batch_tally *t, int64_t now_ms);
 /* Whether no job is pending. This is fast if one is. */

@@ -538,6 +538,17 @@ serves_store() { # NODE
         jq -e '.job == "0:1"' <<<"$output"
 }
 
+@test "a directory keeps its history of runs and the texts of its ids" {
+        mkdir "$(drmqd_dir history)"
+        tar -C "$(drmqd_dir history)" -xzf "$golden/history/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir history)/data" | grep 'reports of runs'
+        drmqctl log verify "$(drmqd_dir history)/data"
+        start_drmqd_as history
+        run_timeout drmqctl -b "unix:$(drmqd_dir history)/socket" jobs show jobs 0:0 --json
+        stop_drmqd history
+        jq -e '.id == "invoice-4711"' <<<"$output"
+}
+
 @test "a directory keeps its snoozes and the settings of a queue" {
         local dir
 

@@ -165,6 +165,7 @@ static const struct operation operations[] = {
         { &native, FRAME_STEP_STORE, ROLE_USER, R, R, REQUEST(Step, step), TABLE(settled) },
         { &native, FRAME_STEP_APPEND, ROLE_USER, W, 0, REQUEST(Step, step, .partition_id = ACCESS_PARTITION) },
         { &native, FRAME_BATCH_LIST, ROLE_USER, D, 0, REQUEST(BatchList, batch_list, .partition_id = ACCESS_PARTITION) },
+        { &native, FRAME_RUNS, ROLE_USER, 0, 0, EMPTY },
         { &native, FRAME_STEP_APPROVE, ROLE_ADMIN, 0, 0, REQUEST(StepApprove, step_approve, .partition_id = ACCESS_PARTITION) },
         { &native, FRAME_RESULT_GET, ROLE_USER, R, 0, REQUEST(ResultGet, result_get, .partition_id = ACCESS_PARTITION) },
         { &native, FRAME_GROUP_LEAVE, ROLE_USER, R, R, REQUEST(GroupLeave, group_leave, .group = "g", PARTITION) },

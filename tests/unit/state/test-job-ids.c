@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The records of jobs with ids: their cost, how long they last, and their encoding. */
+#include "state/groups/attempts.h"
 #include "state/groups/job-ids-internal.h"
 
 #include "base/random.h"
@@ -423,4 +424,107 @@ TEST(only_the_last_job_of_an_id_starts_and_never_beside_another) {
                 ASSERT_EQ(w->state->groups.ids.n_overtaken, 0);
                 world_done(w);
         }
+}
+
+/* ---- The history of runs ---- */
+
+static struct world world_with_history(uint64_t max_bytes) {
+        struct world w = world_new(10);
+
+        join(&w, GROUP_WINDOW_MAX);
+        group_write_confirms(&w.body, "g", JOBS, 7, 3);
+        run_history_write_limits(&w.body,
+                                 &(struct history_limits){ max_bytes, 86400000, 1, false });
+        apply_body(&w, ENTRY_GROUP);
+        return w;
+}
+
+/* Job i takes i + 1 milliseconds. */
+static void run_task(struct world *w, const char *task, unsigned n, enum group_outcome outcome) {
+        _cleanup_(byte_writer_done) struct byte_writer reports = {};
+        const uint64_t first = produce(w, JOBS, n);
+        struct run_report last = {};
+
+        for (uint64_t i = 0; i < n; i++)
+                run_report_write(&reports,
+                                 &(struct run_report){ JOBS,
+                                                       1,
+                                                       first + i,
+                                                       1,
+                                                       5,
+                                                       9,
+                                                       (i + 1) * 1000,
+                                                       .task = run_text_of(task) },
+                                 &last);
+        run_history_write_reports(&w->body, reports.data, reports.size);
+        settle(w, outcome, first, first + n - 1);
+}
+
+static uint64_t count_runs(const struct world *w, const char *task, enum run_stream_kind kind) {
+        struct map_node *n = map_find(&w->state->groups.history.series,
+                                      &(struct run_key){ JOBS, "g", run_text_of(task) });
+        uint64_t count = 0;
+
+        if (!n)
+                return 0;
+        LIST_FOREACH(&CONTAINER_OF(n, struct run_series, by_key)->streams[kind].chunks,
+                     c,
+                     struct run_chunk,
+                     link)
+                count += c->sums.n_runs;
+        return count;
+}
+
+TEST(a_flood_of_one_task_displaces_only_its_own_successes_and_age_removes_the_rest) {
+        _cleanup_(world_done) struct world w = world_with_history(64 << 10);
+
+        run_task(&w, "nightly", 3, OUTCOME_ACK);
+        run_task(&w, "flood", 5, OUTCOME_REJECT);
+        for (unsigned i = 0; i < 50; i++) {
+                run_task(&w, "flood", 1000, OUTCOME_ACK);
+                pass_time(&w, 10000);
+                ASSERT_TRUE(w.state->groups.history.n_bytes <= 64 << 10);
+        }
+        ASSERT_EQ(count_runs(&w, "nightly", RUNS_PASSED), 3);
+        ASSERT_EQ(count_runs(&w, "flood", RUNS_FAILED), 5);
+        ASSERT_EQ(count_runs(&w, "flood", RUNS_SHORT_STEPS), 50005);
+        ASSERT_EQ(count_runs(&w, "flood", RUNS_PASSED) + w.state->groups.history.n_dropped, 50000);
+        pass_time(&w, 7200000);
+        ASSERT_EQ(count_runs(&w, "flood", RUNS_SHORT_STEPS), 0);
+        ASSERT_EQ(count_runs(&w, "flood", RUNS_LONG_STEPS), 50005);
+        pass_time(&w, 86400000);
+        ASSERT_EQ(w.state->groups.history.n_bytes, 0);
+}
+
+TEST(many_task_names_stay_within_the_limit_and_a_checkpoint_changes_nothing) {
+        _cleanup_(world_done) struct world a = world_with_history(32 << 10),
+                                           b = world_with_history(32 << 10);
+        _cleanup_(byte_writer_done) struct byte_writer x = {}, y = {};
+
+        for (unsigned i = 0; i < 400; i++) {
+                const char task[] = { (char) ('a' + i % 26), (char) ('a' + i % 7), 0 };
+
+                run_task(&a, task, 1 + i % 50, OUTCOME_ACK);
+                run_task(&b, task, 1 + i % 50, OUTCOME_ACK);
+                pass_time(&a, 0);
+                a.time_ms = b.time_ms += 20000;
+                ASSERT_TRUE(a.state->groups.history.n_bytes <= 32 << 10);
+        }
+        run_history_encode(a.state, &x);
+        run_history_encode(b.state, &y);
+        ASSERT_EQ(x.size, y.size);
+        ASSERT_MEM(x.data, y.data, x.size);
+}
+
+TEST(the_bytes_of_a_record_never_change) {
+        static const uint8_t bytes[] = { 0x80, 0x80, 0xfa, 0x01, 0,    0x3d, 1, 0,
+                                         'm',  0xbc, 0x0f, 0xe8, 0x07, 5,    2 };
+        _cleanup_(world_done) struct world w = world_with_history(1 << 20);
+        const struct run_series *x;
+
+        run_task(&w, "t", 1, OUTCOME_ACK);
+        x = CONTAINER_OF(map_first(&w.state->groups.history.series), struct run_series, by_key);
+        ASSERT_MEM(list_entry(x->streams[RUNS_PASSED].chunks.next, struct run_chunk, link)->data,
+                   bytes,
+                   sizeof(bytes));
 }

@@ -837,6 +837,15 @@ void handle_group_settle(struct request *r) {
         call->has_reason = reports.has_reason;
         settle_reports_disable_breakers(&reports, s, rows, n);
         coordinator_ask(c, &call->ask, settle_on_done);
+        /* The reports must be in the entry of the rows, so they follow the ask, which then skips their results. */
+        run_reports_log(r->broker,
+                        s,
+                        /* w= */ NULL,
+                        rows,
+                        n,
+                        reports.message ? reports.message->runs : NULL,
+                        reports.message ? reports.message->n_runs : 0);
+        coordinator_skip_results(c, &call->ask);
         for (size_t i = 0; i < n; i++) {
                 if (has_orphans && is_orphaned(r, le64_get(rows[i].partition_id))) {
                         call->results[i].error = le32_of(DRMQ_ERROR_UNKNOWN_PARTITION);

@@ -259,11 +259,13 @@ find_id(struct request *r, const struct shard *s, const Drmq__Proto__JobFindRequ
         respond(r, rows, q->n_partition_id);
 }
 
-static int
-visit(_unused_ struct job_call *call, struct job_item *item, const struct record *record) {
+static int visit(struct job_call *call, struct job_item *item, const struct record *record) {
+        const struct run_text task = run_task_of(record->value, record->value_size);
+
         job_terms_parse(record, &item->terms);
         item->row.time_ms = record->timestamp_ms;
-        return 0;
+        call->extra = mem_strndup(task.p ?: "", task.n);
+        return call->extra ? 0 : -ENOMEM;
 }
 
 /* Returns the name of the group to report on: the one that was asked for, or else the one that decides. */
@@ -295,7 +297,10 @@ static void describe(struct job_call *owned) {
         row.offset = offset;
         row.sent_ms = (record ? record->sent_ms : 0)
                               ?: (uint64_t) MAX(call->items->row.time_ms, INT64_C(0));
-        row.task = (char *) (record && record->task ? record->task : "");
+        record = record ? job_record_first(&gs->ids, call->partition_id, record) : NULL;
+        row.task = (char *) (record && record->task ? record->task : call->extra ?: "");
+        if (record && record->id)
+                row.id = (ProtobufCBinaryData){ strlen(record->id), (uint8_t *) record->id };
         if (call->request->conn &&
             filter_shows_group(call->request->conn, group, call->partition_id))
                 row.group = (char *) group;

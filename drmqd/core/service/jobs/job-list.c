@@ -2,6 +2,7 @@
 /* FRAME_JOB_LIST: a page of the jobs of one partition that are in one state. */
 
 #include "base/alloc.h"
+#include "drmqd/core/conn/filter.h"
 #include "drmqd/core/groups/letter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/mirrored.h"
@@ -9,6 +10,7 @@
 #include "drmqd/core/service/jobs/job-call.h"
 #include "proto/table.h"
 #include "state/groups/attempts.h"
+#include "state/groups/job-id-texts.h"
 #include "state/groups/snoozes.h"
 
 static_assert((int) DRMQ__PROTO__JOB_STATE__JOB_READY == (int) JOBS_READY &&
@@ -64,6 +66,7 @@ static int visit(struct job_call *call, struct job_item *item, const struct reco
         row->key = keep(&at, record->key, record->key_size, JOB_PREVIEW_BYTES);
         row->value = keep(&at, record->value, record->value_size, JOB_PREVIEW_BYTES);
         row->text = keep(&at, letter.text, letter.n_text, FAILURE_TEXT_MAX);
+        row->sent_ms = record->timestamp_ms;
         row->key_size = record->key ? (int64_t) record->key_size : -1;
         row->value_size = record->value ? (int64_t) record->value_size : -1;
         item->bytes = slice_of(b, b->data, (size_t) (at - b->data));
@@ -124,8 +127,26 @@ static void name_orphan(const struct job_call *call, struct job_item *item) {
                       item->offset % ORPHANS_PER_PARTITION;
 }
 
+static void name_job(const struct job_call *call, struct job_item *item) {
+        const struct topic *t =
+                state_topic(broker_metadata_state(call->request->broker), call->topic);
+        Drmq__Proto__Job *row = &item->row;
+        const struct job_record *r = t && row->partition < t->n_partitions
+                                             ? job_record_named(&call->shard->state->groups.ids,
+                                                                t->partitions[row->partition]->id,
+                                                                row->offset)
+                                             : NULL;
+        const struct run_text task = run_task_of(row->value.data, row->value.len);
+        struct conn *c = call->request->conn;
+
+        row->task = (ProtobufCBinaryData){ task.n, (uint8_t *) task.p };
+        /* The reader of a dead-letter topic may lack the right to read its queue. */
+        if (r && r->id && c && filter_shows_content(c, t->partitions[0]->id))
+                row->id = (ProtobufCBinaryData){ strlen(r->id), (uint8_t *) r->id };
+}
+
 static void hide_contents(Drmq__Proto__Job *row) {
-        row->key = row->value = row->text = (ProtobufCBinaryData){};
+        row->key = row->value = row->text = row->id = row->task = (ProtobufCBinaryData){};
         row->key_size = row->value_size = -1;
         row->has_status = false;
         row->exit_status = 0;
@@ -148,6 +169,7 @@ static void on_read(struct job_call *owned) {
                 item->row.is_unreadable = item->presence == JOB_UNREADABLE;
                 if (lists_dead(call))
                         name_orphan(call, item);
+                name_job(call, item);
                 if (item->presence != JOB_ABSENT &&
                     (lists_dead(call) || (g && describe(call, g, item))))
                         rows[answer.n_job++] = &item->row;

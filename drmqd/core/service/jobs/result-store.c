@@ -363,12 +363,36 @@ int result_add(struct shard *s,
         return head_add(&s->head, shard_next_ticket(s), m->target, &v, ret->base_offset, time_ms);
 }
 
+/* The reports are optional, so a header that cannot be unpacked is no error. */
+static void log_runs(struct result_store *x, struct byte_writer *w) {
+        const struct slice header = x->request->frame.header;
+        _cleanup_(message_freep) void *m = NULL;
+        const Drmq__Proto__GroupSettleRequest *settle;
+        const Drmq__Proto__StepRequest *step;
+
+        (void) message_unpack_request(x->terms ? &drmq__proto__step_request__descriptor
+                                               : &drmq__proto__group_settle_request__descriptor,
+                                      header,
+                                      &m);
+        settle = m;
+        step = m;
+        if (m)
+                run_reports_log(x->request->broker,
+                                x->shard,
+                                w,
+                                x->rows,
+                                x->n,
+                                x->terms ? step->runs : settle->runs,
+                                x->terms ? step->n_runs : settle->n_runs);
+}
+
 static int fill_proposal(struct result_store *x, struct proposal *p, int64_t time_ms) {
         _cleanup_(byte_writer_done) struct byte_writer operations = {};
         struct shard *s = x->shard;
         const uint64_t ticket = shard_next_ticket(s);
         unsigned n = 0;
 
+        log_runs(x, &operations);
         for (size_t i = 0; i < x->n; i++) {
                 struct stored *item = x->items + i;
 

@@ -286,10 +286,11 @@ answer_records(struct request *r, const struct state *s, const Drmq__Proto__Mirr
         Drmq__Proto__MirrorPartition p = DRMQ__PROTO__MIRROR_PARTITION__INIT, *pointer = &p;
         Drmq__Proto__MirrorRecords records = DRMQ__PROTO__MIRROR_RECORDS__INIT;
         _cleanup_(byte_writer_done) struct byte_writer w = {};
-        _cleanup_(byte_writer_done) struct byte_writer replacements = {};
+        _cleanup_(byte_writer_done) struct byte_writer replacements = {}, ids = {};
         struct reading x = { .request = r, .partition = &p };
         struct job_listing l = {
                 .replacements = &replacements,
+                .id_texts = &ids,
                 .partition_id = p.partition_id = q->partition_id[0],
                 .offset = q->records->offset,
                 .since_ms = q->records->since_ms,
@@ -306,7 +307,8 @@ answer_records(struct request *r, const struct state *s, const Drmq__Proto__Mirr
         records.data = (ProtobufCBinaryData){ .data = w.data, .len = w.size };
         records.replacements =
                 (ProtobufCBinaryData){ .data = replacements.data, .len = replacements.size };
-        w.failed |= replacements.failed;
+        records.id_texts = (ProtobufCBinaryData){ ids.size, ids.data };
+        w.failed |= replacements.failed || ids.failed;
         p.records = &records;
         response.partition = &pointer;
         response.n_partition = 1;

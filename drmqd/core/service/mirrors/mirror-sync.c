@@ -10,6 +10,7 @@
 #include "drmqd/core/service/service.h"
 #include "proto/table.h"
 #include "state/groups/group-progress.h"
+#include "state/groups/job-id-texts.h"
 #include "state/groups/snoozes.h"
 #include "state/groups/jobs-moved.h"
 #include "state/groups/starts.h"
@@ -319,6 +320,9 @@ sync_records(struct sync *x, struct byte_writer *w, const Drmq__Proto__MirrorPar
                 return;
         job_write_rules(w, &s->groups.ids, level);
         job_write_records(w, m->partition_id, m->records->data.data, m->records->data.len);
+        if (level >= FEATURE_LEVEL_HISTORY)
+                job_id_texts_write(
+                        w, m->partition_id, m->records->id_texts.data, m->records->id_texts.len);
         if (level >= FEATURE_LEVEL_REPLACE &&
             replacements_are_valid(m->records->replacements.data, m->records->replacements.len))
                 replacements_write(w,

@@ -105,3 +105,16 @@ void handle_batch_list(struct request *r) {
                          &answer);
         request_answer(r, &answer, NULL, 0, NULL, 0);
 }
+
+const char *batch_of_job(const struct shard *s, uint64_t partition_id, uint64_t offset) {
+        const struct batch_tally *t = s->steps ? tally_of(s->state, partition_id, offset) : NULL;
+
+        for (int i = 0; t && i < 2; i++) {
+                const struct step_key key = { t->by_step.key[0], i == 0, t->by_step.key[1] };
+                const struct map_node *n = map_find(&s->steps->steps, &key);
+
+                if (n)
+                        return CONTAINER_OF(n, struct step, by_key)->id;
+        }
+        return NULL;
+}

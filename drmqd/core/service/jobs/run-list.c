@@ -1,0 +1,373 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* FRAME_RUNS: the records and statistics of a shard's history (state/groups/history.h), and the search for an id. */
+
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "drmqd/core/conn/principal.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/job-find.h"
+#include "drmqd/core/service/service.h"
+#include "state/groups/job-id-texts.h"
+#include "state/groups/job-ids-internal.h"
+
+/* The newest ones are reported. They cover the highest history.max_age. */
+#define STEPS_MAX 1500u
+
+struct hit {
+        struct run_record record;
+        struct run_key key;
+        const struct topic_partition *partition;
+        uint64_t rank; /* the lowest ones are returned */
+};
+
+struct query {
+        const Drmq__Proto__RunsRequest *q;
+        const struct state *metadata, *state;
+        struct grants grants;
+        struct run_text id;
+        uint64_t now_ms, since_ms, until_ms;
+        Drmq__Proto__RunsResponse response;
+
+        struct hit hits[2 * RUNS_PAGE_MAX];
+        size_t n_hits;
+        uint64_t worst_rank; /* that can still be among those that are returned */
+        Drmq__Proto__Run rows[RUNS_PAGE_MAX], *pointers[RUNS_PAGE_MAX];
+        uint32_t partitions[PARTITIONS_PER_TOPIC_MAX];
+        struct run_sums steps[STEPS_MAX]; /* the newest first */
+};
+
+static struct run_text text_of_bytes(ProtobufCBinaryData b) {
+        return (struct run_text){ b.data, b.len };
+}
+
+static ProtobufCBinaryData bytes_of_text(struct run_text t) {
+        return (ProtobufCBinaryData){ t.n, (uint8_t *) t.p };
+}
+
+/* Returns the partition if the request asks for these runs and the client may read them. @key->group may be empty. */
+static const struct topic_partition *select_key(const struct query *x, const struct run_key *key) {
+        const struct topic_partition *tp = state_topic_partition(x->metadata, key->partition_id);
+        const Drmq__Proto__RunsRequest *q = x->q;
+
+        if (!tp || (q->topic[0] && !streq(q->topic, tp->topic->name)) ||
+            (q->group[0] && !streq(q->group, key->group)) ||
+            (q->task.len > 0 && run_text_compare(text_of_bytes(q->task), key->task) != 0) ||
+            !(grants_rights(&x->grants, RESOURCE_TOPIC, tp->topic->name) & RIGHT_READ))
+                return NULL;
+        return !key->group[0] || grants_group_rights(&x->grants, key->group, tp->topic->name) &
+                                         RIGHT_READ
+                       ? tp
+                       : NULL;
+}
+
+/* Returns the stamp after which the client wants the runs of a partition. */
+static uint64_t stamp_after(const struct query *x, const struct topic_partition *tp) {
+        return tp->number < x->q->n_after ? x->q->after[tp->number] : 0;
+}
+
+static void note_loss(struct query *x, uint64_t stamp, uint64_t after) {
+        if (stamp > after && stamp >> STAMP_BITS >= x->since_ms)
+                x->response.is_incomplete = true;
+}
+
+/* ---- Records ---- */
+
+static int hit_compare(const void *a, const void *b) {
+        const struct hit *x = a, *y = b;
+
+        return CMP(x->rank, y->rank) ?: CMP(x->key.partition_id, y->key.partition_id);
+}
+
+static void keep_best(struct query *x) {
+        qsort(x->hits, x->n_hits, sizeof(*x->hits), hit_compare);
+        if (x->n_hits <= x->q->limit)
+                return;
+        x->n_hits = x->q->limit;
+        x->worst_rank = x->hits[x->n_hits - 1].rank;
+        x->response.has_more = true;
+}
+
+static void add_hit(struct query *x, struct hit *hit) {
+        hit->rank = x->q->n_after > 0 ? hit->record.stamp : ~hit->record.stamp;
+        if (hit->rank > x->worst_rank)
+                return;
+        x->hits[x->n_hits++] = *hit;
+        if (x->n_hits == 2 * (size_t) x->q->limit)
+                keep_best(x);
+}
+
+/* @job: the first offset of the job that is wanted from this partition, or UINT64_MAX. @before: a stamp. */
+static void search_chunk(struct query *x,
+                         const struct run_chunk *c,
+                         struct hit *hit,
+                         uint64_t job,
+                         uint64_t before) {
+        const Drmq__Proto__RunsRequest *q = x->q;
+        const uint64_t after = stamp_after(x, hit->partition), ends = q->outcomes ?: UINT32_MAX;
+        const bool wants_all = !q->has_job && x->id.n == 0;
+        struct run_record *r = &hit->record;
+        struct byte_reader b;
+
+        if (c->last_stamp <= after || c->first_stamp >= before || c->max_ms < x->since_ms ||
+            c->min_ms > x->until_ms || !(c->ends & ends) ||
+            c->sums.max_usec < q->min_duration_usec ||
+            !(wants_all || run_chunk_has_offset(c, job) || run_chunk_has_id(c, x->id)))
+                return;
+        byte_reader_init(&b, c->data, c->size);
+        while (run_chunk_next(c, &b, r))
+                if (r->stamp > after && r->stamp < before && r->ended_ms >= x->since_ms &&
+                    r->ended_ms <= x->until_ms && ends >> r->end & 1 &&
+                    r->duration_usec >= q->min_duration_usec &&
+                    (wants_all || r->first_offset == job || r->offset == job ||
+                     (x->id.n > 0 && run_text_compare(r->id, x->id) == 0)))
+                        add_hit(x, hit);
+}
+
+static void search_stream(struct query *x, const struct run_stream *t, struct hit hit) {
+        const Drmq__Proto__RunsRequest *q = x->q;
+        const uint64_t job =
+                q->has_job && q->partition == hit.partition->number
+                        ? job_first_offset(
+                                  &x->state->groups, hit.key.partition_id, q->offset, hit.key.group)
+                        : UINT64_MAX;
+        /* Two shards can have the same stamp. */
+        const uint64_t before = q->before > 0
+                                        ? q->before + (hit.partition->number < q->before_partition)
+                                        : UINT64_MAX;
+        const bool is_forward = q->n_after > 0;
+
+        note_loss(x, t->lost_stamp, stamp_after(x, hit.partition));
+        for (const struct list *i = &t->chunks;
+             (i = is_forward ? i->next : i->prev) != &t->chunks;) {
+                const struct run_chunk *c = list_entry(i, struct run_chunk, link);
+
+                if ((is_forward ? c->first_stamp : ~c->last_stamp) > x->worst_rank)
+                        break;
+                search_chunk(x, c, &hit, job, before);
+        }
+}
+
+/* Adds the job that has the id, whether or not it has run. Such jobs come before all runs. */
+static void search_job(struct query *x, uint64_t partition_id, const struct job_key *key) {
+        const struct job_ids *ids = &x->state->groups.ids;
+        const struct job_record *r =
+                job_record_find(ids, partition_id, key, /* any_sender= */ true);
+        struct hit hit = { .record.stamp = UINT64_MAX };
+
+        if (!r)
+                return;
+        hit.record.offset = r->offset;
+        r = job_record_first(ids, partition_id, r);
+        hit.record.first_offset = r->offset;
+        hit.record.id = r->id ? run_text_of(r->id) : x->id;
+        hit.key = (struct run_key){ partition_id, "", run_text_of(r->task) };
+        hit.partition = select_key(x, &hit.key);
+        if (hit.partition)
+                add_hit(x, &hit);
+}
+
+static void search_jobs(struct query *x) {
+        struct job_key key = job_key_of("", x->id.p, x->id.n);
+        char id[2 * RUN_TEXT_MAX + 1];
+
+        MAP_FOREACH(&x->state->groups.ids.tables, n)
+                search_job(x, CONTAINER_OF(n, struct job_table, by_id)->partition_id, &key);
+        /* The job libraries can put the name of the task before an id. */
+        MAP_FOREACH(&x->state->groups.history.series, n) {
+                const struct run_key *k = &CONTAINER_OF(n, struct run_series, by_key)->key;
+
+                memcpy(id, k->task.p, k->task.n);
+                id[k->task.n] = ':';
+                memcpy(id + k->task.n + 1, x->id.p, x->id.n);
+                key = job_key_of("", id, k->task.n + 1 + x->id.n);
+                search_job(x, k->partition_id, &key);
+        }
+}
+
+static void fill_rows(struct query *x) {
+        keep_best(x);
+        for (size_t i = 0; i < x->n_hits; i++) {
+                const struct hit *hit = x->hits + i;
+                const struct run_record *r = &hit->record;
+                Drmq__Proto__Run *row = x->pointers[i] = x->rows + i;
+
+                drmq__proto__run__init(row);
+                row->topic = hit->partition->topic->name;
+                row->partition = hit->partition->number;
+                row->group = (char *) hit->key.group;
+                row->task = bytes_of_text(hit->key.task);
+                row->stamp = r->stamp;
+                row->offset = r->offset;
+                row->first_offset = r->first_offset;
+                row->attempt = r->attempt;
+                row->outcome = r->end;
+                row->due_ms = r->due_ms;
+                row->started_ms = r->started_ms;
+                row->ended_ms = r->ended_ms;
+                row->duration_usec = r->duration_usec;
+                row->status = r->status;
+                row->id = bytes_of_text(r->id);
+                row->worker = bytes_of_text(r->worker);
+                row->origin = bytes_of_text(r->origin);
+                row->text = bytes_of_text(r->error);
+        }
+        x->response.run = x->pointers;
+        x->response.n_run = x->n_hits;
+        x->response.stamp = x->q->n_after > 0 && x->response.has_more
+                                    ? x->worst_rank
+                                    : x->state->groups.history.stamp;
+}
+
+/* ---- Statistics ---- */
+
+/* A record can be a little ahead of this node's clock. */
+static uint64_t newest_step(const struct query *x) {
+        return x->now_ms / x->q->step_ms + 1;
+}
+
+static void write_task(struct query *x,
+                       const struct run_series *series,
+                       const char *topic,
+                       struct byte_writer *w) {
+        const uint64_t step_ms = x->q->step_ms;
+        const struct run_stream *t =
+                series->streams +
+                (step_ms == RUN_SHORT_STEP_MS ? RUNS_SHORT_STEPS : RUNS_LONG_STEPS);
+        uint64_t counts[RUN_BUCKETS] = {};
+        struct run_sums sums = {};
+
+        note_loss(x, t->lost_stamp, 0);
+        LIST_FOREACH(&t->chunks, c, struct run_chunk, link) {
+                const uint64_t age = newest_step(x) - c->min_ms / step_ms;
+
+                if (c->last_stamp >> STAMP_BITS < x->since_ms ||
+                    c->min_ms + step_ms <= x->since_ms || c->min_ms > x->until_ms ||
+                    age >= STEPS_MAX)
+                        continue;
+                run_sums_add(&sums, &c->sums);
+                run_sums_add(x->steps + age, &c->sums);
+                run_chunk_add_counts(c, counts);
+        }
+        if (sums.n_runs == 0)
+                return;
+        byte_writer_string(w, topic);
+        byte_writer_string(w, series->key.group);
+        byte_writer_blob(w, series->key.task.p, series->key.task.n);
+        run_sums_write(w, &sums);
+        for (unsigned i = 0; i < RUN_BUCKETS; i++)
+                if (counts[i] > 0) {
+                        byte_writer_uleb(w, counts[i]);
+                        byte_writer_u8(w, (uint8_t) i);
+                }
+        byte_writer_uleb(w, 0);
+}
+
+static void write_steps(const struct query *x, struct byte_writer *w) {
+        for (size_t i = 0; i < STEPS_MAX; i++)
+                if (x->steps[i].n_runs > 0) {
+                        byte_writer_uleb(w, (newest_step(x) - i) * x->q->step_ms);
+                        run_sums_write(w, x->steps + i);
+                }
+}
+
+/* ---- The request ---- */
+
+static void respond(struct request *r, struct query *x) {
+        _cleanup_(byte_writer_done) struct byte_writer tasks = {}, steps = {};
+        const uint32_t ends = x->q->outcomes ?: UINT32_MAX;
+
+        MAP_FOREACH(&x->state->groups.history.series, n) {
+                const struct run_series *series = CONTAINER_OF(n, struct run_series, by_key);
+                const struct hit hit = { .key = series->key,
+                                         .partition = select_key(x, &series->key) };
+
+                if (hit.partition && x->q->step_ms > 0)
+                        write_task(x, series, hit.partition->topic->name, &tasks);
+                if (!hit.partition || x->q->step_ms > 0)
+                        continue;
+                if (ends & ~RUN_FAILURES)
+                        search_stream(x, series->streams + RUNS_PASSED, hit);
+                if (ends & RUN_FAILURES)
+                        search_stream(x, series->streams + RUNS_FAILED, hit);
+        }
+        if (x->q->with_jobs && x->id.n > 0)
+                search_jobs(x);
+        if (x->q->step_ms > 0)
+                write_steps(x, &steps);
+        fill_rows(x);
+        x->response.tasks = (ProtobufCBinaryData){ tasks.size, tasks.data };
+        x->response.steps = (ProtobufCBinaryData){ steps.size, steps.data };
+        if (tasks.failed || steps.failed)
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+        else
+                request_answer(r, &x->response, NULL, 0, NULL, 0);
+}
+
+/* Returns NULL if the request has failed or is deferred. */
+static struct shard *admit(struct request *r, const Drmq__Proto__RunsRequest *q) {
+        const struct state *metadata = broker_metadata_state(r->broker);
+        struct shard *s = broker_find_shard(r->broker, q->shard);
+        const enum drmq_error error = s ? broker_refusal(r->broker, s) : DRMQ_ERROR_NOT_LEADER;
+        const bool is_old = metadata->cluster.feature_level < FEATURE_LEVEL_HISTORY;
+
+        if ((is_old || (q->topic[0] && !state_topic(metadata, q->topic))) &&
+            request_await_metadata(r, handle_runs))
+                return NULL;
+        if (!r->conn)
+                request_drop(r);
+        else if (q->limit == 0 || q->limit > RUNS_PAGE_MAX || q->id.len > RUN_TEXT_MAX ||
+                 q->shard > SHARD_NUMBER_MAX ||
+                 (q->step_ms != 0 && q->step_ms != RUN_SHORT_STEP_MS &&
+                  q->step_ms != RUN_LONG_STEP_MS))
+                request_fail(r, DRMQ_ERROR_MALFORMED, "The request for the history is malformed");
+        else if (is_old)
+                request_fail(r, DRMQ_ERROR_UNKNOWN_TYPE, HISTORY_LEVEL_ERROR);
+        else if (error != DRMQ_ERROR_NONE)
+                request_fail_of(r, q->shard, error, "%s", drmq_error_text(error));
+        else if (!request_await(r, AWAITED_SHARDS, &q->shard, 1, handle_runs))
+                return s;
+        return NULL;
+}
+
+void handle_runs(struct request *r) {
+        _cleanup_(message_freep) Drmq__Proto__RunsRequest *q = NULL;
+        _cleanup_(mem_freep) struct query *x = NULL;
+        const struct topic *t;
+        struct shard *s;
+
+        if (!request_unpack(r, &drmq__proto__runs_request__descriptor, (void **) &q))
+                return;
+        s = admit(r, q);
+        if (!s)
+                return;
+        x = new0(struct query, 1);
+        if (!x) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+        x->q = q;
+        x->metadata = broker_metadata_state(r->broker);
+        x->state = s->state;
+        x->grants = conn_grants(r->conn);
+        x->id = text_of_bytes(q->id);
+        x->now_ms = (uint64_t) shard_now_ms(s);
+        x->since_ms = MAX(q->since_ms, x->now_ms - MIN(x->now_ms, r->broker->history_age_ms));
+        x->until_ms = q->until_ms ?: UINT64_MAX;
+        x->worst_rank = UINT64_MAX;
+        drmq__proto__runs_response__init(&x->response);
+        x->response.is_off = r->broker->history_bytes == 0;
+        x->response.partition = x->partitions;
+
+        t = state_topic(x->metadata, q->topic);
+        if (!t)
+                note_loss(x, s->state->groups.history.lost_stamp, 0);
+        for (uint32_t i = 0; t && i < t->n_partitions; i++)
+                if (broker_shard_of(r->broker, t->partitions[i]) == s->number) {
+                        x->partitions[x->response.n_partition++] = i;
+                        note_loss(x,
+                                  s->state->groups.history.lost_stamp,
+                                  stamp_after(x, t->partitions[i]));
+                }
+        respond(r, x);
+}
