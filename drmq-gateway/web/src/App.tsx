@@ -5,32 +5,49 @@ import { Empty } from "./components/Empty";
 import { OpenAccessBanner } from "./components/OpenAccessBanner";
 import { QuorumBanner } from "./components/QuorumBanner";
 import { ReadOnlyBanner } from "./components/ReadOnlyBanner";
+import { Redirect } from "./components/Redirect";
 import { PAGES, Sidebar } from "./components/Sidebar";
 import { useRoute } from "./hooks";
+import { movedLink } from "./jobs/links";
 import { AccessPage } from "./pages/AccessPage";
+import { BatchPage } from "./pages/BatchPage";
 import { ClusterPage } from "./pages/ClusterPage";
 import { ColdPage } from "./pages/ColdPage";
 import { GroupPage } from "./pages/GroupPage";
 import { GroupsPage } from "./pages/GroupsPage";
+import { JobPage } from "./pages/JobPage";
+import { JobsPage } from "./pages/JobsPage";
 import { LoginPage } from "./pages/LoginPage";
 import { MirrorsPage } from "./pages/MirrorsPage";
 import { OverviewPage } from "./pages/OverviewPage";
 import { SchedulesPage } from "./pages/SchedulesPage";
+import { TaskPage } from "./pages/TaskPage";
 import { TopicPage } from "./pages/TopicPage";
 import { TopicsPage } from "./pages/TopicsPage";
 import { TransactionsPage } from "./pages/TransactionsPage";
 import { useSession } from "./session";
 
-function pageFor(page: string, name: string | undefined, tab: string | undefined) {
+function jobsPageFor(view: string | undefined, topic: string | undefined, item: string | undefined) {
+  if (view === "job" && topic && item) return <JobPage key={`${topic}/${item}`} topic={topic} name={item} />;
+  if (view === "batch" && topic && item) return <BatchPage key={`${topic}/${item}`} topic={topic} batch={item} />;
+  return view === "task" ? <TaskPage /> : <JobsPage tab={view} />;
+}
+
+function pageFor(page: string, name: string | undefined, tab: string | undefined, item: string | undefined) {
+  const moved = movedLink(page, name, tab);
+
+  if (moved) return <Redirect to={moved} />;
   switch (page) {
     case "":
       return <OverviewPage />;
+    case "jobs":
+      return jobsPageFor(name, tab, item);
     case "cluster":
       return <ClusterPage />;
     case "topics":
       return name ? <TopicPage key={name} name={name} tab={tab} /> : <TopicsPage />;
     case "groups":
-      return name ? <GroupPage key={name} name={name} tab={tab} /> : <GroupsPage />;
+      return name ? <GroupPage key={name} name={name} /> : <GroupsPage />;
     case "schedules":
       return <SchedulesPage />;
     case "transactions":
@@ -66,18 +83,18 @@ function useShortcuts() {
 }
 
 export function App() {
-  const [page = "", name, tab] = useRoute();
+  const [page = "", name, tab, item] = useRoute();
   const { session, needsLogin, lacksQuorum } = useSession();
   const main = useRef<HTMLElement>(null);
   const isFirstPage = useRef(true);
 
   useShortcuts();
   useEffect(() => {
-    document.title = [name, PAGES.find((p) => p.path === page)?.title, "DRMQ"].filter(Boolean).join(" · ");
+    document.title = [item ?? name, PAGES.find((p) => p.path === page)?.title, "DRMQ"].filter(Boolean).join(" · ");
     if (!isFirstPage.current) main.current?.focus();
     isFirstPage.current = false;
     scrollTo(0, 0);
-  }, [page, name]);
+  }, [page, name, item]);
 
   if (needsLogin || (lacksQuorum && !session) || page === "login") return <LoginPage />;
   return (
@@ -91,7 +108,7 @@ export function App() {
         <OpenAccessBanner />
         <ReadOnlyBanner />
         {page !== "" && page !== "cluster" && <QuorumBanner />}
-        {pageFor(page, name, tab)}
+        {pageFor(page, name, tab, item)}
       </main>
     </div>
   );

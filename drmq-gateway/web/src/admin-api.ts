@@ -1,41 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// The routes for jobs, schedules, users and other administration. /openapi.json describes them.
-import { groupPath, queuePath, request, topicPath } from "./api";
+// The routes for schedules, users and other administration. /openapi.json describes them.
+import { groupPath, queuePath, request } from "./api";
 import type { Requests, Responses, Schemas } from "./openapi";
 
 const list =
   <T>(path: string, field: string) =>
   async (signal: AbortSignal) =>
     (await request<Record<string, T[] | undefined>>("GET", path, { signal }))[field] ?? [];
-
-// ---- Jobs ----
-
-export type JobState = Job["state"];
-export type Job = Schemas["Job"];
-
-export function listJobs(group: string, topic: string, state: JobState, cursor: string | undefined, signal: AbortSignal, limit = 25) {
-  const query = new URLSearchParams({ state, limit: String(limit), ...(cursor && { cursor }) });
-  return request<Responses["listJobs"]>("GET", `${queuePath(group, topic)}/jobs?${query}`, { signal });
-}
-
-/** `job` is an id or a position. */
-export function findJob(topic: string, job: string, signal: AbortSignal) {
-  const query = new URLSearchParams({ job });
-  return request<Responses["findJob"]>("GET", `${topicPath(topic)}/jobs/find?${query}`, { signal });
-}
-
-export type JobAction = "jobs/run" | "jobs/cancel" | "dead-letters/retry" | "dead-letters/delete";
-
-/** Returns what became of the job. Throws if nothing did. */
-export async function changeJob(group: string, topic: string, action: JobAction, job: string): Promise<string> {
-  const path = `${action === "jobs/cancel" ? topicPath(topic) : queuePath(group, topic)}/${action}`;
-  const { results } = await request<Responses["runJobs"]>("POST", path, { body: { jobs: [job] } });
-  const own = results.find((r) => r.group === group) ?? results[0];
-  if (!own?.ok) throw new Error(`Job ${job} was not changed: ${own?.explanation ?? own?.result ?? "it is gone"}.`);
-  return `Job ${job}: ${own.new_job ? `queued again as ${own.new_job}` : (own.explanation ?? own.result)}.`;
-}
-
-export const listBatches = (topic: string, signal: AbortSignal) => request<Responses["listBatches"]>("GET", `${topicPath(topic)}/batches`, { signal });
 
 // ---- Schedules ----
 

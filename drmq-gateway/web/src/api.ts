@@ -11,6 +11,8 @@ export class LoginError extends Error {}
 /** No node can check a login, because the cluster has no quorum. */
 export class QuorumError extends Error {}
 
+export class NotFoundError extends Error {}
+
 /** Receives a "denied" event for each such response, except those of the session's own routes. */
 export const logins = new EventTarget();
 
@@ -30,10 +32,14 @@ export async function request<T>(method: string, path: string, options: { body?:
   const problem = (await response.json().catch(() => ({}))) as Partial<Schemas["Problem"]>;
   const text = problem.detail ?? `The gateway responded with status ${response.status}.`;
   if (problem.no_quorum) throw new QuorumError(text);
+  if (response.status === 404) throw new NotFoundError(text);
   if (response.status !== 401) throw new Error(text);
   if (path !== "session" && path !== "oidc") logins.dispatchEvent(new Event("denied"));
   throw new LoginError(text);
 }
+
+/** URLSearchParams would write a space as "+". */
+export const queryString = (query: object) => Object.entries(query).flatMap(([name, value]) => (value === undefined ? [] : `${name}=${encodeURIComponent(String(value))}`)).join("&");
 
 export const topicPath = (topic: string) => `topics/${encodeURIComponent(topic)}`;
 export const groupPath = (group: string) => `consumer-groups/${encodeURIComponent(group)}`;
@@ -101,9 +107,7 @@ export interface MessageQuery extends MessageFilter {
 export type MessagePage = Responses["browseMessages"];
 
 export function getMessages(topic: string, query: MessageQuery, signal?: AbortSignal) {
-  // URLSearchParams would write a space as "+".
-  const pairs = Object.entries(query).flatMap(([name, value]) => (value === undefined ? [] : `${name}=${encodeURIComponent(String(value))}`));
-  return request<MessagePage>("GET", `${topicPath(topic)}/messages?${pairs.join("&")}`, { signal });
+  return request<MessagePage>("GET", `${topicPath(topic)}/messages?${queryString(query)}`, { signal });
 }
 
 // ---- The last hour ----
@@ -155,11 +159,6 @@ export const setPaused = (group: string, topic: string, paused: boolean) => requ
 
 export function explain(group: string, { topic, partition, offset }: Place, signal: AbortSignal) {
   return request<Explanation>("GET", `${queuePath(group, topic)}/partitions/${partition}/messages/${offset}`, { signal });
-}
-
-export function listDeadLetters(group: string, topic: string, cursor: string | undefined, signal: AbortSignal) {
-  const path = `${queuePath(group, topic)}/dead-letters?${new URLSearchParams({ limit: "50", ...(cursor && { cursor }) })}`;
-  return request<Responses["listDeadLetters"]>("GET", path, { signal });
 }
 
 export type DeadLetterSummary = Responses["summarizeDeadLetters"];

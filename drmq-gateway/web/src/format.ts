@@ -37,6 +37,9 @@ export const duration = known((ms) => {
   return pair(seconds / 86400, "d", (seconds % 86400) / 3600, "h");
 });
 
+/** The time that a run took or waited, from microseconds to days. */
+export const elapsed = known((ms) => (ms < 60_000 ? latency(ms) : duration(ms)));
+
 const two = (value: number) => String(value).padStart(2, "0");
 
 export function clock(ms: number): string {

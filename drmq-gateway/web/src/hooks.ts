@@ -18,19 +18,18 @@ export function useRoute(): string[] {
   }
 }
 
-const parameters = () => new URLSearchParams(location.hash.split("?")[1]);
+export const parameters = () => new URLSearchParams(location.hash.split("?")[1]);
 
 /** State that is kept in the address, so that Back, a reload and a link restore it. "" stands for no value. */
 export function useParameter(name: string): [string, (value: string) => void] {
-  const [value, setValue] = useState(() => parameters().get(name) ?? "");
+  const value = useSyncExternalStore(onHashChange, () => parameters().get(name) ?? "");
 
-  useEffect(() => onHashChange(() => setValue(parameters().get(name) ?? "")), [name]);
   function change(next: string) {
     const all = parameters();
     if (next) all.set(name, next);
     else all.delete(name);
-    setValue(next);
     history.replaceState(null, "", [location.hash.split("?")[0] || "#/", String(all)].filter(Boolean).join("?"));
+    dispatchEvent(new Event("hashchange"));
   }
   return [value, change];
 }
@@ -45,10 +44,10 @@ export interface Polled<T> {
 
 /**
  * Calls `load`, and again `intervalMs` after each result while the tab is visible. `load` must be memoized:
- * a new function starts over. The last result is kept after a failure.
+ * a new function starts over. The last result is kept after a failure and, unless `dropsOldResult` is set, until a new function has one.
  */
-export function usePoll<T>(load: (signal: AbortSignal) => Promise<T>, intervalMs: number): Polled<T> {
-  const [state, setState] = useState<{ data?: T; error?: string }>({});
+export function usePoll<T>(load: (signal: AbortSignal) => Promise<T>, intervalMs: number, dropsOldResult = false): Polled<T> {
+  const [state, setState] = useState<{ data?: T; error?: string; load?: unknown }>({});
   const [round, setRound] = useState(0);
 
   useEffect(() => {
@@ -58,10 +57,10 @@ export function usePoll<T>(load: (signal: AbortSignal) => Promise<T>, intervalMs
       try {
         if (isFirst || !document.hidden) {
           const data = await load(abort.signal);
-          if (!abort.signal.aborted) setState({ data });
+          if (!abort.signal.aborted) setState({ data, load });
         }
       } catch (error) {
-        if (!abort.signal.aborted) setState(({ data }) => ({ data, error: errorText(error) }));
+        if (!abort.signal.aborted) setState((old) => ({ data: dropsOldResult && old.load !== load ? undefined : old.data, error: errorText(error), load }));
       }
       if (!abort.signal.aborted && intervalMs < Infinity) timer = setTimeout(() => void poll(false), intervalMs);
     }
@@ -70,9 +69,17 @@ export function usePoll<T>(load: (signal: AbortSignal) => Promise<T>, intervalMs
       abort.abort();
       clearTimeout(timer);
     };
-  }, [load, intervalMs, round]);
+  }, [load, intervalMs, dropsOldResult, round]);
 
-  return { data: state.data, error: state.error, reload: useCallback(() => setRound((n) => n + 1), []) };
+  const current = dropsOldResult && state.load !== load ? undefined : state;
+  return { data: current?.data, error: current?.error, reload: useCallback(() => setRound((n) => n + 1), []) };
+}
+
+/** Polls `load(query)`, and never returns the result of another query. Queries are compared as JSON. Without one, it loads nothing. */
+export function useQuery<Q, T>(load: (query: Q, signal: AbortSignal) => Promise<T>, query: NoInfer<Q> | undefined, intervalMs: number): Polled<T | undefined> {
+  const json = query === undefined ? undefined : JSON.stringify(query);
+  const loadQuery = useCallback(async (signal: AbortSignal) => (json === undefined ? undefined : load(JSON.parse(json), signal)), [load, json]);
+  return usePoll(loadQuery, intervalMs, true);
 }
 
 /** Measures an element whenever its size changes. */

@@ -9,6 +9,7 @@ import "./styles/controls.css";
 import "./styles/tables.css";
 import "./styles/entries.css";
 import "./styles/graphics.css";
+import "./styles/jobs.css";
 
 document.documentElement.dataset.theme = initialTheme();
 const root = document.getElementById("root");

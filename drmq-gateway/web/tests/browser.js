@@ -51,6 +51,8 @@ export async function letTimePassUntil(time, reason) {
 export const shows = (locator, pattern) => eventually(async () => assert.match(await locator.innerText(), pattern));
 export const region = (page, name) => page.getByRole("region", { name, exact: true });
 export const button = (parent, name) => parent.getByRole("button", { name, exact: true });
+export const link = (parent, name) => parent.getByRole("link", { name, exact: true });
+export const go = (page, hash) => page.goto(`${process.env.url}/#/${hash}`);
 
 export const entry = (page, name) => page.getByRole("listitem", { name, exact: true });
 

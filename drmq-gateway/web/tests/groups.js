@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // A work queue with a leased message, a dead letter and a waiting message.
 import assert from "node:assert/strict";
-import { background, button, eventually, fitsPhone, region, scenario, shell, shows } from "./browser.js";
+import { background, button, eventually, fitsPhone, link, region, scenario, shell, shows } from "./browser.js";
 
 async function post(action, body) {
   const response = await fetch(`${process.env.url}/consumer-groups/workers/topics/jobs/${action}`, { method: "POST", body: JSON.stringify(body) });
@@ -14,7 +14,7 @@ const isPaused = async () => /"paused": ?true/.test(await shell("drmqctl groups 
 
 await scenario("groups", async (page) => {
   const dialog = page.getByRole("dialog");
-  const [attention, letters] = [region(page, "Needs attention"), region(page, "Dead letters")];
+  const [attention, letters] = [region(page, "Needs attention"), region(page, "Jobs")];
   const why = region(page, "Why is this message here?");
 
   await shows(page.getByRole("main"), /No consumer groups yet/);
@@ -60,19 +60,17 @@ await scenario("groups", async (page) => {
   // Of the group's topics, the page opens one that has dead letters.
   await shell("drmqctl topics create another; drmq-recv another -g workers -e");
   await page.goto(`${process.env.url}/#/groups/workers/dead-letters`);
-  await shows(letters, /1 waiting/);
+  await shows(letters, /Dead 1.*poison/s);
   await page.goBack();
 
   await attention.getByRole("link", { name: /dead letter/ }).click();
-  await shows(letters, /1 waiting.*no such <b>customer<\/b>\s+poison/s);
-  await letters.locator("summary").click();
-  await shows(letters.locator(".message-body"), /^no such.*Outcome\s+rejected\s+Dead-lettered\s+\d{4}-\d\d-\d\d \d\d:.*jobs, partition 0, offset 1/s);
-  assert.doesNotMatch(await letters.innerText(), /drmq-dead/);
-  await fitsPhone(page, "dead-letters");
+  await shows(region(page, "Failures"), /1 job.*no such <b>customer<\/b>/s);
+  await link(page, "No task name").click();
+  await shows(letters, /0:1.*no such <b>customer<\/b>\s+poison/s);
   await button(page, "Redrive").click();
   await shows(dialog, /Every group that reads jobs/);
-  await button(dialog, "Send back").click();
-  await shows(region(page, "Dead letters"), /Sent 1 message back.*No dead letters/s);
+  await button(dialog, "Redrive").click();
+  await shows(letters, /Sent 1 message back.*No dead jobs/s);
   assert.equal(await shell("drmq-recv jobs -e | xargs"), "slow poison waiting poison");
   await page.getByRole("link", { name: "Overview" }).click();
   await eventually(async () => assert.doesNotMatch(await attention.innerText(), /Checking|dead letter from/));

@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 // Creates a queue, fixes its jobs, manages a schedule, and resets and deletes the group.
 import assert from "node:assert/strict";
-import { act, button, entry, eventually, fitsPhone, region, scenario, shell, shows } from "./browser.js";
+import { act, button, entry, eventually, fitsPhone, go, link, region, scenario, shell, shows } from "./browser.js";
 
 await scenario("topics", async (page) => {
   const dialog = page.getByRole("dialog");
   const jobs = region(page, "Jobs");
-  const go = (hash) => page.goto(`${process.env.url}/#/${hash}`);
   const list = (state) => shell(`drmqctl jobs list workers mail --state ${state} | cut -f1 | xargs`);
 
   await page.getByRole("button", { name: /Create/ }).click();
@@ -23,27 +22,29 @@ await scenario("topics", async (page) => {
   await shows(page.getByRole("main"), /stored at offset 0/);
 
   await shell(`drmq-send mail poison junk; drmq-recv mail -g workers -e --exec 'echo "<i>no recipient</i>" >&2; exit 100' 2>/dev/null`);
-  await go("groups/workers/jobs?state=dead");
+  await go(page, "groups/workers/jobs?state=dead");
   await shows(jobs, /exit status 100.*<i>no recipient<\/i>\s+poison.*junk/s);
-  await shows(jobs, /Ready 0\s*Running 0\s*Delayed 1\s*Retrying 0\s*Dead 2/);
+  await shows(jobs, /Waiting 0\s*Running 0\s*Delayed 1\s*Retrying 0\s*Dead 2/);
   await fitsPhone(page, "jobs");
-  await jobs.getByLabel("Search jobs").fill("JUNK");
+  await jobs.getByLabel("Id, argument or error").fill("JUNK");
   await shows(jobs, /^(?!.*poison).*junk/s);
-  await jobs.getByLabel("Search jobs").fill("");
+  await jobs.getByLabel("Id, argument or error").fill("");
   await act(page, entry(page, "0:2"), "Delete");
   await act(page, entry(page, "0:1"), "Retry");
-  await shows(jobs, /queued again as 0:3.*No dead jobs/s);
+  await shows(jobs, /Job 0:1 queued again.*No dead jobs/s);
   await shell("drmq-send invoices --id 'invoice <4711>' a");
-  await go("topics/invoices/job");
-  await page.getByLabel("Id or position of a job").fill("invoice <4711>");
-  await button(page, "Find").click();
-  await shows(entry(page, "0:0"), /ready.*0 attempts · sent/s);
+  await go(page, "topics/invoices/job");
+  await page.getByLabel("Find a job by its id").fill("invoice <4711>");
+  await page.keyboard.press("Enter");
+  await shows(page.getByRole("main"), /invoice <4711>\s+waiting/);
+  await go(page, "topics/mail/job?job=0%3A1");
+  await shows(region(page, "Details"), /0:3, first 0:1/);
   await shell("drmqctl topics delete invoices --yes");
-  await go("groups/workers/jobs?state=dead");
+  await go(page, "groups/workers/jobs?state=dead");
   await button(jobs, "Delayed 1").click();
   await shows(jobs, /priority 2.*<b>later<\/b>/s);
   await act(page, entry(page, "0:0"), "Run now");
-  await button(jobs, "Ready 2").click();
+  await button(jobs, "Waiting 2").click();
   await act(page, entry(page, "0:3"), "Cancel job");
   await eventually(async () => assert.equal(await list("ready"), "0:0"));
 
@@ -52,10 +53,12 @@ await scenario("topics", async (page) => {
   await post("extend", { lease, lease_ms: 600_000, progress: [JSON.stringify({ done: 3, total: 10, message: "<u>sending</u>" })] });
   await button(jobs, "Running 1").click();
   await shows(jobs, /3 of 10\s+<u>sending<\/u>/);
+  await link(jobs, "0:0").click();
+  await shows(region(page, "Progress"), /3 of 10\s+<u>sending<\/u>/);
   await post("release", { lease });
 
   assert.match(await shell("drmqctl groups list"), /drmqctl-redrive/);
-  await go("groups");
+  await go(page, "groups");
   await shows(page.getByRole("main"), /^(?!.*drmqctl-redrive).*Work queue/s);
 
   // The broker's real list, an hour later.
@@ -64,11 +67,11 @@ await scenario("topics", async (page) => {
     for (const row of list.groups) row.oldest_due_ms += 3_600_000;
     await route.fulfill({ json: list });
   });
-  await go("");
+  await go(page, "");
   await shows(region(page, "Needs attention"), /1 message waiting in mail, the oldest for/);
   await page.unrouteAll({ behavior: "ignoreErrors" });
 
-  await go("schedules");
+  await go(page, "schedules");
   await act(page, page, "Add schedule", { Name: "nightly", Topic: "mail", When: "0 3 1 1 *", Value: "report" });
   await act(page, entry(page, "nightly"), "Run now");
   await act(page, entry(page, "nightly"), "Pause");
@@ -78,7 +81,7 @@ await scenario("topics", async (page) => {
   await shows(page.getByRole("main"), /No schedules/);
 
   assert.equal(await shell("drmq-recv mail -g readers --single -e | tail -n 1"), "report");
-  await go("groups/readers");
+  await go(page, "groups/readers");
   await button(page, "Reset offsets").click();
   await dialog.getByLabel("Continue from").fill("1");
   await button(dialog, "Preview").click();

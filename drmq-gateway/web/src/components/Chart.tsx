@@ -33,7 +33,7 @@ const HISTORY_GAP_MS = 21_000;
 /** A graph of up to this span shows single seconds, unless a part of it is from the history. */
 const DETAILED_MS = 60_000;
 
-function gridStep(highest: number, isBytes: boolean): number {
+export function gridStep(highest: number, isBytes: boolean): number {
   const least = highest / 4;
   if (isBytes) return 2 ** Math.max(0, Math.ceil(Math.log2(least)));
   const power = 10 ** Math.floor(Math.log10(least));

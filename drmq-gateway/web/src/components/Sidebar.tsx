@@ -9,6 +9,7 @@ import { Icon } from "./Icon";
 
 export const PAGES = [
   { path: "", title: "Overview", icon: "overview", key: "o" },
+  { path: "jobs", title: "Jobs", icon: "jobs", key: "j" },
   { path: "cluster", title: "Cluster", icon: "cluster", key: "c" },
   { path: "topics", title: "Topics", icon: "topics", key: "t" },
   { path: "groups", title: "Groups", icon: "groups", key: "g" },

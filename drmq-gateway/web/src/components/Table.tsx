@@ -22,6 +22,10 @@ interface Props<T> {
   empty?: ReactNode;
   /** The table takes the height of the window instead of a dozen rows. */
   isTall?: boolean;
+  /** The title of the column that sorts the rows at first. */
+  descendingBy?: string;
+  /** Below this width, the table is stacked. */
+  minWidth?: number;
 }
 
 const ROW_HEIGHT = 41;
@@ -47,10 +51,10 @@ function moveFocus(event: KeyboardEvent) {
 }
 
 /** A sortable table that renders only the rows in view, so the number of rows hardly matters. If its columns do not fit, it stacks them. */
-export function Table<T>({ label, columns, rows, rowKey, empty, isTall }: Props<T>) {
+export function Table<T>({ label, columns, rows, rowKey, empty, isTall, descendingBy, minWidth = TABLE_WIDTH_MIN }: Props<T>) {
   const [ref, { width, height }] = useSize<HTMLDivElement>();
   const [topRow, setTopRow] = useState(0);
-  const [order, setOrder] = useState<{ title: string; sign: number }>();
+  const [order, setOrder] = useState(descendingBy ? { title: descendingBy, sign: -1 } : undefined);
   const sortKey = columns.find((column) => column.title === order?.title)?.sort;
 
   const sorted = useMemo(() => {
@@ -61,7 +65,7 @@ export function Table<T>({ label, columns, rows, rowKey, empty, isTall }: Props<
       .map(({ row }) => row);
   }, [rows, sortKey, order]);
 
-  const isStacked = width > 0 && columns.length > 2 && width < Math.max(columns.length * COLUMN_WIDTH, TABLE_WIDTH_MIN);
+  const isStacked = width > 0 && columns.length > 2 && width < Math.max(columns.length * COLUMN_WIDTH, minWidth);
   const stacked = stack(columns);
   const rowHeight = isStacked ? stacked.height : ROW_HEIGHT;
   const span = Math.ceil(height / rowHeight) + 2 * EXTRA_ROWS;

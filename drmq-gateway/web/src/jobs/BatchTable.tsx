@@ -1,38 +1,64 @@
 // SPDX-License-Identifier: Apache-2.0
-import { useCallback } from "react";
-import { listBatches } from "../admin-api";
-import { Badge } from "../components/Badge";
 import { Bar } from "../components/Bar";
 import { Card } from "../components/Card";
 import { Empty } from "../components/Empty";
 import { Notice } from "../components/Notice";
 import { Table } from "../components/Table";
 import { count, dateTime } from "../format";
-import { usePoll } from "../hooks";
+import { useQuery } from "../hooks";
+import { listBatches, type BatchRow, type Queue } from "./api";
+import { batchLink } from "./links";
+import { fromEach, listQueueTopics } from "./queues";
+import { QueueSelect } from "./QueueSelect";
+import { StateBadge } from "./StateBadge";
+import { useFilter } from "./useFilter";
 
-const ended = (row: { succeeded: number; failed: number }) => row.succeeded + row.failed;
+type Row = BatchRow & { queue: string };
 
-export function BatchTable({ topic }: { topic: string }) {
-  const load = useCallback((signal: AbortSignal) => listBatches(topic, signal), [topic]);
-  const { data, error } = usePoll(load, 2000);
-  const stuck = data?.batches.find((row) => row.state === "stuck");
+const finished = ({ succeeded, failed }: Row) => succeeded + failed;
+const hasEnded = (row: Row) => row.state === "succeeded" || row.state === "failed";
+
+async function loadBatches({ chosen, joined }: { chosen: string; joined: string[] }, signal: AbortSignal) {
+  const topics = new Set(chosen ? [chosen] : [...joined, ...(await listQueueTopics(signal)).map(({ name }) => name)]);
+  let isComplete = true;
+  const { rows, problem } = await fromEach([...topics].map((topic) => ({ topic })), async ({ topic }): Promise<Row[]> => {
+    // In this order, a batch that ends meanwhile is in both lists instead of neither.
+    const running = await listBatches(topic, signal);
+    const { batches: ended } = await listBatches(topic, signal, "ended");
+    const open = running.batches.filter((row) => row.state === "stuck" || !ended.some(({ batch }) => batch === row.batch));
+    isComplete &&= running.complete;
+    return [...open, ...ended].map((row) => ({ ...row, queue: topic }));
+  });
+  return { rows: rows.sort((a, b) => Number(hasEnded(a)) - Number(hasEnded(b))), problem, isComplete };
+}
+
+export function BatchTable({ queues }: { queues: Queue[] }) {
+  const [{ topic }, setFilter] = useFilter();
+  const { data, error } = useQuery(loadBatches, { chosen: topic, joined: queues.map((queue) => queue.topic) }, topic ? 2000 : 5000);
+  const stuck = data?.rows.find((row) => row.state === "stuck");
 
   return (
-    <Card title="Batches" hint={data && !data.complete ? "There are more than these" : undefined}>
-      <Notice>{error ?? (stuck && `Some jobs cannot be sent, and are kept: ${stuck.problem ?? "an administrator can see why"}.`)}</Notice>
+    <Card
+      title="Batches"
+      hint={data?.isComplete === false ? "More batches are running than these" : undefined}
+      actions={<QueueSelect queues={queues.map((queue) => ({ ...queue, group: "" }))} hasAll value={{ topic, group: "" }} onChange={setFilter} />}
+    >
+      <Notice>{error ?? data?.problem}</Notice>
+      <Notice>{stuck && `Some jobs cannot be sent, and are kept: ${stuck.problem ?? "an administrator can see why"}.`}</Notice>
       <Table
         label="Batches"
-        rows={data?.batches ?? []}
-        rowKey={(row) => row.step}
-        empty={data && <Empty icon="clock" title="No batch is running" />}
+        rows={data?.rows ?? []}
+        rowKey={(row) => `${row.queue}/${row.step}/${row.batch}`}
+        isTall
+        empty={!error && !data?.problem && <Empty icon="clock" title={data ? "No batches" : "Loading"} />}
         columns={[
-          { title: "Batch", cell: (row) => row.batch ?? "Chained jobs" },
-          { title: "Group", sort: (row) => row.group, cell: (row) => row.group },
-          { title: "State", sort: (row) => row.state, cell: (row) => <Badge tone={row.state === "stuck" ? "bad" : "info"}>{row.state}</Badge> },
+          { title: "Batch", cell: (row) => (row.batch ? <a href={batchLink(row.queue, row.batch)}>{row.batch}</a> : "Chained jobs") },
+          { title: "Queue", sort: (row) => row.queue, cell: (row) => <>{row.queue} <small>{row.group}</small></>, width: "18%", isWide: true },
+          { title: "State", sort: (row) => row.state, cell: (row) => <StateBadge state={row.state} /> },
           {
             title: "Progress",
-            sort: (row) => ended(row) / (row.total || 1),
-            cell: (row) => row.batch && <Bar fraction={ended(row) / row.total} tone={row.failed > 0 ? "warn" : "info"} label={`${count(ended(row))} of ${count(row.total)}`} />,
+            sort: (row) => finished(row) / (row.total || 1),
+            cell: (row) => row.batch && <Bar fraction={finished(row) / (row.total || 1)} tone={row.failed ? "warn" : hasEnded(row) ? "good" : "info"} label={`${count(finished(row))} of ${count(row.total)}`} />,
             isNumber: true,
             width: "25%",
           },

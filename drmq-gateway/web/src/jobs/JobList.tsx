@@ -1,76 +1,62 @@
 // SPDX-License-Identifier: Apache-2.0
-import { useCallback, useState } from "react";
-import { listJobs, type JobState } from "../admin-api";
+import { useEffect, useState } from "react";
 import { Card } from "../components/Card";
 import { Empty } from "../components/Empty";
-import { Icon } from "../components/Icon";
 import { Notice } from "../components/Notice";
+import { Pager, usePages } from "../components/Pager";
 import { SearchField } from "../components/SearchField";
 import { Segments } from "../components/Segments";
 import { count } from "../format";
-import { useParameter, usePoll } from "../hooks";
+import { useParameter, useQuery } from "../hooks";
+import type { Change } from "./api";
+import { Filters } from "./Filters";
 import { JobEntry } from "./JobEntry";
-import { searchJobs } from "./search";
-import { useJobCounts } from "./useJobCounts";
+import { isChosen, STATES, type QueueRow } from "./queues";
+import { RedriveButton } from "./RedriveButton";
+import { isFiltered, PAGE_JOBS, searchJobs } from "./search";
+import { useFilter } from "./useFilter";
 
-const STATES: [JobState, string][] = [["ready", "Ready"], ["running", "Running"], ["delayed", "Delayed"], ["retrying", "Retrying"], ["dead", "Dead"]];
-
-export function JobList({ group, topics }: { group: string; topics: [string, ...string[]] }) {
-  const [chosenTopic, setTopic] = useParameter("topic");
+export function JobList({ queues, onChange }: { queues: QueueRow[]; onChange: () => void }) {
+  const [chosen, setFilter] = useFilter();
   const [chosenState, setState] = useParameter("state");
-  const topic = topics.find((name) => name === chosenTopic) ?? topics[0];
-  const state = STATES.find(([id]) => id === chosenState)?.[0] ?? "ready";
-  const [typed, setTyped] = useState("");
-  const search = typed.trim();
-  const { counts, reloadCounts } = useJobCounts(group, topic);
-  const options = STATES.map(([id, title]) => [id, typeof counts[id] === "number" ? `${title} ${count(counts[id])}` : title] as const);
-  const view = `${state} ${topic} ${search}`;
-  const [paging, setPaging] = useState({ view, cursors: [] as string[] });
-  const cursors = paging.view === view ? paging.cursors : [];
-  const cursor = cursors.at(-1);
-  const [result, setResult] = useState("");
-  const { data, error, reload } = usePoll(
-    useCallback(
-      async (signal: AbortSignal) => ({ view, isTruncated: false, ...(await (search ? searchJobs(group, topic, state, cursor, signal, search) : listJobs(group, topic, state, cursor, signal))) }),
-      [group, topic, state, view, cursor, search],
-    ),
-    search ? 30_000 : 3000,
-  );
-  const page = data?.view === view ? data : undefined;
-  const next = page?.next_cursor;
+  const [typed, setTyped] = useParameter("text");
+  const [change, setChange] = useState<Change>();
+  const [state, stateTitle] = STATES.find(([id]) => id === chosenState) ?? (["ready", "Waiting"] as const);
+  const candidates = queues.filter((row) => isChosen(row, chosen));
+  const queue = candidates.find((row) => row.counts[state]) ?? candidates[0];
+  const { topic, group } = queue ?? chosen;
+  const query = { ...chosen, topic, group, state, text: typed.trim() };
+  const pages = usePages<{ cursor?: string; skip: number }>(query);
+  const { cursor, skip = 0 } = pages.start ?? {};
+  const { data, error, reload } = useQuery(searchJobs, topic && group ? { ...query, cursor } : undefined, isFiltered(query) ? 15_000 : 3000);
+  const jobs = data?.jobs.slice(skip, skip + PAGE_JOBS);
+  const next = data && data.jobs.length > skip + PAGE_JOBS ? { cursor, skip: skip + PAGE_JOBS } : data?.cursor ? { cursor: data.cursor, skip: 0 } : undefined;
+  const options = STATES.map(([id, title]) => [id, typeof queue?.counts[id] === "number" ? `${title} ${count(queue.counts[id])}` : title] as const);
 
-  function onChange(text: string) {
-    setResult(text);
+  // The list stays on the queue that it has picked, also after that has no such jobs any more.
+  useEffect(() => {
+    if (topic !== chosen.topic || group !== chosen.group) setFilter({ topic, group });
+  });
+
+  function changed(result: Change) {
+    setChange(result);
     reload();
-    reloadCounts();
+    onChange();
   }
 
   return (
-    <Card
-      title="Jobs"
-      actions={
-        <>
-          <Segments label="State" options={options} value={state} onChange={setState} />
-          <SearchField label="Search jobs" value={typed} onChange={setTyped} />
-          <select aria-label="Topic" value={topic} onChange={(event) => setTopic(event.target.value)}>
-            {topics.map((name) => (
-              <option key={name}>{name}</option>
-            ))}
-          </select>
-          <button className="button" aria-label="Previous page" disabled={!cursor} onClick={() => setPaging({ view, cursors: cursors.slice(0, -1) })}>
-            <Icon name="left" />
-          </button>
-          <button className="button" aria-label="Next page" disabled={!next || next === cursor} onClick={() => next && setPaging({ view, cursors: [...cursors, next] })}>
-            <Icon name="right" />
-          </button>
-        </>
-      }
-    >
+    <Card title="Jobs" actions={<Segments label="State" options={options} value={state} onChange={setState} />}>
+      <Filters queues={queues} filter={query} rows={data?.jobs} onChange={setFilter}>
+        <SearchField label="Id, argument or error" value={typed} onChange={setTyped} />
+        {state === "dead" && queue && queue.counts.dead !== 0 && <RedriveButton queue={queue} onChange={changed} />}
+        <Pager pages={pages} next={next} />
+      </Filters>
       <Notice>{error}</Notice>
-      <Notice tone="good">{result}</Notice>
-      <Notice tone="warn">{page?.isTruncated ? "Only the first 256 bytes of long jobs were searched. The page of the topic searches whole messages." : undefined}</Notice>
-      {page?.jobs.length === 0 && <Empty icon="check" title={next || cursor ? "No jobs on this page" : `No ${state} jobs${search && " match"}`} />}
-      <ul>{page?.jobs.map((job) => <JobEntry key={job.job} group={group} topic={topic} job={job} onChange={onChange} />)}</ul>
+      <Notice tone={change?.isComplete ? "good" : "warn"}>{change?.text}</Notice>
+      <Notice tone="warn">{data?.warning}</Notice>
+      {!data && !error && <Empty icon="clock" title={topic && group ? "Loading" : "No worker has joined such a queue yet"} />}
+      {jobs?.length === 0 && <Empty icon="check" title={next || pages.start ? "No jobs on this page" : `No ${stateTitle.toLowerCase()} jobs${isFiltered(query) ? " match" : ""}`} />}
+      <ul>{jobs?.map((job) => <JobEntry key={job.job} queue={{ topic, group }} job={job} onChange={changed} />)}</ul>
     </Card>
   );
 }

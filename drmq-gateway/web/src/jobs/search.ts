@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-import { listJobs, type Job, type JobState } from "../admin-api";
+import { listJobs, type Job, type JobQuery } from "./api";
 
-const PAGE_JOBS = 1000;
-const PAGES_MAX = 20;
-const HITS_ENOUGH = 25;
+export const PAGE_JOBS = 25;
+const SCANNED_JOBS = 1000;
+const REQUESTS_MAX = 20;
+
+type Search = JobQuery & { text: string };
 
 /** Removes the differences of case, of Unicode composition and of JSON's escapes. */
 const fold = (text: string) =>
@@ -12,19 +14,23 @@ const fold = (text: string) =>
     .toUpperCase()
     .normalize("NFKC");
 
-/** Reads a bounded number of pages, and returns the jobs whose id is the text or whose listed fields contain it. */
-export async function searchJobs(group: string, topic: string, state: JobState, from: string | undefined, signal: AbortSignal, text: string) {
-  const wanted = fold(text);
-  const matches = (job: Job) => job.job === text || [job.key, job.value, job.error, job.member].some((field) => field && fold(field).includes(wanted));
-  const jobs: Job[] = [];
-  let cursor = from;
-  let isTruncated = false;
+export const isFiltered = ({ text, task, since, until }: Search) => !!(text || task || since || until);
 
-  for (let i = 0; i < PAGES_MAX && jobs.length < HITS_ENOUGH && (i === 0 || cursor); i++) {
-    const page = await listJobs(group, topic, state, cursor, signal, PAGE_JOBS);
+/** Reads until it has a page of jobs whose position is the text or whose listed fields contain it, for a bounded number of requests. */
+export async function searchJobs(search: Search, signal: AbortSignal) {
+  const { text, ...query } = search;
+  const wanted = fold(text);
+  const matches = (job: Job) => !text || job.job === text || [job.id, job.task, job.key, job.value, job.error, job.member].some((field) => field && fold(field).includes(wanted));
+  const jobs: Job[] = [];
+  let cursor = query.cursor;
+  let warning: string | undefined;
+
+  for (let i = 0; i < REQUESTS_MAX && jobs.length < PAGE_JOBS && (i === 0 || cursor); i++) {
+    const page = await listJobs({ ...query, cursor, limit: isFiltered(search) ? SCANNED_JOBS : PAGE_JOBS - jobs.length }, signal);
     jobs.push(...page.jobs.filter(matches));
-    isTruncated ||= page.jobs.some((job) => job.truncated);
+    warning ??= page.warning;
+    if (text && page.jobs.some((job) => job.truncated)) warning ??= "Only the first 256 bytes of long jobs were searched. The page of the topic searches whole messages.";
     cursor = page.next_cursor ?? undefined;
   }
-  return { jobs, next_cursor: cursor ?? null, isTruncated };
+  return { jobs, cursor, warning };
 }

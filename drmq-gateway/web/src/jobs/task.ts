@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
+import { celeryJob } from "./celery";
 
-/** Returns the name in the job of a task, {"task": NAME, "args": [...]}. The value may be only the start of the job. */
+/** Returns the name in the job of a task, {"task": NAME, "args": [...]}, of which the start is enough, or in a whole job of Celery. */
 export function taskOf(value: string | null | undefined): string | undefined {
+  const celery = celeryJob(value);
+  if (celery) return celery.task;
   const start = /^\s*\{\s*"task"\s*:\s*"(?:[^"\\]|\\.){1,300}"/.exec(value ?? "");
   try {
     const { task } = JSON.parse(start ? `${start[0]}}` : (value ?? ""));

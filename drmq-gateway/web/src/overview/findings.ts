@@ -4,6 +4,7 @@ import { mirrorProblem, type Mirror, type Schedule, type Transaction } from "../
 import type { DeadLetterSummary, GroupRow } from "../api";
 import { ago, bytes, count, plural, roughly } from "../format";
 import { link } from "../hooks";
+import { viewLink } from "../jobs/links";
 import { deadLetterTopic } from "../permissions";
 import type { Cluster, ClusterProblem } from "../telemetry";
 
@@ -63,9 +64,9 @@ export function deadLetterFindings(summary: DeadLetterSummary | undefined, group
       tone: "bad",
       subject: group,
       text: `has ${plural(waiting, "dead letter")} from ${topic}, the newest ${ago(newest_at, now)}`,
-      // Only the page of a work queue lists dead letters.
+      // The Jobs area has only work queues.
       href: groups.some((row) => row.group === group && row.topic === topic && row.kind === "queue")
-        ? `${link("groups", group, "dead-letters")}?topic=${encodeURIComponent(topic)}`
+        ? viewLink("failures", { topic, group })
         : link("topics", deadLetterTopic(group, topic)),
     }));
 }

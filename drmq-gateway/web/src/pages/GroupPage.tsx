@@ -9,9 +9,7 @@ import { Empty } from "../components/Empty";
 import { Notice } from "../components/Notice";
 import { PageHeader } from "../components/PageHeader";
 import { Stat } from "../components/Stat";
-import { Tabs } from "../components/Tabs";
 import { color, count, plural, sum } from "../format";
-import { DeadLetters } from "../groups/DeadLetters";
 import { LagTable } from "../groups/LagTable";
 import { LeaseTable } from "../groups/LeaseTable";
 import { LimitsCard } from "../groups/LimitsCard";
@@ -20,17 +18,11 @@ import { PauseButton } from "../groups/PauseButton";
 import { ResetButton } from "../groups/ResetButton";
 import { WhyCard } from "../groups/WhyCard";
 import { link, usePoll } from "../hooks";
-import { JobList } from "../jobs/JobList";
-
-const TABS = [
-  ["activity", "Activity"],
-  ["jobs", "Jobs"],
-  ["dead-letters", "Dead letters"],
-] as const;
+import { viewLink } from "../jobs/links";
 
 const topicsOf = (partitions: GroupPartition[]) => [...new Set(partitions.map((p) => p.topic))];
 
-export function GroupPage({ name, tab }: { name: string; tab: string | undefined }) {
+export function GroupPage({ name }: { name: string }) {
   const lags = useRef<number[]>([]);
   const load = useCallback(
     async (signal: AbortSignal) => {
@@ -45,13 +37,13 @@ export function GroupPage({ name, tab }: { name: string; tab: string | undefined
 
   const queues = group?.partitions.filter((p) => p.kind === "queue") ?? [];
   const paused = queues.filter((p) => p.paused);
-  const [firstQueue, ...otherQueues] = topicsOf(queues);
+  const [firstQueue] = topicsOf(queues);
   const total = (field: "leased" | "acknowledged" | "redelivered" | "dead") => count(sum(queues, (p) => p[field] ?? 0));
-  const current = (firstQueue && TABS.find(([id]) => id === tab)?.[0]) || "activity";
 
   return (
     <>
       <PageHeader title={name} parent={{ title: "Groups", href: link("groups") }} badge={paused.length > 0 && <Badge tone="warn">paused</Badge>}>
+        {firstQueue && <a className="button" href={viewLink("list", { group: name })}>Browse jobs</a>}
         <PauseButton group={name} action="Resume" topics={topicsOf(paused)} onDone={reload} />
         <PauseButton group={name} action="Pause" topics={topicsOf(queues.filter((p) => !p.paused))} onDone={reload} />
         <ResetButton group={name} topics={topicsOf(group?.partitions ?? [])} onDone={reload} />
@@ -83,29 +75,20 @@ export function GroupPage({ name, tab }: { name: string; tab: string | undefined
               </>
             )}
           </div>
-          {firstQueue && <Tabs base={link("groups", name)} tabs={TABS} current={current} />}
-          {firstQueue && current === "jobs" ? (
-            <JobList group={name} topics={[firstQueue, ...otherQueues]} />
-          ) : firstQueue && current === "dead-letters" ? (
-            <DeadLetters group={name} topics={[firstQueue, ...otherQueues]} initialTopic={queues.find((p) => p.dead)?.topic} />
-          ) : (
-            <>
-              <Card title="Lag by partition">
-                <LagTable partitions={group.partitions} />
-              </Card>
-              {firstQueue && <LimitsCard group={name} />}
-              <div className={firstQueue ? "columns" : "stack"}>
-                <Card title="Members">
-                  <MemberTable members={group.members} command={firstQueue && `drmq-recv ${firstQueue} -g ${name}`} />
-                </Card>
-                {firstQueue && <WhyCard group={name} queues={queues} place={place} onAsk={setPlace} />}
-              </div>
-              {firstQueue && (
-                <Card title="Active leases" hint="The oldest 50 of each partition">
-                  <LeaseTable group={group} onExplain={({ topic, partition, first_offset }) => setPlace({ topic, partition, offset: first_offset })} />
-                </Card>
-              )}
-            </>
+          <Card title="Lag by partition">
+            <LagTable partitions={group.partitions} />
+          </Card>
+          {firstQueue && <LimitsCard group={name} />}
+          <div className={firstQueue ? "columns" : "stack"}>
+            <Card title="Members">
+              <MemberTable members={group.members} command={firstQueue && `drmq-recv ${firstQueue} -g ${name}`} />
+            </Card>
+            {firstQueue && <WhyCard group={name} queues={queues} place={place} onAsk={setPlace} />}
+          </div>
+          {firstQueue && (
+            <Card title="Active leases" hint="The oldest 50 of each partition">
+              <LeaseTable group={group} onExplain={({ topic, partition, first_offset }) => setPlace({ topic, partition, offset: first_offset })} />
+            </Card>
           )}
         </div>
       )}

@@ -9,8 +9,7 @@ import { Notice } from "../components/Notice";
 import { PageHeader } from "../components/PageHeader";
 import { Tabs } from "../components/Tabs";
 import { link, usePoll } from "../hooks";
-import { BatchTable } from "../jobs/BatchTable";
-import { FindJob } from "../jobs/FindJob";
+import { viewLink } from "../jobs/links";
 import { MessageBrowser } from "../topics/MessageBrowser";
 import { PartitionTable } from "../topics/PartitionTable";
 import { SendDialog } from "../topics/SendDialog";
@@ -22,8 +21,6 @@ const TABS = [
   ["messages", "Messages"],
   ["partitions", "Partitions"],
   ["groups", "Groups"],
-  ["job", "Find a job"],
-  ["batches", "Batches"],
   ["settings", "Settings"],
 ] as const;
 
@@ -48,6 +45,7 @@ export function TopicPage({ name, tab: wanted }: { name: string; tab: string | u
   return (
     <>
       <PageHeader title={name} parent={{ title: "Topics", href: link("topics") }}>
+        <a className="button" href={viewLink("list", { topic: name })}>Browse jobs</a>
         <ActionButton needs={[["write", "topic", name]]} className="button primary" disabled={!data} onClick={() => setSending(true)}>
           <Icon name="send" />
           Send message
@@ -67,8 +65,6 @@ export function TopicPage({ name, tab: wanted }: { name: string; tab: string | u
             </Card>
           )}
           {tab === "groups" && <TopicGroups topic={name} />}
-          {tab === "job" && <FindJob topic={name} />}
-          {tab === "batches" && <BatchTable topic={name} />}
           {tab === "settings" && <TopicSettings {...data} onChange={onChange} />}
         </div>
       )}

@@ -4,13 +4,14 @@ import type { Message } from "../api";
 import { Notice } from "../components/Notice";
 import { count } from "../format";
 import { errorText, usePoll } from "../hooks";
+import { celeryJob } from "../jobs/celery";
 import { content, headersOf, indentJson } from "./content";
 import { copyText, whole } from "./export";
 import { DEAD_HEADER, type Failure } from "./failure";
 
 const SHOWN_CHARACTERS = 100_000;
 
-export function MessageDetails({ preview, failure }: { preview: Message; failure: Failure | undefined }) {
+export function MessageDetails({ preview, failure, isJob }: { preview: Message; failure: Failure | undefined; isJob?: boolean }) {
   // A list that is reloaded passes an equal message again.
   const [first] = useState(preview);
   const { data, error } = usePoll(
@@ -21,7 +22,9 @@ export function MessageDetails({ preview, failure }: { preview: Message; failure
   const message = data ?? first;
   const key = content(message.key, message.key_base64);
   const value = useMemo(() => content(message.value, message.value_base64), [message]);
-  const headers = headersOf(message).filter(([name]) => !failure || !name.startsWith(DEAD_HEADER));
+  const celery = useMemo(() => celeryJob(message.value), [message]);
+  const text = celery ? `${celery.task}\n${celery.call}` : value.text;
+  const headers = headersOf(message).filter(([name]) => !(failure || isJob) || !name.startsWith(DEAD_HEADER));
 
   function copy(text: string, done: string) {
     copyText(text).then(
@@ -38,9 +41,9 @@ export function MessageDetails({ preview, failure }: { preview: Message; failure
           {failure.error}
         </pre>
       )}
-      {value.kind !== "none" && <pre tabIndex={0}>{value.text.length > SHOWN_CHARACTERS ? value.text.slice(0, SHOWN_CHARACTERS) : indentJson(value.text)}</pre>}
+      {value.kind !== "none" && <pre tabIndex={0}>{text.length > SHOWN_CHARACTERS ? text.slice(0, SHOWN_CHARACTERS) : indentJson(text)}</pre>}
       {value.kind === "binary" && <small>The value is not UTF-8, so it is shown in hexadecimal.</small>}
-      {value.text.length > SHOWN_CHARACTERS && <small>Only the first {count(SHOWN_CHARACTERS)} characters are shown.</small>}
+      {text.length > SHOWN_CHARACTERS && <small>Only the first {count(SHOWN_CHARACTERS)} characters are shown.</small>}
       <dl className="facts">
         {[...(failure?.facts ?? []), ["Key", key.kind === "none" ? "(none)" : key.text], ...headers].map(([name, text], i) => (
           <Fragment key={i}>

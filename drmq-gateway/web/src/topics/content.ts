@@ -19,13 +19,13 @@ export function content(text: string | null | undefined, base64?: string): Conte
   return { kind: "binary", text: raw.length > HEX_BYTES_MAX ? `${hex} …` : hex, size: raw.length };
 }
 
-function headerText(value: HeaderValue): string {
+export function bytesText(value: HeaderValue): string {
   return value === null ? "(null)" : typeof value === "string" ? value : content(null, value.base64).text;
 }
 
 export function headersOf({ headers = {} }: Message): [name: string, value: string][] {
-  if (Array.isArray(headers)) return headers.map(({ key = null, value = null }) => [headerText(key), headerText(value)]);
-  return Object.entries(headers).flatMap(([name, values]) => [values].flat().map((value): [string, string] => [name, headerText(value)]));
+  if (Array.isArray(headers)) return headers.map(({ key = null, value = null }) => [bytesText(key), bytesText(value)]);
+  return Object.entries(headers).flatMap(([name, values]) => [values].flat().map((value): [string, string] => [name, bytesText(value)]));
 }
 
 /** Indents a JSON object or array. It works on the text, because parsing would round large numbers. */

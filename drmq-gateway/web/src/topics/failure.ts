@@ -16,7 +16,7 @@ export interface Failure {
 }
 
 /** The first line of a reason, or the last one of a command's output or a traceback, leaving out stack frames. See job_error_line(). */
-function errorLine(text: string, isOutput: boolean): string | undefined {
+export function errorLine(text: string, isOutput: boolean): string | undefined {
   const lines = text.split("\n").filter(Boolean);
   const plain = lines.filter((line) => !/^(\s|\}$|Node\.js v)/.test(line));
   return (plain.length > 0 ? plain : lines).at(isOutput || text.startsWith("Traceback ") ? -1 : 0)?.trim() || undefined;

@@ -1,0 +1,30 @@
+// SPDX-License-Identifier: Apache-2.0
+import type { ReactNode } from "react";
+import { Table } from "../components/Table";
+import { dateTime, elapsed, UNKNOWN } from "../format";
+import { errorLine } from "../topics/failure";
+import type { Run } from "./api";
+import { jobLink } from "./links";
+import { StateBadge } from "./StateBadge";
+
+export function RunTable({ runs, empty }: { runs: Run[]; empty: ReactNode }) {
+  return (
+    <Table
+      label="Runs"
+      rows={runs}
+      rowKey={(run) => runs.indexOf(run)}
+      empty={empty}
+      isTall
+      minWidth={860}
+      columns={[
+        { title: "Job", cell: (run) => <a href={jobLink(run.topic, run.job, run.group)} title={run.id ?? undefined}>{run.id ?? run.job}</a>, width: "15%" },
+        { title: "Task", cell: (run) => <><bdi>{run.task ?? UNKNOWN}</bdi> <small>{run.topic}</small></>, width: "18%", isWide: true },
+        { title: "Ended", cell: (run) => dateTime(run.ended_at), width: "165px", isWide: true },
+        { title: "Attempt", cell: (run) => run.attempt, isNumber: true, width: "84px" },
+        { title: "Waited", cell: (run) => elapsed(run.wait_ms), isNumber: true, width: "100px" },
+        { title: "Duration", cell: (run) => elapsed(run.duration_ms), isNumber: true, width: "100px" },
+        { title: "Outcome", cell: (run) => <span title={run.error ?? undefined}><StateBadge state={run.outcome} /> {errorLine(run.error ?? "", run.exit_status !== null)}</span>, isWide: true },
+      ]}
+    />
+  );
+}

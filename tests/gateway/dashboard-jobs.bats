@@ -1,0 +1,32 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# The dashboard's Jobs area.
+# shellcheck disable=SC2119 # the node needs no options
+
+load dashboard
+
+last_night() {
+        start_drmqd
+        start_gateway
+        drmqctl topics create reports billing mail --cleanup acked --partitions 2
+        drmqctl groups alter workers --breaker off
+        scenario last-night
+        stop_gateway
+        stop_drmqd
+}
+
+@test "last night's slow task, one failed job and the jobs of an outage are each four clicks from the overview" {
+        touch -d '9 hours ago' "$BATS_TEST_TMPDIR/night"
+        as_of "$BATS_TEST_TMPDIR/night" last_night
+        start_drmqd
+        start_gateway
+        scenario journeys
+}
+
+@test "queues, the search, Celery's jobs, a partial retry, and a user with few rights" {
+        start_drmqd_as queues
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/queues/socket
+        start_gateway
+        scenario queues
+}
