@@ -154,13 +154,18 @@ job_successor(const struct groups *gs, uint64_t partition_id, uint64_t offset, c
         const struct job_run *run;
         uint64_t next;
 
-        if (!item || !(item->flags & REPLACEMENT_REPLACED))
+        if (!item || item->flags == 0)
                 return offset;
         run = job_run_find(&gs->ids, partition_id, offset, group);
         if (!run && !group)
                 run = job_run_find(&gs->ids, partition_id, offset, default_group(gs, partition_id));
-        if (run && (run->outcome == JOB_RUN_DONE || run->outcome == JOB_RUN_DEAD ||
-                    (run->outcome == JOB_RUN_STARTED && (item->flags & REPLACEMENT_OVERTAKEN))))
+        if (run && run->outcome == JOB_RUN_STARTED) { /* a copy has the run without its lease */
+                const struct group *g = groups_find(gs, partition_id, run->group);
+
+                if (g && group_lease(g, offset))
+                        return offset;
+        } else if (!(item->flags & REPLACEMENT_REPLACED) ||
+                   (run && (run->outcome == JOB_RUN_DONE || run->outcome == JOB_RUN_DEAD)))
                 return offset;
         next = list_from(t, LIST_OLDEST_FIRST, item->key.minor, offset + 1);
         return next == UINT64_MAX ? offset : next;
@@ -427,7 +432,9 @@ int replacements_apply(struct state *s, struct operation *op) {
                         continue;
                 item.key.minor = record->key.hash;
                 r = item_put(x, t, item);
-                if (r >= 0 && (item.flags & STORED_FLAGS)) /* a copy, whose groups have no leases */
+                /* A copy must not cancel an overtaken job, which may still finish in the source. */
+                if (r >= 0 && (item.flags & REPLACEMENT_REPLACED) &&
+                    !(item.flags & REPLACEMENT_OVERTAKEN))
                         r = supersede(s, t, record);
                 if (r >= 0 && (item.flags & REPLACEMENT_NEW))
                         r = replace(s, t, record);
