@@ -15,6 +15,7 @@
 
 struct world {
         struct state *state;
+        struct state *twin; /* if set, it applies the same entries, but never restarts */
         struct byte_writer body;
         int64_t time_ms;
 };
@@ -24,6 +25,8 @@ static void apply(struct world *w, struct entry e) {
         e.term = 1;
         e.append_time_ms = w->time_ms;
         ASSERT_OK(state_apply(w->state, &e));
+        if (w->twin)
+                ASSERT_OK(state_apply(w->twin, &e));
 }
 
 static void apply_body(struct world *w, enum entry_kind kind) {
@@ -35,6 +38,7 @@ static void apply_body(struct world *w, enum entry_kind kind) {
 
 static void world_done(struct world *w) {
         state_free(w->state);
+        state_free(w->twin);
 }
 
 static struct job_key key_of(uint64_t id) {
@@ -101,7 +105,7 @@ static void pass_time(struct world *w, int64_t ms) {
         ASSERT_OK(state_encode(w->state, &bytes));
         ASSERT_OK(state_new(&s));
         ASSERT_OK(state_decode(s, bytes.data, bytes.size));
-        ASSERT_OK(state_encode(s, &again));
+        ASSERT_OK(state_encode(w->twin ?: s, &again));
         ASSERT_EQ(again.size, bytes.size);
         ASSERT_MEM(again.data, bytes.data, bytes.size);
         s->index = w->state->index;
@@ -392,6 +396,7 @@ TEST(only_the_last_job_of_an_id_starts_and_never_beside_another) {
                 struct replacing x = { .world = world_new(10000) };
                 struct world *w = &x.world;
 
+                w->twin = world_new(10000).state;
                 random_init(&x.random, seed);
                 job_write_rules(&w->body, &w->state->groups.ids, FEATURE_LEVEL_REPLACE);
                 group_write_index_delays(&w->body);
@@ -414,6 +419,8 @@ TEST(only_the_last_job_of_an_id_starts_and_never_beside_another) {
                                 work(&x, OUTCOME_ACK);
                         else if (random_chance(&x.random, 1, 2))
                                 send_replacing(&x);
+                        else if (random_chance(&x.random, 1, 4))
+                                work(&x, OUTCOME_SNOOZE);
                         else
                                 work(&x,
                                      (enum group_outcome) random_between(
