@@ -292,10 +292,20 @@ static void plan_level(struct admission *a, const struct group *g, unsigned leve
         }
 }
 
+/* The hashes of a whole backlog could use up the disk's reserve, which the workers need to finish their jobs. */
+static bool must_save_space(const struct admission *a, const struct group *g, unsigned level) {
+        uint64_t first, last;
+
+        return group_keys_are_fair(g) && !group_keys_have_unread_leases(g) &&
+               (shard_log_is_below_reserve(a->shard->log) || shard_lacks_room(a->shard)) &&
+               group_keys_next_run(g, level, &first, &last);
+}
+
 /* Starts a job, unless the group has enough admitted messages. Returns 0 or -ENOMEM. */
 static int start_job(struct admission *a, const struct group *g) {
         for (unsigned level = PRIORITY_LEVELS; level-- > 0;)
-                plan_level(a, g, level);
+                if (!must_save_space(a, g, level))
+                        plan_level(a, g, level);
         if (a->n_spans == 0)
                 return 0;
 

@@ -13,6 +13,12 @@ setup() {
         cd "$BATS_TEST_TMPDIR" || return
         drmqctl topics create "$topic" --partitions 1 >/dev/null
 }
+teardown() {
+        if mountpoint -q "$(drmqd_dir small)"; then
+                stop_drmqd small KILL
+                umount -l "$(drmqd_dir small)"
+        fi
+}
 
 receive() { timeout 60 drmq-recv "$topic" -g "$group" "$@" | xargs; }
 # Sends each argument with its first letter as the key.
@@ -56,4 +62,16 @@ receives() { [[ " $(receive -n 4) " == *" $1 "* ]]; }
                         seq 20 | sed 's/.*/a&\nb&\nc&/' | tail -n +2 | diff - received
                 fi
         done
+}
+
+@test "reading keys ahead leaves the reserve of a full disk to the workers" {
+        mkdir "$(drmqd_dir small)"
+        mount -t tmpfs -o size=48M none "$(drmqd_dir small)" || skip 'needs root to mount'
+        start_drmqd_as small --set log.segment_size=1M --set log.reserve=4M
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/small/socket
+        drmqctl topics create "$topic" --partitions 1 --cleanup acked
+        drmqctl groups alter "$group" --fair
+        seq 700000 | awk '{ printf "{\"key\":\"%d\",\"value\":\"\"}\n", $1 % 5 }' | drmq-send "$topic" --json
+        run ! drmq-send filler --timeout 2s < <(seq -f %0100000g 500)
+        [ "$(timeout -k 5 60 drmq-recv "$topic" -g "$group" -n 30000 --take 100 | wc -l)" = 30000 ]
 }
