@@ -229,7 +229,8 @@ TEST(concurrent_requests_append_once_even_if_the_leader_dies, .timeout_sec = 60)
                 (void) snprintf(key, sizeof(key), "%u", round);
                 for (size_t i = 0; i < ELEMENTSOF(clients); i++)
                         send_begin(clients + i, &f, "t", key, 'a', MESSAGES);
-                while (head->keys.n_nodes == 0)
+                while (MAX(head->keys[0].last_ticket, head->keys[1].last_ticket) <=
+                       head->applied_ticket)
                         (void) sim_world_step(f.world, sim_world_now(f.world) + USEC_PER_MSEC);
                 if (round % 2 == 1) {
                         cluster_fixture_run(&f, round * 200u);
