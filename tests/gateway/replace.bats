@@ -150,6 +150,12 @@ stream() { seq "$1" | awk -v n="$2" '{ printf "{\"dedup_id\":\"i%d\",\"value\":\
         runs "$(seq 901 1000 | xargs)"
 }
 
+@test "replaced jobs do not use up limits.delayed" {
+        own_node --set limits.delayed=1000
+        for _ in {1..60}; do stream 50 5 | drmq-send "$topic" --json --replace --delay 1h --timeout 20s; done
+        runs ''
+}
+
 @test "users share the ids of jobs that replace, but no others" {
         own_node
         for user in anna bert; do

@@ -225,6 +225,30 @@ int delays_drop_dead(struct delays *d, const struct partition *p) {
         return 0;
 }
 
+int delays_drop_cancelled(struct delays *d, uint64_t partition_id, struct offsets *cancelled) {
+        struct delay_index *x = index_of(map_find(&d->indexes, &partition_id));
+        size_t n;
+        int r = 0;
+
+        if (!x || !cancelled)
+                return 0;
+
+        n = x->n;
+        x->n = 0;
+        for (size_t i = 0; i < n; i++) {
+                const struct delayed_batch b = x->heap[i];
+
+                if (r >= 0 && offsets_count(cancelled, b.first, b.first + b.n - 1) == b.n) {
+                        d->n_pending -= b.n;
+                        r = offsets_remove(&x->pending, b.first, b.first + b.n - 1);
+                } else
+                        index_push(x, b);
+        }
+        if (x->n == 0)
+                index_free(d, x); /* I3 */
+        return r;
+}
+
 int delays_take(struct delays *d, uint64_t partition_id, uint64_t offset, int64_t *ret_due_ms) {
         struct delay_index *x = index_of(map_find(&d->indexes, &partition_id));
         struct delayed_batch b;

@@ -54,6 +54,8 @@ int delays_trim(struct delays *d, uint64_t partition_id, uint64_t below);
 int delays_drop(struct delays *d, uint64_t partition_id, uint64_t first, uint64_t end);
 /* Removes the offsets that are in the partition's dead ranges, such as cancelled jobs. */
 int delays_drop_dead(struct delays *d, const struct partition *p);
+/* Removes the batches whose offsets are all in @cancelled. Scans the index. */
+int delays_drop_cancelled(struct delays *d, uint64_t partition_id, struct offsets *cancelled);
 /* Removes one pending offset, which the caller then puts elsewhere in each group. Scans the index. */
 int delays_take(struct delays *d, uint64_t partition_id, uint64_t offset, int64_t *ret_due_ms);
 /* Hands the batches that are due to the groups. After a long pause, some are left for the next entry: it

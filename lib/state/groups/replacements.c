@@ -369,6 +369,15 @@ static int replace(struct state *s, struct job_table *t, const struct job_record
         return r >= 0 && own && own != shared ? supersede(s, t, own) : r;
 }
 
+/* Keeps replaced jobs from counting towards limits.delayed. The scan is rare in proportion to its length, and a hash
+ * chooses the sends that pay for it, so that all replicas agree without a counter. */
+static int prune_delays(struct groups *gs, uint64_t partition_id, uint64_t offset) {
+        if ((offset * UINT64_C(0x9e3779b97f4a7c15) >> 32) % (gs->delays.n_pending / 4 + 1) != 0)
+                return 0;
+        return delays_drop_cancelled(
+                &gs->delays, partition_id, jobs_cancelled(&gs->jobs, partition_id));
+}
+
 /* ---- The operation and the checkpoint ---- */
 
 void replacement_encode(struct byte_writer *w, const struct replacement *item) {
@@ -437,7 +446,8 @@ int replacements_apply(struct state *s, struct operation *op) {
                     !(item.flags & REPLACEMENT_OVERTAKEN))
                         r = supersede(s, t, record);
                 if (r >= 0 && (item.flags & REPLACEMENT_NEW))
-                        r = replace(s, t, record);
+                        r = replace(s, t, record)
+                                    ?: prune_delays(&s->groups, p->id, record->offset);
                 if (r >= 0 && (item.flags & REPLACEMENT_OVERDUE))
                         r = promote(s, p, &item);
         }
