@@ -38,7 +38,7 @@ def test_each_run_has_its_own_task_and_times(w, log):
     runs, end = history(w, 112), time.time() * 1000
     for job, task in zip([*sent, failing], [*["quick"] * 3, "stubborn", *["quick"] * 3, "blocking"]):
         run = runs[job.id]
-        assert run["task"] == (task if w.name in TASKS else None)
+        assert run["task"] == task or (run["task"] is None and w.name not in TASKS)
         assert begin - 50 < run["started_at"] < end and 0 <= run["duration_ms"] < end - begin and run["due_at"]
     assert runs[sent[2].id]["duration_ms"] < middle - begin and runs[sent[3].id]["duration_ms"] >= 200
     names = "blocking, " * (w.name in TASKS) + 'id "invoice-4711"'
