@@ -404,3 +404,11 @@ def limited_queue(app):
 def fair_turns(app):
     app.cluster.ctl("groups", "alter", app.group, "--fair")
     on_three_partitions(app, "take_turns")
+
+
+@bystander(baseline=0.6)
+def history(app):
+    options = library(app, "producer")
+    app.topics = []
+    app.topic()
+    app.start_python("history.py", **options)

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// How a job appears in the log and in the history of runs: its task, its times, and the job or batch that it came from.
+// How a job appears in the log and in the history of runs: its task, its times, and the job that it came from.
 import type { Outcome } from "./job.js";
-import { BATCH_HEADER, PARENT_HEADER, encode } from "./values.js";
+import { PARENT_HEADER, encode } from "./values.js";
 import type { HeldJob } from "./worker.js";
 
 const NAME_MAX = 255;
@@ -35,9 +35,9 @@ export function endOf({ route, isDeclined, snoozeMs }: Outcome): "succeeded" | "
 export function runsField(jobs: HeldJob[]): string {
   const epoch = Date.now() - performance.now();
   const runs = jobs.map((job) => {
-    const { value, due_at = null, headers: { [BATCH_HEADER]: batch, [PARENT_HEADER]: parent } } = job.message;
+    const { value, due_at = null, headers: { [PARENT_HEADER]: parent } } = job.message;
     const task = job.source.taskAttempts ? (PLAIN_TASK.exec(value ?? "")?.[1] ?? jsonOf(taskOf(job))) : "null";
-    const origin = typeof batch === "string" ? `batch:${batch}` : typeof parent === "string" ? `job:${parent}` : "";
+    const origin = typeof parent === "string" ? `job:${parent}` : "";
     return `[${task},${due_at},${Math.round(epoch + job.begin)},${Math.round(job.ms * 1000)}${origin && `,${jsonOf(origin)}`}]`;
   });
   return `,"runs":[${runs.join()}]`;

@@ -163,7 +163,7 @@ class JobInfo:
     job: str  # its present position
     first_job: str
     state: str
-    attempts: int
+    attempts: int  # for a finished job, 0 can mean that the number is unknown
     retries: int
     task: str | None
     worker: str | None
@@ -230,7 +230,7 @@ class SentJob:
             if error.status == 404:
                 raise JobNotFound(f"Job {self.id} of queue {self.queue.name} was not found: {error}") from error
             raise
-        reply["snoozes"] = reply.get("snoozes") or 0
+        reply |= {name: reply.get(name) or 0 for name in ("attempts", "snoozes")}
         fields = {name: reply[name] for name in JobInfo.__dataclass_fields__}
         for name in "sent_at", "due_at", "started_at", "ended_at":
             fields[name] = fields[name] and datetime.fromtimestamp(fields[name] / 1000, timezone.utc)

@@ -1,17 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What a worker adds to the history of runs: each job's task, its times, and the job or batch that it came from."""
+"""What a worker adds to the history of runs: each job's task, its times, and the job that it came from."""
 
 import time
 
 from ._job import NAME_MAX, PLAIN_TASK, Job, reason_json
-from ._values import BATCH_HEADER, PARENT_HEADER
+from ._values import PARENT_HEADER
 
 
 def origin(job: Job) -> str:
-    if isinstance(headers := job._message["headers"], dict):
-        for kind, name in ("batch", BATCH_HEADER), ("job", PARENT_HEADER):
-            if isinstance(value := headers.get(name), str):
-                return "," + reason_json(f"{kind}:{value[:NAME_MAX]}")
+    if isinstance(headers := job._message["headers"], dict) and isinstance(parent := headers.get(PARENT_HEADER), str):
+        return "," + reason_json(f"job:{parent[:NAME_MAX]}")
     return ""
 
 

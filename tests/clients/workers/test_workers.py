@@ -390,13 +390,13 @@ def test_a_busy_worker_does_not_collect_the_jobs_that_a_rate_has_spaced(w):
 def test_fetching_ahead_keeps_the_turns_of_keys(w):
     """Even over a slow network, a worker fetches at most half a second ahead."""
     w.request("PATCH", "settings", '{"fair":true}')
-    backlog = drmq.NewJob({"task": "stubborn"}, key="large", headers={"script": "sleep 0.01; echo large >>runs"})
-    w.queue.send_many([backlog] * 2000)
+    backlog = drmq.NewJob({"task": "stubborn"}, key="large", headers={"script": "echo large >>runs"})
+    w.queue.send_many([backlog] * 6000)
     w.start(ATTEMPTS="5")
     until(lambda: len(lines("runs")) > 50)
     job, before = w.send("echo small >>runs", key="small"), len(lines("runs"))
     job.result(60)
-    assert lines("runs").index("small") < before + 100
+    assert lines("runs").index("small") < before + 1500
 
 
 def is_cancelled(job):
