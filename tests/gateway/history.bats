@@ -166,10 +166,13 @@ has_lines() { [ "$(wc -l <"$1")" -ge "$2" ]; }
 @test "a full disk drops and counts runs, and turning the history off frees it" {
         own_node
         drmq-send "$topic" a b c
+        drmqctl topics create filler --with "$topic"
         work true -n 1
         stop_drmqd "$topic"
-        own_node --set log.reserve=1T
-        run ! drmq-send "$topic" --timeout 200ms d
+        touch full
+        LD_PRELOAD=$(preload bad-disk) own_node
+        is_full() { ! seq -f '%01000g' 3000 | drmq-send filler --timeout 1s && grep 'rejects writes' <(drmqctl status 2>&1); }
+        wait_until is_full
         work true -n 1
         has_metric 'drmq_history_dropped_runs 1'
         drmqctl tasks 2>&1 | grep 'runs are missing'

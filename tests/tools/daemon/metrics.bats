@@ -90,7 +90,7 @@ raw() {
 @test "drmqd(8) lists every metric, with its type and its labels" {
         # So that there are a partition and a group.
         seq 1 | drmq-send "$topic"
-        drmq-recv "$topic" -g me -n 1
+        drmq-recv "$topic" -g me -n 1 --exec true
         drmq-recv "$topic" -g alone --single -n 1
         # The quota metrics have samples only for a user who has a quota and has connected.
         echo secret >"$BATS_TEST_TMPDIR/password"
