@@ -253,7 +253,7 @@ static struct run_text describe_run(const struct lease *l, struct run_record *r)
         r->first_offset = run ? run->first : r->offset;
         r->attempt = (uint64_t) l->n_failures + 1;
         r->worker = run_text_of(l->member->name);
-        r->id = run_text_of(job ? job->id : NULL);
+        r->id = job_id_text(&gs->ids, g->partition->id, r->offset);
         r->origin = report.origin;
         r->duration_usec = report.duration_usec;
         r->ended_ms = report.started_ms > 0 && r->duration_usec > 0

@@ -12,6 +12,7 @@ struct job_table {
         struct packed_map index;   /* index_key() of each record with an id */
         uint64_t mark;             /* job_records_mark(); not stored */
         struct packed_map replacements, replacement_index; /* replacements.c */
+        struct packed_map id_texts;                        /* job-id-texts.c */
 };
 
 struct job_table *job_table_find(const struct job_ids *x, uint64_t partition_id);

@@ -114,7 +114,7 @@ static void record_clear(struct job_ids *x, struct job_table *t, struct job_reco
                 mem_free(run);
         }
         (void) job_name_set(x, &r->task, NULL);
-        job_id_text_clear(x, r);
+        job_id_text_remove(x, t, r->offset);
         x->n_records--;
 }
 
@@ -135,6 +135,7 @@ static void table_free(struct job_ids *x, struct job_table *t) {
                 record_clear(x, t, r);
         packed_map_done(&t->replacements);
         packed_map_done(&t->replacement_index);
+        packed_map_done(&t->id_texts);
         packed_map_done(&t->records);
         packed_map_done(&t->index);
         map_remove(&x->tables, &t->by_id);
@@ -232,6 +233,7 @@ struct job_record *job_record_put(struct job_ids *x,
                 t->partition_id = partition_id;
                 packed_map_init(&t->replacements, sizeof(struct replacement));
                 packed_map_init(&t->replacement_index, sizeof(struct packed_key));
+                job_id_texts_init(t);
                 packed_map_init(&t->records, sizeof(struct job_record));
                 packed_map_init(&t->index, sizeof(struct packed_key));
                 (void) map_insert(&x->tables, &partition_id, &t->by_id, /* ret_existing= */ NULL);

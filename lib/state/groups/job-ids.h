@@ -72,7 +72,6 @@ struct job_record {
         struct job_key key; /* the hash is 0 if the job has no id */
         uint64_t sent_ms;   /* 0: unknown */
         const char *task;   /* as it is written in the job's JSON; may be NULL */
-        char *id;           /* state/groups/job-id-texts.h; may be NULL */
         struct job_run *runs;
 };
 

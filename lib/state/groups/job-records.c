@@ -185,7 +185,7 @@ void job_records_list(const struct job_ids *x, struct job_listing *l, struct byt
                 if (last < l->end && item)
                         replacement_encode(l->replacements, item);
                 if (last < l->end && l->id_texts)
-                        job_id_text_encode(l->id_texts, r->offset, run_text_of(r->id));
+                        job_id_text_encode(l->id_texts, r->offset, job_id_text_at(t, r->offset));
                 if (last < l->end)
                         write_record(w, r, l);
                 else

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The records of jobs with ids: their cost, how long they last, and their encoding. */
 #include "state/groups/attempts.h"
+#include "state/groups/job-id-texts.h"
 #include "state/groups/job-ids-internal.h"
 
 #include "base/random.h"
@@ -434,6 +435,29 @@ TEST(only_the_last_job_of_an_id_starts_and_never_beside_another) {
                 ASSERT_EQ(w->state->groups.ids.n_overtaken, 0);
                 world_done(w);
         }
+}
+
+TEST(the_text_of_an_id_lasts_as_long_as_its_record) {
+        _cleanup_(world_done) struct world w = world_new(1000);
+        _cleanup_(byte_writer_done) struct byte_writer items = {};
+        char text[RUN_TEXT_MAX];
+
+        send_jobs(&w, RUN_TEXT_MAX);
+        for (size_t i = 0; i < RUN_TEXT_MAX; i++)
+                job_id_text_encode(
+                        &items, i, (struct run_text){ memset(text, (int) i, i + 1), i + 1 });
+        job_id_texts_write(&w.body, JOBS, items.data, items.size);
+        apply_body(&w, ENTRY_GROUP);
+        trim(&w, JOBS, 50);
+        pass_time(&w, 3600000);
+        for (size_t i = 0; i < RUN_TEXT_MAX; i++)
+                ASSERT_EQ(run_text_compare(job_id_text(&w.state->groups.ids, JOBS, i),
+                                           (struct run_text){ memset(text, (int) i, i + 1),
+                                                              i < 50 ? 0 : i + 1 }),
+                          0);
+        trim(&w, JOBS, RUN_TEXT_MAX);
+        pass_time(&w, 3600000);
+        ASSERT_TRUE(!job_id_texts_are_used(w.state));
 }
 
 /* ---- The history of runs ---- */

@@ -17,6 +17,7 @@
 #include "drmqd/core/service/produce-keys.h"
 #include "proto/table.h"
 #include "state/groups/dead-letter.h"
+#include "state/groups/job-id-texts.h"
 #include "state/groups/queues.h"
 
 struct job_key job_key_of(const char *user, const void *id, size_t size) {
@@ -288,6 +289,7 @@ static void describe(struct job_call *owned) {
         const struct job_run *run = job_run_find(&gs->ids, call->partition_id, offset, group);
         const struct job_record *record =
                 job_record_at(&gs->ids, call->partition_id, run ? run->first : offset);
+        const struct run_text id = job_id_text(&gs->ids, call->partition_id, offset);
         struct group *g = groups_find(gs, call->partition_id, group);
         Drmq__Proto__FoundJob row = DRMQ__PROTO__FOUND_JOB__INIT, *rows = &row;
         const struct waiting *w;
@@ -297,10 +299,8 @@ static void describe(struct job_call *owned) {
         row.offset = offset;
         row.sent_ms = (record ? record->sent_ms : 0)
                               ?: (uint64_t) MAX(call->items->row.time_ms, INT64_C(0));
-        record = record ? job_record_first(&gs->ids, call->partition_id, record) : NULL;
         row.task = (char *) (record && record->task ? record->task : call->extra ?: "");
-        if (record && record->id)
-                row.id = (ProtobufCBinaryData){ strlen(record->id), (uint8_t *) record->id };
+        row.id = (ProtobufCBinaryData){ id.n, (uint8_t *) id.p };
         if (call->request->conn &&
             filter_shows_group(call->request->conn, group, call->partition_id))
                 row.group = (char *) group;

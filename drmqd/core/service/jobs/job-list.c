@@ -131,18 +131,18 @@ static void name_job(const struct job_call *call, struct job_item *item) {
         const struct topic *t =
                 state_topic(broker_metadata_state(call->request->broker), call->topic);
         Drmq__Proto__Job *row = &item->row;
-        const struct job_record *r = t && row->partition < t->n_partitions
-                                             ? job_record_named(&call->shard->state->groups.ids,
-                                                                t->partitions[row->partition]->id,
-                                                                row->offset)
-                                             : NULL;
+        const struct run_text id = t && row->partition < t->n_partitions
+                                           ? job_id_text(&call->shard->state->groups.ids,
+                                                         t->partitions[row->partition]->id,
+                                                         row->offset)
+                                           : (struct run_text){};
         const struct run_text task = run_task_of(row->value.data, row->value.len);
         struct conn *c = call->request->conn;
 
         row->task = (ProtobufCBinaryData){ task.n, (uint8_t *) task.p };
         /* The reader of a dead-letter topic may lack the right to read its queue. */
-        if (r && r->id && c && filter_shows_content(c, t->partitions[0]->id))
-                row->id = (ProtobufCBinaryData){ strlen(r->id), (uint8_t *) r->id };
+        if (id.n > 0 && c && filter_shows_content(c, t->partitions[0]->id))
+                row->id = (ProtobufCBinaryData){ id.n, (uint8_t *) id.p };
 }
 
 static void hide_contents(Drmq__Proto__Job *row) {

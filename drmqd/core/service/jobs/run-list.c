@@ -160,7 +160,9 @@ static void search_job(struct query *x, uint64_t partition_id, const struct job_
         hit.record.offset = r->offset;
         r = job_record_first(ids, partition_id, r);
         hit.record.first_offset = r->offset;
-        hit.record.id = r->id ? run_text_of(r->id) : x->id;
+        hit.record.id = job_id_text(ids, partition_id, r->offset);
+        if (hit.record.id.n == 0)
+                hit.record.id = x->id;
         hit.key = (struct run_key){ partition_id, "", run_text_of(r->task) };
         hit.partition = select_key(x, &hit.key);
         if (hit.partition)

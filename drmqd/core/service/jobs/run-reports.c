@@ -110,11 +110,11 @@ void deliveries_add_ids(const struct shard *s,
         for (size_t i = 0; s && s->state->groups.ids.id_bytes > 0 && i < m->n_delivery; i++)
                 for (uint64_t at = m->delivery[i]->first_offset; at <= m->delivery[i]->last_offset;
                      at++) {
-                        const struct job_record *r = job_record_named(
+                        const struct run_text id = job_id_text(
                                 &s->state->groups.ids, m->delivery[i]->partition_id, at);
 
-                        byte_writer_string(w, r && r->id ? r->id : "");
-                        size = r && r->id ? w->size : size;
+                        byte_writer_blob(w, id.p, id.n);
+                        size = id.n > 0 ? w->size : size;
                 }
         m->job_ids = (ProtobufCBinaryData){ w->failed ? 0 : size, w->data };
 }
