@@ -21,8 +21,8 @@ teardown() {
         [ ! -e "$(drmqd_dir "$topic")/pid" ] || stop_drmqd "$topic" KILL
 }
 
-own_node() { # [OPTION]...
-        start_drmqd_as "$topic" "$@"
+own_node() {
+        start_drmqd_as "$topic"
         DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$topic/socket
         # shellcheck disable=SC2034 # for as()
         TCP=$(cat "$(drmqd_dir "$topic")/address")

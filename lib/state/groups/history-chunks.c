@@ -197,11 +197,12 @@ int run_stream_add(struct run_stream *t,
                    uint64_t now_ms) {
         const uint64_t time_ms = step_ms > 0 ? now_ms - now_ms % step_ms : r->ended_ms,
                        before = t->n_bytes;
-        struct run_chunk *c = list_last(&t->chunks, struct run_chunk, link);
+        struct run_chunk *c = list_entry(t->chunks.prev, struct run_chunk, link);
 
-        if (!c || (step_ms > 0 ? c->min_ms != time_ms
-                               : c->size >= CHUNK_BYTES ||
-                                         (r->stamp - c->first_stamp) >> STAMP_BITS > CHUNK_MS)) {
+        if (list_is_empty(&t->chunks) ||
+            (step_ms > 0 ? c->min_ms != time_ms
+                         : c->size >= CHUNK_BYTES ||
+                                   (r->stamp - c->first_stamp) >> STAMP_BITS > CHUNK_MS)) {
                 c = chunk_new(t, 0);
                 if (!c)
                         return -ENOMEM;
