@@ -21,7 +21,7 @@ chain | sqs tools | SQS has no atomic follow-up. The tools have pipelines instea
 pipeline | http sqs python node | These chain jobs instead.
 result | sqs tools | SQS has no results, and drmq-send waits only for the jobs that it has sent itself.
 show cancel | sqs | SQS cannot name a message that the caller has not received.
-listing counts why list_batches run pause | sqs python node | These are an operator's commands.
+listing history counts why list_batches run pause | sqs python node | These are an operator's commands.
 retry retry_all redrive delete_letter | sqs python node | These are an operator's commands.
 purge create delete | python node | These are an operator's commands. A library's send creates a missing queue.
 purge_letters add_partition pause_group | http sqs python node | Only drmqctl has these commands.

@@ -54,6 +54,11 @@ def data_of(name: str) -> dict[str, Any]:
     return {"task": "job", "args": [name + " " * (2 * SIZE_LIMIT * name.endswith("large"))]}
 
 
+def value_of(job: Job) -> str:
+    """As the libraries write it."""
+    return json.dumps(data_of(job.name), separators=(",", ":"))
+
+
 def position_of(text: str) -> Position:
     partition, offset = text.split(":")
     return int(partition), int(offset)
@@ -101,7 +106,7 @@ class Http(Interface):
         return self.call(user, "POST", f"/consumer-groups/{queue.group}/topics/{queue}/{route}", body or {}, key)
 
     def message(self, job: Job) -> dict[str, Any]:
-        return present(value=json.dumps(data_of(job.name)), dedup_id=job.id, key=job.key, priority=job.priority,
+        return present(value=value_of(job), dedup_id=job.id, key=job.key, priority=job.priority,
                        delay_ms=job.delay * HOUR_MS, ttl_ms=job.expires * TTL_MS, replace=job.replace,
                        max_wait_ms=int(job.max_wait),
                        headers=job.keep_result and not job.batch and {"drmq-keep-result-ms": str(HOUR_MS)})
@@ -171,6 +176,13 @@ class Http(Interface):
             page = self.call(user, "GET", f"{path}&cursor={quote(page['next_cursor'])}")
             jobs += page["jobs"]
         return jobs
+
+    def history(self, user: str, queue: Queue) -> list[dict[str, Any]]:
+        path = f"/topics/{queue}/jobs/history?group={queue.group}&limit=7"
+        runs = list((page := self.call(user, "GET", path))["runs"])
+        while page["next_cursor"]:
+            runs += (page := self.call(user, "GET", f"{path}&cursor={quote(page['next_cursor'])}"))["runs"]
+        return runs
 
     def counts(self, user: str, queue: Queue) -> list[dict[str, Any]]:
         return list(self.call(user, "GET", "/consumer-groups")["groups"])
@@ -247,7 +259,7 @@ class Sqs(Interface):
         return reply
 
     def send(self, queue: Queue, job: Job, patience: float = LIMIT) -> tuple[Position | None, bool | None]:
-        self.call(job.user, "SendMessage", queue, MessageBody=json.dumps(data_of(job.name)),
+        self.call(job.user, "SendMessage", queue, MessageBody=value_of(job),
                   **present(MessageGroupId=job.key, DelaySeconds=job.delay * 900,
                             MessageDeduplicationId=is_fifo(queue) and job.name))
         return None, None
@@ -301,7 +313,7 @@ class Tools(Interface):
         flags = [f"--{name}={value}" for name, value in options.items()] + ["--until-finished"] * job.until_finished
         flags += ["--replace"] * job.replace + ["--max-wait=1ms"] * job.max_wait
         _, partition, offset = self.call(
-            job.user, "drmq-send", "--offsets", *flags, queue, json.dumps(data_of(job.name))).split()
+            job.user, "drmq-send", "--offsets", *flags, queue, value_of(job)).split()
         return (int(partition), int(offset)), "duplicate" in str(self.warning)
 
     def take(self, user: str, queue: Queue, waits: bool) -> Delivery | None:
@@ -344,6 +356,9 @@ class Tools(Interface):
 
     def listing(self, user: str, queue: Queue, state: str) -> list[dict[str, Any]]:
         return self.rows(user, "jobs", "list", queue.group, queue, "--state", state)
+
+    def history(self, user: str, queue: Queue) -> list[dict[str, Any]]:
+        return self.rows(user, "jobs", "history", queue, "--group", queue.group, "--limit=1000")
 
     def counts(self, user: str, queue: Queue) -> list[dict[str, Any]]:
         return self.rows(user, "groups", "list")

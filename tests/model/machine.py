@@ -22,7 +22,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 from interfaces import (HOUR_MS, LISTED, SIZE_LIMIT, TTL_MS, Delivery, Library, Plan, Rejected, is_fifo, name_in,
                         position_of)
-from rules import UNFINISHED, WAITING, Batch, Job, Position, Queue, Violation, require
+from rules import UNFINISHED, WAITING, Batch, Job, Position, Queue, Run, Violation, require
 
 T = TypeVar("T")
 ADMIN = USERS[0]
@@ -135,7 +135,7 @@ class Machine(RuleBasedStateMachine):
         if (name, operation) == ("sqs", "send") and arguments[1].key:  # a message group makes a standard queue fair
             arguments[0].is_fair |= arguments[0].group == "sqs" and not is_fifo(arguments[0])
         reply = getattr(self.interfaces[name], operation)(*arguments)
-        self.history[-1] += "" if reply is None or operation in ("work", "counts") else f" -> {reply}"
+        self.history[-1] += "" if reply is None or operation in ("work", "counts", "history") else f" -> {reply}"
         return reply
 
     def attempt(self, name: str, operation: str, *arguments: Any, also: tuple[str, ...] = ()) -> Any:
@@ -181,6 +181,7 @@ class Machine(RuleBasedStateMachine):
             if row := listed.get(job.name):
                 queue.place(job, position_of(row["job"]))
                 same(f"The key and priority of {job}", (row["key"], row["priority"]), (job.key, job.priority))
+                same(f"The id and task of {job}", (row["id"], row["task"]), (job.id, "job"))
                 if job.state in UNFINISHED:
                     same(f"The snoozes of {job}", row["snoozes"], job.snoozes)
                 if job.error and job.state in ("retrying", "dead"):
@@ -263,6 +264,7 @@ class Machine(RuleBasedStateMachine):
                 self.end_lease(self.leases.pop(), "ack")
             self.compare()
         for queue in self.queues:
+            self.check_history("http", queue)
             for job in queue.placed():
                 self.check_job("http", "show", ADMIN, queue, job.address, job.newest())
                 self.check_job("http", "result", ADMIN, queue, job.address, job.newest())
@@ -458,6 +460,7 @@ class Machine(RuleBasedStateMachine):
         if not job:
             raise Violation(f"{delivery.name} was delivered, but is not in {queue}")
         same(f"The attempt of {job}", delivery.attempt, queue.take(job, has_prefetched), None)
+        job.is_recorded, job.task = True, None
         same(f"The key of {job}", delivery.key, job.key)
         same(f"The snoozes of {job}", delivery.snoozes, job.snoozes, None)
         return job
@@ -468,6 +471,7 @@ class Machine(RuleBasedStateMachine):
                  for _ in range(2 if available else 1))
         if delivery := next(filter(None, takes), None):  # a worker can take 30 s to notice an added partition
             self.leases.append((name, queue, self.deliver(queue, delivery), delivery.lease))
+            self.leases[-1][2].is_recorded = name != "tools"
             if queue.partitions > 1:  # a receive asks every shard, and returns surplus jobs after its response
                 self.eventually(lambda: same("The number of running jobs", len(queue.having("running")),
                                              len(self.http.listing(ADMIN, queue, "running"))))
@@ -570,6 +574,7 @@ class Machine(RuleBasedStateMachine):
             self.eventually(lambda: require(deliveries()[len(jobs):], f"The worker did not get {queue.available()}"))
             jobs.append(job := self.deliver(queue, deliveries()[len(jobs)], True))
             self.history.append(f"(the worker runs {job})")
+            job.task = "job" if plan.as_task else None
             chain = [(self.other(queue), Job(f"{job}+", USERS[1], key=job.key))] if plan.chain_to else []
             if plan.outcome == "opaque":
                 queue.return_other_than_json(job, chain)
@@ -747,6 +752,23 @@ class Machine(RuleBasedStateMachine):
             same("The pending jobs of each batch", sorted(listed), sorted(running))
 
         self.eventually(check)
+
+    def check_history(self, name: str, queue: Queue) -> None:
+        rows = self.do(name, "history", ADMIN, queue)
+        runs = [Run._make(row[field] for field in Run._fields) for row in rows]
+        # If the worker has reported no task, the cluster may still know it.
+        actual, expected = (collections.Counter(run._replace(task=run.task or "job") for run in some)
+                            for some in (runs, queue.runs))
+        require(actual == expected, f"{queue} has the runs {list(actual - expected)}, not {list(expected - actual)}")
+        require(all(run in runs for run in queue.runs if run.task), f"A reported task is missing in {runs}")
+        tasks = self.http.call(ADMIN, "GET", f"/tasks?topic={queue}&group={queue.group}")["tasks"]
+        same("The number of runs and failures", [sum(task[field] for task in tasks) for field in ("runs", "failures")],
+             [len(queue.runs), sum(run.outcome in ("failed", "dead") for run in queue.runs)])
+        self.counts["runs", "compared"] += len(rows)
+
+    @step(2, name=via("history"), q=queues)
+    def look_at_history(self, name: str, q: int) -> None:
+        self.check_history(name, self.queues[q])
 
     @step(name=via("why"), q=queues, index=indexes)
     def why(self, name: str, q: int, index: int) -> None:

@@ -14,6 +14,7 @@ manual leaves to the cluster, such as a job's partition.
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 WAITING = "delayed", "ready", "retrying"
 UNFINISHED = *WAITING, "running"
@@ -28,6 +29,16 @@ class Violation(AssertionError):
 def require(condition: object, rule: str) -> None:
     if not condition:
         raise Violation(rule)
+
+
+class Run(NamedTuple):
+    """A record of the history."""
+
+    job: str
+    id: str | None
+    attempt: int
+    outcome: str
+    task: str | None
 
 
 @dataclass(eq=False)
@@ -57,6 +68,8 @@ class Job:
     is_cancelled: bool = False  # a running job continues, but is not retried
     is_overdue: bool = False  # likewise, after its expiry
     has_letter: bool = False
+    is_recorded: bool = True  # its lease is that of a worker, not that of a plain drmq-recv
+    task: str | None = None  # as its worker reports it
     batch: "Batch | None" = None
     follows: "Job | None" = None  # the previous follow-up with its key from the same partition
     copies: range = range(1, 2)  # how often another group, which has not begun, will receive it
@@ -140,6 +153,7 @@ class Queue:
     ids: dict[tuple[str, str], Job] = field(default_factory=dict)  # by sender and id, the newest last
     earlier_sizes: list[int] = field(default_factory=list)  # its numbers of partitions
     batches: list[Batch] = field(default_factory=list)
+    runs: list[Run] = field(default_factory=list)
     deaths: list[Job] = field(default_factory=list)
     last_follow_ups: dict[tuple["Queue", int, str | None], Job] = field(default_factory=dict)
 
@@ -289,8 +303,14 @@ class Queue:
         job.state, job.is_in_line = "running", False
         return job.attempts
 
+    def record(self, job: Job, outcome: str) -> None:
+        """Each run leaves one record, which outlasts its job, a purge, restarts and splits. A release leaves none."""
+        if job.is_recorded:
+            self.runs.append(Run(job.address, job.id, job.failures + 1, outcome, job.task))
+
     def acknowledge(self, job: Job, result: str | None, follow_ups: list[tuple["Queue", Job]]) -> None:
         """The result and the follow-ups are stored with the acknowledgement, and in no other way."""
+        self.record(job, "done")
         job.state, job.result = "done", result if job.keep_result else None
         for target, follow_up in follow_ups:
             if target.send(follow_up) is follow_up and follow_up.key:
@@ -306,8 +326,10 @@ class Queue:
 
     def fail(self, job: Job, error: str | None, has_backoff: bool, is_rejected: bool = False) -> None:
         """A nack uses an attempt. So does the end of a lease. The last one makes a dead letter, even if cancelled."""
+        is_last = self.tries and (is_rejected or job.failures + 1 >= self.tries)
+        self.record(job, "dead" if is_last else "failed")
         job.failures, job.error = job.failures + 1, error
-        if self.tries and (is_rejected or job.failures >= self.tries):
+        if is_last:
             job.state, job.has_letter = "dead", True
             self.deaths.append(job)
         else:
@@ -318,6 +340,7 @@ class Queue:
 
     def snooze(self, job: Job) -> None:
         """It uses no attempt, not even the last one. The job keeps its error and its place among those of its key."""
+        self.record(job, "snoozed")
         job.snoozes += 1
         job.wait("delayed")
 
