@@ -419,6 +419,21 @@ static int outlet_gather(struct outlet *o) {
         return n > 0 && (r == 0 || !is_atomic) ? (int) n : r;
 }
 
+/* A node that has forgotten the producer would append the epoch's first batch again, and then all that followed it.
+ * This tells the node for how long it must have remembered. */
+static uint16_t batch_doubt_seconds(const struct pending_batch *b) {
+        struct io *io = b->lane->route->producer->io;
+        int64_t ms;
+
+        if (!b->in_doubt || b->sequence != 0 || !b->lane->route->has_runs ||
+            b->link.next == &b->lane->batches ||
+            !CONTAINER_OF(b->link.next, struct pending_batch, link)->in_doubt)
+                return 0;
+        ms = MAX((int64_t) ((io_now(io) - b->sent_usec) / USEC_PER_MSEC),
+                 io_wall_ms(io) - b->sent_ms);
+        return (uint16_t) MIN(ms / 1000 + 1, (int64_t) UINT16_MAX);
+}
+
 /* Fills p->rows and p->slices for the gathered batches; small ones are copied together, into
  * *ret_small, which the slices borrow. Return: how many slices; -ENOMEM. */
 static int producer_fill(struct producer *p, size_t n, struct slice *ret_small) {
@@ -447,6 +462,7 @@ static int producer_fill(struct producer *p, size_t n, struct slice *ret_small) 
                         .batch_bytes = le32_of((uint32_t) b->bytes.size),
                         .priority = b->priority,
                         .flags = b->is_in_run ? PRODUCE_IN_RUN : 0,
+                        .doubt_seconds = le16_of(batch_doubt_seconds(b)),
                 };
                 if (!small || b->bytes.size > SMALL_BATCH_BYTES) {
                         p->slices[n_slices++] = b->bytes;

@@ -16,7 +16,7 @@ struct produce_slice {
         le32_t batch_bytes;
         uint8_t priority;
         uint8_t flags;
-        uint8_t zero[2];
+        le16_t doubt_seconds; /* since an unanswered attempt; see drmq-protocol(7) */
 };
 static_assert(sizeof(struct produce_slice) == 32, "layout");
 

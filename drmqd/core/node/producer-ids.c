@@ -25,6 +25,16 @@ static bool is_before(int64_t time_ms, const char *text) {
         return parse_uint64(text, &limit_ms) >= 0 && time_ms >= 0 && (uint64_t) time_ms < limit_ms;
 }
 
+bool producers_may_be_dropped(const struct state *state, int64_t since_ms) {
+        const struct producer *oldest =
+                list_first(&state->producers_by_age, struct producer, by_age);
+
+        /* A full table drops the producer that has been silent for longest. Deleting a topic may
+         * have made room since. */
+        return oldest && state->producers.n_nodes >= state->n_producers_max / 2 &&
+               since_ms <= oldest->last_append_ms;
+}
+
 bool producer_id_may_be_forgotten(const struct broker *b,
                                   const struct state *state,
                                   uint64_t partition_id,
@@ -32,8 +42,6 @@ bool producer_id_may_be_forgotten(const struct broker *b,
         const struct state *metadata = broker_metadata_state(b);
         const struct topic_partition *p = state_topic_partition(metadata, partition_id);
         const int64_t issued_ms = (id >> COUNTER_BITS) + EPOCH_MS;
-        const struct producer *oldest =
-                list_first(&state->producers_by_age, struct producer, by_age);
         const struct producer *known = state_producer(state, partition_id, id);
         const struct cluster_setting *restored = cluster_setting(&metadata->cluster, RESTORED_KEY);
 
@@ -46,8 +54,5 @@ bool producer_id_may_be_forgotten(const struct broker *b,
         /* Clients know a topic by its name, and continue their sequences if it is created again. */
         if (p && issued_ms <= state_topic_deleted_ms(metadata, p->topic->name))
                 return true;
-        /* A full table drops the producer that has been silent for longest. Deleting a topic may
-         * have made room since. */
-        return oldest && state->producers.n_nodes >= state->n_producers_max / 2 &&
-               issued_ms <= oldest->last_append_ms;
+        return producers_may_be_dropped(state, issued_ms);
 }

@@ -18,3 +18,6 @@ bool producer_id_may_be_forgotten(const struct broker *b,
                                   const struct state *state,
                                   uint64_t partition_id,
                                   int64_t id);
+
+/* Whether a full table may have dropped a producer that has written to the shard since @since_ms. */
+bool producers_may_be_dropped(const struct state *state, int64_t since_ms);

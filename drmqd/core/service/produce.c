@@ -334,6 +334,7 @@ struct judged {
         bool needs_mark; /* jobs/steps.h */
         bool is_in_run;
         bool continues_run; /* of the previous batch */
+        uint16_t doubt_seconds;
 };
 
 /* Sets j->duplicate and j->ticket. @v is the batch of @j. */
@@ -425,6 +426,17 @@ static enum drmq_error check_settings(struct produce *p, unsigned i, struct judg
         return error;
 }
 
+/* Whether an earlier attempt may have stored the batch, although its producer is unknown. PRODUCER_ACTIVE_MS
+ * allows for the time that this attempt took to arrive. */
+static bool may_be_forgotten(const struct judged *j, int64_t time_ms) {
+        const struct state *state = j->shard->state;
+
+        return j->doubt_seconds > 0 && j->ticket == 0 && batch_has_producer(&j->view) &&
+               !state_producer(state, j->partition_id, j->view.producer_id) &&
+               producers_may_be_dropped(
+                       state, time_ms - j->doubt_seconds * INT64_C(1000) - PRODUCER_ACTIVE_MS);
+}
+
 /* Against the head of the log. What is accepted is noted there at once, so that later batches of
  * this request see it. */
 static enum drmq_error judge_sequence(const struct produce *p,
@@ -442,6 +454,8 @@ static enum drmq_error judge_sequence(const struct produce *p,
                 verdict = PRODUCER_NEXT;
         if (verdict != PRODUCER_NEXT)
                 return verdict_error(verdict);
+        if (may_be_forgotten(j, time_ms))
+                return DRMQ_ERROR_OUT_OF_SEQUENCE;
         if (j->continues_run && j[-1].error == DRMQ_ERROR_NONE &&
             j[-1].view.producer_id != j->view.producer_id)
                 return DRMQ_ERROR_MALFORMED;
@@ -858,6 +872,7 @@ static void produce_find_runs(const struct produce *p,
                 struct judged *j = judged + i;
 
                 j->is_in_run = rows[i].flags & PRODUCE_IN_RUN;
+                j->doubt_seconds = le16_get(rows[i].doubt_seconds);
                 j->continues_run = i > 0 && j->is_in_run && j[-1].is_in_run &&
                                    j[-1].partition_id == j->partition_id;
         }

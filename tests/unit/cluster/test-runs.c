@@ -264,6 +264,29 @@ TEST(every_message_is_stored_once_whatever_happens_to_its_response, .timeout_sec
                 ASSERT_GT(most[fault], 100);
 }
 
+/* The table has room for one of the two producers. */
+TEST(a_forgotten_producer_does_not_store_its_first_window_twice) {
+        begin((struct setup){ .batch_bytes_max = BATCH_BYTES_LIMIT });
+        for (const struct sim_server *s = x.f.servers; s < x.f.servers + x.f.n_servers; s++)
+                broker_find_shard(s->broker, SHARD_FIRST)->state->n_producers_max = 1;
+        send_messages(2, BATCH_BYTES_LIMIT, /* is_mixed= */ false); /* only to connect */
+        await_results();
+
+        delay_responses(10 * USEC_PER_SEC);
+        send_messages(100, 8, /* is_mixed= */ true);
+        step(400 * USEC_PER_MSEC);
+        ASSERT_GT(head_next_offset(&shard()->head, x.id), 8);
+        delay_responses(0);
+        (void) sim_port_break(sim_process_port(x.process));
+        await_results();
+        ASSERT_EQ(head_next_offset(&shard()->head, x.id), 100);
+        ASSERT_EQ(producer_sums(x.producers[0])->n_in_doubt +
+                          producer_sums(x.producers[1])->n_in_doubt,
+                  x.n_failed - 2);
+        ASSERT_GT(x.n_failed, 2);
+        end();
+}
+
 /* Sends batches of two messages, from number @first on, with a letter for each result: Appended, Duplicate, Busy,
  * Out of sequence or too Large. */
 static void expect(unsigned first, uint8_t flags, const char *results) {
