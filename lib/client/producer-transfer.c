@@ -16,6 +16,10 @@
 #define SLICE_BYTES 40u
 /* A run is at most this fraction of what its connection has carried. */
 #define RAMP_DIVISOR 3u
+/* To deliver one short batch, a node reads the whole entry. So the short batches that continue the runs of a request
+ * have a limit of their own. */
+#define SHORT_BATCH_BYTES (32u * 1024u)
+#define SHORT_TOTAL_BYTES (128u * 1024u)
 /* Batches up to this size are copied together, so that the socket is not given thousands of small
  * pieces. */
 #define SMALL_BATCH_BYTES 4096u
@@ -347,8 +351,10 @@ static struct pending_batch *run_next(struct pending_batch *b, size_t room_bytes
                                                                                     : NULL; /* I9 */
 }
 
-/* Stores the next run of @lane in p->gathered, from index @at on. Return: its number of batches; -ENOMEM. */
-static int lane_gather(struct lane *lane, size_t at, size_t room_bytes, size_t *ret_bytes) {
+/* Stores the next run of @lane in p->gathered, from index @at on, and adds to the request's @short_bytes.
+ * Return: its number of batches; -ENOMEM. */
+static int lane_gather(
+        struct lane *lane, size_t at, size_t room_bytes, size_t *short_bytes, size_t *ret_bytes) {
         struct producer *p = lane->route->producer;
         const size_t max_bytes =
                 MIN(MAX(outlet_run_bytes(lane->outlet), p->config.batch_bytes), room_bytes);
@@ -363,6 +369,10 @@ static int lane_gather(struct lane *lane, size_t at, size_t room_bytes, size_t *
                 n_bytes += b->bytes.size + SLICE_BYTES;
                 if (n > 1)
                         b->is_in_run = p->gathered[at]->is_in_run = true;
+                if (n > 1 && b->bytes.size < SHORT_BATCH_BYTES)
+                        *short_bytes += b->bytes.size + SLICE_BYTES;
+                if (*short_bytes >= SHORT_TOTAL_BYTES && !b->was_sent)
+                        break;
                 b = n < n_max ? run_next(b, max_bytes - MIN(n_bytes, max_bytes)) : NULL;
                 /* limits.delayed rejects a whole request, which must not hold up the batches before the delayed one. */
                 if (b && lane->error < 0 && !b->in_doubt && b->not_before_ms != 0 &&
@@ -380,12 +390,13 @@ static int outlet_gather(struct outlet *o) {
         const size_t request_bytes =
                 MAX(MAX(outlet_run_bytes(o), outlet_grown_bytes(o)), PRODUCER_REQUEST_BYTES);
         bool is_atomic = p->config.is_atomic;
-        size_t n = 0, n_bytes = 0;
+        size_t n = 0, n_bytes = 0, short_bytes = 0;
         struct list later;
         int r = 0;
 
         list_init(&later);
-        while (is_atomic || (n < TRANSFER_BATCHES_MAX && n_bytes < request_bytes)) {
+        while (is_atomic || (n < TRANSFER_BATCHES_MAX && n_bytes < request_bytes &&
+                             short_bytes < SHORT_TOTAL_BYTES)) {
                 struct lane *lane = list_first(&o->ready, struct lane, in_queue);
                 size_t run_bytes;
                 int n_run;
@@ -398,8 +409,11 @@ static int outlet_gather(struct outlet *o) {
                         if (r < 0)
                                 break;
                 }
-                n_run = lane_gather(
-                        lane, n, request_bytes - MIN(n_bytes, request_bytes), &run_bytes);
+                n_run = lane_gather(lane,
+                                    n,
+                                    request_bytes - MIN(n_bytes, request_bytes),
+                                    &short_bytes,
+                                    &run_bytes);
                 if (n_run < 0) {
                         r = n_run;
                         break;

@@ -3,6 +3,7 @@
 #include "client/consumer.h"
 #include "client/producer.h"
 #include "drmqd/core/node/route.h"
+#include "log/reader.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 
@@ -159,6 +160,21 @@ TEST(messages_with_their_own_priorities_share_entries) {
                 ASSERT_LT(shard()->state->index - index, 40);
                 end();
         }
+}
+
+TEST(one_job_of_a_backlog_can_be_read_without_megabytes_of_others) {
+        begin((struct setup){});
+        send_messages(10000, 1000, /* is_mixed= */ true);
+        check_log();
+        for (uint64_t offset = 0; offset < x.n_sent; offset += 500) {
+                _cleanup_(log_read_freep) struct log_read *r = NULL;
+
+                ASSERT_OK(shard_log_read(
+                        shard()->log, x.id, offset, offset + 1, 1, /* hint= */ NULL, &r));
+                ASSERT_EQ(log_read_run(r, /* may_block= */ true), 1);
+                ASSERT_LT(log_read_bytes_read(r), 300 << 10);
+        }
+        end();
 }
 
 /* 16 MiB are 64 batches of the default size. */
