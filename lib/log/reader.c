@@ -759,6 +759,14 @@ static int take_entry(struct log_read *r, const struct entry *e, uint64_t pos) {
                     s[1].base_offset <= r->next_offset)
                         continue; /* it ends before the wanted offset */
 
+                /* As in walk(), half is enough. A response that exceeds its size costs more per byte. */
+                if (r->cursor.has_deferred && r->n_gathered_bytes > r->max_bytes / 2 &&
+                    r->n_gathered_bytes + s->batch_bytes > r->max_bytes) {
+                        if (r->n_slices > n_slices_before)
+                                note_position(r, pos);
+                        return TAKE_ENOUGH;
+                }
+
                 k = segment_cursor_batch(&r->cursor, end_pos - s->batch_bytes, s);
                 if (k < 0 && k != -EBADMSG) {
                         if (r->n_slices > n_slices_before)

@@ -312,8 +312,9 @@ TEST(only_the_wanted_batches_of_a_large_entry_are_read) {
         (void) write_entries(0, 0);
         for (uint64_t i = 0; i < 12; i++) {
                 _cleanup_(log_read_freep) struct log_read *r = NULL;
+                const size_t max_bytes = i % 2 ? 100 << 10 : 1;
 
-                ASSERT_OK(shard_log_read(f.log, PARTITION, i, 12, 1, &position, &r));
+                ASSERT_OK(shard_log_read(f.log, PARTITION, i, 12, max_bytes, &position, &r));
                 ASSERT_EQ(log_read_run(r, false), 1);
                 ASSERT_LT(log_read_bytes_read(r), 80 << 10);
                 log_read_position(r, &position);
