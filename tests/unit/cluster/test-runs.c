@@ -3,6 +3,7 @@
 #include "client/consumer.h"
 #include "client/producer.h"
 #include "drmqd/core/node/route.h"
+#include "log/reader.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 
@@ -161,6 +162,21 @@ TEST(messages_with_their_own_priorities_share_entries) {
         }
 }
 
+TEST(one_job_of_a_backlog_can_be_read_without_megabytes_of_others) {
+        begin((struct setup){});
+        send_messages(10000, 1000, /* is_mixed= */ true);
+        check_log();
+        for (uint64_t offset = 0; offset < x.n_sent; offset += 500) {
+                _cleanup_(log_read_freep) struct log_read *r = NULL;
+
+                ASSERT_OK(shard_log_read(
+                        shard()->log, x.id, offset, offset + 1, 1, /* hint= */ NULL, &r));
+                ASSERT_EQ(log_read_run(r, /* may_block= */ true), 1);
+                ASSERT_LT(log_read_bytes_read(r), 300 << 10);
+        }
+        end();
+}
+
 /* 16 MiB are 64 batches of the default size. */
 TEST(a_backlog_is_sent_in_large_requests_at_either_level) {
         for (uint64_t level = FEATURE_LEVEL_RUNS - 1; level <= FEATURE_LEVEL_RUNS; level++) {
@@ -262,6 +278,29 @@ TEST(every_message_is_stored_once_whatever_happens_to_its_response, .timeout_sec
         }
         for (enum fault fault = 0; fault < _FAULT_MAX; fault++)
                 ASSERT_GT(most[fault], 100);
+}
+
+/* The table has room for one of the two producers. */
+TEST(a_forgotten_producer_does_not_store_its_first_window_twice) {
+        begin((struct setup){ .batch_bytes_max = BATCH_BYTES_LIMIT });
+        for (const struct sim_server *s = x.f.servers; s < x.f.servers + x.f.n_servers; s++)
+                broker_find_shard(s->broker, SHARD_FIRST)->state->n_producers_max = 1;
+        send_messages(2, BATCH_BYTES_LIMIT, /* is_mixed= */ false); /* only to connect */
+        await_results();
+
+        delay_responses(10 * USEC_PER_SEC);
+        send_messages(100, 8, /* is_mixed= */ true);
+        step(400 * USEC_PER_MSEC);
+        ASSERT_GT(head_next_offset(&shard()->head, x.id), 8);
+        delay_responses(0);
+        (void) sim_port_break(sim_process_port(x.process));
+        await_results();
+        ASSERT_EQ(head_next_offset(&shard()->head, x.id), 100);
+        ASSERT_EQ(producer_sums(x.producers[0])->n_in_doubt +
+                          producer_sums(x.producers[1])->n_in_doubt,
+                  x.n_failed - 2);
+        ASSERT_GT(x.n_failed, 2);
+        end();
 }
 
 /* Sends batches of two messages, from number @first on, with a letter for each result: Appended, Duplicate, Busy,
