@@ -16,8 +16,8 @@ setup_file() {
         add_user app
         drmqctl acl allow app read,write,manage --topic 'orders*' --group 'g*'
         seq 9 | drmq-send orders
-        drmq-send secrets hidden
-        drmq-recv secrets -g spies -n 1
+        drmq-send secrets --id x hidden
+        drmq-recv secrets -g spies -n 1 --exec true
         start_gateway
 }
 
@@ -99,6 +99,10 @@ POST /consumer-groups/{group}/topics/{topic}/dead-letters/delete 403 200 {"jobs"
 POST /consumer-groups/{group}/topics/{topic}/dead-letters/retry 403 200 {"jobs":["0:0"]}
 GET /consumer-groups/{group}/topics/{topic}/jobs 403 200
 GET /topics/{topic}/jobs/find 403 200
+GET /topics/{topic}/jobs/history 403 200
+GET /consumer-groups/{group}/topics/{topic}/failures 403 200
+GET /tasks 200 200
+GET /jobs/search 200 200
 POST /consumer-groups/{group}/topics/{topic}/jobs/run 403 200 {"jobs":["0:0"]}
 POST /topics/{topic}/jobs/cancel 403 200 {"jobs":["0:0"]}
 POST /schedules/{schedule} 403 201 {"topic":"orders-2","every":"1h"}
@@ -124,6 +128,8 @@ POST /consumer-groups/{group}/topics/{topic}/pause 403 200
 POST /consumer-groups/{group}/topics/{topic}/resume 403 200
 GET /consumer-groups/{group}/settings 403 200
 PATCH /consumer-groups/{group}/settings 403 200 {"max_attempts":5}
+GET /consumer-groups/{group}/topics/{topic}/settings 403 200
+PATCH /consumer-groups/{group}/topics/{topic}/settings 403 200 {"concurrency":5}
 POST /consumer-groups/{consumer_group}/register 403 200 {"consumer_id":"m","topics":["orders-2"]}
 POST /consumer-groups/{consumer_group}/heartbeat 403 200 {"consumer_id":"m"}
 GET /consumer-groups/{consumer_group} 403 200
@@ -177,6 +183,7 @@ is_sent() { call app GET "/topics/orders-2/batches/$1" && [ "$(jq -r .state "$re
                 [[ $path != *'{batch}'* ]] || { wait_until is_sent "$batch" && path=${path/'{batch}'/$batch}; }
                 [[ $path != */jobs ]] || path+='?state=ready'
                 [[ $path != */find ]] || path+='?job=0:1'
+                [[ $path != */search ]] || path+='?id=x'
                 [[ $path != /tokens/* ]] || path=/tokens/$(drmqctl tokens list app | tail -n 1 | cut -f1)
                 if [[ $data == *LEASE* ]]; then
                         call app POST /consumer-groups/g1/topics/orders-2/receive

@@ -25,12 +25,15 @@ struct reporting {
         size_t n;
 };
 
-static bool has_worker(const struct shard *s, const struct settle_row *row) {
+/* A member without reports does not start a shard's history. It may be from an earlier release, whose drmq-snapshot could
+ * then no longer verify a backup. */
+static bool has_worker(const struct shard *s, const struct settle_row *row, bool has_reports) {
         const struct group *g = groups_find_id(&s->state->groups, le64_get(row->group_id));
         const struct lease *l = g ? group_lease(g, le64_get(row->last_offset)) : NULL;
 
         return l && lease_has_history(l) && row->kind != SETTLE_EXTEND &&
-               row->kind != SETTLE_RELEASE;
+               row->kind != SETTLE_RELEASE &&
+               (has_reports || l->until_ms > 0 || run_history_is_used(s->state));
 }
 
 /* Rights are checked for the rows, so a report counts only if it has one. Both are in the same order. */
@@ -80,7 +83,7 @@ void run_reports_log(struct broker *b,
                      size_t n_lists) {
         struct reporting x = { .shard = s, .row = rows, .end = rows + n_rows };
 
-        while (x.row < x.end && !has_worker(s, x.row))
+        while (x.row < x.end && !has_worker(s, x.row, n_lists > 0))
                 x.row++;
         if (x.row == x.end || !history_prepare(b, s, w) || n_lists == 0)
                 return;
