@@ -71,7 +71,7 @@ kill_all() { # N
         run_timeout drmqctl jobs list g "$topic" --state retrying
         [[ $output == $'0:1\tretrying\t0\t1\t'*$'\t3\tsmtp '*$'down\t-\tfailing\t-\t-' && $output != *$'\033'* ]]
         run_timeout drmqctl jobs list g "$topic" --state ready
-        [[ $output == $'0:4\tready'*000... && $output != *[$'\033\a\377']* && ${#output} -lt 120 ]]
+        [[ $output == $'0:4\tready'*$'000...\t-\t-' && $output != *[$'\033\a\377']* && ${#output} -lt 120 ]]
         [ "$(field ready '"\(.value_bytes),\(.truncated),\(.value_base64 | length)"')" = 311,true,344 ]
         timeout 30 sh -c 'echo >go'
 }
