@@ -95,10 +95,12 @@ def run_benchmarks(plan: Json, programs: Path, words: list[str]) -> None:
 
     (data := TOP / "build/bench-data").mkdir(parents=True, exist_ok=True)
     version = output(programs / "drmqd", "--version").split()[1]
-    results = {"machine": describe_machine(data)}
-    earlier = parse(RESULTS, json.loads) if words and RESULTS.exists() else results | {"runs": []}
-    if earlier["machine"] != results["machine"]:
-        raise PublishError("The other results are of another machine. Measure all of them.")
+    machine = describe_machine(data)
+    earlier = parse(RESULTS, json.loads) if words and RESULTS.exists() else {"machine": machine, "runs": []}
+    results = {"machine": earlier["machine"]}
+    if any(run["version"] == version and (results | run)["machine"] != machine for run in earlier["runs"]):
+        raise PublishError("The other results of this version are of another machine. Measure all of them.")
+    conditions: Json = {"version": version} | ({} if machine == results["machine"] else {"machine": machine})
 
     runs, failed = {run["command"]: run for run in earlier["runs"]}, []
     for command in commands:
@@ -106,7 +108,7 @@ def run_benchmarks(plan: Json, programs: Path, words: list[str]) -> None:
             print(f"==== {command}", flush=True)
             runs.pop(command, None)
             if run := measure(command, programs, {row["id"] for row in plan["row"]}):
-                runs[command] = {"version": version} | run
+                runs[command] = conditions | run
             else:
                 failed.append(command)
             save(results | {"runs": [runs[name] for name in commands if name in runs]})

@@ -55,14 +55,13 @@ def conditions(results: Json, rows: list[Row]) -> str:
         commits, dates = (", ".join(dict.fromkeys(run[key][:n] for run in runs))
                           for key, n in (("commit", 8), ("date", 10)))
         marked = any(row.is_newer for row in rows for run in runs if row.id in run["turns"])
-        return f"Version {version} (commit {commits}) was measured on {dates}{', in the rows with †' * marked}."
+        machine = "{processor}, {cores} cores, {memory_gib} GiB, Linux {kernel}, {file_system}"
+        return (f"Version {version} (commit {commits}) was measured on {dates}{', in the rows with †' * marked}. "
+                f"All nodes and clients shared one machine: {machine.format(**(results | runs[0])['machine'])}.")
 
     versions = {name: version for run in results["runs"] for name, version in run["versions"].items()}
-    return ("{own} All nodes and clients shared one machine: "
-            "{processor}, {cores} cores, {memory_gib} GiB, Linux {kernel}, {file_system}.\n"
-            "The other programs were {peers}.").format(
-                own=" ".join(map(measured, own_versions(results))),
-                peers=", ".join(map(" ".join, sorted(versions.items()))), **results["machine"])
+    peers = ", ".join(map(" ".join, sorted(versions.items())))
+    return "\n".join([*map(measured, own_versions(results)), f"The other programs were {peers}."])
 
 
 def regions(plan: Json, results: Json, rows: list[Row]) -> dict[str, str]:
