@@ -146,6 +146,7 @@ struct outlet {
         usec_t ack_usec;           /* the fastest acknowledgement on it; 0: none yet */
         uint64_t sent_bytes;       /* on it */
         usec_t write_usec;         /* of the leader's log, as last reported */
+        uint32_t run_bytes;        /* the leader's limit; 0: none */
         usec_t sent_usec;          /* of the last request */
         struct io_timer silence_timer, pace_timer;
         bool is_urgent;  /* since that request, a batch has filled or was flushed */

@@ -165,7 +165,7 @@ static size_t limit_growth(const struct producer *p, uint64_t n_bytes) {
 size_t outlet_grown_bytes(const struct outlet *o) {
         /* While the window is full, a larger batch delays nothing. */
         const uint64_t n_bytes =
-                o->n_transfers < PRODUCER_REQUESTS_MAX ? outlet_link_bytes(o) : UINT64_MAX;
+                o->n_transfers < PRODUCER_REQUESTS_MAX ? outlet_link_bytes(o) : o->run_bytes ?: UINT64_MAX;
 
         return limit_growth(o->producer, MIN(n_bytes, (uint64_t) PRODUCER_GROWN_BYTES_MAX));
 }
@@ -174,7 +174,7 @@ size_t outlet_grown_bytes(const struct outlet *o) {
  * as TCP's window does, and the links to the followers are not idle meanwhile. */
 static size_t outlet_run_bytes(const struct outlet *o) {
         const uint64_t n_bytes = MIN(MAX(outlet_link_bytes(o), (uint64_t) PRODUCER_GROWN_BYTES_MAX),
-                                     PRODUCER_FAR_RUN_BYTES_MAX);
+                                     MIN(PRODUCER_FAR_RUN_BYTES_MAX, o->run_bytes ?: UINT64_MAX));
 
         return limit_growth(o->producer, MIN(n_bytes, o->sent_bytes / RAMP_DIVISOR));
 }
@@ -290,6 +290,7 @@ static void transfer_end(struct transfer *t, int r, const struct frame *answer) 
                 return;
         if (code == DRMQ_ERROR_NONE) {
                 t->outlet->write_usec = ((const Drmq__Proto__ProduceResponse *) m)->write_usec;
+                t->outlet->run_bytes = ((const Drmq__Proto__ProduceResponse *) m)->run_bytes;
                 transfer_on_rows(t, answer);
                 return;
         }

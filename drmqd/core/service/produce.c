@@ -165,6 +165,9 @@ static void produce_answer(struct produce *p) {
         answer.bad_records.data = p->request->bad_records.data;
         answer.bad_records.len = p->request->bad_records.size;
         answer.write_usec = s ? (uint32_t) MIN(shard_log_write_usec(s->log), USEC_PER_SEC) : 0;
+        /* A request becomes one entry, and retention needs segments that keep to their size. */
+        answer.run_bytes = (uint32_t) MIN(p->request->broker->shard_config.segment_bytes / 8,
+                                          (uint64_t) UINT32_MAX);
         produce_count(p);
         if (p->is_silent)
                 request_drop(p->request);
