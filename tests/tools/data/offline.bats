@@ -204,7 +204,7 @@ serve() {
         run_timeout drmqctl log dump data
         expect 0
         grep -qP '\tgroup\t\S+ \([0-9a-f]{16}\) joins copy at others/0, from offset 0, window \d+' <<<"$output"
-        grep -qP '\tproduce\tcopied/0 0-\d+ \d+ bytes; group 1: 0(-\d+)? acknowledged, delivery 1' <<<"$output"
+        grep -qP '\tproduce\tcopied/0 0-\d+ \d+ bytes; (keep [^;]*; )?(reports [^;]*; )?group 1: 0(-\d+)? acknowledged, delivery 1' <<<"$output"
         drmqctl log dump data --json | jq -s 'map(select(.what != null and .slices != null).what) | flatten | length > 0' | grep -qx true
         drmqctl log verify data --json >/dev/null
 }
