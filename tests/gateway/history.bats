@@ -192,3 +192,11 @@ has_lines() { [ "$(wc -l <"$1")" -ge "$2" ]; }
         cluster_kill "$(cluster_leader "$(drmqctl topics describe "$topic" --json | jq '[.. | .shard? // empty][0]')")" KILL
         drmqctl jobs history "$topic" --json | diff before -
 }
+
+@test "the history of a queue can be read right after a split" {
+        drmqctl topics create "$topic-stays" --with "$topic"
+        drmq-send "$topic" a
+        work true
+        drmqctl shards split "$(drmqctl topics describe "$topic" --json | jq '[.. | .shard? // empty][0]')" "$topic"
+        lists 'length == 1'
+}

@@ -6,6 +6,8 @@
 #include "api/jobs/run-history.h"
 #include "api/topics.h"
 
+#define MOVE_POLL_USEC (50 * USEC_PER_MSEC)
+
 struct reading {
         drmq_client *client;
         Drmq__Proto__RunsRequest request;
@@ -153,7 +155,7 @@ reading_init(struct reading *x, drmq_client *c, const struct run_filter *f, size
         q->limit = (uint32_t) limit;
 }
 
-static int ask_shards(struct reading *x, const struct run_filter *f) {
+static int ask_shards_once(struct reading *x, const struct run_filter *f) {
         Drmq__Proto__RunsRequest *q = &x->request;
         bool is_wanted[ROSTER_SHARDS_MAX] = {};
         size_t n_shards = 0, n_partitions = 0;
@@ -202,6 +204,25 @@ static int ask_shards(struct reading *x, const struct run_filter *f) {
                 return r;
         client_say(c, "a partition moved during the request; try again");
         return -EAGAIN;
+}
+
+/* After a split, the metadata names a partition's old shard for a moment. */
+static int ask_shards(struct reading *x, const struct run_filter *f) {
+        const usec_t deadline_usec = client_deadline(x->client);
+        const struct reading start = *x;
+        drmq_client *c = x->client;
+
+        for (;; *x = start) {
+                int r = ask_shards_once(x, f);
+                const usec_t next_usec = usec_add(io_now(c->io), MOVE_POLL_USEC);
+
+                if (r != -EAGAIN || x->request.n_after > 0 || next_usec >= deadline_usec)
+                        return r;
+                while ((r = client_run(c, next_usec)) >= 0)
+                        ;
+                if (r != -ETIMEDOUT)
+                        return r;
+        }
 }
 
 static int run_compare(const void *a, const void *b) {
