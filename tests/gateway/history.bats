@@ -200,3 +200,12 @@ has_lines() { [ "$(wc -l <"$1")" -ge "$2" ]; }
         drmqctl shards split "$(drmqctl topics describe "$topic" --json | jq '[.. | .shard? // empty][0]')" "$topic"
         lists 'length == 1'
 }
+
+@test "an id is found without the prefix of its task, before and after the first run" {
+        drmq-send "$topic" --id shop.rare:user-9 '{"task":"shop.rare"}'
+        http GET '/jobs/search?id=user-9'
+        replies 200 '[.jobs[].id] == ["shop.rare:user-9"]'
+        work true
+        lists 'map(.id) == ["shop.rare:user-9"]' user-9
+        lists 'length == 0' user-8
+}

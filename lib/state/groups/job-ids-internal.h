@@ -30,5 +30,7 @@ struct job_record *job_record_put(struct job_ids *x,
 uint64_t job_record_changed_ms(const struct job_record *r);
 /* Finds or adds the run. Returns NULL without memory. */
 struct job_run *job_run_get(struct job_ids *x, struct job_record *r, const char *group);
+/* @n is a node of job_ids.names, which holds the names of tasks, groups and workers. */
+const char *job_name_text(const struct map_node *n);
 /* Replaces a shared name. An empty @text, or NULL, makes it NULL. Return: 0; -ENOMEM. */
 int job_name_set(struct job_ids *x, const char **name, const char *text);

@@ -18,8 +18,12 @@ struct name {
         char text[];
 };
 
+const char *job_name_text(const struct map_node *n) {
+        return CONTAINER_OF(n, struct name, by_text)->text;
+}
+
 static int name_compare(const void *key, const struct map_node *n) {
-        return strcmp(key, CONTAINER_OF(n, struct name, by_text)->text);
+        return strcmp(key, job_name_text(n));
 }
 
 int job_name_set(struct job_ids *x, const char **name, const char *text) {

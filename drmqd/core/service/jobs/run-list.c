@@ -13,6 +13,8 @@
 
 /* The newest ones are reported. They cover the highest history.max_age. */
 #define STEPS_MAX 1500u
+/* Limits the search among tasks that have no runs, which tries each name in each partition. */
+#define LOOKUPS_MAX 100000u
 
 struct hit {
         struct run_record record;
@@ -25,7 +27,8 @@ struct query {
         const Drmq__Proto__RunsRequest *q;
         const struct state *metadata, *state;
         struct grants grants;
-        struct run_text id;
+        struct run_text id, task_id; /* see prefix_id() */
+        char task_id_bytes[2 * RUN_TEXT_MAX + 1];
         uint64_t now_ms, since_ms, until_ms;
         Drmq__Proto__RunsResponse response;
 
@@ -73,6 +76,22 @@ static void note_loss(struct query *x, uint64_t stamp, uint64_t after) {
 
 /* ---- Records ---- */
 
+/* The job libraries can put the name of the task before an id. This sets x->task_id to that form. */
+static void prefix_id(struct query *x, struct run_text task) {
+        x->task_id = x->id;
+        if (x->id.n == 0 || task.n == 0 || task.n > RUN_TEXT_MAX)
+                return;
+        memcpy(x->task_id_bytes, task.p, task.n);
+        x->task_id_bytes[task.n] = ':';
+        memcpy(x->task_id_bytes + task.n + 1, x->id.p, x->id.n);
+        x->task_id = (struct run_text){ x->task_id_bytes, task.n + 1 + x->id.n };
+}
+
+static bool is_wanted_id(const struct query *x, struct run_text id) {
+        return id.n > 0 &&
+               (run_text_compare(id, x->id) == 0 || run_text_compare(id, x->task_id) == 0);
+}
+
 static int hit_compare(const void *a, const void *b) {
         const struct hit *x = a, *y = b;
 
@@ -112,7 +131,8 @@ static void search_chunk(struct query *x,
         if (c->last_stamp <= after || c->first_stamp >= before || c->max_ms < x->since_ms ||
             c->min_ms > x->until_ms || !(c->ends & ends) ||
             c->sums.max_usec < q->min_duration_usec ||
-            !(wants_all || run_chunk_has_offset(c, job) || run_chunk_has_id(c, x->id)))
+            !(wants_all || run_chunk_has_offset(c, job) || run_chunk_has_id(c, x->id) ||
+              run_chunk_has_id(c, x->task_id)))
                 return;
         byte_reader_init(&b, c->data, c->size);
         while (run_chunk_next(c, &b, r))
@@ -120,7 +140,7 @@ static void search_chunk(struct query *x,
                     r->ended_ms <= x->until_ms && ends >> r->end & 1 &&
                     r->duration_usec >= q->min_duration_usec &&
                     (wants_all || r->first_offset == job || r->offset == job ||
-                     (x->id.n > 0 && run_text_compare(r->id, x->id) == 0)))
+                     is_wanted_id(x, r->id)))
                         add_hit(x, hit);
 }
 
@@ -137,6 +157,8 @@ static void search_stream(struct query *x, const struct run_stream *t, struct hi
                                         : UINT64_MAX;
         const bool is_forward = q->n_after > 0;
 
+        /* An id that names a job as it stands does not also mean the jobs of tasks. */
+        prefix_id(x, q->has_job ? (struct run_text){} : hit.key.task);
         note_loss(x, t->lost_stamp, stamp_after(x, hit.partition));
         for (const struct list *i = &t->chunks;
              (i = is_forward ? i->next : i->prev) != &t->chunks;) {
@@ -162,28 +184,41 @@ static void search_job(struct query *x, uint64_t partition_id, const struct job_
         hit.record.first_offset = r->offset;
         hit.record.id = job_id_text(ids, partition_id, r->offset);
         if (hit.record.id.n == 0)
-                hit.record.id = x->id;
+                hit.record.id = x->task_id;
         hit.key = (struct run_key){ partition_id, "", run_text_of(r->task) };
         hit.partition = select_key(x, &hit.key);
         if (hit.partition)
                 add_hit(x, &hit);
 }
 
-static void search_jobs(struct query *x) {
-        struct job_key key = job_key_of("", x->id.p, x->id.n);
-        char id[2 * RUN_TEXT_MAX + 1];
+static struct job_key key_with_task(struct query *x, struct run_text task) {
+        prefix_id(x, task);
+        return job_key_of("", x->task_id.p, x->task_id.n);
+}
+
+static void search_partitions(struct query *x, const char *task) {
+        const struct job_key key = key_with_task(x, run_text_of(task));
 
         MAP_FOREACH(&x->state->groups.ids.tables, n)
                 search_job(x, CONTAINER_OF(n, struct job_table, by_id)->partition_id, &key);
-        /* The job libraries can put the name of the task before an id. */
+}
+
+static void search_jobs(struct query *x) {
+        const struct job_ids *ids = &x->state->groups.ids;
+        size_t n_lookups = 0;
+
+        search_partitions(x, /* task= */ NULL);
         MAP_FOREACH(&x->state->groups.history.series, n) {
                 const struct run_key *k = &CONTAINER_OF(n, struct run_series, by_key)->key;
+                const struct job_key key = key_with_task(x, k->task);
 
-                memcpy(id, k->task.p, k->task.n);
-                id[k->task.n] = ':';
-                memcpy(id + k->task.n + 1, x->id.p, x->id.n);
-                key = job_key_of("", id, k->task.n + 1 + x->id.n);
                 search_job(x, k->partition_id, &key);
+        }
+        MAP_FOREACH(&ids->names, n) {
+                n_lookups += ids->tables.n_nodes + 1;
+                if (n_lookups > LOOKUPS_MAX)
+                        break;
+                search_partitions(x, job_name_text(n));
         }
 }
 
