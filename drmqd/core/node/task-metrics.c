@@ -2,6 +2,7 @@
 
 #include "drmqd/core/node/task-metrics.h"
 #include "base/alloc.h"
+#include "base/text/text.h"
 #include "state/state.h"
 
 void task_metrics_done(struct task_metrics *m) {
@@ -30,7 +31,7 @@ counts_get(struct task_metrics *m, uint64_t topic_id, const struct run_key *key)
         size_t low = 0, high = m->n;
         struct task_metric *x;
 
-        run_text_format(key->task, task, sizeof(task));
+        (void) text_blank_controls(run_text_format(key->task, task, sizeof(task)));
         while (low < high) {
                 const size_t middle = low + (high - low) / 2;
                 int order;
@@ -49,7 +50,7 @@ counts_get(struct task_metrics *m, uint64_t topic_id, const struct run_key *key)
                 return &m->rest;
         x->topic_id = topic_id;
         run_text_format(run_text_of(key->group), x->group, sizeof(x->group));
-        run_text_format(key->task, x->task, sizeof(x->task));
+        run_text_format(run_text_of(task), x->task, sizeof(x->task));
         for (size_t i = m->n++; i > low; i--)
                 m->all[i] = m->all[i - 1];
         m->all[low] = x;
