@@ -327,10 +327,13 @@ static _printf_(3, 4) void tell_failure(struct worker *w,
                                 " (%" PRIu64 " more %s not shown)",
                                 w->n_silent,
                                 plural(w->n_silent, "failure", "failures"));
-        log_warning("Message %" PRIu64 " of %s/%" PRIu32 ", delivery %" PRIu32 ": the command %s%s",
+        log_warning("Message %" PRIu64 " of %s/%" PRIu32 "%s%s, delivery %" PRIu32
+                    ": the command %s%s",
                     j->lease.offset,
                     j->topic,
                     j->partition,
+                    j->task[0] ? ", task " : "",
+                    j->task,
                     j->lease.delivery,
                     what,
                     others);

@@ -7,9 +7,6 @@
 #include "base/runs.h"
 #include "base/text/text.h"
 
-/* How the job libraries begin the job of a task. */
-#define TASK_PREFIX "{\"task\":\""
-
 const char *const run_end_names[_RUN_END_MAX] = { "done", "failed", "dead", "snoozed" };
 
 struct run_text run_text_of(const char *s) {
@@ -36,11 +33,19 @@ char *run_text_format(struct run_text t, char *dest, size_t size) {
 }
 
 struct run_text run_task_of(const void *value, size_t size) {
-        const size_t start = strlen(TASK_PREFIX);
+        static const char *const tokens[] = { "{", "\"task\"", ":", "\"" };
         const char *p = value;
+        size_t start = 0;
 
-        if (size < start || memcmp(p, TASK_PREFIX, start) != 0)
-                return (struct run_text){};
+        for (size_t i = 0; i < ELEMENTSOF(tokens); i++) {
+                const size_t n = strlen(tokens[i]);
+
+                while (start < size && p[start] != '\0' && strchr(" \t\r\n", p[start]))
+                        start++;
+                if (size - start < n || memcmp(p + start, tokens[i], n) != 0)
+                        return (struct run_text){};
+                start += n;
+        }
         for (size_t i = start; i < MIN(size, start + RUN_TEXT_MAX + 1); i++) {
                 if (p[i] == '"')
                         return (struct run_text){ p + start, memchr(p, '\0', i) ? 0 : i - start };

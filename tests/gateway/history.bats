@@ -215,3 +215,10 @@ has_lines() { [ "$(wc -l <"$1")" -ge "$2" ]; }
         work true
         has_metric "drmq_task_runs_total.topic=\"$topic\",group=\"g\",task=\"a .2J\",outcome=\"done\". 2"
 }
+
+@test "a task is recognized in JSON with spaces, and a failed command names it" {
+        drmq-send "$topic" "$(jq -n '{task: "resize"}')"
+        work false --tries 1 2>log || true
+        grep 'task resize, delivery 1' log
+        lists 'map(.task) == ["resize"]'
+}
