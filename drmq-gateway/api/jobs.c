@@ -344,14 +344,15 @@ static int find_job(struct http_request *q, drmq_client *c) {
 
         /* clang-format off */
         return http_reply_json(q, 200, json_pack(
-                "{ss ss so so so ss so sI so so so so so so sb so so so sO*}",
+                "{ss ss so so so ss sI sb sI so so so so so so sb so so so sO*}",
                 "job", job_id_format(d.position, position),
                 "first_job", job_id_format(d.first_position, first),
                 "group", text_or_null(d.group),
                 "id", text_or_null(d.id),
                 "task", text_or_null(d.task),
                 "state", d.state,
-                "attempts", number_or_null(d.knows_attempts, d.attempts),
+                "attempts", (json_int_t) d.attempts,
+                "attempts_known", d.knows_attempts,
                 "retries", (json_int_t) d.n_retries,
                 "snoozes", number_or_null(d.is_pending, d.n_snoozes),
                 "worker", text_or_null(d.worker),

@@ -215,6 +215,7 @@ static int jobs_show(char **args, _unused_ size_t n_args, void *userdata) {
                 { "Task", "task", OUTPUT_TEXT },
                 { "State", "state", OUTPUT_TEXT },
                 { "Attempts", "attempts", OUTPUT_NUMBER },
+                { NULL, "attempts_known", OUTPUT_YES_NO },
                 { "Snoozes", "snoozes", OUTPUT_NUMBER },
                 { "Dead letters retried", "retries", OUTPUT_NUMBER },
                 { "Worker", "worker", OUTPUT_TEXT },
@@ -229,6 +230,8 @@ static int jobs_show(char **args, _unused_ size_t n_args, void *userdata) {
         };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
+        const bool is_table =
+                v->form == OUTPUT_TABLE || (v->form == OUTPUT_AUTO && isatty(STDOUT_FILENO));
         struct job_description d;
         char text[JOB_ID_SIZE];
         struct drmq_job_id id;
@@ -250,7 +253,9 @@ static int jobs_show(char **args, _unused_ size_t n_args, void *userdata) {
         output_text(o, d.id);
         output_text(o, d.task);
         output_text(o, d.state);
-        output_number_if_known(o, d.knows_attempts, d.attempts);
+        /* Scripts expect a number. */
+        output_number_if_known(o, d.knows_attempts || !is_table, d.attempts);
+        output_number(o, d.knows_attempts);
         output_number_if_known(o, d.is_pending, d.n_snoozes);
         output_number(o, d.n_retries);
         output_text(o, d.worker);

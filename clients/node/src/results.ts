@@ -136,7 +136,7 @@ async function findJob(client: Client, topic: string, id: string, request: Reque
   const { job, first_job: firstJob, state, attempts, retries, snoozes, task, worker, error } = found;
   const [sentAt, dueAt, startedAt, endedAt] = [found.sent_at, found.due_at, found.started_at, found.ended_at].map((ms) => (ms ? new Date(ms) : undefined));
   const texts = { task: task ? (JSON.parse(`"${task}"`) as string) : undefined, worker: worker ?? undefined, error: error ?? undefined };
-  return { job, firstJob, state, attempts: attempts ?? 0, retries, ...(snoozes ? { snoozes } : {}), ...texts, sentAt, dueAt, startedAt, endedAt };
+  return { job, firstJob, state, attempts, retries, ...(snoozes ? { snoozes } : {}), ...texts, sentAt, dueAt, startedAt, endedAt };
 }
 
 /** Returns the job's task if that is known not to be `task`. The user may only be allowed to send, or the brokers may be older. */
