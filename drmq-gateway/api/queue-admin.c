@@ -6,9 +6,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "api/jobs/unjoined.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "cli/group-settings.h"
+#include "dlq/job-text.h"
 #include "dlq/redrive.h"
 
 #include "drmq-gateway/server/areas.h"
@@ -48,6 +50,7 @@ struct page {
         uint64_t n, limit;
         uint64_t partition, offset; /* of the next letter */
         bool is_full;
+        json_t *names; /* by position: [id, task] */
 };
 
 static int parse_cursor(struct http_request *q, struct page *p) {
@@ -90,6 +93,48 @@ put_header_text(struct writer *w, const char *prefix, const drmq_message *m, con
                 writer_put_string(w, "null");
 }
 
+/* A letter does not contain its job's id, so that comes from the same page of the list of dead jobs. If a node is too old
+ * for that list, or the user may not see it, the names are unknown. */
+static void load_names(const struct http_request *q, drmq_client *c, struct page *p) {
+        struct drmq_job_cursor cursor = { .partition = (uint32_t) p->partition,
+                                          .offset = p->offset };
+        struct job_list_extras extras = {};
+        const struct drmq_job *jobs;
+        char text[JOB_ID_SIZE];
+        size_t n = 0;
+
+        if (client_list_jobs(
+                    c, q->group, q->topic, DRMQ_JOB_DEAD, &cursor, p->limit, &jobs, &n, &extras) <
+            0)
+                return;
+        for (size_t i = 0; i < n; i++)
+                (void) json_object_set_new(
+                        p->names,
+                        job_id_format(jobs[i].id, text),
+                        json_pack("[s? s?]", extras.jobs[i].id, extras.jobs[i].task));
+}
+
+static void put_names(struct page *p, const drmq_message *m) {
+        const json_t *names = NULL;
+        uint64_t partition, offset;
+        char text[JOB_ID_SIZE];
+
+        if (dead_header_number(m, DEAD_HEADER_PARTITION, &partition) &&
+            dead_header_number(m, DEAD_HEADER_OFFSET, &offset))
+                names = json_object_get(
+                        p->names,
+                        job_id_format((struct drmq_job_id){ (uint32_t) partition, offset }, text));
+        for (size_t i = 0; i < 2; i++) {
+                const char *name = json_string_value(json_array_get(names, i));
+
+                writer_put_string(&p->body, i == 0 ? ",\"id\":" : ",\"task\":");
+                if (name)
+                        writer_put_json(&p->body, name, strlen(name));
+                else
+                        writer_put_string(&p->body, "null");
+        }
+}
+
 static int put_letter(const drmq_message *m, void *userdata) {
         struct page *p = userdata;
         struct writer *w = &p->body;
@@ -103,6 +148,7 @@ static int put_letter(const drmq_message *m, void *userdata) {
 
         writer_put_string(w, p->n++ > 0 ? ",{" : "{");
         message_put_fields(w, m);
+        put_names(p, m);
         put_header_text(w, ",\"reason\":", m, DEAD_HEADER_WHY);
         put_header_text(w, ",\"error\":", m, DEAD_HEADER_REASON);
         put_header_number(w, ",\"exit_status\":", m, DEAD_HEADER_EXIT_STATUS);
@@ -140,7 +186,8 @@ static int fill_page(drmq_client *c, const struct dead_topic *t, struct page *p)
 
 static int list_letters(struct http_request *q, drmq_client *c) {
         _cleanup_(dead_topic_done) struct dead_topic t = {};
-        struct page p = { .limit = LIST_LIMIT_DEFAULT };
+        json_auto_t *names = json_object();
+        struct page p = { .limit = LIST_LIMIT_DEFAULT, .names = names };
         char cursor[CURSOR_MAX] = "null";
         int r;
 
@@ -153,8 +200,10 @@ static int list_letters(struct http_request *q, drmq_client *c) {
 
         writer_init_memory(&p.body);
         writer_put_string(&p.body, "{\"dead_letters\":[");
-        if (r > 0)
+        if (r > 0) {
+                load_names(q, c, &p);
                 r = fill_page(c, &t, &p);
+        }
         if (r < 0) {
                 writer_done(&p.body);
                 return r == -ENOMEM ? http_fail_errno(q, r, HTTP_BUFFERS_FULL) : r;

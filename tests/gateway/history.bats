@@ -114,6 +114,13 @@ has_lines() { [ "$(wc -l <"$1")" -ge "$2" ]; }
         replies 200 '[.messages[].id] == ["mail:n1", "mail:n2", "mail:n3", null] and all(.messages[]; .headers == {})'
         for leases in $(jq -c 'reverse[] | [.]' <<<"$leases"); do settle nack "\"reject\":true,\"reason\":\"no user $RANDOM\""; done
         wait_until has_dead 4
+        cursor=0-0
+        for _ in 1 2; do
+                http GET "$queue/dead-letters?limit=2&cursor=$cursor"
+                cursor=$(jq -r .next_cursor "$reply")
+                jq '.dead_letters[] | "\(.task) \(.id)"' "$reply" >>names
+        done
+        is 'sort == ["mail mail:n1", "mail mail:n2", "mail mail:n3", "other null"]' <names
         http GET "$queue/failures"
         replies 200 '[.failures[] | .task, .count] == ["mail", 3, "other", 1] and .failures[1].jobs == ["0:3"]'
         http GET "$queue/jobs?state=dead&task=mail&id=n3&since=1h"
