@@ -207,7 +207,10 @@ has_lines() { [ "$(wc -l <"$1")" -ge "$2" ]; }
         drmq-send "$topic" a
         work true
         drmqctl shards split "$(drmqctl topics describe "$topic" --json | jq '[.. | .shard? // empty][0]')" "$topic"
+        drmqctl tasks --json >all 3>&- &
         lists 'length == 1'
+        wait $!
+        is "any(.topic == \"$topic\")" <all
 }
 
 @test "an id is found without the prefix of its task, before and after the first run" {

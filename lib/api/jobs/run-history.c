@@ -200,7 +200,9 @@ static int ask_shards_once(struct reading *x, const struct run_filter *f) {
                                            x);
         if (r == -EOPNOTSUPP)
                 client_say(c, HISTORY_LEVEL_ERROR);
-        if (r < 0 || !f->topic || q->n_after > 0 || x->n_partitions >= n_partitions)
+        /* Without a topic, a shard reports only a partition that has just left it. */
+        if (r < 0 || q->n_after > 0 ||
+            (q->topic[0] ? x->n_partitions >= n_partitions : x->n_partitions == 0))
                 return r;
         client_say(c, "a partition moved during the request; try again");
         return -EAGAIN;

@@ -367,6 +367,19 @@ static struct shard *admit(struct request *r, const Drmq__Proto__RunsRequest *q)
         return NULL;
 }
 
+/* A response for all topics names a partition only if it has left the shard before the metadata says so. The client would
+ * miss its runs, and therefore asks again. */
+static void note_move(struct query *x, const struct broker *b, uint64_t shard) {
+        MAP_FOREACH(&x->metadata->topic_partitions, n) {
+                const struct topic_partition *tp = CONTAINER_OF(n, struct topic_partition, by_id);
+
+                if (tp->shard == shard && broker_shard_of(b, tp) != shard) {
+                        x->partitions[x->response.n_partition++] = tp->number;
+                        return;
+                }
+        }
+}
+
 void handle_runs(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__RunsRequest *q = NULL;
         _cleanup_(mem_freep) struct query *x = NULL;
@@ -396,6 +409,8 @@ void handle_runs(struct request *r) {
         x->response.is_off = r->broker->history_bytes == 0;
         x->response.partition = x->partitions;
 
+        if (!q->topic[0])
+                note_move(x, r->broker, s->number);
         t = state_topic(x->metadata, q->topic);
         if (!t)
                 note_loss(x, s->state->groups.history.lost_stamp, 0);
