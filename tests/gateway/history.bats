@@ -99,7 +99,7 @@ has_lines() { [ "$(wc -l <"$1")" -ge "$2" ]; }
         http GET "/topics/$topic/jobs/find?job=0:0"
         replies 200 '.attempts == 0 and .attempts_known == false'
         drmqctl jobs show "$topic" 0:0 --json | is '.[0] | .attempts == 0 and .attempts_known == false'
-        drmqctl jobs show "$topic" 0:0 --table | grep -E 'Attempts:? +-$'
+        drmqctl jobs show "$topic" 0:0 --table | grep -E 'Attempts: unknown'
         drmqctl topics delete "$topic" --yes
         drmqctl topics create "$topic"
         lists 'length == 0'
