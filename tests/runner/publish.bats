@@ -110,7 +110,8 @@ END
         sed -i "s#run = 'cat build/delay#tag = 'quick', &#" tests/bench/figures/plan.toml
         sed -i s/1.2.3/1.3.0/ build/bin/drmqd
         publish run build/bin quick
-        grep 'Version 1.2.3 .* Version 1.3.0 .*, in the rows with †' docs/performance.md
+        grep '^Version 1.2.3 [^†]*$' docs/performance.md
+        grep '^Version 1.3.0 .*, in the rows with †' docs/performance.md
         grep -F '| Delay † |' docs/performance.md
         grep -F '| Rate |' docs/performance.md
 }

@@ -23,7 +23,7 @@ struct scene {
 };
 
 struct setup {
-        uint64_t seed, feature_level, batch_bytes_max;
+        uint64_t seed, feature_level, batch_bytes_max, segment_bytes;
         bool lacks_idempotence;
 };
 
@@ -67,7 +67,8 @@ static void begin(struct setup setup) {
         memset(&x, 0, sizeof(x));
         cluster_fixture_init(&x.f, setup.seed + 1);
         for (struct sim_server *s = x.f.servers; s < x.f.servers + x.f.n_servers; s++) {
-                s->config.segment_bytes = s->config.reserve_bytes = UINT64_C(1) << 20;
+                s->config.segment_bytes = s->config.reserve_bytes =
+                        setup.segment_bytes ?: UINT64_C(1) << 20;
                 s->config.feature_level = setup.feature_level;
                 s->config.batch_bytes_max = setup.batch_bytes_max ?: s->config.batch_bytes_max;
                 sim_server_wipe(s, USEC_PER_MSEC);
@@ -183,7 +184,7 @@ TEST(a_backlog_is_sent_in_large_requests_at_either_level) {
                 const struct producer_sums *sums;
                 uint64_t n_requests;
 
-                begin((struct setup){ .feature_level = level });
+                begin((struct setup){ .feature_level = level, .segment_bytes = 16 << 20 });
                 send_messages(2, 8, /* is_mixed= */ false);
                 await_results();
                 send_messages(2048, 8192, /* is_mixed= */ false);
