@@ -96,7 +96,7 @@ const struct config_key config_keys[] = {
 
         { "history.max_age", CONFIG_DURATION, MEMBER(broker.history_age_usec),
           USEC_PER_SEC, 30 * USEC_PER_DAY, "1d", true, "how long the runs of jobs are remembered", {} },
-        { "history.max_size", CONFIG_SIZE, MEMBER(broker.history_bytes), KIB, GIB, "16M", true,
+        { "history.max_size", CONFIG_SIZE, MEMBER(broker.history_bytes), 1024, GIB, "16M", true,
           "maximum size of the history of runs per shard", { { "off", 0 } } },
 
         { "log.segment_size", CONFIG_SIZE, MEMBER(broker.segment_bytes),
