@@ -368,7 +368,8 @@ static void record_links(struct slowness *x, usec_t now) {
                 best = MIN(best, loss);
                 worst = MAX(worst, loss);
         }
-        record(x, SLOW_LINKS, best, worst);
+        /* Without probes, a quiet link would appear to lose nothing. */
+        record(x, SLOW_LINKS, measures(x, SLOW_LINKS) ? best : UNKNOWN, worst);
 }
 
 static void begin_second(struct slowness *x, usec_t now) {
