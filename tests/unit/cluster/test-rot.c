@@ -312,20 +312,41 @@ TEST(replicas_that_all_start_damaged_go_on, .timeout_sec = 60) {
         cluster_fixture_done(&f);
 }
 
+/* Returns the position of the @i-th message's entry. It depends on timing, because a group can have several entries
+ * or none. */
+static uint64_t find_message(struct sim_server *s, const struct shard_log_segment *g, unsigned i) {
+        static uint8_t bytes[SEGMENT_BYTES_MIN];
+        const ssize_t n = sim_disk_peek(s->disk, g->path, bytes, sizeof(bytes), 0);
+
+        for (ssize_t pos = SEGMENT_HEADER_BYTES;; pos += 8) {
+                struct entry_slice slice;
+                struct entry e;
+                size_t size;
+
+                ASSERT_LT(pos, n);
+                if (entry_decode(bytes + pos,
+                                 (size_t) (n - pos),
+                                 g->salt,
+                                 ENTRY_VERIFY_HEADER,
+                                 &slice,
+                                 1,
+                                 &e,
+                                 &size) >= 0 &&
+                    e.n_slices > 0 && i-- == 0)
+                        return (uint64_t) pos;
+        }
+}
+
 /* In the @i-th message of a segment of its own, or of the newest one: in the batch, or in what says that there
  * is an entry at all. */
 static void flip_message(struct sim_server *s, unsigned i, bool is_newest, bool is_header) {
-        const uint64_t entry_bytes = ALIGN_TO(VALUE_BYTES + 256, LOG_SECTOR_BYTES);
         const struct shard_log *log = shard_of(s)->log;
         struct shard_log_segment g;
 
         shard_log_segment(log, is_newest ? shard_log_n_segments(log) - 1 : i + 1, &g);
         s->may_find_damage = true;
-        ASSERT_OK(sim_disk_flip_bit(s->disk,
-                                    g.path,
-                                    SEGMENT_HEADER_BYTES + i * entry_bytes +
-                                            (is_header ? GROUP_HEADER_BYTES + 20 : VALUE_BYTES / 2),
-                                    3));
+        ASSERT_OK(sim_disk_flip_bit(
+                s->disk, g.path, find_message(s, &g, i) + (is_header ? 20 : VALUE_BYTES / 2), 3));
 }
 
 /* The same where the end of the log is bad, and where not even that there is an entry can be seen. */
