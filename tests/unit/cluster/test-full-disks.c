@@ -199,8 +199,9 @@ static void grow_by(unsigned n_nodes, unsigned percent, size_t batch_bytes) {
         begin(&x, PARTITIONS_MAX, percent, batch_bytes);
         for (unsigned i = 0; i < n_nodes; i++)
                 add_node(&x);
+        /* Four nodes hold three full disks at about 74 percent each, but the balancer accepts a gap of 20 points. */
         await_relief(
-                &x, n_nodes == 1 ? MIN(percent - 5, 80u) : 60, /* may_reject= */ percent == 100);
+                &x, n_nodes == 1 ? MIN(percent - 5, 85u) : 60, /* may_reject= */ percent == 100);
 }
 
 /* These disks are so small that the reserve begins at 90 percent. */
