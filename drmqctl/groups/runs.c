@@ -28,7 +28,7 @@ static int parse_bound(const struct options *o, int is_until, const char *value)
 
 static void warn_of_gaps(bool is_off, bool is_incomplete) {
         if (is_off)
-                log_warning("The history is turned off, because history.max_size is 0");
+                log_warning("The history is turned off, because history.max_size is off");
         else if (is_incomplete)
                 log_warning(
                         "Some runs are missing, because the history had reached history.max_size or a disk was full");

@@ -92,7 +92,7 @@ await scenario("jobs", async (page) => {
   assert.equal(await page.getByRole("heading", { level: 1 }).innerText(), ID);
   for (const name of ["Run now", "Cancel job"]) assert.ok(await button(page, name).isDisabled(), name);
 
-  await shell("drmqctl config set history.max_size 0");
+  await shell("drmqctl config set history.max_size off");
   await go(page, "jobs/tasks");
   await shows(main, /Runs are not being recorded/);
 });
