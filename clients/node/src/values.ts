@@ -11,7 +11,7 @@ export const BATCH_HEADER = "drmq-batch";
 export const UNSTORED = "drmq.unstored";
 export const GROUP_HEADER = "drmq-result-group";
 export const KEEP_HEADER = "drmq-keep-result-ms";
-export const PARENT_HEADER = "drmq-parent";
+export const PARENT_HEADER = "x-drmq-parent";
 export const KEEP_MS_MAX = 30 * 86_400_000;
 export const DELAY_MS_MAX = 30 * 86_400_000;
 

@@ -17,7 +17,7 @@ BATCH_HEADER = "drmq-batch"
 UNSTORED = "drmq.unstored"  # the $type that takes the place of a result; its value is the reason
 GROUP_HEADER = "drmq-result-group"
 KEEP_HEADER = "drmq-keep-result-ms"
-PARENT_HEADER = "drmq-parent"
+PARENT_HEADER = "x-drmq-parent"  # the libraries of 0.7 cannot pass on a header that starts with drmq-
 UNIT_MS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
 KEEP_MS_MAX = DELAY_MS_MAX = 30 * UNIT_MS["d"]
 LONG_AGO_MS = 10**12  # the gateway would take a much smaller time for one in seconds

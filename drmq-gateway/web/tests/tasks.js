@@ -66,7 +66,7 @@ await scenario("topics", async (page) => {
   await shows(region(page, "Details"), /Part of\s+Batch 0:0/);
 
   // A job names the one that sent it, also after its message is gone.
-  await post("topics/tasks/produce", { ...job("shop.zip"), headers: { "drmq-parent": "tasks/0:8" } });
+  await post("topics/tasks/produce", { ...job("shop.zip"), headers: { "x-drmq-parent": "tasks/0:8" } });
   await go(page, "jobs/job/tasks/0:11");
   await shows(region(page, "Details"), /Sent by\s+Job 0:8 of tasks/);
   await work("tasks", 1, { origin: "job:tasks/0:8" });

@@ -25,7 +25,7 @@ export function JobFacts({ topic, job, runs, message }: { topic: string; job: Fo
   const headers = new Map(message ? headersOf(message) : []);
   const origin = (kind: string) => runs.find((run) => run.origin?.startsWith(kind))?.origin?.slice(kind.length);
   const batch = headers.get("drmq-batch") ?? origin("batch:");
-  const [, parentTopic, parent] = /^(.+)\/(\d+:\d+)$/.exec(headers.get("drmq-parent") ?? origin("job:") ?? "") ?? [];
+  const [, parentTopic, parent] = /^(.+)\/(\d+:\d+)$/.exec(headers.get("x-drmq-parent") ?? origin("job:") ?? "") ?? [];
   const schedule = headers.get("drmq-schedule");
   const recordedTask = runs.find((run) => run.task)?.task;
 
