@@ -19,6 +19,8 @@ make_exceptions() {
                 'Its example of an unknown format is now that of a row that replaces a job.'
         except a4424656 current tests/clients/outbox/echo.mts '/\.batch(.*take no connection/d' \
                 'It expects that a batch rejects a connection. A batch can now be a row of the outbox.'
+        except a4424656 released tests/clients/workers/test_workers.py '/ShdPnd/a\    __import__("waiting").let_time_pass(1, "the first signal is handled")' \
+                'The released Python worker loses a second signal that interrupts the handler of the first.'
         except c129406b current clients/python/tests/test_tasks.py 's/^def test\(_the_log_says_when_the_breaker\)/def skip\1/' \
                 'It expects that the failures of one task pause all others, which was a fault.'
         except c129406b current clients/node/test/tasks.test.mts 's/DrmqError: This worker has no task/This worker has no task/' \
