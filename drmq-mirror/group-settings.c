@@ -11,7 +11,7 @@
 #include "base/text/parse.h"
 #include "drmq-mirror/mirror.h"
 #include "state/cluster/cluster.h"
-#include "state/groups/group-stored.h"
+#include "state/groups/settings/group-stored.h"
 
 struct lease_group {
         struct map_node by_name;

@@ -13,8 +13,8 @@
 #include "base/logging.h"
 #include "drmq-mirror/mirror.h"
 #include "state/groups/dead-letter.h"
-#include "state/groups/group-progress.h"
-#include "state/groups/snoozes.h"
+#include "state/groups/positions/group-progress.h"
+#include "state/groups/leases/snoozes.h"
 
 #define RESULT(name) DRMQ__PROTO__MIRROR_SYNC_RESULT__MIRROR_SYNC_##name
 #define SYNC_BYTES_MAX ((size_t) 2 << 20)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Copies the ids and retries of jobs (state/groups/job-ids.h). Each pass over a partition copies the records that have
+/* Copies the ids and retries of jobs (state/groups/jobs/job-ids.h). Each pass over a partition copies the records that have
  * changed since the previous pass began. */
 
 #include "drmq-mirror/mirror.h"

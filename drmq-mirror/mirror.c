@@ -10,6 +10,7 @@
 #include "base/alloc.h"
 #include "base/companions.h"
 #include "base/logging.h"
+#include "base/text/job-step.h"
 #include "state/topics/mirrors.h"
 
 static bool selects_topic(const char *name, void *userdata) {

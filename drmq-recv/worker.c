@@ -36,7 +36,7 @@
 #include "drmq-recv/command.h"
 #include "drmq-recv/family.h"
 #include "drmq-recv/guard.h"
-#include "drmq-recv/relay.h"
+#include "drmq-recv/capture.h"
 
 /* Exit statuses with a meaning; 126 and 127 are the shell's (sh(1), "EXIT STATUS"). */
 #define STATUS_REJECT 100
@@ -79,7 +79,7 @@ struct job {
         struct family family;
         int output_fd;
         int status; /* as waitpid(2) gives it */
-        struct relay_stream *errors;
+        struct capture_stream *errors;
         usec_t started_usec;
         usec_t grace_end_usec; /* set if its shell may have ended by a stop signal; pid is still set */
         usec_t signal_usec;    /* when the time limit causes the next signal */
@@ -114,7 +114,7 @@ struct worker {
         struct outlet *outlet;
         struct command command;
         struct guard guard;
-        struct relay relay;
+        struct capture capture;
         int child_fd; /* signalfd(2): a command has ended */
         sigset_t old_mask;
         struct job *jobs;
@@ -177,7 +177,7 @@ int worker_new(const struct worker_config *config,
         raise_fd_limit(config->n_jobs);
         /* If nobody reaped a command's orphans, its process group would never become empty. */
         (void) prctl(PR_SET_CHILD_SUBREAPER, 1);
-        r = relay_init(&w->relay);
+        r = capture_init(&w->capture);
 
         /* Who started us may have it ignored; then nobody would be told. */
         (void) signal(SIGCHLD, SIG_DFL);
@@ -217,7 +217,7 @@ struct worker *worker_free(struct worker *w) {
                 family_done(&w->jobs[i].family);
         }
         guard_done(&w->guard);
-        relay_done(&w->relay);
+        capture_done(&w->capture);
         mem_free(w->jobs);
         mem_free(w->polled);
         command_done(&w->command);
@@ -230,7 +230,7 @@ bool worker_is_full(const struct worker *w) {
         return w->n_busy >= w->n_jobs || w->full_usec > 0 ||
                outlet_backlog(w->outlet) > BACKLOG_BYTES ||
                /* These commands have succeeded, but would run again if the reader went away. */
-               outlet_n_unwritten(w->outlet) > w->n_jobs || relay_is_full(&w->relay);
+               outlet_n_unwritten(w->outlet) > w->n_jobs || capture_is_full(&w->capture);
 }
 
 usec_t worker_job_usec(const struct worker *w) {
@@ -371,7 +371,7 @@ static int fail_because(struct worker *w, struct job *j, const char *what) {
 
         tell_failure(w, j, "%s", what);
         (void) snprintf(line, sizeof(line), "drmq-recv: the command %s\n", what);
-        relay_note(j->errors, line);
+        capture_note(j->errors, line);
         return report_failure(w, j, /* reject= */ false);
 }
 
@@ -588,7 +588,7 @@ static int judge(struct worker *w, struct job *j) {
 }
 
 static void job_forget_message(struct worker *w, struct job *j) {
-        j->errors = relay_close(&w->relay, j->errors);
+        j->errors = capture_close(&w->capture, j->errors);
         j->key = mem_free(j->key);
         j->headers = mem_free(j->headers);
         j->n_key = j->n_headers = 0;
@@ -740,7 +740,7 @@ static int job_end(struct worker *w, struct job *j) {
         family_done(&j->family);
         /* During a shutdown, a command may have received the signal too, and may exit with any status. */
         j->is_excused = j->is_excused || interrupt_count() > 0;
-        relay_drain(&w->relay, j->errors);
+        capture_drain(&w->capture, j->errors);
         if (j->output_fd >= 0)
                 (void) ioctl(j->output_fd, FIONREAD, &n_left);
         while (r > 0 && n_left > 0) {
@@ -917,7 +917,7 @@ static int job_spawn(struct worker *w, struct job *j, const struct shown *m) {
         _cleanup_(fd_closep) int error_fd = -EBADF;
         int r;
 
-        r = relay_open(&w->relay, &j->errors, &error_fd);
+        r = capture_open(&w->capture, &j->errors, &error_fd);
         if (r >= 0)
                 r = command_start(&w->command, m, error_fd, &j->pid, &j->output_fd);
         if (r >= 0)
@@ -999,7 +999,7 @@ int worker_start(struct worker *w, const struct shown *m, const struct drmq_leas
 
 size_t worker_polls(struct worker *w, struct pollfd *polls) {
         polls[0] = (struct pollfd){ .fd = w->child_fd, .events = POLLIN };
-        polls[1] = relay_poll(&w->relay);
+        polls[1] = capture_poll(&w->capture);
         w->n_polled = 0;
         for (unsigned i = 0; i < w->config->n_jobs; i++) {
                 struct job *j = &w->jobs[i];
@@ -1032,7 +1032,7 @@ int worker_look(struct worker *w, const struct pollfd *polls) {
                                 return r;
                 }
         if (polls[1].revents)
-                relay_run(&w->relay);
+                capture_run(&w->capture);
         if (polls[0].revents) {
                 r = worker_reap(w);
                 if (r < 0)

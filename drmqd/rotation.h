@@ -3,14 +3,14 @@
 
 /*
  * A node's part in the rotation of the cluster secret, the CA and the metrics token. All state is in files, so it
- * survives a restart, and an operator whose files are read-only can take the same steps by hand:
+ * survives a restart, and an operator whose files are read-only can run the same phases by hand:
  *
  *     ADD   writes FILE.incoming, which is accepted too. A CA is also appended to FILE.
  *     USE   keeps FILE as FILE.outgoing, which is still accepted, and copies FILE.incoming to FILE. For a CA, it
  *           gives the node a new TLS key and certificate instead.
  *     DROP  removes the old key and FILE.incoming.
  *
- *  I1  Every step can be repeated. "drmqctl cluster rotate" starts one only when all nodes have taken the previous.
+ *  I1  Every phase can be repeated. "drmqctl cluster rotate" starts one only when all nodes have finished the previous.
  *  I2  Keys never enter the log, and no node sends one to another. So a backup or a removed machine gets none.
  *  I3  A change of FILE alone takes effect only at a restart, because the other nodes would not accept it.
  */
@@ -35,7 +35,7 @@ struct rotation {
         struct certificates *certificates;
         struct broker *broker; /* NULL until rotation_start() */
         struct key_ring rings[_KEY_KIND_MAX];
-        char *incoming_text, error[PATH_MAX + 256]; /* for the last rotation_step() */
+        char *incoming_text, error[PATH_MAX + 256]; /* for the last rotation_run_phase() */
 };
 
 /* These return an exit status, and have logged any error. Call rotation_done() whatever the result. */
@@ -46,7 +46,8 @@ void rotation_done(struct rotation *r);
 /* Loads the files that have changed. @is_in_event: the broker is the caller. */
 void rotation_refresh(struct rotation *r, bool is_in_event);
 /* Implements rotate of struct broker_events. */
-const char *
-rotation_step(struct rotation *r, const struct rotation_call *call, struct rotation_state *ret);
+const char *rotation_run_phase(struct rotation *r,
+                               const struct rotation_call *call,
+                               struct rotation_state *ret);
 bool rotation_is_unfinished(const struct rotation *r, enum key_kind kind);
 void rotation_find_problems(const struct rotation *r, uint64_t node_id, struct problem_list *l);

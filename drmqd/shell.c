@@ -311,7 +311,7 @@ static int broker_read_join_secrets(void *userdata, struct join_secrets *ret) {
 
 static const char *
 broker_rotate(void *userdata, const struct rotation_call *call, struct rotation_state *ret) {
-        return rotation_step(&((struct shell *) userdata)->rotation, call, ret);
+        return rotation_run_phase(&((struct shell *) userdata)->rotation, call, ret);
 }
 
 static void on_renewal_timer(struct io_timer *t, void *userdata) {

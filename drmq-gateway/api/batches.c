@@ -10,12 +10,13 @@
 #include "api/jobs/batches.h"
 #include "base/alloc.h"
 #include "base/crc32c.h"
+#include "base/text/job-step.h"
 #include "dlq/job-text.h"
 
 #include "drmq-gateway/api/results.h"
 #include "drmq-gateway/api/scan.h"
 #include "drmq-gateway/server/areas.h"
-#include "drmq-gateway/steps/relay.h"
+#include "drmq-gateway/steps/executor.h"
 
 #define WAIT_USEC_MAX USEC_PER_MINUTE
 #define PAGE_JOBS_MAX 1000u
@@ -73,9 +74,9 @@ int batch_check_follow_up(struct http_request *q, drmq_client *c, const json_t *
 
 /* ---- Sending ---- */
 
-static void wake_relays(struct http_request *q) {
+static void wake_executors(struct http_request *q) {
         if (q->status == 200)
-                relays_wake(q->topic);
+                executors_wake(q->topic);
 }
 
 static int store_part(struct http_request *q, drmq_client *c) {
@@ -186,7 +187,7 @@ static int start_storing(struct http_request *q, const char *fields, http_work_t
         if (http_check_quota(q, DRMQ_QUOTA_PRODUCE) < 0 || http_query_allow(q, "") < 0 ||
             http_json_large(q, fields) < 0)
                 return -EINVAL;
-        q->on_free = wake_relays;
+        q->on_free = wake_executors;
         return http_work(q, work);
 }
 
@@ -595,4 +596,4 @@ static const struct route routes[] = {
         {},
 };
 
-const struct area batches_area = { .routes = routes, .stop = relays_stop };
+const struct area batches_area = { .routes = routes, .stop = executors_stop };

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
+#include "base/text/job-step.h"
 #include "drmq-gateway/server/http.h"
 #include "drmq-gateway/steps/step.h"
 

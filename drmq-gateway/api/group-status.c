@@ -9,6 +9,7 @@
 
 #include "api/jobs/unjoined.h"
 #include "base/text/job-result.h"
+#include "base/text/job-step.h"
 #include "base/text/parse.h"
 #include "cli/survey.h"
 

@@ -10,6 +10,7 @@
 #include "api/sqs-messages.h"
 #include "base/alloc.h"
 #include "base/queue-scope.h"
+#include "base/text/job-step.h"
 #include "cli/group-settings.h"
 
 #include "drmq-gateway/api/runs.h"
@@ -19,7 +20,7 @@
 #include "drmq-gateway/api/lease-token.h"
 #include "drmq-gateway/api/message.h"
 #include "drmq-gateway/server/server.h"
-#include "drmq-gateway/steps/relay.h"
+#include "drmq-gateway/steps/executor.h"
 
 #define LEASE_MS_MIN (group_setting_defs[DRMQ_GROUP_LEASE].min)
 #define LEASE_MS_MAX (group_setting_defs[DRMQ_GROUP_LEASE].max)
@@ -379,7 +380,7 @@ static void on_received(void *userdata) {
                 writer_put_string(&w, ",\"limited\":true");
         if (i > 0 && with_details)
                 writer_put_string(&w, ",\"history\":true");
-        put_notice(&w, ",\"warning\":", relay_keep(q) ?: warning_of_limits(q));
+        put_notice(&w, ",\"warning\":", executor_keep(q) ?: warning_of_limits(q));
         writer_put_string(&w, "}\n");
         keep_until_sent(q, (size_t) i);
         q->gateway->n_consumed += (uint64_t) i;
@@ -431,7 +432,7 @@ static int receive(struct http_request *q) {
                 confirms_from = MIN(confirms_from, n_tries);
 
         wait_usec = http_limit_wait(q, wait_usec);
-        (void) relay_keep(q);
+        (void) executor_keep(q);
         r = operation_receive(http_receive_client(q),
                               acks.receipts,
                               runs,
@@ -614,7 +615,7 @@ static void chain_free(struct http_request *q) {
                 mem_free(x->steps[i]);
         mem_free(x);
         if (q->status == 200 || q->status == 409)
-                relays_wake(q->topic);
+                executors_wake(q->topic);
 }
 
 static int store_chain(struct http_request *q, drmq_client *c) {
@@ -678,7 +679,7 @@ start_chain(struct http_request *q, const struct leases *l, const struct job_res
                 memcpy(x->results, results, l->n * sizeof(*results));
         q->userdata = x;
         q->on_free = chain_free;
-        (void) relay_keep(q);
+        (void) executor_keep(q);
         return http_work(q, store_chain);
 }
 

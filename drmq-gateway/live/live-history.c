@@ -12,11 +12,11 @@
 #include "drmq-gateway/live/live-merge.h"
 #include "drmq-gateway/server/areas.h"
 
-#define STEP_MS 10000
-/* An hour, and one step for a node whose clock is ahead. */
-#define STEPS 361
+#define POINT_MS 10000
+/* An hour, and one point for a node whose clock is ahead. */
+#define POINTS 361
 
-struct step {
+struct point {
         struct live_meter rates;
         uint64_t log_bytes;
         uint32_t length_ms; /* 0: no node has figures */
@@ -25,25 +25,25 @@ struct step {
 
 struct sum {
         int64_t first_ms;
-        struct step steps[STEPS];
+        struct point points[POINTS];
 };
 
-static void step_add(struct step *step, const struct history_slot *slot) {
+static void point_add(struct point *point, const struct history_slot *slot) {
         /* A slot that has just begun would give wild rates. */
         const double seconds = MAX(slot->length_ms, 1000u) / 1000.0;
 
-        step->length_ms = MAX(step->length_ms, slot->length_ms);
-        step->log_bytes += slot->log_bytes;
-        step->lacks_traffic |= !slot->has_traffic;
-        step->rates.counters[LIVE_DISK_WRITTEN] += (double) slot->written_bytes / seconds;
+        point->length_ms = MAX(point->length_ms, slot->length_ms);
+        point->log_bytes += slot->log_bytes;
+        point->lacks_traffic |= !slot->has_traffic;
+        point->rates.counters[LIVE_DISK_WRITTEN] += (double) slot->written_bytes / seconds;
         for (size_t i = 0; i < LIVE_TOPIC_COUNTERS; i++)
-                step->rates.counters[i] += (double) slot->traffic[i] / seconds;
+                point->rates.counters[i] += (double) slot->traffic[i] / seconds;
         for (size_t i = 0; i < _LIVE_LATENCY_MAX; i++) {
                 double n = 0;
 
                 for (size_t k = 0; k <= HISTOGRAM_BOUNDS; k++) {
                         n += slot->buckets[i][k];
-                        step->rates.buckets[i][k] += n;
+                        point->rates.buckets[i][k] += n;
                 }
         }
 }
@@ -58,12 +58,12 @@ static int add_node(struct sum *sum, drmq_client *c, const char *topic, json_t *
                 return r;
         if (sum->first_ms == 0)
                 sum->first_ms =
-                        MAX(slots[n - 1].start_ms, INT64_C(0)) - (int64_t) (STEPS - 2) * STEP_MS;
+                        MAX(slots[n - 1].start_ms, INT64_C(0)) - (int64_t) (POINTS - 2) * POINT_MS;
         for (const struct history_slot *s = slots; s < slots + n; s++) {
-                const uint64_t i = ((uint64_t) s->start_ms - (uint64_t) sum->first_ms) / STEP_MS;
+                const uint64_t i = ((uint64_t) s->start_ms - (uint64_t) sum->first_ms) / POINT_MS;
 
-                if (i < STEPS)
-                        step_add(sum->steps + i, s);
+                if (i < POINTS)
+                        point_add(sum->points + i, s);
         }
         (void) json_object_set_new(node, "since_ms", json_integer(slots->start_ms));
         return 0;
@@ -81,7 +81,7 @@ add_other_node(struct http_request *q, struct sum *sum, const char *topic, json_
                 (void) add_node(sum, c, topic, node);
 }
 
-static json_t *point_json(const struct step *s, int64_t start_ms) {
+static json_t *point_json(const struct point *s, int64_t start_ms) {
         /* clang-format off */
         json_t *point = json_pack("{sI sI sI sf so so so}",
                                   "time_ms", (json_int_t) start_ms + s->length_ms,
@@ -140,10 +140,10 @@ static int get_history(struct http_request *q, drmq_client *c) {
                 else if ((r = add_node(sum, c, topic, node)) < 0 && r != -EOPNOTSUPP)
                         return r;
         }
-        for (int64_t i = 0; i < STEPS; i++)
-                if (sum->steps[i].length_ms > 0 &&
+        for (int64_t i = 0; i < POINTS; i++)
+                if (sum->points[i].length_ms > 0 &&
                     json_array_append_new(
-                            points, point_json(sum->steps + i, sum->first_ms + i * STEP_MS)) < 0)
+                            points, point_json(sum->points + i, sum->first_ms + i * POINT_MS)) < 0)
                         return http_fail_errno(q, -ENOMEM, NULL);
         return http_reply_json(q, 200, json_pack("{sO sO}", "nodes", nodes, "points", points));
 }

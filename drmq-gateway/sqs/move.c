@@ -2,7 +2,7 @@
 
 /*
  * Message move tasks, which take messages out of a dead-letter queue. The gateway that starts a task runs it, in
- * steps in the thread pool and with the caller's credential. The task's record is a line of the dead-letter queue,
+ * rounds in the thread pool and with the caller's credential. The task's record is a line of the dead-letter queue,
  * so any gateway can list or cancel it. A task whose gateway stops updating the record is shown as failed.
  *
  * A message is sent and deleted in one entry if both queues are on one shard. Otherwise it is sent
@@ -25,7 +25,7 @@
 #define CANCEL_KEY QUEUE_PREFIX "cancel" /* the start time of a task */
 #define RECORDS_MAX 10u                  /* of a queue */
 #define RUNNING_MAX 4u /* on a gateway, so that pool threads are left for requests */
-#define STEP_USEC USEC_PER_SEC
+#define ROUND_USEC USEC_PER_SEC
 #define POLL_USEC (200 * USEC_PER_MSEC)
 #define WINDOW 16u
 #define REPORT_MS 5000
@@ -137,7 +137,7 @@ static int task_report(struct task *t, drmq_client *c, uint64_t version) {
 
 /* ---- Moving ---- */
 
-struct step {
+struct round {
         struct redrive
                 redrive; /* only its client, its member, its buffers and what it has skipped */
         uint64_t origin,
@@ -145,12 +145,12 @@ struct step {
         char checked[TOPIC_NAME_MAX + 1]; /* the last destination that was looked up */
 };
 
-static void step_done(struct step *s) {
+static void round_done(struct round *s) {
         redrive_done(&s->redrive);
 }
 
 /* A sender can forge the headers, so only a queue whose policy names this one counts as a source. */
-static int check_destination(struct task *t, struct step *s, const char *name) {
+static int check_destination(struct task *t, struct round *s, const char *name) {
         const bool is_given = t->record.destination[0];
         struct queue_info info;
         int r;
@@ -170,7 +170,7 @@ static int check_destination(struct task *t, struct step *s, const char *name) {
         return r;
 }
 
-static int send_and_delete(struct step *s, const struct drmq_outgoing *out, unsigned priority) {
+static int send_and_delete(struct round *s, const struct drmq_outgoing *out, unsigned priority) {
         struct redrive *d = &s->redrive;
         int r;
 
@@ -187,7 +187,7 @@ static int send_and_delete(struct step *s, const struct drmq_outgoing *out, unsi
                            : r;
 }
 
-static int move_message(struct task *t, struct step *s) {
+static int move_message(struct task *t, struct round *s) {
         const drmq_message *m = drmq_member_message(s->redrive.member, 0);
         _cleanup_(mem_freep) char *origin = dead_header_text(m, DEAD_HEADER_TOPIC);
         struct drmq_outgoing out = { .topic = t->record.destination[0] ? t->record.destination
@@ -216,7 +216,7 @@ static int move_message(struct task *t, struct step *s) {
         if (r >= 0)
                 r = send_and_delete(s, &out, (unsigned) priority);
         t->record.n_moved += r >= 0;
-        if (r == -EINVAL) { /* it stays leased until the step ends */
+        if (r == -EINVAL) { /* it stays leased until the round ends */
                 (void) redrive_skip(&s->redrive, drmq_client_error(s->redrive.client));
                 return drmq_member_set_window(s->redrive.member,
                                               WINDOW + (uint32_t) s->redrive.n_skipped);
@@ -224,9 +224,9 @@ static int move_message(struct task *t, struct step *s) {
         return r == -ESTALE ? 0 : r;
 }
 
-/* Moves messages for one step. It stops at the initial count, so messages that fail again do not circulate. */
+/* Moves messages for one round. It stops at the initial count, so messages that fail again do not circulate. */
 static int move_some(struct task *t, drmq_client *c) {
-        _cleanup_(step_done) struct step s = { .redrive.client = c };
+        _cleanup_(round_done) struct round s = { .redrive.client = c };
         struct record *x = &t->record;
         const json_int_t n_end = x->rate > 0 ? MIN(x->n_total, x->n_moved + x->rate) : x->n_total;
         const json_int_t n_before = x->n_moved;
@@ -252,8 +252,8 @@ static int move_some(struct task *t, drmq_client *c) {
         return r;
 }
 
-/* The next step repeats whatever fails for a passing reason. */
-static void step_run(struct job *j, drmq_client *c) {
+/* The next round repeats whatever fails for a passing reason. */
+static void round_run(struct job *j, drmq_client *c) {
         struct task *t = CONTAINER_OF(j, struct task, job);
         struct record *x = &t->record, stored = {};
         struct queue_counts counts;
@@ -289,20 +289,20 @@ static void task_free(struct task *t) {
         mem_free(t);
 }
 
-static void step_finish(struct job *j, bool has_run);
+static void round_finish(struct job *j, bool has_run);
 
 static int on_timer(_unused_ sd_event_source *source, _unused_ uint64_t usec, void *userdata) {
         struct task *t = userdata;
 
-        t->next_usec = now_monotonic_usec() + STEP_USEC;
-        t->job = (struct job){ .run = step_run, .done = step_finish };
+        t->next_usec = now_monotonic_usec() + ROUND_USEC;
+        t->job = (struct job){ .run = round_run, .done = round_finish };
         if (backend_submit(t->backend, &t->job) < 0)
-                step_finish(&t->job, /* has_run= */ false);
+                round_finish(&t->job, /* has_run= */ false);
         return 0;
 }
 
-/* Schedules the next step, or frees the task. */
-static void step_finish(struct job *j, _unused_ bool has_run) {
+/* Schedules the next round, or frees the task. */
+static void round_finish(struct job *j, _unused_ bool has_run) {
         struct task *t = CONTAINER_OF(j, struct task, job);
         const usec_t now = now_monotonic_usec();
 
@@ -426,7 +426,7 @@ static int start(struct http_request *q, drmq_client *c) {
 }
 
 static void on_start_ended(struct http_request *q) {
-        step_finish(&((struct task *) q->userdata)->job, /* has_run= */ false);
+        round_finish(&((struct task *) q->userdata)->job, /* has_run= */ false);
 }
 
 int sqs_start_move(struct http_request *q) {

@@ -7,6 +7,7 @@
 
 #include "api/topics.h"
 #include "base/alloc.h"
+#include "base/text/job-step.h"
 #include "dlq/job-text.h"
 
 #include "drmq-gateway/steps/step.h"

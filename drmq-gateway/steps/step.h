@@ -5,7 +5,7 @@
  * Builds steps (steps/format.h). Below FEATURE_LEVEL_LEADER_STEPS, the gateway also carries them out.
  *
  *  I1  A step can be repeated, by any gateway, and is acknowledged only after all of its work is stored.
- *  I2  A step sends only to the topics in its header, because the relay may have more rights than its author.
+ *  I2  A step sends only to the topics in its header, because the executor may have more rights than its author.
  *  I3  A step that fails is retried without limit. The reason of the nack begins with its memo.
  */
 

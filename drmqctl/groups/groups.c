@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/text/job-result.h"
+#include "base/text/job-step.h"
 #include "base/text/parse.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"

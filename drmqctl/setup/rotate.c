@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
 /*
- * "drmqctl cluster rotate". It takes the nodes through the steps of drmqd/rotation.h, and keeps no state itself.
+ * "drmqctl cluster rotate". It takes the nodes through the phases of drmqd/rotation.h, and keeps no state itself.
  *
  *  I1  A new key goes only to the addresses of current members, over TLS.
  *  I2  The local node gets the new key first and drops the old one last, so an interrupted run can be repeated.
@@ -26,7 +26,7 @@ struct member {
         uint64_t id;
         const char *address;
         bool is_up;
-        bool has_failed; /* in the rotation of the present kind; it takes no further step */
+        bool has_failed; /* in the rotation of the present kind; it runs no further phase */
         struct rotation_state state;
 };
 
@@ -74,11 +74,11 @@ static int list_members(struct run *x) {
         return 0;
 }
 
-/* Each call has its own connection, because a step may end the login that the previous one used. */
+/* Each call has its own connection, because a phase may end the login that the previous one used. */
 static void
-call(struct run *x, struct member *m, enum rotation_step step, const char *id, const char *key) {
+call(struct run *x, struct member *m, enum rotation_phase phase, const char *id, const char *key) {
         _cleanup_(drmq_client_freep) drmq_client *other = NULL;
-        const struct rotation_call request = { m->id, x->kind, step, id, key };
+        const struct rotation_call request = { m->id, x->kind, phase, id, key };
         struct rotation_state s = {};
         const char *error = NULL;
         int r = 0;
@@ -142,21 +142,21 @@ static void note_retired(const struct run *x) {
                         drmq_client_error(x->view->client));
 }
 
-/* Takes a step on the members from @first to before @end. With --force, the nodes that have not reported are left
+/* Runs a phase on the members from @first to before @end. With --force, the nodes that have not reported are left
  * out. Any other failure stops the run. */
-static int take_step(struct run *x, enum rotation_step step, size_t first, size_t end) {
+static int run_phase(struct run *x, enum rotation_phase phase, size_t first, size_t end) {
         const char *id = target_of(x->members), *key = x->members->state.key;
         bool has_failed = false;
 
-        if (step == ROTATION_ADD)
+        if (phase == ROTATION_ADD)
                 note_retired(x);
         for (struct member *m = x->members + first; m < x->members + end; m++) {
-                const char *sent = step == ROTATION_ADD && !streq(target_of(m), id) ? key : "";
+                const char *sent = phase == ROTATION_ADD && !streq(target_of(m), id) ? key : "";
 
                 /* A node that signs no certificates does not get the CA's key. */
                 if (x->kind == KEY_CA && !m->state.has_issuer && strstr(sent, "PRIVATE KEY"))
                         sent = setup_keep(certificate_first(sent));
-                call(x, m, step, id, sent);
+                call(x, m, phase, id, sent);
                 has_failed |= m->has_failed && (!x->options->is_forced || m->state.current[0]);
         }
         if (!has_failed)
@@ -213,10 +213,10 @@ static int start(struct run *x, const char *certificates) {
         const struct rotation_state *own = &x->members->state;
         int r = own->is_unfinished ? 0 : create_key(x, certificates);
 
-        r = r ?: revoke_join_tokens(x->view->client) ?: take_step(x, ROTATION_ADD, 0, x->n);
+        r = r ?: revoke_join_tokens(x->view->client) ?: run_phase(x, ROTATION_ADD, 0, x->n);
         /* A new CA is used only at the end, because clients must get it first. */
         if (r >= 0 && x->kind != KEY_CA)
-                r = take_step(x, ROTATION_USE, 0, x->n);
+                r = run_phase(x, ROTATION_USE, 0, x->n);
         if (r >= 0)
                 log_info(
                         "All nodes accept the old and the new key (%s). %s, run: drmqctl cluster rotate %s --finish",
@@ -263,11 +263,11 @@ static int finish(struct run *x) {
 
         if (r <= 0)
                 return r;
-        r = take_step(x, ROTATION_ADD, 0, x->n);
+        r = run_phase(x, ROTATION_ADD, 0, x->n);
         (void) poll(NULL, 0, x->kind == KEY_CA ? RELOAD_MS : 0);
-        r = r ?: take_step(x, ROTATION_USE, 0, x->n) ?: revoke_join_tokens(x->view->client);
+        r = r ?: run_phase(x, ROTATION_USE, 0, x->n) ?: revoke_join_tokens(x->view->client);
         (void) poll(NULL, 0, x->kind == KEY_METRICS_TOKEN ? 0 : RELOAD_MS);
-        r = r ?: take_step(x, ROTATION_DROP, 1, x->n) ?: take_step(x, ROTATION_DROP, 0, 1); /* I2 */
+        r = r ?: run_phase(x, ROTATION_DROP, 1, x->n) ?: run_phase(x, ROTATION_DROP, 0, 1); /* I2 */
         r = r ?: revoke_join_tokens(x->view->client);
         if (r < 0)
                 return r;

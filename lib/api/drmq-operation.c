@@ -20,6 +20,7 @@
 #include "api/sqs-messages.h"
 #include "base/alloc.h"
 #include "base/queue-scope.h"
+#include "base/text/job-step.h"
 #include "client/haul.h"
 #include "client/leaser.h"
 #include "client/once.h"

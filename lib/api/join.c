@@ -79,7 +79,7 @@ int client_rotate(drmq_client *c, struct rotation_call call, struct rotation_sta
         client_forget(c);
         m.node_id = call.node_id;
         m.kind = call.kind;
-        m.step = call.step;
+        m.step = call.phase;
         m.id = (char *) call.id;
         m.key = (char *) call.key;
         return client_call(

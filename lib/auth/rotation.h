@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* The values of RotateRequest. drmqd/rotation.h describes the steps. */
+/* The values of RotateRequest. drmqd/rotation.h describes the phases. */
 
 #include "base/macro.h"
 
@@ -13,18 +13,18 @@
 #define OUTGOING_SUFFIX ".outgoing"
 
 enum key_kind { KEY_SECRET, KEY_CA, KEY_METRICS_TOKEN, _KEY_KIND_MAX };
-enum rotation_step {
+enum rotation_phase {
         ROTATION_REPORT,
         ROTATION_ADD,
         ROTATION_USE,
         ROTATION_DROP,
-        _ROTATION_STEP_MAX
+        _ROTATION_PHASE_MAX
 };
 
 struct rotation_call {
         uint64_t node_id;
         enum key_kind kind;
-        enum rotation_step step;
+        enum rotation_phase phase;
         const char *id, *key; /* NULL means empty */
 };
 

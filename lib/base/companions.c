@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/companions.h"
+#include "base/text/job-step.h"
 
 #include <stdio.h>
 #include <string.h>

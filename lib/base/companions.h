@@ -9,6 +9,7 @@
 
 #include "base/dead-letter-name.h"
 #include "base/text/job-result.h"
+#include "base/text/job-step.h"
 
 /* From this level on, the steps of a deleted queue are renamed to ORPHAN_PREFIX "N." QUEUE (service/steps/orphans.c). */
 #define FEATURE_LEVEL_ORPHANS 12u

@@ -9,7 +9,7 @@
 #include "base/macro.h"
 
 #define QUEUE_GROUP "sqs"
-/* The gateway receives from a FIFO queue under such a member name; see state/groups/queues.h. */
+/* The gateway receives from a FIFO queue under such a member name; see state/groups/settings/queues.h. */
 #define QUEUE_MEMBER_PREFIX "sqs:"
 #define QUEUE_PREFIX "sqs."
 #define QUEUE_TAG_PREFIX "sqs.tag." /* these lines come last */

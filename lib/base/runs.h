@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* A run is one attempt at a job. This is what workers, nodes and tools share of their history (state/groups/history.h). */
+/* A run is one attempt at a job. Workers, nodes and tools share these types of its history (state/groups/jobs/history.h). */
 
 #include "base/bytes.h"
 
@@ -36,7 +36,7 @@ char *run_text_format(struct run_text t, char *dest, size_t size);
 /* Returns the name of the task, as it is written in the message of a job library. */
 struct run_text run_task_of(const void *value, size_t size);
 
-/* What only the worker knows of a run. An unknown number is 0. */
+/* A worker's report of a run. An unknown number is 0. */
 struct run_report {
         uint64_t partition_id, group_id, offset, delivery;
         uint64_t due_ms, started_ms, duration_usec;

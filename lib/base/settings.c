@@ -48,7 +48,7 @@ const struct setting_def topic_setting_defs[] = {
           .title = "Maximum partition size", .help = "reject senders at this size" },
 };
 
-/* The bounds must stay within those that replay accepts (state/groups/group-limits.c). */
+/* The bounds must stay within those that replay accepts (state/groups/settings/group-limits.c). */
 const struct setting_def group_setting_defs[] = {
         { DRMQ_GROUP_LEASE, SETTING_DURATION, 1000, DAY_MS / 2, 8, SETTING_JOIN,
           "lease", "lease_ms", "share.record.lock.duration.ms",

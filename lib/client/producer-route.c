@@ -11,6 +11,7 @@
 
 #include "base/alloc.h"
 #include "base/text/job-result.h"
+#include "base/text/job-step.h"
 #include "base/text/parse.h"
 
 static void route_drop_call(struct route *route) {

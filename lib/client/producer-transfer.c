@@ -12,7 +12,7 @@
 #include "base/alloc.h"
 
 #define TRANSFER_BATCHES_MAX 16384u
-/* What a batch adds to a log entry besides its own bytes. */
+/* The overhead of one batch in a log entry. */
 #define SLICE_BYTES 40u
 /* A run is at most this fraction of what its connection has carried. */
 #define RAMP_DIVISOR 3u
@@ -61,7 +61,7 @@ static void batch_on_refusal(struct pending_batch *b, uint32_t code, const char 
         batch_fail(b, drmq_error_to_errno(code), text);
 }
 
-/* What the node says of a batch. @text may be empty. To be followed by lane_settle(). */
+/* Handles the node's result for a batch. @text may be empty. Call lane_settle() afterwards. */
 static void batch_on_answer(struct pending_batch *b,
                             uint32_t code,
                             bool is_whole,

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/text/job-step.h"
 
 /* The request to one shard. */
 #define LEASE_MS_DEFAULT 30000u

@@ -10,7 +10,7 @@
 #include "base/macro.h"
 #include "drmq.h"
 #include "state/groups/dead-letter.h"
-#include "state/groups/failure-text.h"
+#include "state/groups/leases/failure-text.h"
 
 struct dead_topic {
         char *name; /* dlq.GROUP.TOPIC */

@@ -27,15 +27,15 @@
 #include "offline/store-walk.h"
 #include "offline/walk.h"
 #include "state/cluster/balancing.h"
-#include "state/groups/group-progress.h"
-#include "state/groups/job-id-texts.h"
-#include "state/groups/jobs-moved.h"
-#include "state/groups/starts.h"
+#include "state/groups/positions/group-progress.h"
+#include "state/groups/jobs/job-id-texts.h"
+#include "state/groups/jobs/jobs-moved.h"
+#include "state/groups/positions/starts.h"
 #include "state/groups/timer-clock.h"
 #include "state/state.h"
 #include "state/topics/producers.h"
 #include "state/topics/topic-configs.h"
-#include "state/groups/replacements.h"
+#include "state/groups/jobs/replacements.h"
 
 #define POSITIONS_BYTES ((size_t) 1 << 20)
 #define ACCESS_BYTES ((size_t) 256 << 10)

@@ -1,21 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "state/groups/job-id-texts.h"
+#include "state/groups/jobs/job-id-texts.h"
 #include "state/sections.h"
 
 #include "state/cluster/balancing.h"
-#include "state/groups/attempts.h"
-#include "state/groups/fairness.h"
-#include "state/groups/group-keys.h"
-#include "state/groups/job-progress.h"
-#include "state/groups/last-use.h"
-#include "state/groups/position-metadata.h"
-#include "state/groups/snoozes.h"
-#include "state/groups/stalls.h"
-#include "state/groups/starts.h"
+#include "state/groups/leases/attempts.h"
+#include "state/groups/dispatch/fairness.h"
+#include "state/groups/dispatch/group-keys.h"
+#include "state/groups/jobs/job-progress.h"
+#include "state/groups/positions/last-use.h"
+#include "state/groups/positions/position-metadata.h"
+#include "state/groups/leases/snoozes.h"
+#include "state/groups/leases/stalls.h"
+#include "state/groups/positions/starts.h"
 #include "state/state.h"
 #include "state/groups/timer-clock.h"
 #include "state/topics/topic-configs.h"
-#include "state/groups/replacements.h"
+#include "state/groups/jobs/replacements.h"
 
 struct section {
         uint64_t tag;

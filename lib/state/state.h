@@ -52,15 +52,15 @@
 #include "state/cluster/cluster.h"
 #include "state/cluster/targets.h"
 #include "state/topics/cold.h"
-#include "state/groups/group-config.h"
+#include "state/groups/settings/group-config.h"
 #include "state/groups/group.h"
 #include "state/topics/keys.h"
 #include "state/topics/mirrors.h"
 #include "state/topics/moved.h"
-#include "state/groups/ordered.h"
+#include "state/groups/ordered/ordered.h"
 #include "state/topics/policy.h"
-#include "state/groups/position-metadata.h"
-#include "state/groups/steps.h"
+#include "state/groups/positions/position-metadata.h"
+#include "state/groups/jobs/steps.h"
 #include "state/topics/schedules.h"
 #include "state/topics/source-times.h"
 #include "state/transactions/transactions.h"
@@ -107,7 +107,7 @@ enum admin_op {
         ADMIN_COLD = 28,
         ADMIN_SPLIT = 29,
         ADMIN_TARGET = 33,
-        ADMIN_GROUP_SLOTS = 35, /* state/groups/group-slots.h */
+        ADMIN_GROUP_SLOTS = 35, /* state/groups/settings/group-slots.h */
         ADMIN_TOPIC_RENAME = 36,
 };
 
@@ -152,7 +152,7 @@ struct partition {
         enum mirror_gate mirror_gate;
         struct source_times source_times;
         struct step_source *steps; /* NULL unless the leader runs its messages as steps */
-        uint64_t forgotten_job_ms; /* I5 of state/groups/job-ids.h */
+        uint64_t forgotten_job_ms; /* I5 of state/groups/jobs/job-ids.h */
 };
 
 /* The last stable offset. Readers of committed data, and all groups, stop before it. */
@@ -190,11 +190,11 @@ struct position {
         uint64_t partition_id;
         char *group;
         uint64_t offset;
-        char *metadata; /* NULL: none; see state/groups/position-metadata.h */
+        char *metadata; /* NULL: none; see state/groups/positions/position-metadata.h */
         struct position_extras extras;
         bool is_mirrored;     /* a mirror has set it, and no client since */
         int64_t committed_ms; /* by a client; not stored, so it may be 0 */
-        int64_t used_ms;      /* state/groups/last-use.h */
+        int64_t used_ms;      /* state/groups/positions/last-use.h */
         int64_t read_ms;      /* the leader's: when a standalone consumer last asked for it */
 };
 
@@ -227,7 +227,7 @@ struct state {
         struct list *last_idle_producer; /* the idle ones are at the front of that list */
         size_t n_idle_producers;
         struct map positions;
-        struct map starts; /* state/groups/starts.h */
+        struct map starts; /* state/groups/positions/starts.h */
         size_t position_metadata_bytes;
         size_t n_position_extras;
         size_t n_producers_max;

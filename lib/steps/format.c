@@ -3,6 +3,7 @@
 #include "steps/format.h"
 
 #include "base/alloc.h"
+#include "base/text/job-step.h"
 #include "drmq.h"
 
 #define JOB_HEADERS_MAX 1000u

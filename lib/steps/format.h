@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * The format of steps, which carry follow-up jobs and batches (base/text/job-result.h). JOB and BATCH are as in the
+ * The format of steps, which carry follow-up jobs and batches (base/text/job-step.h). JOB and BATCH are as in the
  * HTTP API. ID is random, and the idempotency keys of everything that the step sends are made from it.
  *
  *   {"id":ID, "sends":{TOPIC:[JOB..]..}, "batches":[BATCH..]}  sends follow-ups, and appends a step for each batch.
@@ -18,6 +18,7 @@
 #include <jansson.h>
 
 #include "base/text/job-result.h"
+#include "base/text/job-step.h"
 
 #define STEP_ID_SIZE 33u
 #define STEP_PART_MARK '='

@@ -5,7 +5,7 @@
 
 #include "cli/group-settings.h"
 #include "state/groups/dead-letter.h"
-#include "state/groups/group-stored.h"
+#include "state/groups/settings/group-stored.h"
 #include "state/state.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);

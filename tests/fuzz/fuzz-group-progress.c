@@ -4,7 +4,7 @@
  * and to load the resulting checkpoint. */
 
 #include "batch/builder.h"
-#include "state/groups/group-progress.h"
+#include "state/groups/positions/group-progress.h"
 #include "state/state.h"
 
 #define N_MESSAGES 20u

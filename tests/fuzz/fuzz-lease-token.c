@@ -4,6 +4,7 @@
  * The bytes are also tried as the token of a part, and as everything else that is parsed for a step. */
 
 #include "base/alloc.h"
+#include "base/text/job-step.h"
 #include "drmq-gateway/api/lease-token.h"
 #include "drmq-gateway/steps/step.h"
 

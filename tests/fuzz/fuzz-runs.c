@@ -3,7 +3,7 @@
 /* Any bytes as a worker's reports of runs, and as a chunk of the history. */
 
 #include "base/alloc.h"
-#include "state/groups/history.h"
+#include "state/groups/jobs/history.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 

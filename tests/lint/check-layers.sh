@@ -28,6 +28,17 @@ find_layer() {
         while [[ -z ${may[$layer]:-} && $layer = */* ]]; do layer=${layer%/*}; done
 }
 
+# Records an include between the two sibling folders at which the paths diverge. A folder and its own subfolders may
+# include each other.
+add_siblings() {
+        local from=$1 to=$2
+
+        [[ $from/ != "$to"/* && $to/ != "$from"/* ]] || return 0
+        while [[ $to != "${from%/*}"/* ]]; do from=${from%/*}; done
+        while [[ ${to%/*} != "${from%/*}" ]]; do to=${to%/*}; done
+        siblings+="$from $to"$'\n'
+}
+
 siblings=
 problems=
 files 'lib/*/*.[ch]' 'drmq*/*.[ch]' | xargs grep -HnoP '^\s*#\s*include\s+\K[<"][^>"]*[>"]' | while IFS=: read -r file line include; do
@@ -42,8 +53,7 @@ files 'lib/*/*.[ch]' 'drmq*/*.[ch]' | xargs grep -HnoP '^\s*#\s*include\s+\K[<"]
                 used=${used%/*}
                 [ ! -d "lib/$used" ] || used=lib/$used
                 find_layer "$used"
-                [[ $layer != "$own" || $used = "$own" || ${file%/*} = "$own" || $own = drmq-gateway ]] ||
-                        siblings+="${file%/*} $used"$'\n'
+                [[ $layer != "$own" || $own = drmq-gateway ]] || add_siblings "${file%/*}" "$used"
                 ;;
         '"'*) problems+="$file:$line: $include without its folder"$'\n' ;;
         esac

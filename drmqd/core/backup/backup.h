@@ -3,7 +3,7 @@
 
 /*
  * A backup of the cluster is a set of temporary snapshots, the *parts*, that have each shard once. The node that the
- * client has asked coordinates an *attempt*, and relays the client's reads. After a failure, the client asks again.
+ * client has asked coordinates an *attempt*, and proxies the client's reads. After a failure, the client asks again.
  *
  *     PAUSE   every node stops the work that spans shards, and reports which shards it leads
  *     HOLD    those leaders stop appending, and respond when their logs are committed
@@ -43,8 +43,8 @@ void backup_step_answer(struct request *r);
 void backup_pauses_end(struct snapshots *s);
 const char *backup_part_name(uint64_t attempt, char dest[static SNAPSHOT_NAME_MAX]);
 
-/* backup-relay.c. If @node_id is another node, passes the client's request on, ends it later, and returns true. */
-bool backup_relay(struct request *r,
+/* backup-proxy.c. If @node_id is another node, passes the client's request on, ends it later, and returns true. */
+bool backup_proxy(struct request *r,
                   uint64_t node_id,
                   const void *message,
                   const ProtobufCMessageDescriptor *response);

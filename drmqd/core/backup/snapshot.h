@@ -47,7 +47,7 @@ struct snapshots {
         /* backup.h */
         struct backup *backup; /* the attempt that this node coordinates */
         struct list pauses;
-        unsigned n_relays;
+        unsigned n_proxies;
         bool is_closing;              /* the broker is being freed */
         usec_t pause_usec, hold_usec; /* for the next attempt; 0: the shortest */
         uint64_t backup_token;        /* of the client whose attempts failed on these nodes: */

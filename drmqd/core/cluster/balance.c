@@ -32,11 +32,11 @@
 #define SIZE_BAND 120
 #define SIZE_MARGIN 50
 #define WEIGHT_BAND 150
-/* A chain of leadership transfers must reduce the sum of the squared deviations by this, again for noise. */
-#define CHAIN_GAIN (150 * 150)
-#define CHAIN_LENGTH_MAX 5u
-/* The search for chains looks at no more shards than this in one plan. */
-#define CHAIN_EFFORT 200000
+/* A cascade of leadership transfers must reduce the sum of the squared deviations by this, again for noise. */
+#define CASCADE_GAIN (150 * 150)
+#define CASCADE_LENGTH_MAX 5u
+/* The search for cascades looks at no more shards than this in one plan. */
+#define CASCADE_EFFORT 200000
 
 struct tally {
         unsigned n_replicas;
@@ -589,8 +589,8 @@ static bool even_leaders(struct planner *p, const uint64_t *loads) {
 }
 
 /* No single transfer may help although several do: A passes a shard to B, and B passes another to C or to A. */
-struct chain {
-        struct balance_move moves[CHAIN_LENGTH_MAX];
+struct cascade {
+        struct balance_move moves[CASCADE_LENGTH_MAX];
         unsigned n, n_max;
 };
 
@@ -607,7 +607,7 @@ static int64_t weight_excess(const struct planner *p, uint32_t node, int64_t ban
 }
 
 static bool
-may_chain(const struct planner *p, const struct chain *c, const struct balance_move *m) {
+may_cascade(const struct planner *p, const struct cascade *c, const struct balance_move *m) {
         const struct balance_shard *s = p->shards + m->shard;
 
         for (unsigned i = 0; i < c->n; i++)
@@ -617,8 +617,8 @@ may_chain(const struct planner *p, const struct chain *c, const struct balance_m
                balance_can_lead(p->nodes + m->to);
 }
 
-/* The node of the chain that is furthest from the mean. */
-static uint32_t worst_of_chain(const struct planner *p, const struct chain *c) {
+/* The node of the cascade that is furthest from the mean. */
+static uint32_t worst_of_cascade(const struct planner *p, const struct cascade *c) {
         uint32_t worst = c->moves[c->n - 1].to;
 
         for (unsigned i = 0; i < 2 * c->n; i++) {
@@ -631,10 +631,10 @@ static uint32_t worst_of_chain(const struct planner *p, const struct chain *c) {
 }
 
 /* Tries each transfer that takes @node towards the mean. @sum and @band_sum are the gains so far. On success, the
- * chain stays applied. */
-// NOLINTNEXTLINE(misc-no-recursion): at most CHAIN_LENGTH_MAX deep
+ * cascade stays applied. */
+// NOLINTNEXTLINE(misc-no-recursion): at most CASCADE_LENGTH_MAX deep
 static bool
-extend_chain(struct planner *p, struct chain *c, uint32_t node, int64_t sum, int64_t band_sum) {
+extend_cascade(struct planner *p, struct cascade *c, uint32_t node, int64_t sum, int64_t band_sum) {
         const bool is_heavy = p->tallies[node].weight > p->mean_weight;
 
         p->effort -= (int64_t) p->n_shards;
@@ -646,15 +646,15 @@ extend_chain(struct planner *p, struct chain *c, uint32_t node, int64_t sum, int
                                                         true,        true };
                         int64_t next, band_next;
 
-                        if ((is_heavy ? m.from : m.to) != node || !may_chain(p, c, &m))
+                        if ((is_heavy ? m.from : m.to) != node || !may_cascade(p, c, &m))
                                 continue;
                         next = sum + weight_gain(p, &m, 0);
                         band_next = band_sum + weight_gain(p, &m, WEIGHT_BAND);
                         transfer(p, i, m.from, m.to);
                         c->moves[c->n++] = m;
-                        if ((next >= CHAIN_GAIN && band_next > 0) ||
+                        if ((next >= CASCADE_GAIN && band_next > 0) ||
                             (c->n < c->n_max &&
-                             extend_chain(p, c, worst_of_chain(p, c), next, band_next)))
+                             extend_cascade(p, c, worst_of_cascade(p, c), next, band_next)))
                                 return true;
                         c->n--;
                         transfer(p, i, m.to, m.from);
@@ -662,13 +662,14 @@ extend_chain(struct planner *p, struct chain *c, uint32_t node, int64_t sum, int
         return false;
 }
 
-static bool chain_leaders(struct planner *p) {
-        struct chain c = {};
+static bool cascade_leaders(struct planner *p) {
+        struct cascade c = {};
 
-        for (c.n_max = 1; c.n_max <= CHAIN_LENGTH_MAX && p->n_moves + c.n_max <= p->n_moves_max;
+        for (c.n_max = 1; c.n_max <= CASCADE_LENGTH_MAX && p->n_moves + c.n_max <= p->n_moves_max;
              c.n_max++)
                 for (uint32_t i = 0; i < p->n_nodes; i++)
-                        if (weight_excess(p, i, WEIGHT_BAND) > 0 && extend_chain(p, &c, i, 0, 0)) {
+                        if (weight_excess(p, i, WEIGHT_BAND) > 0 &&
+                            extend_cascade(p, &c, i, 0, 0)) {
                                 memcpy(p->moves + p->n_moves, c.moves, c.n * sizeof(c.moves[0]));
                                 p->n_moves += c.n;
                                 return true;
@@ -691,7 +692,7 @@ static bool copy_leader(struct planner *p) {
                         continue;
                 for (m.to = 0; m.to < p->n_nodes; m.to++)
                         if (weight_gain(p, &m, WEIGHT_BAND) > 0 &&
-                            weight_gain(p, &m, 0) >= CHAIN_GAIN && !spoils_sizes(p, &m) &&
+                            weight_gain(p, &m, 0) >= CASCADE_GAIN && !spoils_sizes(p, &m) &&
                             can_take(p, s, m.to) && rack_change(p, &m) <= 0 &&
                             !overfills(p, &m, FILL_GAP) && !fills_above(p, &m, use_max))
                                 consider(&c,
@@ -728,7 +729,7 @@ static int plan_leaders(struct planner *p) {
         } while (even_leaders(p, loads));
 
         /* The mean size is 0 if there are no partitions, or if they have not been measured. */
-        while (p->mean_size > 0 && (chain_leaders(p) || copy_leader(p)))
+        while (p->mean_size > 0 && (cascade_leaders(p) || copy_leader(p)))
                 ;
         return 0;
 }
@@ -765,7 +766,7 @@ int balance_plan(const struct balance_input *in, struct balance_move **ret, size
                 .moves = moves,
                 .n_moves_max = n_urgent_max,
                 .scale = balance_scale(in),
-                .effort = CHAIN_EFFORT,
+                .effort = CASCADE_EFFORT,
         };
 
         if (!tallies || !shards || !moves)

@@ -95,7 +95,7 @@ struct balance_move {
         uint32_t from, to;
         enum balance_reason reason;
         bool is_leadership; /* only the leader changes, and no data moves */
-        bool is_chained;    /* it helps only together with the chained moves next to it */
+        bool is_cascaded;   /* it helps only together with the cascaded moves next to it */
 };
 
 const char *balance_reason_name(enum balance_reason reason);

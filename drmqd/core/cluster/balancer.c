@@ -332,7 +332,7 @@ static bool may_start(struct balancer *x, const struct balance_move *m) {
             disks_is_full(x->plan.nodes + m->from)) /* I7 */
                 return !disks_await_split(&x->plan) && balancer_has_slot(x, m->from, m->to);
         if ((x->plan.has_split || x->plan.is_splitting) && m->reason > BALANCE_RACK &&
-            m->reason != BALANCE_DISK && (!m->is_leadership || m->is_chained))
+            m->reason != BALANCE_DISK && (!m->is_leadership || m->is_cascaded))
                 return false; /* I5 */
         if (balancer_is_fine_tuning(m) &&
             (x->uneven_usec == 0 ||
@@ -358,7 +358,7 @@ static void write_move(struct balancer *x, const struct balance_move *m, struct 
         struct balance_shard s = p->shards[m->shard];
         struct cluster_shard next = *cluster_shard(cluster_of(x), s.number);
 
-        for (const struct balance_move *k = m->is_chained ? p->moves : m; k <= m; k++)
+        for (const struct balance_move *k = m->is_cascaded ? p->moves : m; k <= m; k++)
                 if (k->shard == m->shard)
                         balance_apply(&s, k);
         for (unsigned i = 0; i < s.n_nodes; i++)
@@ -370,12 +370,12 @@ static void write_move(struct balancer *x, const struct balance_move *m, struct 
         };
 }
 
-/* A chain goes into one entry, because the next plan would undo a part of it. */
-static bool write_chain(struct balancer *x, struct byte_writer *w) {
+/* A cascade goes into one entry, because the next plan would undo a part of it. */
+static bool write_cascade(struct balancer *x, struct byte_writer *w) {
         const struct balancer_plan *p = &x->plan;
         size_t n = 0;
 
-        for (; n < p->n_moves && p->moves[n].is_chained; n++)
+        for (; n < p->n_moves && p->moves[n].is_cascaded; n++)
                 if (!may_start(x, p->moves + n))
                         return false;
         for (size_t i = 0; i < n; i++)
@@ -391,12 +391,12 @@ bool balancer_next(struct balancer *x, struct byte_writer *w) {
         x->is_changing_class = false;
         if (!p)
                 return false;
-        for (size_t i = 0; i < p->n_moves && !p->moves[i].is_chained; i++)
+        for (size_t i = 0; i < p->n_moves && !p->moves[i].is_cascaded; i++)
                 if (may_start(x, p->moves + i) && is_independent(p, p->moves + i)) {
                         write_move(x, p->moves + i, w);
                         return true;
                 }
-        return write_chain(x, w) || targets_next(x, w) || spread_next(x, w);
+        return write_cascade(x, w) || targets_next(x, w) || spread_next(x, w);
 }
 
 void balancer_announce(

@@ -11,9 +11,9 @@
 #include "base/companions.h"
 #include "drmqd/core/cluster/classes.h"
 #include "drmqd/core/cluster/plan.h"
-#include "state/groups/group-slots.h"
-#include "state/groups/group-stored.h"
-#include "state/groups/queues.h"
+#include "state/groups/settings/group-slots.h"
+#include "state/groups/settings/group-stored.h"
+#include "state/groups/settings/queues.h"
 
 static int id_compare(const void *a, const void *b) {
         return CMP(*(const uint64_t *) a, *(const uint64_t *) b);

@@ -3,6 +3,7 @@
 
 #include "base/messages.h"
 #include "base/text/job-result.h"
+#include "base/text/job-step.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/route.h"
 

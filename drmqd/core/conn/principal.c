@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "auth/scram.h"
+#include "base/text/job-step.h"
 #include "drmqd/core/conn/principal.h"
 
 #include <inttypes.h>

@@ -8,6 +8,7 @@
 #include "base/queue-scope.h"
 #include "base/settings.h"
 #include "base/text/job-result.h"
+#include "base/text/job-step.h"
 #include "drmqd/core/cluster/acl-change.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/route.h"

@@ -7,15 +7,15 @@
 #include "drmqd/core/conn/conn.h"
 
 static bool is_valid(const Drmq__Proto__RotateRequest *q) {
-        return q->kind < _KEY_KIND_MAX && q->step < _ROTATION_STEP_MAX;
+        return q->kind < _KEY_KIND_MAX && q->step < _ROTATION_PHASE_MAX;
 }
 
 void describe_rotate(_unused_ const struct broker *b, const void *message, char *dest, size_t n) {
-        static const char *const steps[] = { NULL, "accept a new", "use the new", "drop the old" };
+        static const char *const phases[] = { NULL, "accept a new", "use the new", "drop the old" };
         const Drmq__Proto__RotateRequest *q = message;
 
         if (is_valid(q) && q->step != ROTATION_REPORT)
-                (void) snprintf(dest, n, "%s %s", steps[q->step], key_kind_name(q->kind));
+                (void) snprintf(dest, n, "%s %s", phases[q->step], key_kind_name(q->kind));
 }
 
 static const char *check(const struct request *r, const Drmq__Proto__RotateRequest *q) {

@@ -14,7 +14,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
-#include "state/groups/group-keys.h"
+#include "state/groups/dispatch/group-keys.h"
 
 #define RETRY_USEC (100 * USEC_PER_MSEC)
 /* A span is read at once. It bridges short gaps between unread messages, which is cheaper than a search. */

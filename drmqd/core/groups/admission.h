@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * The leader's part of the limit per key and of fair turns (state/groups/group-keys.h): it reads a group's next messages
+ * The leader's part of the limit per key and of fair turns (state/groups/dispatch/group-keys.h): it reads a group's next messages
  * in a job, and logs the hashes of their keys. One job runs at a time, and the groups take turns.
  *
  *  I1  Within a priority level, messages are admitted in the order of their offsets.

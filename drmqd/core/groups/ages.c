@@ -7,7 +7,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
-#include "state/groups/group-keys.h"
+#include "state/groups/dispatch/group-keys.h"
 #include "state/id-table.h"
 
 #define READ_BYTES ((size_t) 16 << 10)

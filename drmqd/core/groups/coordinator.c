@@ -20,8 +20,8 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
-#include "state/groups/attempts.h"
-#include "state/groups/fairness.h"
+#include "state/groups/leases/attempts.h"
+#include "state/groups/dispatch/fairness.h"
 #include "state/groups/timer-clock.h"
 
 /* An entry is proposed before it grows past this. */
@@ -923,7 +923,7 @@ static void on_fair(struct group_ask *ask, _unused_ int error, _unused_ const ui
         CONTAINER_OF(ask, struct coordinator, fair_ask)->is_becoming_fair = false;
 }
 
-/* A shard needs the rules of state/groups/fairness.h once it has a failure, or many delayed messages. */
+/* A shard needs the rules of state/groups/dispatch/fairness.h once it has a failure, or many delayed messages. */
 static void coordinator_become_fair(struct coordinator *c) {
         const struct groups *gs = &c->shard->state->groups;
 

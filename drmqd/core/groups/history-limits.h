@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * The leader's side of the history of runs (state/groups/history.h). The limits are first logged with the end of a
+ * The leader's side of the history of runs (state/groups/jobs/history.h). The limits are first logged with the end of a
  * worker's lease, so a shard without workers has no history and writes nothing for it.
  */
 

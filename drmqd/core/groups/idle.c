@@ -12,7 +12,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/shard/lag.h"
 #include "state/groups/dead-letter.h"
-#include "state/groups/last-use.h"
+#include "state/groups/positions/last-use.h"
 
 #define INTERVAL_USEC_MAX USEC_PER_HOUR
 /* A new leader counts sooner, and so does one whose notice an operator may be acting on. */

@@ -3,7 +3,7 @@
 
 /*
  * Groups that nobody uses any more. A group is idle on a partition if it has not been used there for groups.idle_after
- * (state/groups/last-use.h). The leader of each shard sweeps its groups every hour, or more often if the settings are
+ * (state/groups/positions/last-use.h). The leader of each shard sweeps its groups every hour, or more often if the settings are
  * short. A sweep renews the groups that are in use without writing anything, counts the idle ones, and deletes those
  * that have reached groups.expire_after.
  *

@@ -8,7 +8,7 @@
 #include "drmqd/core/shard/shard.h"
 #include "log/reader.h"
 #include "state/groups/dead-letter.h"
-#include "state/groups/failures.h"
+#include "state/groups/leases/failures.h"
 
 struct letter_facts {
         const char *why, *group, *topic;

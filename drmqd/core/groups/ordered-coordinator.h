@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * The coordinator of ordered groups (state/groups/ordered.h) runs on the leader of shard 0. It keeps the
+ * The coordinator of ordered groups (state/groups/ordered/ordered.h) runs on the leader of shard 0. It keeps the
  * members' deadlines in memory, and logs expulsions, releases and new targets. It knows no protocol.
  *
  * A member may use the partitions of a response for its session timeout, counted from when it sent

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "state/groups/assignor.h"
+#include "state/groups/ordered/assignor.h"
 
 /* A member and a partition id. Used for subscriptions, with the topic's first partition, and for
  * changed targets. */

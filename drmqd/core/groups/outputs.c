@@ -6,7 +6,7 @@
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
-#include "state/groups/stalls.h"
+#include "state/groups/leases/stalls.h"
 
 #define CHECK_USEC (250 * USEC_PER_MSEC)
 

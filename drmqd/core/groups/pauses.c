@@ -4,7 +4,7 @@
 
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/node/route.h"
-#include "state/groups/group-stored.h"
+#include "state/groups/settings/group-stored.h"
 
 size_t
 pauses_log(struct broker *b, struct shard *s, const char *group, const uint64_t *ids, size_t n) {

@@ -5,7 +5,7 @@
  * Extends a pause to the partitions and topics that a group joins later.
  *
  * A pause is part of a group's state on each partition. Shard 0 keeps a mark for each topic that says whether the group
- * is paused on its first partition, and one more if the group was paused as a whole (state/groups/group-stored.h). The
+ * is paused on its first partition, and one more if the group was paused as a whole (state/groups/settings/group-stored.h). The
  * client stores the marks with the pause. The leader of the first partition corrects them (groups/settings.h), so they
  * also follow older clients, mirrors and restores.
  *

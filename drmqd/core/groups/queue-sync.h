@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * Keeps the groups of SQS queues (state/groups/queues.h) as shard 0 describes them. Creating, changing or deleting a
+ * Keeps the groups of SQS queues (state/groups/settings/queues.h) as shard 0 describes them. Creating, changing or deleting a
  * queue is therefore one entry of shard 0, and no client has to complete it.
  *
  * The functions that log add operations to the coordinator's next entry of @s, which this node must lead.

@@ -6,8 +6,8 @@
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/shard/lag.h"
-#include "state/groups/group-keys.h"
-#include "state/groups/job-states.h"
+#include "state/groups/dispatch/group-keys.h"
+#include "state/groups/jobs/job-states.h"
 
 #define INTERVAL_USEC (250 * USEC_PER_MSEC)
 /* For one check, so that they fit into an entry. */

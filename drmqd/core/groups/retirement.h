@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * Frees the keys of jobs that cannot run again (state/groups/group-keys.h): those that expire during a back-off, and
+ * Frees the keys of jobs that cannot run again (state/groups/dispatch/group-keys.h): those that expire during a back-off, and
  * those whose dead letter is held up. The leader checks only the groups in which such a job may block another.
  */
 

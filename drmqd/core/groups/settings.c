@@ -12,8 +12,8 @@
 #include "drmqd/core/groups/queue-sync.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
-#include "state/groups/group-slots.h"
-#include "state/groups/group-stored.h"
+#include "state/groups/settings/group-slots.h"
+#include "state/groups/settings/group-stored.h"
 
 #define ROUND_USEC (50 * USEC_PER_MSEC)
 /* A round that has logged or requested something is checked after this time. */

@@ -2,8 +2,8 @@
 #pragma once
 
 /*
- * Copies the stored settings of lease groups (state/groups/group-stored.h) into the log of a data shard that this
- * node leads (state/groups/group-limits.h). Below FEATURE_LEVEL_SLOTS, the shard gets a share of the rate and of the
+ * Copies the stored settings of lease groups (state/groups/settings/group-stored.h) into the log of a data shard that this
+ * node leads (state/groups/settings/group-limits.h). Below FEATURE_LEVEL_SLOTS, the shard gets a share of the rate and of the
  * concurrency in proportion to its partitions of the group's topics; groups/slots.h divides them otherwise.
  * The shard of a topic's first partition reports to shard 0 that
  * the group reads the topic, so that shards without a partition of it can count it.

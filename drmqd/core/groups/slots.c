@@ -11,7 +11,7 @@
 #include "drmqd/core/groups/settings.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
-#include "state/groups/group-slots.h"
+#include "state/groups/settings/group-slots.h"
 
 /* The pause between two rounds grows with the number of groups that they visit. */
 #define ROUND_USEC (10 * USEC_PER_MSEC)

@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * Moves the limits of lease groups to the shards where jobs wait; state/groups/group-slots.h has the terms, and the
+ * Moves the limits of lease groups to the shards where jobs wait; state/groups/settings/group-slots.h has the terms, and the
  * rules that keep them. The leader of each data shard computes its own share from the grants in shard 0.
  *
  *  I1  Shards that are short of slots get equal shares. If there are too few slots for that, they take turns.

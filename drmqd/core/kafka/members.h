@@ -5,7 +5,7 @@
 
 #include "drmqd/core/kafka/lookup.h"
 
-/* A member's details (state/groups/ordered.h). They are encoded in this order; a string is a blob that
+/* A member's details (state/groups/ordered/ordered.h). They are encoded in this order; a string is a blob that
  * includes its NUL, so that it can be read in place. */
 struct kafka_member {
         const char *id;

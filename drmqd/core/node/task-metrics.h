@@ -4,7 +4,7 @@
 /* The runs that this node has applied as a leader, by topic, group and task. */
 
 #include "base/histogram.h"
-#include "state/groups/history.h"
+#include "state/groups/jobs/history.h"
 
 /* Further tasks share the series without labels. */
 #define TASK_METRICS_MAX 200u

@@ -13,7 +13,7 @@
 #include "drmqd/core/service/receivers.h"
 #include "drmqd/core/shard/lag.h"
 #include "state/groups/dead-letter.h"
-#include "state/groups/group-keys.h"
+#include "state/groups/dispatch/group-keys.h"
 
 #define RESTARTS_MAX 3u
 #define WAITING_MAX 64u

@@ -6,6 +6,7 @@
 
 #include "base/alloc.h"
 #include "base/text/job-result.h"
+#include "base/text/job-step.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/forgers.h"
 #include "drmqd/core/conn/issuer.h"

@@ -4,8 +4,8 @@
 #include "base/alloc.h"
 #include "drmqd/core/groups/queue-sync.h"
 #include "drmqd/core/shard/lag.h"
-#include "state/groups/snoozes.h"
-#include "state/groups/starts.h"
+#include "state/groups/leases/snoozes.h"
+#include "state/groups/positions/starts.h"
 
 /* Returns what the group is doing with its oldest unfinished message. */
 static const char *oldest_state(const struct group *g) {

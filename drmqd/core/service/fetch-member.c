@@ -11,9 +11,9 @@
 #include "drmqd/core/service/fetch-internal.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/shard/lag.h"
-#include "state/groups/attempts.h"
-#include "state/groups/snoozes.h"
-#include "state/groups/group-keys.h"
+#include "state/groups/leases/attempts.h"
+#include "state/groups/leases/snoozes.h"
+#include "state/groups/dispatch/group-keys.h"
 
 /* A span is read if the member's next run begins within about this many bytes. A read of its own would scan
  * nearly as much, from the nearest point of the index. */

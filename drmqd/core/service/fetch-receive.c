@@ -3,8 +3,8 @@
 
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/fetch-internal.h"
-#include "state/groups/group-receive.h"
-#include "state/groups/snoozes.h"
+#include "state/groups/leases/group-receive.h"
+#include "state/groups/leases/snoozes.h"
 
 /* I3 of receivers.h. Returns the shard if the leases are still this request's to return, or NULL. */
 static struct shard *returning_shard(struct broker *b, const struct receive_outcome *outcome) {

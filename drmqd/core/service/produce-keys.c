@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/crc32c.h"
 #include "base/text/job-result.h"
+#include "base/text/job-step.h"
 #include "base/text/senders.h"
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/core.h"
@@ -14,7 +15,7 @@
 #include "proto/id-list.h"
 #include "proto/table.h"
 #include "drmqd/core/service/produce-replace.h"
-#include "state/groups/job-id-texts.h"
+#include "state/groups/jobs/job-id-texts.h"
 
 /* DRMQ's own programs use such ids to repeat requests. They name no job, unless they last until it has finished. */
 #define INTERNAL_ID_PREFIX "drmq-"
@@ -337,7 +338,7 @@ add_list(struct produce_keys *ks, struct hasher *h, ProtobufCBinaryData ids, int
         return n_messages == 0 ? 0 : -EBADMSG;
 }
 
-/* I4 of state/groups/job-ids.h */
+/* I4 of state/groups/jobs/job-ids.h */
 static bool has_room_for_jobs(const struct request *r,
                               const struct shard *s,
                               const Drmq__Proto__ProduceKey *q,

@@ -19,7 +19,8 @@ struct produce_key {
         uint64_t owner_flag; /* KEY_OWNER_REQUESTS or 0 */
         bool has_message;    /* in a list of ids */
         bool is_foreign;     /* @hash is that of another sender, who has used the id */
-        struct job_key job;  /* its hash is 0 if the id is not recorded (state/groups/job-ids.h) */
+        struct job_key
+                job; /* its hash is 0 if the id is not recorded (state/groups/jobs/job-ids.h) */
         /* The key of this send of an id that lasts until its job has finished. It recognizes a repeated request. */
         bool has_token;
         struct key_hash token;

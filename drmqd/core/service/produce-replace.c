@@ -4,7 +4,7 @@
 #include "base/queue-config.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
-#include "state/groups/replacements.h"
+#include "state/groups/jobs/replacements.h"
 
 /* A replaced job keeps its mark until its message is deleted, which a queue does within seconds. Other topics can use a
  * quarter of the shard's marks. Queues can use half of them, which leaves the rest for cancellations. */

@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * The leader's side of jobs that replace others (state/groups/replacements.h). Their ids are handled like those that last
+ * The leader's side of jobs that replace others (state/groups/jobs/replacements.h). Their ids are handled like those that last
  * until their jobs have finished, except that an unfinished job makes no duplicate. If that job is in another partition,
  * the response sends the client there.
  */

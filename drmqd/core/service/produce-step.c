@@ -4,6 +4,7 @@
 #include "auth/access-key.h"
 #include "base/alloc.h"
 #include "base/text/job-result.h"
+#include "base/text/job-step.h"
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/jobs/steps.h"
@@ -75,7 +76,7 @@ bool step_forward_admit(struct request *r, struct shard *s, const Drmq__Proto__P
         Drmq__Proto__ProduceOnceResponse answer = DRMQ__PROTO__PRODUCE_ONCE_RESPONSE__INIT;
         const struct produce_slice *rows = (const void *) r->frame.table.data;
         const struct topic_partition *tp;
-        const struct step_receipt *receipt;
+        const struct step_postmark *postmark;
         uint64_t id;
 
         if (r->type != FRAME_STEP_FORWARD)
@@ -83,17 +84,17 @@ bool step_forward_admit(struct request *r, struct shard *s, const Drmq__Proto__P
         if (r->frame.table.size == 0)
                 return true;
         id = le64_get(rows->partition_id);
-        /* Shards are only ever divided, so the partitions of a repeated request all have a receipt, or none has. */
-        receipt = step_receipt_find(s->state, piece_of(q, id));
-        if (receipt) {
+        /* Shards are only ever divided, so the partitions of a repeated request all have a postmark, or none has. */
+        postmark = step_postmark_find(s->state, piece_of(q, id));
+        if (postmark) {
                 answer.is_duplicate = true;
                 answer.n_partition_id = answer.n_offset = 1;
                 answer.partition_id = &id;
-                answer.offset = (uint64_t *) &receipt->offset;
+                answer.offset = (uint64_t *) &postmark->offset;
                 request_answer(r, &answer, NULL, 0, NULL, 0);
                 return false;
         }
-        if (q->step->time_ms < step_receipt_fence_ms(s->state, id, q->step->partition_id)) {
+        if (q->step->time_ms < step_postmark_fence_ms(s->state, id, q->step->partition_id)) {
                 request_fail(r, DRMQ_ERROR_BUSY, "The step's shard has gone on since this request");
                 return false;
         }

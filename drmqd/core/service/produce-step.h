@@ -3,7 +3,7 @@
 
 /*
  * FRAME_STEP_FORWARD: the leader of a step's shard appends its jobs (steps/runner.h). The request is validated like any
- * other with an idempotency key. Keys can be evicted, so it also logs a receipt (state/groups/steps.h). The key
+ * other with an idempotency key. Keys can be evicted, so it also logs a postmark (state/groups/jobs/steps.h). The key
  * recognizes a request that is still in flight, that a gateway has made, or whose messages a mirror has copied.
  */
 
@@ -15,7 +15,7 @@ void handle_step_forward(struct request *r);
 bool step_forward_admit(struct request *r, struct shard *s, const Drmq__Proto__ProduceKey *q);
 /* Like reserve_user(), but the jobs of a step use the share of its author. @q may be NULL. */
 uint64_t produce_reserve_user(const struct request *r, const Drmq__Proto__ProduceKey *q);
-/* Writes the receipts for the slices of an admitted FRAME_STEP_FORWARD. */
+/* Writes the postmarks for the slices of an admitted FRAME_STEP_FORWARD. */
 void step_forward_write(struct byte_writer *w,
                         const Drmq__Proto__ProduceKey *q,
                         const struct entry_slice *slices,

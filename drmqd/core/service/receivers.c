@@ -15,8 +15,8 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/fetch-receive.h"
 #include "drmqd/core/service/service.h"
-#include "state/groups/group-keys.h"
-#include "state/groups/group-receive.h"
+#include "state/groups/dispatch/group-keys.h"
+#include "state/groups/leases/group-receive.h"
 
 /* A queue that a limit holds back is checked this often, because no entry announces a new token. */
 #define CHECK_USEC ((usec_t) GROUP_TICK_MS * USEC_PER_MSEC)

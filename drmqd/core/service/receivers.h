@@ -3,7 +3,7 @@
 
 /*
  * The receives (FRAME_GROUP_RECEIVE) that a shard's leader has not answered yet. They wait in its memory, in one
- * queue for each group and topic. The leader logs GROUP_OP_RECEIVE (state/groups/group-receive.h) for as many of them
+ * queue for each group and topic. The leader logs GROUP_OP_RECEIVE (state/groups/leases/group-receive.h) for as many of them
  * as it has jobs for. It counts the sends that are still in flight, so the lease shares a sync with its send.
  * A fetch then reads the messages and responds (service/fetch-receive.c).
  *

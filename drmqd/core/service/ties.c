@@ -5,7 +5,7 @@
 #include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/node/route.h"
 #include "state/groups/dead-letter.h"
-#include "state/groups/queues.h"
+#include "state/groups/settings/queues.h"
 
 #define REPORT_INTERVAL_USEC (20 * USEC_PER_MSEC)
 

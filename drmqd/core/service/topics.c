@@ -17,6 +17,7 @@
 #include "base/alloc.h"
 #include "base/companions.h"
 #include "base/messages.h"
+#include "base/text/job-step.h"
 #include "base/text/parse.h"
 #include "base/text/topic-names.h"
 #include "base/text/plural.h"

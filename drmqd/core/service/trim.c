@@ -16,14 +16,14 @@
 /* In one round, shared by its tasks. */
 #define RANGES_SCANNED_MAX 16384u
 
-enum step {
-        STEP_AGE,
-        STEP_AGE_FOUND,
-        STEP_AGE_VERIFIED,
-        STEP_SIZE,
-        STEP_SIZE_MEASURED,
-        STEP_ACKED,
-        STEP_DONE,
+enum phase {
+        PHASE_AGE,
+        PHASE_AGE_FOUND,
+        PHASE_AGE_VERIFIED,
+        PHASE_SIZE,
+        PHASE_SIZE_MEASURED,
+        PHASE_ACKED,
+        PHASE_DONE,
 };
 
 struct trim {
@@ -76,18 +76,18 @@ static void read_done(struct io_job *job, int r) {
 }
 
 /* Runs the read that was just prepared with the result @r. */
-static enum step read_then(struct trim *t, int r, enum step next) {
+static enum phase read_then(struct trim *t, int r, enum phase next) {
         t->read_result = r;
         if (r >= 0)
                 io_submit(t->broker->io, IO_LANE_READ, &t->job);
         return next;
 }
 
-static enum step read_at(struct trim *t,
-                         const struct partition *p,
-                         struct offset_range range,
-                         size_t max_bytes,
-                         enum step next) {
+static enum phase read_at(struct trim *t,
+                          const struct partition *p,
+                          struct offset_range range,
+                          size_t max_bytes,
+                          enum phase next) {
         t->read = log_read_free(t->read);
         return read_then(
                 t,
@@ -120,8 +120,10 @@ static int skip_evicted(_unused_ void *userdata,
         return 0;
 }
 
-static enum step
-step_age(struct trim *t, struct trim_task *task, const struct partition *p, struct byte_writer *w) {
+static enum phase phase_age(struct trim *t,
+                            struct trim_task *task,
+                            const struct partition *p,
+                            struct byte_writer *w) {
         struct trim_notes *notes = task->notes;
         const int64_t cutoff_ms =
                 task->cutoff_ms + (BUG(RETAIN_HALF) ? (int64_t) task->age_ms / 2 : 0);
@@ -133,26 +135,27 @@ step_age(struct trim *t, struct trim_task *task, const struct partition *p, stru
         if (aged > p->first_offset)
                 (void) write_trim(w, p, aged, /* n_bytes= */ 0);
         if (task->age_ms == 0 || notes->oldest_ms >= cutoff_ms || task->now_ms < notes->search_ms)
-                return STEP_SIZE;
+                return PHASE_SIZE;
 
         notes->search_ms =
                 task->now_ms + MIN(MAX((int64_t) task->age_ms / 100, SEARCH_MS_MIN), SEARCH_MS_MAX);
         if (p->last_append_ms < cutoff_ms) {
                 (void) write_trim(w, p, p->next_offset, p->n_bytes);
-                return STEP_DONE;
+                return PHASE_DONE;
         }
         if (p->cold.local_offset > p->first_offset) {
                 trim_evicted(task, p, cutoff_ms, w);
-                return STEP_SIZE;
+                return PHASE_SIZE;
         }
         t->read = log_read_free(t->read);
         r = shard_log_find_time(t->shard->log, p->id, cutoff_ms, p->next_offset, &t->read);
         if (r >= 0)
                 (void) log_read_fill(t->read, skip_evicted, NULL);
-        return read_then(t, r, STEP_AGE_FOUND);
+        return read_then(t, r, PHASE_AGE_FOUND);
 }
 
-static enum step step_age_found(struct trim *t, struct trim_task *task, const struct partition *p) {
+static enum phase
+phase_age_found(struct trim *t, struct trim_task *task, const struct partition *p) {
         const struct log_read_slice *found;
         size_t n;
 
@@ -160,36 +163,36 @@ static enum step step_age_found(struct trim *t, struct trim_task *task, const st
                 /* The newest batches are unreadable or were removed. They age out with the last one. */
                 if (t->read_result == 0)
                         task->notes->search_ms = task->now_ms + SEARCH_MS_MAX;
-                return STEP_SIZE;
+                return PHASE_SIZE;
         }
 
         found = log_read_slices(t->read, &n);
         t->found_offset = found->base_offset;
         t->found_ms = found->append_time_ms;
         if (t->found_offset == 0 || partition_next_live(p, t->found_offset - 1) >= t->found_offset)
-                return STEP_AGE_VERIFIED;
+                return PHASE_AGE_VERIFIED;
 
         /* The search passes over corrupt batches, which may be young. Read the one before. */
         return read_at(t,
                        p,
                        (struct offset_range){ t->found_offset - 1, t->found_offset },
                        /* max_bytes= */ 1,
-                       STEP_AGE_VERIFIED);
+                       PHASE_AGE_VERIFIED);
 }
 
-static enum step step_age_verified(struct trim *t,
-                                   struct trim_task *task,
-                                   const struct partition *p,
-                                   struct byte_writer *w) {
+static enum phase phase_age_verified(struct trim *t,
+                                     struct trim_task *task,
+                                     const struct partition *p,
+                                     struct byte_writer *w) {
         if (t->read_result <= 0 &&
             (t->read_result == -ENOMEM ||
              broker_unreadable(t->broker, p->id, t->read) != DRMQ_ERROR_DAMAGED))
-                return STEP_SIZE; /* it is being repaired */
+                return PHASE_SIZE; /* it is being repaired */
 
         if (t->found_offset <= p->first_offset ||
             write_trim(w, p, t->found_offset, /* n_bytes= */ 0))
                 task->notes->oldest_ms = t->found_ms;
-        return STEP_SIZE;
+        return PHASE_SIZE;
 }
 
 /* ---- By size ---- */
@@ -238,17 +241,17 @@ trim_evicted_bytes(const struct trim *t, const struct partition *p, struct byte_
 
 /* Keeps at least retention_bytes. The size marks are usually close enough; otherwise, the batches after
  * the last suitable mark are read and measured. */
-static enum step step_size(struct trim *t, const struct partition *p, struct byte_writer *w) {
+static enum phase phase_size(struct trim *t, const struct partition *p, struct byte_writer *w) {
         const struct partition_policy *pp = &p->policy;
         const struct offset_range *dead;
         uint64_t end;
         size_t i = 0;
 
         if (excess_bytes(p) == 0)
-                return STEP_ACKED;
+                return PHASE_ACKED;
         if (partition_is_compacted(p) && pp->horizons.offset > p->first_offset) {
                 trim_compacted(t, p, w);
-                return STEP_DONE;
+                return PHASE_DONE;
         }
 
         t->target_bytes = pp->first_bytes + excess_bytes(p);
@@ -257,14 +260,14 @@ static enum step step_size(struct trim *t, const struct partition *p, struct byt
                 t->mark = pp->marks[i++];
         if (i > 0) {
                 (void) write_trim(w, p, t->mark.offset, t->mark.n_bytes);
-                return STEP_ACKED;
+                return PHASE_ACKED;
         }
         if (excess_bytes(p) <= pp->policy.values[POLICY_RETENTION_BYTES] / 16)
-                return STEP_ACKED;
+                return PHASE_ACKED;
 
         if (p->cold.local_offset > p->first_offset) {
                 trim_evicted_bytes(t, p, w);
-                return STEP_ACKED;
+                return PHASE_ACKED;
         }
 
         dead = partition_dead_from(p, p->first_offset);
@@ -274,13 +277,13 @@ static enum step step_size(struct trim *t, const struct partition *p, struct byt
                        p,
                        (struct offset_range){ p->first_offset, end },
                        (size_t) MIN(excess_bytes(p), MEASURE_BYTES_MAX),
-                       STEP_SIZE_MEASURED);
+                       PHASE_SIZE_MEASURED);
 }
 
-static enum step step_size_measured(struct trim *t,
-                                    struct trim_task *task,
-                                    const struct partition *p,
-                                    struct byte_writer *w) {
+static enum phase phase_size_measured(struct trim *t,
+                                      struct trim_task *task,
+                                      const struct partition *p,
+                                      struct byte_writer *w) {
         const struct log_read_slice *slices;
         struct size_mark mark = t->mark;
         uint64_t index, next_good = 0;
@@ -295,7 +298,7 @@ static enum step step_size_measured(struct trim *t,
                         (void) write_trim(w, p, next_good, /* n_bytes= */ 0);
                 else
                         retry_later(task);
-                return STEP_ACKED;
+                return PHASE_ACKED;
         }
 
         slices = log_read_slices(t->read, &n);
@@ -310,7 +313,7 @@ static enum step step_size_measured(struct trim *t,
         if (mark.offset > t->mark.offset && write_trim(w, p, mark.offset, mark.n_bytes))
                 task->has_more = t->target_bytes - mark.n_bytes >
                                  p->policy.policy.values[POLICY_RETENTION_BYTES] / 16;
-        return STEP_ACKED;
+        return PHASE_ACKED;
 }
 
 /* ---- Acknowledged messages ---- */
@@ -371,10 +374,10 @@ static size_t find_acked(const struct state *state,
         return n;
 }
 
-static enum step step_acked(struct trim *t,
-                            struct trim_task *task,
-                            const struct partition *p,
-                            struct byte_writer *w) {
+static enum phase phase_acked(struct trim *t,
+                              struct trim_task *task,
+                              const struct partition *p,
+                              struct byte_writer *w) {
         const enum policy_op op =
                 broker_metadata_state(t->broker)->cluster.feature_level >= FEATURE_LEVEL_FINISHED
                         ? POLICY_OP_FINISHED
@@ -384,10 +387,10 @@ static enum step step_acked(struct trim *t,
         size_t n;
 
         if (!deletes_acked(t->shard->state, p))
-                return STEP_DONE;
+                return PHASE_DONE;
         if (policy_reset_offsets(t->broker, t->shard, p->id) != 0) {
                 retry_later(task);
-                return STEP_DONE;
+                return PHASE_DONE;
         }
 
         n = find_acked(t->shard->state, p, op, task, &offset, ranges);
@@ -395,10 +398,10 @@ static enum step step_acked(struct trim *t,
                 const int r = BUG(FORGET_READER) ? 1 : readers_are_all_on(t->readers, p);
 
                 if (r == -EINPROGRESS)
-                        return STEP_ACKED;
+                        return PHASE_ACKED;
                 if (r <= 0) {
                         retry_later(task);
-                        return STEP_DONE;
+                        return PHASE_DONE;
                 }
                 policy_write_acked(w, op, p->id, ranges, n);
                 task->notes->n_retries = 0;
@@ -411,7 +414,7 @@ static enum step step_acked(struct trim *t,
                 task->retry_ms = task->now_ms;
         task->has_more |= n == RANGES_PER_TASK_MAX;
         task->notes->scan_offset = offset;
-        return STEP_DONE;
+        return PHASE_DONE;
 }
 
 /* ---- Interface ---- */
@@ -423,29 +426,31 @@ bool trim_is_due(const struct state *state, const struct partition *p) {
                (deletes_acked(state, p) && partition_next_acked(state, p, p->first_offset, &r));
 }
 
-static enum step
-step_run(struct trim *t, struct trim_task *task, const struct partition *p, struct byte_writer *w) {
-        switch (task->step) {
-        case STEP_AGE:
-                return step_age(t, task, p, w);
-        case STEP_AGE_FOUND:
-                return step_age_found(t, task, p);
-        case STEP_AGE_VERIFIED:
-                return step_age_verified(t, task, p, w);
-        case STEP_SIZE:
-                return step_size(t, p, w);
-        case STEP_SIZE_MEASURED:
-                return step_size_measured(t, task, p, w);
+static enum phase phase_run(struct trim *t,
+                            struct trim_task *task,
+                            const struct partition *p,
+                            struct byte_writer *w) {
+        switch (task->phase) {
+        case PHASE_AGE:
+                return phase_age(t, task, p, w);
+        case PHASE_AGE_FOUND:
+                return phase_age_found(t, task, p);
+        case PHASE_AGE_VERIFIED:
+                return phase_age_verified(t, task, p, w);
+        case PHASE_SIZE:
+                return phase_size(t, p, w);
+        case PHASE_SIZE_MEASURED:
+                return phase_size_measured(t, task, p, w);
         default:
-                return step_acked(t, task, p, w);
+                return phase_acked(t, task, p, w);
         }
 }
 
 bool trim_run(struct trim *t, struct trim_task *task, struct byte_writer *ops) {
         const struct partition *p = state_partition(t->shard->state, task->notes->partition_id);
 
-        while (p && p->first_offset < p->next_offset && task->step != STEP_DONE) {
-                task->step = step_run(t, task, p, ops);
+        while (p && p->first_offset < p->next_offset && task->phase != PHASE_DONE) {
+                task->phase = phase_run(t, task, p, ops);
                 if (io_job_is_pending(&t->job) || readers_are_awaited(t->readers))
                         return false;
         }

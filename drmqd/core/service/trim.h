@@ -34,7 +34,7 @@ struct trim_task {
         int64_t retry_ms; /* examine it again at this time, even if it does not change; 0: no need */
         bool has_more;    /* more can be deleted at once */
 
-        unsigned step; /* internal; starts at 0 */
+        unsigned phase; /* internal; starts at 0 */
 };
 
 /* @on_ready is called when trim_run() can continue. Return: 0; -ENOMEM. */

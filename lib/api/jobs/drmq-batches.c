@@ -4,6 +4,7 @@
 
 #include "api/jobs/batches.h"
 #include "api/topics.h"
+#include "base/text/job-step.h"
 
 #define ROWS_MAX 1000u
 

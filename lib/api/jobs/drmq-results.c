@@ -5,6 +5,7 @@
 #include "api/jobs/results.h"
 #include "api/topics.h"
 #include "base/alloc.h"
+#include "base/text/job-step.h"
 
 /* A node serves 16 requests about jobs at a time, for all of its clients. */
 #define QUERIES_IN_FLIGHT 4u

@@ -7,6 +7,7 @@
 #include "base/runs.h"
 #include "base/settings.h"
 #include "base/text/job-result.h"
+#include "base/text/job-step.h"
 #include "drmq.h"
 
 /* As in drmq.proto. */

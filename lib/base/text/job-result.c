@@ -17,17 +17,6 @@ const char *result_topic_origin(const char *name) {
         return strncmp(name, RESULT_PREFIX, n) == 0 && name[n] ? name + n : NULL;
 }
 
-char *step_name(const char *origin, char name[static STEP_NAME_SIZE]) {
-        (void) snprintf(name, STEP_NAME_SIZE, STEP_PREFIX "%s", origin);
-        return name;
-}
-
-const char *step_origin(const char *name) {
-        const size_t n = strlen(STEP_PREFIX);
-
-        return strncmp(name, STEP_PREFIX, n) == 0 && name[n] ? name + n : NULL;
-}
-
 bool name_is_internal(const char *name) {
         const struct companion *c = companion_of(name, /* ret_origin= */ NULL, /* group= */ NULL);
 

@@ -8,10 +8,6 @@
  * One group decides the result: the one that the job names, or else the one that has established itself on the
  * partition by storing a result. Until there is one, the default group decides: RESULT_GROUP_DEFAULT, or the
  * partition's oldest group if it has none of that name.
- *
- * A step is a message in drmq-steps.TOPIC, on the same shard, that says to send jobs or to watch a batch (steps/format.h).
- * The leader builds it, and names its author and the topics that it may write to in headers. The leader also runs it;
- * below FEATURE_LEVEL_LEADER_STEPS, gateways do. The group drmq-steps.GROUP records which steps of GROUP are finished.
  */
 
 #include "base/text/parse.h"
@@ -31,30 +27,10 @@
 /* Also the retention of the topic. */
 #define RESULT_KEEP_MS_MAX (UINT64_C(30) * 24 * 60 * 60 * 1000)
 
-#define FEATURE_LEVEL_STEPS 10u
-#define FEATURE_LEVEL_LEADER_STEPS 11u
-/* Of approvals and other marks (state/groups/steps.h), and of the further terms of a step. */
-#define FEATURE_LEVEL_STEP_MARKS 12u
-#define STEP_LEVEL_ERROR "follow-up jobs and batches need feature level 10 (see drmqctl nodes)"
-#define BATCH_LEVEL_ERROR "a list of batches needs feature level 11 (see drmqctl nodes)"
-#define STEP_PREFIX "drmq-steps."
-#define STEP_NAME_SIZE (sizeof(STEP_PREFIX) + TOPIC_NAME_MAX)
-/* The longest name of a topic or a group that can have steps. */
-#define STEP_ORIGIN_MAX (TOPIC_NAME_MAX + 1 - sizeof(RESULT_PREFIX STEP_PREFIX))
-/* Each name is followed by a space. */
-#define STEP_HEADER_TOPICS "drmq-step-topics"
-#define STEP_TOPICS_MAX 64u
-/* An idempotency key with this prefix is the same for all users, because any worker's gateway can repeat a step.
- * From FEATURE_LEVEL_LEADER_STEPS on, no client may use one. */
-#define STEP_KEY_PREFIX "drmq-step:"
-/* The reason of a step's nack contains this if the step keeps failing. The leader then reports a problem. */
-#define STEP_STUCK_MARK " (stuck): "
-
 /* The status of a job that is gone because its time to live has ended. */
 #define RESULT_STATUS_EXPIRED "expired"
 /* The header of a schedule that gives its messages a time to live. Older nodes reject the name as reserved. */
 #define SCHEDULE_HEADER_TTL "drmq-schedule-ttl-ms"
-#define FEATURE_LEVEL_SCHEDULE_TTL 11u
 /* Of the delays and times to live in steps and schedules. */
 #define JOB_DELAY_MS_MAX (INT64_C(100) * 365 * 24 * 60 * 60 * 1000)
 
@@ -71,11 +47,6 @@ struct job_result {
         uint64_t keep_ms;
 };
 
-struct step_topics {
-        const char *names[STEP_TOPICS_MAX];
-        size_t n;
-};
-
 struct job_query {
         uint32_t partition;
         uint64_t offset;
@@ -89,9 +60,6 @@ struct job_query {
 char *result_topic_name(const char *topic, char name[static RESULT_NAME_SIZE]);
 /* Returns the topic whose results the topic @name holds, or NULL. */
 const char *result_topic_origin(const char *name);
-/* Like the last two functions, for the topic or the group of steps. */
-char *step_name(const char *origin, char name[static STEP_NAME_SIZE]);
-const char *step_origin(const char *name);
 /* Whether the topic or the group holds results or steps, so that lists leave it out unless it is asked for. */
 bool name_is_internal(const char *name);
 /* Parses a number in a key or a header, which is not terminated. */

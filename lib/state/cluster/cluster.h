@@ -50,7 +50,7 @@
 #define FEATURE_LEVEL_PARTS 5u
 /* The idempotency keys of produce requests are logged. */
 #define FEATURE_LEVEL_KEYS 6u
-/* A shard keeps its delayed messages in one index for all groups (state/groups/delays.h). */
+/* A shard keeps its delayed messages in one index for all groups (state/groups/dispatch/delays.h). */
 #define FEATURE_LEVEL_DELAYS 6u
 /* Leases can be held without a member. */
 #define FEATURE_LEVEL_HOLDS 6u
@@ -64,7 +64,7 @@
 #define FEATURE_LEVEL_ENCRYPTION 7u
 /* The balancer runs, and its pause and pins are logged (state/cluster/balancing.h). */
 #define FEATURE_LEVEL_BALANCER 7u
-/* Committed offsets have Kafka's fields (state/groups/position-metadata.h), and the details of a Kafka member
+/* Committed offsets have Kafka's fields (state/groups/positions/position-metadata.h), and the details of a Kafka member
  * have a host, an assignor and a pattern. */
 #define FEATURE_LEVEL_KAFKA_GROUPS 8u
 /* A produce entry can commit an offset, for the dead letter of an ordered group. */
@@ -76,11 +76,11 @@
 /* Topics have Kafka configs, limits for their messages, and compaction lags. */
 #define FEATURE_LEVEL_TOPIC_CONFIGS 8u
 /* Lease groups may have dots in their names and flags (state/groups/group.h), and group configs are logged
- * (state/groups/group-config.h). */
+ * (state/groups/settings/group-config.h). */
 #define FEATURE_LEVEL_SHARE_GROUPS 8u
-/* Lease groups have stored settings and limits (state/groups/group-limits.h). */
+/* Lease groups have stored settings and limits (state/groups/settings/group-limits.h). */
 #define FEATURE_LEVEL_GROUP_LIMITS 8u
-/* The reasons of failed attempts are logged (state/groups/failures.h). */
+/* The reasons of failed attempts are logged (state/groups/leases/failures.h). */
 #define FEATURE_LEVEL_FAILURES 8u
 /* Messages can have de-duplication ids, and the limits for keys are logged (state/topics/keys.h). */
 #define FEATURE_LEVEL_IDS 8u

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "state/groups/group-slots.h"
+#include "state/groups/settings/group-slots.h"
 #include "state/operation.h"
 
 static int split_compare(const void *key, const struct map_node *n) {

@@ -4,12 +4,12 @@
 #include "state/groups/group-internal.h"
 
 #include "base/bug.h"
-#include "state/groups/attempts.h"
-#include "state/groups/fairness.h"
-#include "state/groups/group-keys.h"
-#include "state/groups/jobs-moved.h"
+#include "state/groups/leases/attempts.h"
+#include "state/groups/dispatch/fairness.h"
+#include "state/groups/dispatch/group-keys.h"
+#include "state/groups/jobs/jobs-moved.h"
 #include "state/state.h"
-#include "state/groups/replacements.h"
+#include "state/groups/jobs/replacements.h"
 
 /* Limits for one entry, which keep applying it quick: pairs of a delayed batch and a group, and the due runs of each
  * touched group. The lower numbers apply to a fair shard, whose ticks do the rest (I4 of fairness.h). */

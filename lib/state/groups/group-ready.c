@@ -3,7 +3,7 @@
  * priority level. The invariants are those of group.h. */
 #include "state/groups/group-internal.h"
 
-#include "state/groups/group-keys.h"
+#include "state/groups/dispatch/group-keys.h"
 #include "state/operation.h"
 
 bool group_moves_ahead(const struct group *g) {

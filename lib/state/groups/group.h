@@ -23,7 +23,7 @@
  * are the leader's own notes: they stand here beside what they are about, and are in no checkpoint.
  *
  *  I1  An offset in first_offset..next_offset-1 is in exactly one place: done, in a lease, waiting,
- *      in the ready set of its priority level, or else pending (state/groups/delays.h).
+ *      in the ready set of its priority level, or else pending (state/groups/dispatch/delays.h).
  *      What lies in the range of a lease or of something that waits, and is done, counts for neither:
  *      n_held is what is left. Below first_offset all is done, and no run begins.
  *  I2  A member is in `turns` if and only if its window has been open by a quarter since it was last
@@ -31,8 +31,8 @@
  *      Who has departed has no window, and has a lease: he is a member no more when the last one ends.
  *  I3  Nothing is assigned where the group is paused, and everything else that can be is, after each
  *      entry.
- *  I4  A lease or a waiting run has messages of one priority level (state/groups/priorities.h). The highest level
- *      is leased first, and within it the lowest offset, except for retries (state/groups/fairness.h).
+ *  I4  A lease or a waiting run has messages of one priority level (state/groups/dispatch/priorities.h). The highest level
+ *      is leased first, and within it the lowest offset, except for retries (state/groups/dispatch/fairness.h).
  *
  * ENTRY_GROUP holds operations one after the other. Each begins with a group's name: that is a position
  * of single mode (state/state.h). An empty one is followed by a kind, u8 (enum group_op), and
@@ -49,9 +49,9 @@
  *     call      number (8 bytes) of what asked for some of the others, or for positions
  *     key       an idempotency key (state/topics/keys.h)
  *     hold      group id, resets, offset, delivery, lease ms, member (8 bytes) that has the message
- *     index     nothing: delayed batches go into the delay index from now on (state/groups/delays.h)
- *     priorities  nothing: the priorities of batches count from now on (state/groups/priorities.h)
- *     admit     the keys of messages (state/groups/group-keys.h)
+ *     index     nothing: delayed batches go into the delay index from now on (state/groups/dispatch/delays.h)
+ *     priorities  nothing: the priorities of batches count from now on (state/groups/dispatch/priorities.h)
+ *     admit     the keys of messages (state/groups/dispatch/group-keys.h)
  *     expire ready  group id, resets, first offset, number of offsets less one, is skipped u8
  *     share     like join, for a share consumer: see enum group_flag
  *     decide    group id: it takes GROUP_DECIDES_RESULTS from the other groups of its partition
@@ -64,15 +64,15 @@
 #include "base/map.h"
 #include "base/time.h"
 #include "log/entry.h"
-#include "state/groups/delays.h"
-#include "state/groups/failures.h"
-#include "state/groups/group-limits.h"
-#include "state/groups/history.h"
-#include "state/groups/job-ids.h"
-#include "state/groups/jobs.h"
+#include "state/groups/dispatch/delays.h"
+#include "state/groups/leases/failures.h"
+#include "state/groups/settings/group-limits.h"
+#include "state/groups/jobs/history.h"
+#include "state/groups/jobs/job-ids.h"
+#include "state/groups/jobs/jobs.h"
 #include "state/groups/offsets.h"
-#include "state/groups/priorities.h"
-#include "state/groups/queues.h"
+#include "state/groups/dispatch/priorities.h"
+#include "state/groups/settings/queues.h"
 
 #define GROUP_LEASE_MS_DEFAULT 30000u
 #define GROUP_LEASE_MS_MAX (12u * 60 * 60 * 1000)
@@ -103,8 +103,8 @@ enum group_op {
         GROUP_OP_OWNED_KEY = 47,
         GROUP_OP_HOLD = 9,
         GROUP_OP_INDEX_DELAYS = 10,
-        GROUP_OP_METADATA = 11, /* state/groups/position-metadata.h */
-        GROUP_OP_EXTRAS = 12,   /* state/groups/position-metadata.h */
+        GROUP_OP_METADATA = 11, /* state/groups/positions/position-metadata.h */
+        GROUP_OP_EXTRAS = 12,   /* state/groups/positions/position-metadata.h */
         GROUP_OP_SHARE = 13,
         GROUP_OP_TRANSACTION = ENTRY_TRANSACTION_OP, /* state/transactions/transactions.h */
         GROUP_OP_SKIP = 15,
@@ -112,40 +112,40 @@ enum group_op {
         GROUP_OP_INDEX_PRIORITIES = 17,
         GROUP_OP_ADMIT = 18,
         GROUP_OP_EXPIRE_READY = 19,
-        GROUP_OP_CANCEL = 20, /* these four: state/groups/jobs.h */
+        GROUP_OP_CANCEL = 20, /* these four: state/groups/jobs/jobs.h */
         GROUP_OP_RUN = 21,
         GROUP_OP_DISCARD = 22,
         GROUP_OP_RETRIED = 23,
         GROUP_OP_SCHEDULE = 24, /* state/topics/schedules.h */
         GROUP_OP_UNSCHEDULE = 25,
-        GROUP_OP_LIMITS = 26,     /* state/groups/group-limits.h */
-        GROUP_OP_SLOTS = 53,      /* state/groups/group-limits.h */
+        GROUP_OP_LIMITS = 26,     /* state/groups/settings/group-limits.h */
+        GROUP_OP_SLOTS = 53,      /* state/groups/settings/group-limits.h */
         GROUP_OP_KEY_WINDOW = 28, /* state/topics/keys.h */
-        GROUP_OP_FAILURES = 29,   /* state/groups/failures.h */
-        GROUP_OP_QUEUE = 31,      /* state/groups/queues.h */
+        GROUP_OP_FAILURES = 29,   /* state/groups/leases/failures.h */
+        GROUP_OP_QUEUE = 31,      /* state/groups/settings/queues.h */
         GROUP_OP_MIRROR = 32,     /* state/topics/mirrors.h */
-        GROUP_OP_START = 33,      /* state/groups/starts.h */
-        GROUP_OP_ADMIT_RUNS = 41, /* these two: state/groups/group-keys.h */
+        GROUP_OP_START = 33,      /* state/groups/positions/starts.h */
+        GROUP_OP_ADMIT_RUNS = 41, /* these two: state/groups/dispatch/group-keys.h */
         GROUP_OP_RETIRE = 42,
         GROUP_OP_DECIDE = 56,
-        GROUP_OP_PROGRESS = 57, /* state/groups/job-progress.h */
-        GROUP_OP_RECEIVE = 58,  /* these two: state/groups/group-receive.h */
+        GROUP_OP_PROGRESS = 57, /* state/groups/jobs/job-progress.h */
+        GROUP_OP_RECEIVE = 58,  /* these two: state/groups/leases/group-receive.h */
         GROUP_OP_RETURN = 59,
-        GROUP_OP_FAIR = 61,     /* state/groups/fairness.h */
-        GROUP_OP_CONFIRMS = 62, /* these three: state/groups/attempts.h */
+        GROUP_OP_FAIR = 61,     /* state/groups/dispatch/fairness.h */
+        GROUP_OP_CONFIRMS = 62, /* these three: state/groups/leases/attempts.h */
         GROUP_OP_BEGIN = 63,
         GROUP_OP_NO_BREAKER = 64,
-        GROUP_OP_USE = 87,         /* state/groups/last-use.h */
-        GROUP_OP_UNMARK = 89,      /* state/groups/jobs.h */
-        GROUP_OP_STEPS_CLAIM = 75, /* these six: state/groups/steps.h */
+        GROUP_OP_USE = 87,         /* state/groups/positions/last-use.h */
+        GROUP_OP_UNMARK = 89,      /* state/groups/jobs/jobs.h */
+        GROUP_OP_STEPS_CLAIM = 75, /* these six: state/groups/jobs/steps.h */
         GROUP_OP_STEPS_FINISH = 76,
         GROUP_OP_STEP_SENT = 77,
         GROUP_OP_STEPS_FORGET = 78,
         GROUP_OP_BATCH_SUCCESS = 79,
         GROUP_OP_BATCH_RETRY = 80,
-        GROUP_OP_STEPS_MARK = 110,  /* state/groups/steps.h */
-        GROUP_OP_STALL = 111,       /* state/groups/stalls.h */
-        GROUP_OP_FAIR_LIMITS = 117, /* these two: state/groups/group-limits.h */
+        GROUP_OP_STEPS_MARK = 110,  /* state/groups/jobs/steps.h */
+        GROUP_OP_STALL = 111,       /* state/groups/leases/stalls.h */
+        GROUP_OP_FAIR_LIMITS = 117, /* these two: state/groups/settings/group-limits.h */
         GROUP_OP_BIND = 118,
 };
 
@@ -190,8 +190,9 @@ enum group_outcome {
                 12, /* a marker, or part of an aborted transaction: finished, but not counted */
         /* From a client: like ACK, but a single message may also be waiting for its next delivery. */
         OUTCOME_DELETE = 13,
-        OUTCOME_DECLINE = 14, /* like NACK, but uses no attempt (state/groups/attempts.h) */
-        OUTCOME_SNOOZE = 15, /* like DECLINE, but no failure is reported (state/groups/snoozes.h) */
+        OUTCOME_DECLINE = 14, /* like NACK, but uses no attempt (state/groups/leases/attempts.h) */
+        OUTCOME_SNOOZE =
+                15, /* like DECLINE, but no failure is reported (state/groups/leases/snoozes.h) */
         _OUTCOME_MAX,
 };
 /* Added to OUTCOME_ACK or OUTCOME_DELETE in the log, if group_settle.counts_for_batches is set. */
@@ -240,10 +241,11 @@ struct member {
         char *name;
         uint32_t window; /* 0: it has not joined since the leader changed */
         uint64_t n_leased;
-        uint32_t confirms_from; /* an attempt (state/groups/attempts.h); 0: it confirms no starts */
-        bool has_departed;      /* I2 */
-        struct member **owner;  /* the leader's: what names it there, NULL once it has gone */
-        const void *joining;    /* the leader's: the last request to join that has no answer */
+        uint32_t
+                confirms_from; /* an attempt (state/groups/leases/attempts.h); 0: it confirms no starts */
+        bool has_departed;     /* I2 */
+        struct member **owner; /* the leader's: what names it there, NULL once it has gone */
+        const void *joining;   /* the leader's: the last request to join that has no answer */
 };
 
 struct lease {
@@ -257,8 +259,8 @@ struct lease {
         unsigned level;          /* I4 */
         int64_t until_ms;        /* the deadline of a held lease; otherwise 0 */
         char *progress;          /* the worker's last report, if the lease is held; owned */
-        bool is_started;         /* state/groups/attempts.h */
-        bool is_progress_logged; /* false: only the leader has it (state/groups/job-progress.h) */
+        bool is_started;         /* state/groups/leases/attempts.h */
+        bool is_progress_logged; /* false: only the leader has it (state/groups/jobs/job-progress.h) */
         /* The leader's notes. */
         struct map_node in_unsent;
         bool is_unsent; /* it is there */
@@ -290,9 +292,9 @@ struct waiting {
         uint32_t n_deliveries;
         uint32_t n_failures;
         unsigned level;   /* I4; set by waiting_link() */
-        bool is_declined; /* state/groups/attempts.h */
-        bool is_snoozed;  /* with is_declined: state/groups/snoozes.h */
-        int64_t due_ms;   /* WAITING_DELAYED, and retries (state/groups/fairness.h); else 0 */
+        bool is_declined; /* state/groups/leases/attempts.h */
+        bool is_snoozed;  /* with is_declined: state/groups/leases/snoozes.h */
+        int64_t due_ms; /* WAITING_DELAYED, and retries (state/groups/dispatch/fairness.h); else 0 */
 };
 
 /* Messages that retention removed before a group had finished them: n of the offsets from first to last. */
@@ -319,7 +321,7 @@ struct group {
         struct group_limits limits;
         struct queue_rules queue;
         enum group_pause pause;
-        unsigned stalls; /* state/groups/stalls.h */
+        unsigned stalls; /* state/groups/leases/stalls.h */
         struct list stalled;
         uint64_t first_offset;
         uint64_t next_offset; /* nothing from here on was assigned */
@@ -328,7 +330,7 @@ struct group {
          * delayed messages, and past all messages if it has a limit per key or the partition has priorities. */
         struct offsets ready[PRIORITY_LEVELS];
         struct group_keys *
-                keys; /* NULL without a limit per key or fair turns; see state/groups/group-keys.h */
+                keys; /* NULL without a limit per key or fair turns; see state/groups/dispatch/group-keys.h */
         struct list keyed;  /* partition.keyed_groups, while it has keys */
         struct list unread; /* groups.unread */
         struct map leases;
@@ -338,8 +340,8 @@ struct group {
         uint64_t n_failed;                    /* waiting messages that have failed or are snoozed */
         uint64_t n_retrying;                  /* those of them that are not due yet */
         uint64_t n_snoozed, n_snoozing;       /* the snoozed part of each of those two */
-        struct map snoozes;                   /* state/groups/snoozes.h */
-        uint32_t retry_lead[PRIORITY_LEVELS]; /* I3 of state/groups/fairness.h */
+        struct map snoozes;                   /* state/groups/leases/snoozes.h */
+        uint32_t retry_lead[PRIORITY_LEVELS]; /* I3 of state/groups/dispatch/fairness.h */
         uint64_t n_leased;
         struct map members;
         struct list turns;
@@ -350,7 +352,7 @@ struct group {
         struct list deadlines;           /* the leader's: leases by the time at which they end */
         struct map_node in_delaying;     /* groups.delaying */
         struct list timed;               /* groups.timed */
-        int64_t used_ms;                 /* state/groups/last-use.h */
+        int64_t used_ms;                 /* state/groups/positions/last-use.h */
         /* The leader's: whose share of limits.partitions the dead-letter topic uses (groups/dead-letter.h). */
         uint64_t charged_user_id;
         bool has_charged_user;
@@ -389,13 +391,13 @@ struct groups {
         uint64_t n_failed;   /* the sum of group.n_failed, without the snoozed messages */
         uint64_t n_failing;  /* the groups that have either kind */
         uint64_t n_snoozed;  /* the sum of group.n_snoozed */
-        uint64_t n_declined; /* waiting messages (state/groups/attempts.h) */
+        uint64_t n_declined; /* waiting messages (state/groups/leases/attempts.h) */
         uint64_t n_unknown;  /* those of them that have reached DECLINES_REPORTED */
         struct failures failures;
         struct map delaying; /* by id: the groups that have delayed runs */
         struct list timed;   /* the leader's: groups that may have deadlines */
         int64_t entry_ms;    /* the append time of the last entry; not stored */
-        int64_t tracked_ms;  /* state/groups/last-use.h; 0: uses are not tracked */
+        int64_t tracked_ms;  /* state/groups/positions/last-use.h; 0: uses are not tracked */
 };
 
 void groups_init(struct groups *gs);

@@ -3,7 +3,7 @@
 
 #include "base/alloc.h"
 #include "base/text/parse.h"
-#include "state/groups/group-progress.h"
+#include "state/groups/positions/group-progress.h"
 #include "state/state.h"
 
 /* ---- Shard 0 ---- */

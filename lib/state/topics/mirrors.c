@@ -5,7 +5,7 @@
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "state/groups/group-internal.h"
-#include "state/groups/group-progress.h"
+#include "state/groups/positions/group-progress.h"
 #include "state/topics/mirror-codec.h"
 #include "state/state.h"
 

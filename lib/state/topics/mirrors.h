@@ -20,7 +20,7 @@
  *     position    group, offset, metadata
  *     group       group, offset, is share u8, number of finished ranges, for each its first offset and its end
  * These need FEATURE_LEVEL_STANDBY:
- *     progress    as group, then the progress (state/groups/group-progress.h) with its length
+ *     progress    as group, then the progress (state/groups/positions/group-progress.h) with its length
  *     key         offset plus 1 (0: no result), time, hash (16 bytes), fingerprint (8 bytes), partition count
  *     time        offset, time: see state/topics/source-times.h
  */

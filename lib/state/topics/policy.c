@@ -5,10 +5,10 @@
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "state/groups/dead-letter.h"
-#include "state/groups/starts.h"
+#include "state/groups/positions/starts.h"
 #include "state/operation.h"
 #include "state/topics/topic-configs.h"
-#include "state/groups/replacements.h"
+#include "state/groups/jobs/replacements.h"
 
 #define MARK_DISTANCE_BYTES (UINT64_C(64) << 10)
 

@@ -16,7 +16,7 @@
  *      first offset and below its next offset.
  *  I4  POLICY_OP_ACKED deletes a message only if, when the entry is applied, the partition has a group or
  *      a committed offset, and all of them are done with the message. At least one has not skipped it
- *      (state/groups/starts.h). A partition with replacements needs no reader to delete its cancelled jobs.
+ *      (state/groups/positions/starts.h). A partition with replacements needs no reader to delete its cancelled jobs.
  *  I5  ADMIN_LOG_START, which enforces log.max_bytes and log.max_age, skips partitions that have a policy.
  *
  * ADMIN_POLICY is followed by a kind, u8 (enum policy_op), and then:
@@ -34,7 +34,7 @@
 
 #include "base/bytes.h"
 #include "base/list.h"
-#include "state/groups/backlog.h"
+#include "state/groups/positions/backlog.h"
 #include "state/topics/horizons.h"
 
 /* Topics have settings, and deletions per partition are logged. */

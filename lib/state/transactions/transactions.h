@@ -279,7 +279,7 @@ void transaction_write_open(struct byte_writer *w,
                             uint64_t number,
                             const char *id,
                             uint32_t timeout_ms);
-/* @operations: a position, followed by its extras and metadata (state/groups/position-metadata.h). */
+/* @operations: a position, followed by its extras and metadata (state/groups/positions/position-metadata.h). */
 void transaction_write_offset(struct byte_writer *w,
                               int64_t producer_id,
                               const char *group,

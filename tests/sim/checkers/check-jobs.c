@@ -7,9 +7,9 @@
 
 #include "batch/envelope.h"
 #include "state/groups/dead-letter.h"
-#include "state/groups/group-keys.h"
-#include "state/groups/job-states.h"
-#include "state/groups/jobs-moved.h"
+#include "state/groups/dispatch/group-keys.h"
+#include "state/groups/jobs/job-states.h"
+#include "state/groups/jobs/jobs-moved.h"
 #include "state/observer.h"
 #include "state/state.h"
 #include "state/groups/timer-clock.h"

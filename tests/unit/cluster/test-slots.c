@@ -5,7 +5,7 @@
 #include "client/sharer.h"
 #include "drmq.h"
 #include "drmqd/core/node/route.h"
-#include "state/groups/group-slots.h"
+#include "state/groups/settings/group-slots.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

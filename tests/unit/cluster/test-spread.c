@@ -107,7 +107,7 @@ static unsigned settle(struct sample *x) {
                 else if (n == 0)
                         return n_steps;
                 for (size_t i = 0; r == 0 && i < n &&
-                                   (i == 0 || (moves[i - 1].is_chained && moves[i].is_chained));
+                                   (i == 0 || (moves[i - 1].is_cascaded && moves[i].is_cascaded));
                      i++) {
                         struct balance_shard *s = x->shards + moves[i].shard;
 

@@ -4,13 +4,14 @@
 
 #include "base/alloc.h"
 #include "base/text/job-result.h"
+#include "base/text/job-step.h"
 #include "batch/batch.h"
 #include "drmqd/core/conn/conn.h"
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/steps/internal.h"
 #include "drmqd/core/transactions/transactions.h"
-#include "state/groups/stalls.h"
+#include "state/groups/leases/stalls.h"
 #include "tests/lib/access-fixture.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
@@ -113,7 +114,7 @@ static void begin_with(uint64_t seed, usec_t dedup_age_usec) {
         ASSERT_EQ(place_of("next")->shard, 2);
 }
 
-/* Idempotency keys are forgotten at once, so that only receipts can prevent a repetition. */
+/* Idempotency keys are forgotten at once, so that only postmarks can prevent a repetition. */
 static void begin(uint64_t seed) {
         begin_with(seed, USEC_PER_MSEC);
 }
@@ -299,8 +300,8 @@ TEST(a_step_sends_only_to_checked_topics_and_holds_up_no_other) {
         ASSERT_EQ(count("unchecked"), 0);
         ASSERT_EQ(count("missing"), 1); /* the leader has created it */
         ASSERT_EQ(count("alerts"), 1);
-        /* The steps that are stuck do not keep the receipts of the others. */
-        ASSERT_LT(state_of(2)->steps.receipts.n_nodes, 30);
+        /* The steps that are stuck do not keep the postmarks of the others. */
+        ASSERT_LT(state_of(2)->steps.postmarks.n_nodes, 30);
         cluster_fixture_done(&f);
 }
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The invariants of state/groups/assignor.h, on random groups. */
+/* The invariants of state/groups/ordered/assignor.h, on random groups. */
 #include "base/random.h"
-#include "state/groups/assignor.h"
+#include "state/groups/ordered/assignor.h"
 #include "tests/lib/test.h"
 
 #define MEMBERS 9u

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "state/groups/backlog.h"
+#include "state/groups/positions/backlog.h"
 
 #include "base/alloc.h"
 #include "state/state.h"

@@ -7,10 +7,10 @@
 #include "state/state.h"
 
 #include "base/random.h"
-#include "state/groups/attempts.h"
-#include "state/groups/fairness.h"
-#include "state/groups/group-keys.h"
-#include "state/groups/job-states.h"
+#include "state/groups/leases/attempts.h"
+#include "state/groups/dispatch/fairness.h"
+#include "state/groups/dispatch/group-keys.h"
+#include "state/groups/jobs/job-states.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 

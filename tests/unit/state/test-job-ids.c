@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The records of jobs with ids: their cost, how long they last, and their encoding. */
-#include "state/groups/attempts.h"
-#include "state/groups/job-id-texts.h"
-#include "state/groups/job-ids-internal.h"
+#include "state/groups/leases/attempts.h"
+#include "state/groups/jobs/job-id-texts.h"
+#include "state/groups/jobs/job-ids-internal.h"
 
 #include "base/random.h"
 #include "batch/builder.h"
-#include "state/groups/group-keys.h"
-#include "state/groups/replacements.h"
+#include "state/groups/dispatch/group-keys.h"
+#include "state/groups/jobs/replacements.h"
 #include "state/state.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"

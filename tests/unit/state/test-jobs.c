@@ -4,7 +4,7 @@
 
 #include "base/random.h"
 #include "state/groups/dead-letter.h"
-#include "state/groups/group-progress.h"
+#include "state/groups/positions/group-progress.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 

@@ -4,7 +4,7 @@
 
 #include "base/text/parse.h"
 #include "base/random.h"
-#include "state/groups/position-metadata.h"
+#include "state/groups/positions/position-metadata.h"
 #include "state/state.h"
 #include "tests/lib/test.h"
 

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "state/groups/group-keys.h"
+#include "state/groups/dispatch/group-keys.h"
 #include "state/state.h"
 #include "state/topics/topic-configs.h"
 #include "tests/lib/broker-fixture.h"

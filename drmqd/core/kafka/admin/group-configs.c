@@ -7,7 +7,7 @@
 #include "base/text/parse.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/node/route.h"
-#include "state/groups/group-stored.h"
+#include "state/groups/settings/group-stored.h"
 
 #define SOURCE_GROUP 8
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* The GROUP resource of the config APIs. state/groups/group-config.h lists the configs and stores them. */
+/* The GROUP resource of the config APIs. state/groups/settings/group-config.h lists the configs and stores them. */
 
 #include "drmqd/core/kafka/admin/topic-configs.h"
 

@@ -4,7 +4,7 @@
 /*
  * The coordinator of Kafka's classic group protocol, in which a member computes the assignment. It
  * runs on the leader of shard 0. A rebalance happens in memory, and its result is logged as an
- * ordered group (state/groups/ordered.h), which the tools show and from which the next leader continues.
+ * ordered group (state/groups/ordered/ordered.h), which the tools show and from which the next leader continues.
  *
  *  I1  No member learns its assignment, and no static member its new id, before that is logged.
  *  I2  A group has one entry in flight at a time.

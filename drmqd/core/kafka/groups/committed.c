@@ -8,7 +8,7 @@
 #include "drmqd/core/kafka/groups/classic.h"
 #include "drmqd/core/kafka/groups/positions.h"
 #include "drmqd/core/node/route.h"
-#include "state/groups/position-metadata.h"
+#include "state/groups/positions/position-metadata.h"
 
 #define KEY_TXN_COMMIT 28
 /* From this version on, TxnOffsetCommit begins a transaction if none is open (KIP-890). */

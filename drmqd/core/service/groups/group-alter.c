@@ -13,7 +13,7 @@
 #include "drmqd/core/groups/slots.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
-#include "state/groups/group-stored.h"
+#include "state/groups/settings/group-stored.h"
 
 struct alteration {
         struct waiter waiter;

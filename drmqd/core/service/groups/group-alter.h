@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* Requests that read and change the stored settings of a lease group (state/groups/group-stored.h). */
+/* Requests that read and change the stored settings of a lease group (state/groups/settings/group-stored.h). */
 
 #include "drmqd/core/conn/request.h"
 

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Stores Kafka's group configs (state/groups/group-config.h). */
+/* Stores Kafka's group configs (state/groups/settings/group-config.h). */
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
-#include "state/groups/group-stored.h"
+#include "state/groups/settings/group-stored.h"
 
 struct config_change {
         struct waiter waiter;

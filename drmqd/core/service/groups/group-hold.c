@@ -9,9 +9,9 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
-#include "state/groups/attempts.h"
-#include "state/groups/group-receive.h"
-#include "state/groups/job-progress.h"
+#include "state/groups/leases/attempts.h"
+#include "state/groups/leases/group-receive.h"
+#include "state/groups/jobs/job-progress.h"
 
 #define HOLD_ROWS_MAX 4096u
 

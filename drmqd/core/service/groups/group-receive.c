@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* FRAME_GROUP_RECEIVE and FRAME_RECEIVE_STOP: validates them, and passes them to receivers.h. */
-#include "state/groups/group-receive.h"
+#include "state/groups/leases/group-receive.h"
 
 #include "base/alloc.h"
 #include "drmqd/core/node/route.h"

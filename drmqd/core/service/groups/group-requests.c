@@ -21,9 +21,9 @@
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/groups/settle-reports.h"
 #include "proto/table.h"
-#include "state/groups/attempts.h"
-#include "state/groups/snoozes.h"
-#include "state/groups/starts.h"
+#include "state/groups/leases/attempts.h"
+#include "state/groups/leases/snoozes.h"
+#include "state/groups/positions/starts.h"
 
 #define JOIN_PARTITIONS_MAX 65536u
 #define SETTLE_ROWS_MAX 65536u

@@ -6,7 +6,7 @@
 #include "drmqd/core/conn/conn.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/record-rules.h"
-#include "state/groups/starts.h"
+#include "state/groups/positions/starts.h"
 
 #define NOTES_MAX 65536u
 /* Without a note of the group's request, the connections that have fetched within this time count. */

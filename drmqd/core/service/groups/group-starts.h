@@ -2,7 +2,7 @@
 #pragma once
 
 /*
- * Finds out where a new group begins on a topic with cleanup=acked, and logs that (state/groups/starts.h).
+ * Finds out where a new group begins on a topic with cleanup=acked, and logs that (state/groups/positions/starts.h).
  *
  * A join names its start, and so do the commits of drmq-recv and of libdrmq's consumers. A Kafka consumer only
  * commits an offset, and its fetches name no group. The node therefore notes, in memory, when a group without an

@@ -21,8 +21,8 @@
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/shard/lag.h"
 #include "drmqd/core/service/groups/group-starts.h"
-#include "state/groups/attempts.h"
-#include "state/groups/group-keys.h"
+#include "state/groups/leases/attempts.h"
+#include "state/groups/dispatch/group-keys.h"
 
 #define ROWS_MAX 4096u
 /* The last page also has the partitions without a committed offset. */

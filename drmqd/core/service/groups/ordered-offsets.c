@@ -19,7 +19,7 @@
 #include "drmqd/core/service/groups/group-starts.h"
 #include "drmqd/core/service/groups/ordered.h"
 #include "drmqd/core/service/service.h"
-#include "state/groups/position-metadata.h"
+#include "state/groups/positions/position-metadata.h"
 
 #define OFFSETS_MAX 65536u
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* The requests of ordered groups (state/groups/ordered.h). */
+/* The requests of ordered groups (state/groups/ordered/ordered.h). */
 
 #include "drmqd/core/conn/request.h"
 

@@ -13,7 +13,7 @@
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/transactions/transactions.h"
-#include "state/groups/position-metadata.h"
+#include "state/groups/positions/position-metadata.h"
 
 #define POSITIONS_MAX 65536u
 

@@ -9,7 +9,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/groups/group-alter.h"
 #include "drmqd/core/service/service.h"
-#include "state/groups/group-stored.h"
+#include "state/groups/settings/group-stored.h"
 
 #define CALL_USEC (5 * USEC_PER_SEC)
 

@@ -7,7 +7,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
-#include "state/groups/attempts.h"
+#include "state/groups/leases/attempts.h"
 
 /* A reason is logged once for each row, and an entry has a limit. */
 #define REASON_BYTES_MAX ((size_t) 2 << 20)

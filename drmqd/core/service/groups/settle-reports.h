@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* Logs the reasons and exit statuses of a settle request together with its rows (state/groups/failures.h). */
+/* Logs the reasons and exit statuses of a settle request together with its rows (state/groups/leases/failures.h). */
 
 #include "drmqd/core/conn/request.h"
 #include "drmqd/core/shard/shard.h"
@@ -25,7 +25,7 @@ void settle_reports_disable_breakers(const struct settle_reports *sr,
                                      struct shard *s,
                                      const struct settle_row *rows,
                                      size_t n);
-/* For a row of SETTLE_EXTEND. Returns whether it has written an operation (state/groups/attempts.h). */
+/* For a row of SETTLE_EXTEND. Returns whether it has written an operation (state/groups/leases/attempts.h). */
 bool settle_reports_write_start(const struct settle_reports *sr,
                                 struct shard *s,
                                 const struct settle_row *row);

@@ -10,7 +10,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/jobs/job-call.h"
 #include "proto/table.h"
-#include "state/groups/replacements.h"
+#include "state/groups/jobs/replacements.h"
 
 #define INQUIRY_TIMEOUT_USEC (3 * USEC_PER_SEC)
 /* An unfinished job is among the newest jobs of its id, but each retry by another group adds a record after it. */

@@ -13,7 +13,7 @@
  */
 
 #include "drmqd/core/conn/request.h"
-#include "state/groups/job-ids.h"
+#include "state/groups/jobs/job-ids.h"
 
 struct proposal;
 struct shard;

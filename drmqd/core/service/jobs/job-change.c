@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * FRAME_JOB_CHANGE: cancels jobs, makes them due, and retries or deletes dead letters (state/groups/jobs.h).
+ * FRAME_JOB_CHANGE: cancels jobs, makes them due, and retries or deletes dead letters (state/groups/jobs/jobs.h).
  *
  *  I1  A retry appends an envelope (batch/envelope.h) to the source topic and discards the letter in one
  *      entry, so the job is never in both places or in neither.
@@ -20,8 +20,8 @@
 #include "drmqd/core/service/jobs/job-call.h"
 #include "drmqd/core/service/jobs/job-find.h"
 #include "proto/table.h"
-#include "state/groups/jobs-moved.h"
-#include "state/groups/replacements.h"
+#include "state/groups/jobs/jobs-moved.h"
+#include "state/groups/jobs/replacements.h"
 
 /* The result of a cancellation names this many groups. The others are reported without a name. */
 #define NAMED_GROUPS_MAX 100u

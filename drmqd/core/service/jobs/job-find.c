@@ -17,8 +17,8 @@
 #include "drmqd/core/service/produce-keys.h"
 #include "proto/table.h"
 #include "state/groups/dead-letter.h"
-#include "state/groups/job-id-texts.h"
-#include "state/groups/queues.h"
+#include "state/groups/jobs/job-id-texts.h"
+#include "state/groups/settings/queues.h"
 
 struct job_key job_key_of(const char *user, const void *id, size_t size) {
         uint8_t hash[AUTH_PROOF_BYTES];

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* The leader's side of the identity of jobs (state/groups/job-ids.h). */
+/* The leader's side of the identity of jobs (state/groups/jobs/job-ids.h). */
 
 #include "batch/batch.h"
 #include "drmqd/core/conn/request.h"

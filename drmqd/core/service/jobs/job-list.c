@@ -9,9 +9,9 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/jobs/job-call.h"
 #include "proto/table.h"
-#include "state/groups/attempts.h"
-#include "state/groups/job-id-texts.h"
-#include "state/groups/snoozes.h"
+#include "state/groups/leases/attempts.h"
+#include "state/groups/jobs/job-id-texts.h"
+#include "state/groups/leases/snoozes.h"
 
 static_assert((int) DRMQ__PROTO__JOB_STATE__JOB_READY == (int) JOBS_READY &&
                       (int) DRMQ__PROTO__JOB_STATE__JOB_DELAYED == (int) JOBS_DELAYED &&

@@ -9,7 +9,7 @@
  *  I1  The groups are examined before the messages, so a job that finishes in between is reported as pending.
  *  I2  The index is only a hint: a message is checked again when it is read. An unreadable one is never indexed.
  *  I3  Only the state and the dead letters of the deciding group count. result-store.c keeps out the results of others.
- *  I4  A request for a job whose dead letter was retried is about the last retry (state/groups/job-ids.h).
+ *  I4  A request for a job whose dead letter was retried is about the last retry (state/groups/jobs/job-ids.h).
  */
 #include <inttypes.h>
 
@@ -22,9 +22,9 @@
 #include "drmqd/core/service/jobs/result-index.h"
 #include "drmqd/core/service/jobs/results.h"
 #include "drmqd/core/shard/lag.h"
-#include "state/groups/attempts.h"
-#include "state/groups/snoozes.h"
-#include "state/groups/failure-text.h"
+#include "state/groups/leases/attempts.h"
+#include "state/groups/leases/snoozes.h"
+#include "state/groups/leases/failure-text.h"
 
 /* How many blocks on each side of the end of a binary search are searched too. */
 #define NEAR_BLOCKS UINT64_C(32)

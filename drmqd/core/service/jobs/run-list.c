@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* FRAME_RUNS: the records and statistics of a shard's history (state/groups/history.h), and the search for an id. */
+/* FRAME_RUNS: the records and statistics of a shard's history (state/groups/jobs/history.h), and the search for an id. */
 
 #include <stdlib.h>
 
@@ -8,8 +8,8 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/jobs/job-find.h"
 #include "drmqd/core/service/service.h"
-#include "state/groups/job-id-texts.h"
-#include "state/groups/job-ids-internal.h"
+#include "state/groups/jobs/job-id-texts.h"
+#include "state/groups/jobs/job-ids-internal.h"
 
 /* The newest ones are reported. They cover the highest history.max_age. */
 #define STEPS_MAX 1500u

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the leader and a worker tell each other about a run: the job's id, and the worker's report (base/runs.h). */
+/* Sends a job's id to its worker, and receives the worker's report of the run (base/runs.h). */
 
 #include <stdio.h>
 
 #include "drmqd/core/groups/history-limits.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
-#include "state/groups/job-id-texts.h"
-#include "state/groups/snoozes.h"
+#include "state/groups/jobs/job-id-texts.h"
+#include "state/groups/leases/snoozes.h"
 
 /* A worker's clock is wrong if it puts a run further than this outside its lease. */
 #define CLOCK_ERROR_MS 250u

@@ -6,6 +6,7 @@
 
 #include "base/alloc.h"
 #include "base/companions.h"
+#include "base/text/job-step.h"
 #include "batch/builder.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/outcomes.h"

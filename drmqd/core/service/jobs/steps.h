@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* Stores steps (base/text/job-result.h). service/steps/ runs them. */
+/* Stores steps (base/text/job-step.h). service/steps/ runs them. */
 
 #include "drmqd/core/conn/owner.h"
 #include "drmqd/core/conn/request.h"

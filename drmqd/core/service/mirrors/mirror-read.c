@@ -7,10 +7,10 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/mirrors/mirrors.h"
 #include "proto/table.h"
-#include "state/groups/group-progress.h"
-#include "state/groups/group-stored.h"
-#include "state/groups/jobs-moved.h"
-#include "state/groups/starts.h"
+#include "state/groups/positions/group-progress.h"
+#include "state/groups/settings/group-stored.h"
+#include "state/groups/jobs/jobs-moved.h"
+#include "state/groups/positions/starts.h"
 
 /* A response is ended after the partition with which it reaches about this size. */
 #define READ_BYTES ((size_t) 1 << 20)

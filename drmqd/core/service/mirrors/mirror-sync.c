@@ -9,12 +9,12 @@
 #include "drmqd/core/service/schedules/schedule-times.h"
 #include "drmqd/core/service/service.h"
 #include "proto/table.h"
-#include "state/groups/group-progress.h"
-#include "state/groups/job-id-texts.h"
-#include "state/groups/snoozes.h"
-#include "state/groups/jobs-moved.h"
-#include "state/groups/starts.h"
-#include "state/groups/replacements.h"
+#include "state/groups/positions/group-progress.h"
+#include "state/groups/jobs/job-id-texts.h"
+#include "state/groups/leases/snoozes.h"
+#include "state/groups/jobs/jobs-moved.h"
+#include "state/groups/positions/starts.h"
+#include "state/groups/jobs/replacements.h"
 
 /* A standalone consumer has no session, so it counts as active for this long after a commit. */
 #define ACTIVE_MS 10000

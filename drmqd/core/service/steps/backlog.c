@@ -11,11 +11,12 @@
 
 #include "base/alloc.h"
 #include "base/crc32c.h"
+#include "base/text/job-step.h"
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/service/produce-step.h"
 #include "drmqd/core/service/steps/internal.h"
 #include "drmqd/core/service/topic-size.h"
-#include "state/groups/stalls.h"
+#include "state/groups/leases/stalls.h"
 
 /* A turn needs about an eighth of the memory of a step. */
 #define TURNS_PER_STEP 8u

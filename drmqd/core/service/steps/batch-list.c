@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* FRAME_BATCH_LIST: the batches that have not ended, and the steps that are stuck. */
 #include "base/alloc.h"
+#include "base/text/job-step.h"
 #include "drmqd/core/conn/filter.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/steps/internal.h"

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "base/companions.h"
+#include "base/text/job-step.h"
 #include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/node/route.h"

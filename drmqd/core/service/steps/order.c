@@ -7,6 +7,7 @@
  * target rejects it unless it has those jobs.
  */
 #include "base/alloc.h"
+#include "base/text/job-step.h"
 #include "drmqd/core/service/jobs/job-terms.h"
 #include "drmqd/core/service/steps/internal.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The steps of deleted queues (I9 of runner.h). The deletion renames their topic, so they keep their receipts, and a
+ * The steps of deleted queues (I9 of runner.h). The deletion renames their topic, so they keep their postmarks, and a
  * new queue of that name starts without them. The leader of the topic's first partition deletes it when all its
  * partitions are drained. It asks each of them twice: first to look, and then to confirm that through its log.
  */

@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/text/job-step.h"
 #include "drmqd/core/conn/forgers.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/steps/internal.h"

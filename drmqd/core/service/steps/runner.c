@@ -6,6 +6,7 @@
 
 #include "base/alloc.h"
 #include "base/messages.h"
+#include "base/text/job-step.h"
 #include "drmqd/core/cold/read.h"
 #include "drmqd/core/conn/forgers.h"
 #include "drmqd/core/groups/outcomes.h"
@@ -646,7 +647,7 @@ static bool start_due(struct step_runner *y) {
         return true;
 }
 
-/* Claims the partitions of steps, and drops the receipts of those that were deleted. */
+/* Claims the partitions of steps, and drops the postmarks of those that were deleted. */
 static void survey(struct step_runner *y) {
         const struct state *metadata = broker_metadata_state(y->broker);
         struct shard *s = y->shard;
@@ -669,7 +670,7 @@ static void survey(struct step_runner *y) {
                         if (!mirror_rejects_writers(y->broker, id))
                                 steps_write_claim(coordinator_write(s->coordinator), id);
                 }
-        for (const struct step_receipt *x = NULL; (x = step_receipt_next_pair(s->state, x));) {
+        for (const struct step_postmark *x = NULL; (x = step_postmark_next_pair(s->state, x));) {
                 const uint64_t *key = x->by_key.key;
 
                 if (key[1] < metadata->next_partition_id &&

@@ -5,7 +5,7 @@
  * Runs the steps (steps/format.h) of one shard while this node leads it.
  *
  *  I1  A step is finished only after all of its messages are committed. Any attempt can be repeated, by any leader,
- *      because the messages leave receipts (produce-step.h).
+ *      because the messages leave postmarks (produce-step.h).
  *  I2  A step has one attempt at a time. Its finish, its result and the step that continues it are one entry, so a
  *      batch ends once, and has one callback.
  *  I3  A step sends only to the topics in its terms, and only while its owner may do so (jobs/steps.h).

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "base/text/job-step.h"
 #include "batch/builder.h"
 #include "batch/partitioner.h"
 #include "drmqd/core/conn/quota.h"

@@ -7,6 +7,7 @@
 #include "auth/access-key.h"
 #include "base/alloc.h"
 #include "base/bug.h"
+#include "base/text/job-step.h"
 #include "batch/partitioner.h"
 #include "drmqd/core/conn/quota.h"
 #include "drmqd/core/service/jobs/job-terms.h"
