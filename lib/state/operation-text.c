@@ -313,6 +313,10 @@ int text_of_cold(struct operation_text *t, struct operation *op) {
                 return put(t, "cold object %" PRIu64 " is an orphan", c.name.id);
         case COLD_OP_FORGET:
                 return put(t, "cold object %" PRIu64 " has been deleted", c.id);
+        case COLD_OP_FLUSH:
+                return put(t, "request a flush to the bucket");
+        case COLD_OP_FLUSHED:
+                return put(t, "complete %" PRIu64 " request(s) for a flush", c.id);
         case COLD_OP_LOSE:
                 return put(t, "cold object %" PRIu64 " is lost", c.id);
         }

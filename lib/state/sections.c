@@ -97,6 +97,7 @@ static const struct section sections[] = {
         { 122, replacements_are_used, replacements_encode, replacements_decode },
         { 126, run_history_is_used, run_history_encode, run_history_decode },
         { 128, job_id_texts_are_used, job_id_texts_encode, job_id_texts_decode },
+        { 140, cold_flushes_are_used, cold_flushes_encode, cold_flushes_decode },
         { 0 },
 };
 

@@ -304,6 +304,15 @@ void cold_write_link(struct byte_writer *w, const struct cold_object *o) {
                 byte_writer_uleb(w, o->name.shard);
 }
 
+void cold_write_flush(struct byte_writer *w) {
+        write_op(w, COLD_OP_FLUSH);
+}
+
+void cold_write_flushed(struct byte_writer *w, uint64_t n) {
+        write_op(w, COLD_OP_FLUSHED);
+        byte_writer_uleb(w, n);
+}
+
 void cold_operation_done(struct cold_operation *op) {
         for (size_t i = 0; i < op->n_objects; i++)
                 op->objects[i] = mem_free(op->objects[i]);
@@ -389,6 +398,11 @@ int cold_operation_decode(struct byte_reader *b, struct cold_operation *op) {
         case COLD_OP_ADVANCE:
                 op->id = byte_reader_uleb(b);
                 op->token = byte_reader_le64(b);
+                break;
+        case COLD_OP_FLUSH:
+                break;
+        case COLD_OP_FLUSHED:
+                op->id = byte_reader_uleb(b);
                 break;
         default:
                 return op->kind == 0 ? -EBADMSG : -EPROTONOSUPPORT;
@@ -501,5 +515,18 @@ int cold_claim_decode(struct state *s, struct byte_reader *b) {
         s->cold.claim.number = read_bounded(b, 1, INT64_MAX);
         s->cold.claim.token = byte_reader_le64(b);
         s->cold.claim.previous_token = byte_reader_le64(b);
+        return byte_reader_result(b);
+}
+
+bool cold_flushes_are_used(const struct state *s) {
+        return s->cold.n_flushes > 0;
+}
+
+void cold_flushes_encode(const struct state *s, struct byte_writer *w) {
+        byte_writer_uleb(w, s->cold.n_flushes);
+}
+
+int cold_flushes_decode(struct state *s, struct byte_reader *b) {
+        s->cold.n_flushes = byte_reader_uleb(b);
         return byte_reader_result(b);
 }

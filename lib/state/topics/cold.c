@@ -449,6 +449,12 @@ int cold_apply(struct state *s, struct byte_reader *b) {
                      op.id <= INT64_MAX / 2))
                         s->cold.claim = (struct cold_claim){ op.id, op.token, s->cold.claim.token };
                 return 0;
+        case COLD_OP_FLUSH:
+                s->cold.n_flushes++;
+                return 0;
+        case COLD_OP_FLUSHED:
+                s->cold.n_flushes -= MIN(op.id, s->cold.n_flushes);
+                return 0;
         case COLD_OP_ADD:
                 return apply_add(s, &op);
         case COLD_OP_REPLACE:

@@ -36,6 +36,8 @@
 #define FEATURE_LEVEL_COLD 8u
 /* Catalogs have generations, and COLD_OP_LINK and COLD_OP_ADVANCE exist. */
 #define FEATURE_LEVEL_CATALOG 9u
+/* COLD_OP_FLUSH and COLD_OP_FLUSHED exist. */
+#define FEATURE_LEVEL_FLUSHES 12u
 
 /* The catalog is part of every checkpoint. The same limit applies to the objects that are garbage. */
 #define COLD_EXTENTS_MAX 250000u
@@ -60,6 +62,8 @@ enum cold_op {
         COLD_OP_CLAIM = 9,
         COLD_OP_LINK = 10,
         COLD_OP_ADVANCE = 11,
+        COLD_OP_FLUSH = 140,
+        COLD_OP_FLUSHED = 141,
 };
 /* COLD_OP_LINK of a shared object, which is decoded as that. It needs FEATURE_LEVEL_SPLITS. */
 #define COLD_OP_LINK_SHARED 12u
@@ -140,6 +144,7 @@ struct cold {
         struct map objects, garbage;
         int64_t erased_ms; /* the last purge or drop of a partition; 0: none */
         struct cold_claim claim;
+        uint64_t n_flushes; /* requests for a flush that no leader has completed */
 
         /* Not stored. */
         uint64_t n_extents;
@@ -228,11 +233,14 @@ void cold_write_advance(struct byte_writer *w, uint64_t number, uint64_t token);
 /* Lists an object that another copy of the cluster has written. Every other extent ends where one of @o begins to
  * overlap it, so the same entry must link the objects that hold the rest of that extent. */
 void cold_write_link(struct byte_writer *w, const struct cold_object *o);
+void cold_write_flush(struct byte_writer *w);
+/* Completes the @n oldest requests for a flush. */
+void cold_write_flushed(struct byte_writer *w, uint64_t n);
 
 /* A decoded operation. Each kind sets only the fields that its cold_write_…() takes. */
 struct cold_operation {
         enum cold_op kind;
-        uint64_t id; /* of an object or a partition, or the number of a claim */
+        uint64_t id; /* of an object or a partition, the number of a claim, or a count of flushes */
         uint64_t token;
         uint64_t from, to;
         int64_t due_ms;
@@ -279,3 +287,6 @@ int cold_claim_decode(struct state *s, struct byte_reader *b);
 bool cold_shared_is_used(const struct state *s);
 void cold_shared_encode(const struct state *s, struct byte_writer *w);
 int cold_shared_decode(struct state *s, struct byte_reader *b);
+bool cold_flushes_are_used(const struct state *s);
+void cold_flushes_encode(const struct state *s, struct byte_writer *w);
+int cold_flushes_decode(struct state *s, struct byte_reader *b);
