@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import supervise
+from passes import Passes
 from verdict import Verdict, evaluate, has_ended_with_failure
 
 COLUMNS = ("test", "wall_seconds", "cpu_seconds", "passed", "skipped", "failed", "repeated", "failures")
@@ -38,9 +39,9 @@ class Test:
 
 
 class Attempt:
-    def __init__(self, test: Test) -> None:
-        self.test = test
-        self.started = time.monotonic()
+    def __init__(self, test: Test, passes: Passes | None) -> None:
+        self.test, self.passes = test, passes
+        self.started, self.began = time.monotonic(), time.time()
         self.temporary = tempfile.TemporaryDirectory(prefix="drmq-runner-")
         directory = Path(self.temporary.name)
         self.files = [directory / name for name in ("stdout", "stderr", "crashes")]
@@ -57,7 +58,7 @@ class Attempt:
         self.limit = float(self.environment.get("DRMQ_FILE_TIMEOUT", 900))
         self.is_stopped, self.output = False, ""
         self.pid = supervise.start([str(Path(__file__).with_name("start.sh")), test.path], self.environment, directory,
-                                   self.limit)
+                                   self.limit, passes is not None)
 
     def stop_if_lingering(self) -> None:
         """A failed case does not stop its background processes, and bats would wait for them until the time limit."""
@@ -75,6 +76,8 @@ class Attempt:
             if headline := re.search(r"^SUMMARY: .*", report, re.M) or re.search(r".*Sanitizer.*", report):
                 crashes += headline[0] + "\n"
                 stderr += report
+        read_list = self.reports.with_name("reads")
+        reads = json.loads(read_list.read_text()) if read_list.exists() else None
         self.temporary.cleanup()
         verdict = evaluate(self.test.path, 1 if self.is_stopped else status, stdout, stderr, crashes, self.environment)
         print(f"{'FAIL' if verdict.failures else 'ok  '} {self.test.name} ({wall:.1f} s, CPU {cpu:.1f} s)")
@@ -84,7 +87,10 @@ class Attempt:
         self.output = stdout + stderr
         values = (self.test.name, f"{wall:.1f}", f"{cpu:.1f}", verdict.passed, verdict.skipped, len(verdict.failures),
                   self.test.first_failures, "; ".join(verdict.failures))
-        return verdict, {column: " ".join(str(value).split()) for column, value in zip(COLUMNS, values)}
+        row = {column: " ".join(str(value).split()) for column, value in zip(COLUMNS, values)}
+        if self.passes:
+            self.passes.store(self.test.name, INHERITED | self.test.settings, reads, self.began, row)
+        return verdict, row
 
 
 class Load:
@@ -129,7 +135,8 @@ def excerpt(output: str) -> list[str]:
     return re.findall(pattern, output, re.M)[:8]
 
 
-def run(tests: list[Test], jobs: int, extra_jobs: int, results: Path) -> list[tuple[Test, Verdict, Row]]:
+def run(tests: list[Test], jobs: int, extra_jobs: int, results: Path,
+        passes: Passes | None = None) -> list[tuple[Test, Verdict, Row]]:
     stop_signals = {number for number in supervise.STOP_SIGNALS if signal.getsignal(number) != signal.SIG_IGN}
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_BLOCK, stop_signals | {signal.SIGCHLD})
@@ -138,7 +145,7 @@ def run(tests: list[Test], jobs: int, extra_jobs: int, results: Path) -> list[tu
 
     while waiting or running:
         if waiting and (len(running) < jobs or (load.has_room() and len(running) < jobs + extra_jobs)):
-            attempt = Attempt(waiting.pop(0))
+            attempt = Attempt(waiting.pop(0), passes)
             running[attempt.pid] = attempt
             continue
         for attempt in running.values():
@@ -183,7 +190,9 @@ def main() -> int:
     parser.add_argument("--jobs", type=int, default=len(CORES), help="files to run at once")
     parser.add_argument("--extra-jobs", type=int, default=0, help="additional files to run while the cores are idle")
     parser.add_argument("--repeat", action="store_true", help="repeat a file once, alone, if it only missed deadlines")
-    parser.add_argument("--resume", action="store_true", help="leave out the files that the results show as passed")
+    parser.add_argument("--passes", type=Path, metavar="DIRECTORY",
+                        help="store passes there, and skip the files that have passed with the same inputs; needs root")
+    parser.add_argument("--times", type=Path, metavar="FILE", help="append the time of the whole run to FILE")
     parser.add_argument("--results", type=Path, default=Path("build/test-results.tsv"))
     parser.add_argument("--enqueue", type=Path, metavar="FILE", help="add the tests to FILE instead of running them")
     parser.add_argument("--queue", type=Path, metavar="FILE", help="run the tests in FILE")
@@ -202,22 +211,37 @@ def main() -> int:
         parser.error("there are no tests to run")
     if options.jobs < 1:
         parser.error("--jobs must be at least 1")
+    if options.passes and os.geteuid() != 0:
+        parser.error("--passes needs root, to record which files the tests read")
     if options.enqueue:
         with options.enqueue.open("a") as file:
             file.writelines(json.dumps([test.path, test.settings]) + "\n" for test in tests)
         return 0
 
+    began = time.monotonic()
     # The longest files start first, so that no core is idle at the end. Files without a time keep their order.
     tests.sort(key=lambda test: -float(recorded.get(test.name, {}).get("wall_seconds", "inf")))
-    passed = {name: row for name, row in recorded.items() if options.resume and row["failed"] == "0"}
-    rows = [passed[test.name] for test in tests if test.name in passed]
-    tests = [test for test in tests if test.name not in passed]
-    for test, verdict, row in run(tests, options.jobs, options.extra_jobs, options.results):
+    # Files that have failed come even earlier, so that a wrong fix shows at once.
+    tests.sort(key=lambda test: recorded.get(test.name, {}).get("failed", "0") == "0")
+    passes = Passes(options.passes) if options.passes else None
+    reused = {test.name: row for test in tests if passes and (row := passes.find(test.name, INHERITED | test.settings))}
+    if passes:
+        # The results must not keep the failure of a file that has since been removed.
+        options.results.unlink()
+        known = recorded | reused
+        update_results(options.results, *(known[test.name] for test in tests if test.name in known))
+    tests, rows = [test for test in tests if test.name not in reused], []
+    for test, verdict, row in run(tests, options.jobs, options.extra_jobs, options.results, passes):
         if options.repeat and verdict.may_repeat:
             print(f"Repeating {test.name} alone, because it only missed deadlines.")
             [(_, _, row)] = run([Test(test.path, test.settings, row["failures"])], 1, 0, options.results)
         rows.append(row)
-    return summarize(rows, [])
+    if options.times:
+        cpu = sum(float(row["cpu_seconds"]) for row in rows)
+        with options.times.open("a") as file:
+            print(options.results.stem, round(time.monotonic() - began), round(cpu), len(rows), len(reused), sep="\t",
+                  file=file)
+    return summarize([*reused.values(), *rows], [])
 
 
 if __name__ == "__main__":

@@ -12,6 +12,8 @@ import traceback
 from pathlib import Path
 from typing import NoReturn
 
+from reads import Recorder
+
 STOP_SIGNALS = {signal.SIGHUP, signal.SIGINT, signal.SIGTERM}
 TIMED_OUT = 124
 TEARDOWN_SECONDS = 20
@@ -56,7 +58,7 @@ def execute(command: list[str], environment: dict[str, str]) -> NoReturn:
     os.execve(command[0], command, environment)
 
 
-def supervise(command: list[str], environment: dict[str, str], directory: Path, limit: float) -> int:
+def supervise(command: list[str], environment: dict[str, str], directory: Path, limit: float, records: bool) -> int:
     # Daemons that lose their parent become children of this process, which can then end them and count their CPU time.
     libc = ctypes.CDLL(None)
     libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
@@ -71,9 +73,12 @@ def supervise(command: list[str], environment: dict[str, str], directory: Path, 
         os.set_inheritable(fd, True)
     os.umask(0o022)
 
+    recorder = Recorder(directory) if records else None
     test = os.fork()
     if test == 0:
         execute(command, environment)
+    if recorder:
+        recorder.start()
     status = wait_for(test, limit)
     if status is None:
         for pid in descendants():
@@ -88,18 +93,21 @@ def supervise(command: list[str], environment: dict[str, str], directory: Path, 
         for pid in descendants():
             with contextlib.suppress(OSError):
                 os.kill(pid, signal.SIGKILL)
+    if recorder:
+        recorder.finish()
     return TIMED_OUT if status is None else status
 
 
-def start(command: list[str], environment: dict[str, str], directory: Path, limit: float) -> int:
+def start(command: list[str], environment: dict[str, str], directory: Path, limit: float, records: bool) -> int:
     """Returns the pid of a process that exits with the command's status. The caller must have blocked SIGCHLD.
 
-    The output is appended to the existing files "stdout" and "stderr" in the directory.
+    The output is appended to the existing files "stdout" and "stderr" in the directory. If `records` is set, the file
+    "reads" there gets the list of files that the command has opened in the current directory and below.
     """
     pid = os.fork()
     if pid == 0:
         try:
-            os._exit(supervise(command, environment, directory, limit))
+            os._exit(supervise(command, environment, directory, limit, records))
         finally:
             traceback.print_exc()
             os._exit(127)
