@@ -41,8 +41,6 @@ PKG_CONFIG ?= pkg-config
 OBJCOPY ?= objcopy
 CLANG ?= clang
 FUZZ_SECONDS ?= 10
-SOAK ?= 60s
-SOAK_FIRST ?= 1000000
 # The commits that later builds stay compatible with.
 RELEASES := f0783d1 14f2cf83 f55be4d1 d81e1626 c129406b a4424656
 TEST_JOBS ?= $(shell nproc)
@@ -168,7 +166,7 @@ help:
 	@echo 'make run, make stop       install what is missing, build, start a node and a gateway, pipe a file through; stop both'
 	@echo 'make run NODES=3          three nodes, whose leader is killed under load; a minute, nothing stays'
 	@echo 'make check                install what is missing, run all tests but the slow ones:'
-	@echo '                          check-unit, check-raft, check-sim, check-tools each on their own'
+	@echo '                          check-unit, check-raft, check-sim, check-tools, check-runner each on their own'
 	@echo 'make check-storage        retention, purging and cleaning, against the real daemon'
 	@echo 'make check-cold           cold storage, against a directory, MinIO and SeaweedFS; COLD_STORES=file selects'
 	@echo 'make check-cluster        racks, replication, balancing and joining, against real nodes'
@@ -195,10 +193,10 @@ help:
 	@echo 'make check-ports          make run on Debian 13, clang with -Werror, and arm64 under QEMU; needs root and micromamba'
 	@echo 'make check-optimized      the packages with their profile-guided daemon, which CI does not build'
 	@echo 'make check-seeds          the simulator on its first SIM_SEEDS=$(SIM_SEEDS) seeds'
-	@echo 'make check-release        all that CI runs or has no time for, also with sanitizers; resumes; STEPS= selects'
+	@echo 'make check-release        all suites, with long volumes or sanitizers; repeats only what has changed; STEPS= selects'
 	@echo 'make check-threads        the I/O threads under ThreadSanitizer; check-threads-library: libdrmq in several threads'
 	@echo 'make check-valgrind       the unit tests under valgrind'
-	@echo 'make soak                 the simulator on further seeds, for SOAK=$(SOAK) from SOAK_FIRST=$(SOAK_FIRST) on (SIM_FLAGS=)'
+	@echo 'make soak                 new seeds, longer fuzzing and the deep analyzer; keeps its findings in build/soak; STEPS= selects'
 	@echo 'make soak-real            an hour (SOAK_SECONDS=) of mixed load on three nodes; memory, descriptors and disk must level off'
 	@echo 'make fuzz                 each fuzz target (FUZZ_TARGETS=) for FUZZ_SECONDS=$(FUZZ_SECONDS), or FUZZ_RUNS= executions (recovery: a thousandth),'
 	@echo '                          with clang; FUZZ_SANITIZE=none is for volume'
@@ -222,7 +220,7 @@ clean:
 	rm -rf build
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
-installing_goals := check check-mirror check-gateway check-kafka check-sqs check-clients check-matrix check-model check-bystanders check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-cold check-storage check-cluster check-security check-upgrade check-systemd check-containers check-seeds check-threads check-valgrind coverage fuzz lint soak soak-real soaker
+installing_goals := check check-mirror check-gateway check-kafka check-sqs check-clients check-matrix check-model check-bystanders check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-cold check-storage check-cluster check-security check-upgrade check-systemd check-containers check-seeds check-new-seeds check-runner check-volumes check-threads check-valgrind coverage fuzz lint soak soak-real soaker
 ifneq ($(filter-out clean help manual format clients dashboard dashboard-files build/web/% run stop deb dist uninstall check-release check-package check-optimized check-ports check-ports-% portable portable-% build/glibc/% release-files install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif

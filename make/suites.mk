@@ -36,7 +36,11 @@ endif
 check: TEST_JOBS = $(shell echo $$(($$(nproc) + 1)))
 check: extra_jobs = $(if $(filter file,$(origin TEST_JOBS)),--extra-jobs $$(nproc))
 check: deps-check parallel-tests tests
-	$(call run_tests,$(sim_suites) $(tool_suites) $(wildcard tests/runner/*.bats tests/soak/*.bats) $(unit_programs))
+	$(call run_tests,$(sim_suites) $(tool_suites) $(runner_suites) $(unit_programs))
+runner_suites := $(sort $(wildcard tests/runner/*.bats tests/soak/*.bats))
+.PHONY: check-runner
+check-runner: deps-check product
+	$(call run_tests,$(runner_suites))
 .PHONY: unit-programs
 unit-programs: $(unit_programs)
 check-unit: deps-check parallel-unit-programs unit-programs
@@ -51,12 +55,13 @@ check-seeds: deps-check parallel-all all
 	$(call run_tests,tests/sim/seeds.sh,SIM_SEEDS=$(SIM_SEEDS))
 check-tools: deps-check parallel-all all $(manager)
 	$(call run_tests,$(tool_suites))
-# The simulator on seeds of its own, for as long as it is told; a seed that fails is printed, and replays. That it is
-# built twice, the second time for what it was seen to do, takes a minute or two once, and a fifth off each run.
+# The simulator is built with a profile, which takes a minute or two once, and a fifth off each run.
 soaker := build/profile/bin/drmq-sim
-.PHONY: soak soaker
-soak: deps-check soaker
-	$(quiet)$(soaker) $(SIM_FLAGS) --first $(SOAK_FIRST) --for $(SOAK)
+.PHONY: soak soaker check-new-seeds
+soak:
+	$(quiet)tests/soak/soak.sh $(STEPS)
+check-new-seeds: deps-check soaker
+	$(call run_tests,tests/sim/new-seeds.sh,SIM=$(soaker))
 soaker:
 	$(quiet)[ -e build/profile/is-seen ] || { $(MAKE) --no-print-directory PROFILE=make $(soaker) && \
 	  $(soaker) --count 20 --quiet && touch build/profile/is-seen; }
@@ -80,6 +85,11 @@ build/kafka-node/installed: $(addprefix tests/kafka/,package.json package-lock.j
 check-kafka: deps-kafka all build/kafka-node/installed
 	@tests/lib/rsyslog.sh build/rsyslog
 	$(call run_tests,$(sort $(wildcard tests/kafka/*.bats)))
+
+# The files with long volumes in the suites that the release check otherwise runs only sanitized.
+.PHONY: check-volumes
+check-volumes: deps-kafka all build/kafka-node/installed
+	$(call run_tests,$(shell grep -lw volume $(addsuffix /*.bats,tests/gateway tests/kafka tests/security)))
 
 .PHONY: check-sqs
 check-sqs: product
@@ -109,7 +119,8 @@ check-model: deps-model product
 	$(call run_tests,tests/model/model.py)
 
 # See tests/bystanders/README.md. Either default has every event.
-SEEDS ?= $(if $(SANITIZE),$(shell seq -f %gof5 5),$(shell seq 30))
+FIRST_SEED ?= 1
+SEEDS ?= $(if $(SANITIZE),$(shell seq -f %gof5 5),$(shell seq $(FIRST_SEED) $$(($(FIRST_SEED) + 29))))
 previous_release := $(lastword $(RELEASES))
 .PHONY: check-bystanders deps-bystanders
 deps-bystanders: deps-check clients

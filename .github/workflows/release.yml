@@ -4,7 +4,7 @@
 # This workflow passes actionlint, but has never run.
 name: release
 
-# make check-release takes hours and needs root, so it runs on your own machine, and a runner has no record of it.
+# make check-release is long and needs root, so it runs on your own machine, and a runner has no record of it.
 on:
   workflow_dispatch:
     inputs:

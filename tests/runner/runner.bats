@@ -4,36 +4,10 @@
 # The test runner and .ci/run, with mock tests.
 
 load ../lib/drmq
-
-runner=$BATS_TEST_DIRNAME/run.py
-lib=$BATS_TEST_DIRNAME/../lib
-
-setup() {
-        cd "$BATS_TEST_TMPDIR"
-        unset DRMQ_MAY_SKIP DRMQ_BUILD DRMQ_FILE_TIMEOUT
-        # The mock bats files are shell scripts.
-        mock bin/bats 'exec bash "${!#}"'
-        PATH=$PWD/bin:$PATH
-}
-
-mock() { # FILE SCRIPT
-        mkdir -p "$(dirname "$1")"
-        printf '#!/bin/bash\n%s\n' "$2" >"$1"
-        chmod +x "$1"
-}
+load mocks
 
 # real_bats ARGUMENT...: calls the runner without the variables and the PATH of the bats that runs this file.
 real_bats() { env -i PATH=/usr/bin:/bin TMPDIR="$PWD" "$runner" "$@" 3>&-; }
-
-passes() { mock "$1" "set -e; echo 1..1; ${2-:}; echo ok 1"; }
-
-# What bats prints for a case that has missed a deadline.
-late="printf '%s\\n' 'not ok 1 race' '# (in test file a.bats, line 3)' '#   \`wait_until false'\\'' failed with status 124'"
-
-# flaky FILE [SCRIPT]: a test that runs the script and misses a deadline the first time, and passes afterwards.
-flaky() {
-        passes "$1" "if mkdir \$0.ran 2>/dev/null; then $late; ${2-:}; exit 1; fi"
-}
 
 # suite FILE CASE...: writes a file for the real bats, whose cases run only the first time.
 suite() {
@@ -211,67 +185,4 @@ END
         run -1 .ci/run
         [[ $output == *Summary*'FAILED: check.sh: race'*'FAILED: check-crash.sh: race'*'FAILED step: '*'make lint'* ]]
         [ "${lines[-1]}" = '2 passed, 2 failed' ]
-}
-
-@test "the release check resumes, repeats nothing, and records the pass that release-files requires" {
-        mkdir -p tests/runner make
-        cp "$BATS_TEST_DIRNAME"/{*.py,*.sh} tests/runner
-        cp "$BATS_TEST_DIRNAME"/../../make/release{.mk,-allowed.sh} make
-        # The target stops where it would begin to build.
-        real_make=$(command -v make)
-        release_files() { "$real_make" -s -f make/release.mk release-files MAKE='echo building; exit 9;' "$@"; }
-        mock bin/make 'echo "$* ${TESTS-}${STEPS-}" >>build/calls; flags=${!#}; test=build/$1.bats
-                [ ! -e "build/$1.edits" ] || touch edited
-                [ -e "$test" ] || echo "echo 1..1; echo ok 1; echo $1 >>build/runs" >"$test"
-                echo "[\"$test\", {}]" >>"${flags##*=}"'
-        echo build >.gitignore
-        commit() { git add . && git -c user.name=test -c user.email=test@localhost commit -qm test --allow-empty; }
-        release() { mkdir -p build && truncate -s 0 build/{calls,runs} && TESTS=a STEPS=a TEST_FLAGS=--repeat tests/runner/release.sh "$@"; }
-        git init -q
-        commit
-        passed=build/check-release/$(git rev-parse HEAD)/passed
-
-        run -2 release no-such-step
-        run -0 release fuzz
-        [ ! -e "$passed" ]
-        flaky build/check-crash.bats
-        flaky build/lint.bats
-        run -1 release
-        [[ $output == *'FAILED: lint: build/lint.bats: race'*'FAILED: suites: build/check-crash.bats: race'* ]]
-        [[ ${lines[-1]} == *' passed, 2 failed' ]]
-        [ ! -e "$passed" ]
-        run ! grep -E '^fuzz| a+$' build/calls
-        run ! release_files
-        [[ $output == *'has not passed make check-release'*UNCHECKED=yes* && $output != *building* ]]
-        run ! release_files UNCHECKED=no
-        [[ $output != *building* ]]
-        run ! release_files UNCHECKED=yes
-        [[ $output == Warning*building* ]]
-        # Every suite that CI runs is a step.
-        for suite in $(sed -n 's/^for suite in \(.*\); do/\1/p' "$BATS_TEST_DIRNAME/../../.ci/run") \
-                $(sed -n 's/^ *enqueue [a-z]* check-\([a-z]*\).*/\1/p' "$BATS_TEST_DIRNAME/../../.ci/run"); do
-                grep -q "^check-$suite " build/calls
-        done
-
-        run -0 release
-        # No file that had passed has run again.
-        [ ! -s build/runs ]
-        [[ ${lines[-1]} == "$(<"$passed")" && ${lines[-1]} == [1-9]?' passed, 0 failed' ]]
-        run ! release_files
-        [[ $output == *'has passed'*' passed, 0 failed'*building* ]]
-
-        touch edited
-        run ! release_files
-        [[ $output == *'uncommitted changes'* && $output != *building* ]]
-        rm "$passed"
-        run -0 release fuzz
-        grep -q ^fuzz build/runs
-        [ "$(find build/check-release -name passed)" = '' ]
-
-        rm edited
-        commit
-        touch build/check.edits
-        run -1 release seeds check fuzz
-        [[ $output == *'FAILED step: check, because the tree has changed'*'FAILED step: seeds, because'* ]]
-        [ "$(cut -d ' ' -f 1 build/calls | xargs)" = 'check-seeds check' ]
 }
