@@ -255,7 +255,7 @@ $(B)/gen/proto/%.pb-c.c $(B)/gen/proto/%.pb-c.h &: lib/proto/%.proto
 	@mkdir -p $(B)/gen
 	$(call say,PROTOC)$(PROTOC_C) --proto_path=lib --c_out=$(B)/gen $<
 
-$(B)/man/drmq-protocol.7: man/messages.awk lib/proto/drmq.proto man/drmq-protocol.7
+$(B)/man/drmq-protocol.7: man/messages.awk lib/proto/drmq.proto lib/proto/requests.def man/drmq-protocol.7
 	@mkdir -p $(@D)
 	$(call say,GEN)awk -f $^ > $@
 

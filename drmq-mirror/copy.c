@@ -375,7 +375,6 @@ static int chunk_send(struct chunk *c, unsigned n_before) {
                                &q,
                                (struct slice){ .data = (const uint8_t *) c->rows,
                                                .size = c->n * sizeof(c->rows[0]) },
-                               &drmq__proto__mirror_append_response__descriptor,
                                now_monotonic_usec() + (n_before + 1) * APPEND_USEC);
 }
 

@@ -147,12 +147,8 @@ static int send_reports(struct follower *f, bool is_last) {
                 }
                 if (q.n_report == 0 || (q.n_report < MIRROR_TOPICS_MAX && map_next(&t->by_name)))
                         continue;
-                r = native_call(m->target,
-                                ROSTER_SHARD_METADATA,
-                                FRAME_MIRROR_REPORT,
-                                &q,
-                                &drmq__proto__mirrors_response__descriptor,
-                                &response);
+                r = native_call(
+                        m->target, ROSTER_SHARD_METADATA, FRAME_MIRROR_REPORT, &q, &response);
                 if (r >= 0)
                         topics_take_states(m, response);
                 q.n_report = 0;

@@ -105,12 +105,8 @@ static int call_target(const struct lease_group *g,
                        Drmq__Proto__GroupAlterRequest *q,
                        Drmq__Proto__GroupAlterResponse **ret) {
         q->group = (char *) g->name;
-        return native_call(g->topic->mirror->target,
-                           ROSTER_SHARD_METADATA,
-                           FRAME_GROUP_ALTER,
-                           q,
-                           &drmq__proto__group_alter_response__descriptor,
-                           ret);
+        return native_call(
+                g->topic->mirror->target, ROSTER_SHARD_METADATA, FRAME_GROUP_ALTER, q, ret);
 }
 
 /* Writes the settings that differ. An administrator's request that removes a group's setting removes a worker's too, so it
@@ -179,7 +175,6 @@ static int update_configs(const struct lease_group *g,
                            ROSTER_SHARD_METADATA,
                            FRAME_GROUP_CONFIG,
                            &q,
-                           &drmq__proto__group_config_response__descriptor,
                            /* ret_response= */ NULL);
 }
 
@@ -287,13 +282,8 @@ static int sync_some(struct engine *m, struct lease_group **groups, size_t n) {
                 requests[i].group = name_in_source(m->source, groups[i]->name, names[i]);
                 pointers[i] = requests + i;
         }
-        r = native_calls(m->source,
-                         ROSTER_SHARD_METADATA,
-                         FRAME_GROUP_ALTER,
-                         pointers,
-                         n,
-                         &drmq__proto__group_alter_response__descriptor,
-                         responses);
+        r = native_calls(
+                m->source, ROSTER_SHARD_METADATA, FRAME_GROUP_ALTER, pointers, n, responses);
         for (size_t i = 0; i < n; i++) {
                 if (r >= 0)
                         r = take_settings(groups[i], responses[i]);

@@ -227,12 +227,7 @@ static int send_sync(struct source *s,
         q.partition = rows;
         q.n_partition = n;
         q.is_dry_run = ((struct engine *) s->userdata)->is_check;
-        r = native_call(s,
-                        all[0]->shard,
-                        FRAME_MIRROR_SYNC,
-                        &q,
-                        &drmq__proto__mirror_sync_response__descriptor,
-                        &response);
+        r = native_call(s, all[0]->shard, FRAME_MIRROR_SYNC, &q, &response);
         for (size_t i = 0; r >= 0 && i < MIN(n, response->n_difference); i++)
                 pair_set_difference(all[i]->base.userdata, response->difference[i]);
         for (size_t i = 0; r >= 0 && i < n; i++)

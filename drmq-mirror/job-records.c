@@ -31,12 +31,7 @@ static int copy_page(struct source *s, const struct native_partition *source, st
         q.partition_id = &id;
         q.n_partition_id = 1;
         q.records = &wanted;
-        r = native_call(s,
-                        source->shard,
-                        FRAME_MIRROR_READ,
-                        &q,
-                        &drmq__proto__mirror_read_response__descriptor,
-                        &page);
+        r = native_call(s, source->shard, FRAME_MIRROR_READ, &q, &page);
         found = r >= 0 && page->n_partition == 1 ? page->partition[0]->records : NULL;
         if (!found)
                 return r;

@@ -72,12 +72,7 @@ copy_page(struct source *s, uint64_t shard, Drmq__Proto__MirrorReadRequest *q, s
 
         q->after_key =
                 (ProtobufCBinaryData){ .data = (uint8_t *) &c->read, .len = sizeof(c->read) };
-        r = native_call(s,
-                        shard,
-                        FRAME_MIRROR_READ,
-                        q,
-                        &drmq__proto__mirror_read_response__descriptor,
-                        &page);
+        r = native_call(s, shard, FRAME_MIRROR_READ, q, &page);
         if (r < 0 || page->keys.len < sizeof(*rows))
                 return r;
         rows = (const void *) page->keys.data;

@@ -362,12 +362,7 @@ static void read_batch_limit(void) {
         const Drmq__Proto__ConfigRequest q = DRMQ__PROTO__CONFIG_REQUEST__INIT;
 
         mirror.batch_bytes_max = REQUEST_BYTES_MAX;
-        if (native_call(mirror.target,
-                        ROSTER_ANY,
-                        FRAME_CONFIG,
-                        &q,
-                        &drmq__proto__config_response__descriptor,
-                        &response) >= 0)
+        if (native_call(mirror.target, ROSTER_ANY, FRAME_CONFIG, &q, &response) >= 0)
                 for (size_t i = 0; i < response->n_key; i++)
                         if (streq(response->key[i]->name, "limits.batch_size"))
                                 (void) parse_size(response->key[i]->value, &mirror.batch_bytes_max);

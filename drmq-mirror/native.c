@@ -111,7 +111,6 @@ int native_calls(struct source *s,
                  enum frame_type type,
                  const void *const *requests,
                  size_t n,
-                 const ProtobufCMessageDescriptor *descriptor,
                  void **ret_responses) {
         const usec_t deadline_usec = usec_add(now_monotonic_usec(), s->timeout_usec);
         _cleanup_(mem_freep) struct outcome *all = new0(struct outcome, n);
@@ -129,7 +128,6 @@ int native_calls(struct source *s,
                                        shard,
                                        type,
                                        requests[i],
-                                       descriptor,
                                        deadline_usec);
         }
         for (size_t i = 0; i < n; i++)
@@ -148,10 +146,9 @@ int native_call(struct source *s,
                 uint64_t shard,
                 enum frame_type type,
                 const void *request,
-                const ProtobufCMessageDescriptor *descriptor,
                 void *ret_response) {
         void *response;
-        const int r = native_calls(s, shard, type, &request, 1, descriptor, &response);
+        const int r = native_calls(s, shard, type, &request, 1, &response);
 
         assert(r < 0 || response);
         if (ret_response)
@@ -363,7 +360,6 @@ static bool shard_fetch_one(struct native_shard *shard) {
                             FRAME_FETCH,
                             &q,
                             f->wants,
-                            &drmq__proto__fetch_response__descriptor,
                             USEC_INFINITY) < 0) {
                 shard_retry(shard);
                 return false;
@@ -528,12 +524,7 @@ static int read_tags(struct source *s) {
                                                      : t->name;
                 if (q.n_topic == 0 || (q.n_topic < QUEUES_PER_REQUEST && map_next(n)))
                         continue;
-                r = native_call(s,
-                                ROSTER_ANY,
-                                FRAME_METADATA,
-                                &q,
-                                &drmq__proto__metadata_response__descriptor,
-                                &m);
+                r = native_call(s, ROSTER_ANY, FRAME_METADATA, &q, &m);
                 for (size_t i = 0; r >= 0 && i < m->n_topic; i++) {
                         char buffer[DEAD_LETTER_NAME_SIZE];
 
@@ -557,8 +548,7 @@ static int refresh_topics(struct source *s) {
         int r;
 
         q.all = q.current = q.configs = true;
-        r = native_call(
-                s, ROSTER_ANY, FRAME_METADATA, &q, &drmq__proto__metadata_response__descriptor, &m);
+        r = native_call(s, ROSTER_ANY, FRAME_METADATA, &q, &m);
         if (r < 0)
                 return r;
         if (!m->is_current)
@@ -601,12 +591,7 @@ static int read_offsets(struct source *s, struct native_partition **all, size_t 
                                                  : DRMQ__PROTO__OFFSET_KIND__OFFSET_END;
                 query->uncommitted = q.n_query % 3 == 2;
         }
-        r = native_call(s,
-                        all[0]->shard,
-                        FRAME_OFFSETS,
-                        &q,
-                        &drmq__proto__offsets_response__descriptor,
-                        &m);
+        r = native_call(s, all[0]->shard, FRAME_OFFSETS, &q, &m);
         if (r < 0)
                 return r;
         if (m->n_answer != q.n_query)
@@ -661,12 +646,7 @@ static int read_groups(struct source *s, struct native_partition **all, size_t n
                 q.partition_id = ids + at;
                 q.with_progress = native_from(s)->with_progress;
                 q.n_partition_id = n - at;
-                r = native_call(s,
-                                all[0]->shard,
-                                FRAME_MIRROR_READ,
-                                &q,
-                                &drmq__proto__mirror_read_response__descriptor,
-                                &m);
+                r = native_call(s, all[0]->shard, FRAME_MIRROR_READ, &q, &m);
                 if (r >= 0 && m->n_partition == 0)
                         return source_set_error(s, -EPROTO, "invalid response from the node");
                 for (size_t i = 0; r >= 0 && i < m->n_partition; i++, at++)
@@ -692,8 +672,7 @@ list_released(struct source *s, uint64_t shard, bool positions, native_groups_t 
         do {
                 _cleanup_(message_freep) Drmq__Proto__GroupsResponse *m = NULL;
 
-                r = native_call(
-                        s, shard, FRAME_GROUPS, &q, &drmq__proto__groups_response__descriptor, &m);
+                r = native_call(s, shard, FRAME_GROUPS, &q, &m);
                 for (size_t i = 0; r >= 0 && i < (positions ? m->n_position : m->n_group); i++) {
                         one.n_group = 1;
                         one.partition_id = positions ? m->position[i]->partition_id

@@ -38,7 +38,6 @@ int native_call(struct source *s,
                 uint64_t shard,
                 enum frame_type type,
                 const void *request,
-                const ProtobufCMessageDescriptor *descriptor,
                 void *ret_response);
 /* Like native_call(), with up to NATIVE_CALLS_MAX requests at once. The caller frees all responses, also after a
  * failure. */
@@ -48,7 +47,6 @@ int native_calls(struct source *s,
                  enum frame_type type,
                  const void *const *requests,
                  size_t n,
-                 const ProtobufCMessageDescriptor *descriptor,
                  void **ret_responses);
 
 /* Calls @visit with the partitions of each shard that @selects accepts, at most MIRROR_ROWS_MAX at a time. It goes

@@ -22,12 +22,7 @@ int restore_placement(const struct mirrored *t, Drmq__Proto__NewTopic *topic) {
                 return 0;
         q.topic = &name;
         q.n_topic = 1;
-        r = native_call(t->mirror->source,
-                        ROSTER_SHARD_METADATA,
-                        FRAME_REPLICAS,
-                        &q,
-                        &drmq__proto__replicas_response__descriptor,
-                        &response);
+        r = native_call(t->mirror->source, ROSTER_SHARD_METADATA, FRAME_REPLICAS, &q, &response);
         if (r >= 0 && response->n_topic == 1) {
                 topic->replicas = response->topic[0]->asked_replicas;
                 topic->is_rack_aware = response->topic[0]->is_rack_aware;

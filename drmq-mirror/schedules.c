@@ -30,12 +30,7 @@ static int listing_read(struct source *s, uint64_t shard, struct listing *l) {
 
         for (q.shard = shard;; q.after = l->all[l->n - 1]->name) {
                 _cleanup_(message_freep) Drmq__Proto__SchedulesResponse *page = NULL;
-                const int r = native_call(s,
-                                          shard,
-                                          FRAME_SCHEDULES,
-                                          &q,
-                                          &drmq__proto__schedules_response__descriptor,
-                                          &page);
+                const int r = native_call(s, shard, FRAME_SCHEDULES, &q, &page);
 
                 for (size_t i = 0; r >= 0 && i < page->n_schedule; i++, l->n++)
                         if (!grow(l->all, l->n_allocated, l->n + 1) ||
@@ -136,12 +131,7 @@ static int change(struct pair *p,
         q.call = io_random_u64(io_loop_io(target->loop)) | 1;
         q.schedule = x;
         q.mirror_epoch = t->epoch;
-        r = native_call(target,
-                        ROSTER_SHARD_METADATA,
-                        FRAME_SCHEDULE_CHANGE,
-                        &q,
-                        &drmq__proto__schedule_change_response__descriptor,
-                        &response);
+        r = native_call(target, ROSTER_SHARD_METADATA, FRAME_SCHEDULE_CHANGE, &q, &response);
         if (r >= 0 && action == ACTION(REMOVE))
                 log_notice("Removed schedule %s of topic %s, which the source does not have",
                            x->name,

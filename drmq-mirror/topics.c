@@ -165,12 +165,8 @@ static int list_mirrors(struct engine *m) {
         q.after = after;
         do {
                 _cleanup_(message_freep) Drmq__Proto__MirrorsResponse *response = NULL;
-                const int r = native_call(m->target,
-                                          ROSTER_SHARD_METADATA,
-                                          FRAME_MIRRORS,
-                                          &q,
-                                          &drmq__proto__mirrors_response__descriptor,
-                                          &response);
+                const int r =
+                        native_call(m->target, ROSTER_SHARD_METADATA, FRAME_MIRRORS, &q, &response);
 
                 if (r == -EOPNOTSUPP)
                         return source_set_error(
@@ -312,12 +308,7 @@ static int send_creations(struct engine *m, struct creation *all, size_t n) {
 
         for (q.topic = pointers; q.n_topic < n; q.n_topic++)
                 pointers[q.n_topic] = &all[q.n_topic].topic;
-        r = native_call(m->target,
-                        ROSTER_SHARD_METADATA,
-                        FRAME_TOPIC_CREATE,
-                        &q,
-                        &drmq__proto__topic_create_response__descriptor,
-                        &response);
+        r = native_call(m->target, ROSTER_SHARD_METADATA, FRAME_TOPIC_CREATE, &q, &response);
         if (r == -EPERM || r == -EINVAL) {
                 /* The request fails as a whole, so each topic has to try alone. */
                 for (size_t i = 0; n > 1 && i < n; i++) {
@@ -402,12 +393,7 @@ static int alter(struct mirrored *t) {
                 return 0;
         }
 
-        r = native_call(target,
-                        ROSTER_SHARD_METADATA,
-                        FRAME_TOPIC_ALTER,
-                        &q,
-                        &drmq__proto__topic_alter_response__descriptor,
-                        NULL);
+        r = native_call(target, ROSTER_SHARD_METADATA, FRAME_TOPIC_ALTER, &q, NULL);
         if (r == -EREMCHG) {
                 target->error[0] = '\0';
                 return 1;
@@ -439,12 +425,7 @@ static int fence(struct mirrored *t) {
                 struct native_partition *p = native_of(t->target->partitions[i]);
 
                 q.partition_id = &p->id;
-                r = native_call(t->mirror->target,
-                                p->shard,
-                                FRAME_MIRROR_FENCE,
-                                &q,
-                                &drmq__proto__mirror_fence_response__descriptor,
-                                NULL);
+                r = native_call(t->mirror->target, p->shard, FRAME_MIRROR_FENCE, &q, NULL);
         }
         return r;
 }
@@ -462,12 +443,7 @@ static int is_reverse_mirror(struct mirrored *t) {
                 return 0;
         q.topic = &name;
         q.n_topic = 1;
-        r = native_call(m->source,
-                        ROSTER_SHARD_METADATA,
-                        FRAME_MIRRORS,
-                        &q,
-                        &drmq__proto__mirrors_response__descriptor,
-                        &response);
+        r = native_call(m->source, ROSTER_SHARD_METADATA, FRAME_MIRRORS, &q, &response);
         if (r < 0 || response->n_mirror == 0)
                 return r;
         record = response->mirror[0];
@@ -604,12 +580,7 @@ static int publish(struct mirrored *t, Drmq__Proto__MirrorAction action) {
                 describe_source(t, &source);
                 change.source = &source;
         }
-        r = native_call(m->target,
-                        ROSTER_SHARD_METADATA,
-                        FRAME_MIRROR_CHANGE,
-                        &q,
-                        &drmq__proto__mirrors_response__descriptor,
-                        &response);
+        r = native_call(m->target, ROSTER_SHARD_METADATA, FRAME_MIRROR_CHANGE, &q, &response);
         if (r == -EPERM && action != ACTION(STOP))
                 topic_stop(t, "%s", m->target->error);
         if (r < 0 && r != -EPERM)

@@ -11,6 +11,15 @@
 #include "cli/interrupt.h"
 #include "drmqctl/view.h"
 
+/* The verbs (cli/verbs.h): @userdata is the struct view. Return: a status of cli/exit-code.h, or a
+ * negative errno, logged. */
+extern const struct verb apply_verbs[], balance_verbs[], batches_verbs[], clean_verbs[],
+        cold_verbs[], config_verbs[], dedup_verbs[], dev_verbs[], dlq_verbs[], groups_alter_verbs[],
+        groups_verbs[], jobs_verbs[], log_verbs[], metrics_verbs[], mirrors_verbs[], nodes_verbs[],
+        offsets_verbs[], quotas_verbs[], recover_verbs[], runs_verbs[], schedules_verbs[],
+        scrub_verbs[], setup_verbs[], shards_verbs[], shell_verbs[], status_verbs[], top_verbs[],
+        topics_verbs[], transactions_verbs[], users_verbs[], watch_verbs[];
+
 enum {
         ARG_JSON = OPTION_LONG(0),
         ARG_TABLE,

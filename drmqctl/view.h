@@ -39,17 +39,6 @@ int view_confirm(const char *format, ...) _printf_(1, 2);
 /* The same question, to be asked once it is known that somebody is there. */
 bool view_ask(const char *format, ...) _printf_(1, 2);
 
-/* The verbs (cli/verbs.h): @userdata is the struct view. Return: a status of cli/exit-code.h, or a
- * negative errno, logged. */
-extern const struct verb dev_verbs[];
-extern const struct verb balance_verbs[], clean_verbs[], cold_verbs[], config_verbs[],
-        dedup_verbs[], dlq_verbs[], groups_alter_verbs[], groups_verbs[], jobs_verbs[], log_verbs[],
-        metrics_verbs[], mirrors_verbs[], nodes_verbs[], offsets_verbs[], quotas_verbs[],
-        recover_verbs[], schedules_verbs[], scrub_verbs[], shards_verbs[], shell_verbs[],
-        status_verbs[], top_verbs[], topics_verbs[], transactions_verbs[], users_verbs[],
-        watch_verbs[], setup_verbs[];
-extern const struct verb apply_verbs[], batches_verbs[], runs_verbs[];
-
 /* Warns of each missing or unreadable pack and each lost manifest in a data directory. Returns their number. */
 unsigned log_warn_of_packs(const char *path);
 /* Warns if a repair cannot be sure of the users, permissions and settings. */

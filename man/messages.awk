@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 #
-# Usage: awk -f messages.awk drmq.proto drmq-protocol.7
-# Prints the page with the messages, enums and comments of drmq.proto in its section MESSAGES.
+# Usage: awk -f messages.awk drmq.proto requests.def drmq-protocol.7
+# Prints the page with the messages, enums and comments of drmq.proto in its section MESSAGES, and with the
+# requests of requests.def in its table of types.
 
 function emit(line) {
         messages = messages line "\n"
@@ -18,6 +19,32 @@ function emit_field(declaration,    word, n) {
         if (n_fields++ == 0)
                 emit(".Bl -tag -width 4n -compact")
         emit(".It \"" word[n] " " word[n - 1] (n > 2 ? " (" word[1] (n > 3 ? " " word[2] : "") ")" : "") "\"")
+}
+
+function camel_case(name,    word, n, i, result) {
+        n = split(name, word, "_")
+        for (i = 1; i <= n; i++)
+                result = result toupper(substr(word[i], 1, 1)) substr(word[i], 2)
+        return result
+}
+
+FILENAME ~ /\.def$/ {
+        split($0, column, /[(, ]+/)
+        if (/^[A-Z_]+\(/)
+                last_type = column[2] + 0
+        if (/^[A-Z]+_REQUEST\(/)
+                types[last_type] = ".It " last_type " Ta " camel_case(column[5]) "Request Ta " camel_case(column[6]) "Response"
+        next
+}
+
+/^\.\\" requests\.def/, /^\.El/ {
+        if (/^\.It/)
+                types[$2] = $0
+        if (!/^\.El/)
+                next
+        for (type = 0; type <= last_type; type++)
+                if (type in types)
+                        print types[type]
 }
 
 NR != FNR {

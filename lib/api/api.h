@@ -159,7 +159,6 @@ static inline uint64_t client_new_call(const drmq_client *c) {
 int client_call(drmq_client *c,
                 enum frame_type type,
                 const void *message,
-                const ProtobufCMessageDescriptor *answer_descriptor,
                 int (*on_answer)(int r, const ProtobufCMessage *answer, void *userdata),
                 void *userdata);
 /* The same, to @target, as for roster_session(). */
@@ -167,7 +166,6 @@ int client_call_to(drmq_client *c,
                    uint64_t target,
                    enum frame_type type,
                    const void *message,
-                   const ProtobufCMessageDescriptor *answer_descriptor,
                    int (*on_answer)(int r, const ProtobufCMessage *answer, void *userdata),
                    void *userdata);
 /* The same, with @table; borrows until return. */
@@ -176,6 +174,5 @@ int client_call_with(drmq_client *c,
                      enum frame_type type,
                      const void *message,
                      struct slice table,
-                     const ProtobufCMessageDescriptor *answer_descriptor,
                      int (*on_answer)(int r, const ProtobufCMessage *answer, void *userdata),
                      void *userdata);

@@ -26,14 +26,8 @@ static int change(drmq_client *c,
         q->change = what;
         q->user = (char *) user;
         q->call = client_new_call(c);
-        return explain(c,
-                       client_call_to(c,
-                                      ROSTER_SHARD_METADATA,
-                                      FRAME_ACCESS_CHANGE,
-                                      q,
-                                      &drmq__proto__access_change_response__descriptor,
-                                      NULL,
-                                      NULL));
+        return explain(
+                c, client_call_to(c, ROSTER_SHARD_METADATA, FRAME_ACCESS_CHANGE, q, NULL, NULL));
 }
 
 static int change_user(drmq_client *c,
@@ -406,13 +400,7 @@ list(drmq_client *c, Drmq__Proto__AccessList what, const char *user, struct list
         q.knows_transactions = true;
         q.knows_acls = true;
         q.user = (char *) (user ?: "");
-        return explain(c,
-                       client_call(c,
-                                   FRAME_ACCESS_LIST,
-                                   &q,
-                                   &drmq__proto__access_list_response__descriptor,
-                                   on_list,
-                                   ret));
+        return explain(c, client_call(c, FRAME_ACCESS_LIST, &q, on_list, ret));
 }
 
 _public_ int drmq_caller(drmq_client *c, const struct drmq_caller_info **ret) {

@@ -132,13 +132,8 @@ static int check_repeated(struct results *rs, uint32_t n_partitions) {
                 names[i] = (char *) rs->names[rs->repeated[i]];
         m.topic = names;
         m.n_topic = rs->n_repeated;
-        return client_call_to(rs->client,
-                              ROSTER_SHARD_METADATA,
-                              FRAME_METADATA,
-                              &m,
-                              &drmq__proto__metadata_response__descriptor,
-                              on_looked_up,
-                              &l);
+        return client_call_to(
+                rs->client, ROSTER_SHARD_METADATA, FRAME_METADATA, &m, on_looked_up, &l);
 }
 
 static int create_some(struct results *rs, uint32_t n_partitions, struct placement where) {
@@ -170,12 +165,7 @@ static int create_some(struct results *rs, uint32_t n_partitions, struct placeme
         m.call = client_new_call(rs->client);
         rs->repetition = DRMQ_ERROR_TOPIC_EXISTS;
         rs->repeated = repeated;
-        r = client_call(rs->client,
-                        FRAME_TOPIC_CREATE,
-                        &m,
-                        &drmq__proto__topic_create_response__descriptor,
-                        on_created,
-                        rs);
+        r = client_call(rs->client, FRAME_TOPIC_CREATE, &m, on_created, rs);
         return r < 0 || rs->n_repeated == 0 ? r : check_repeated(rs, n_partitions);
 }
 
@@ -333,12 +323,7 @@ int client_topic_delete(drmq_client *c, const char *name, uint64_t version) {
         m.version = &version;
         m.n_name = m.n_version = 1;
         m.call = client_new_call(c);
-        return client_call(c,
-                           FRAME_TOPIC_DELETE,
-                           &m,
-                           &drmq__proto__topic_delete_response__descriptor,
-                           on_deleted,
-                           &rs);
+        return client_call(c, FRAME_TOPIC_DELETE, &m, on_deleted, &rs);
 }
 
 _public_ int drmq_topic_delete(drmq_client *c, const char *name) {
@@ -446,19 +431,12 @@ static int ask_topics(drmq_client *c,
 
         m->current = true;
         *ret = ts;
-        r = client_call(
-                c, FRAME_METADATA, m, &drmq__proto__metadata_response__descriptor, on_topics, ret);
+        r = client_call(c, FRAME_METADATA, m, on_topics, ret);
         if (r < 0 || ret->is_current)
                 return r;
 
         c->timeout_usec = MIN(timeout_usec, CURRENT_USEC);
-        r = client_call_to(c,
-                           ROSTER_SHARD_METADATA,
-                           FRAME_METADATA,
-                           m,
-                           &drmq__proto__metadata_response__descriptor,
-                           on_topics,
-                           &ts);
+        r = client_call_to(c, ROSTER_SHARD_METADATA, FRAME_METADATA, m, on_topics, &ts);
         c->timeout_usec = timeout_usec;
         if (r >= 0)
                 *ret = ts;
@@ -644,13 +622,7 @@ drmq_topic_describe(drmq_client *c, const char *name, const struct drmq_topic_in
                 for (size_t i = 0; i < run.n; i++)
                         ids[i] = topic->partitions[run.numbers[i]].id;
                 m.n_partition_id = run.n;
-                r = client_call_to(c,
-                                   run.shard,
-                                   FRAME_PARTITION,
-                                   &m,
-                                   &drmq__proto__partition_response__descriptor,
-                                   on_described,
-                                   &run);
+                r = client_call_to(c, run.shard, FRAME_PARTITION, &m, on_described, &run);
                 if (r < 0)
                         return r;
         }
@@ -731,13 +703,7 @@ int client_topic_offsets(drmq_client *c,
                         pointers[i] = &queries[i];
                 }
                 m.n_query = run.n;
-                r = client_call_to(c,
-                                   run.shard,
-                                   FRAME_OFFSETS,
-                                   &m,
-                                   &drmq__proto__offsets_response__descriptor,
-                                   on_offsets,
-                                   &run);
+                r = client_call_to(c, run.shard, FRAME_OFFSETS, &m, on_offsets, &run);
                 if (r < 0)
                         return r;
         }
@@ -892,8 +858,7 @@ _public_ int drmq_status(drmq_client *c, const struct drmq_node_info **ret) {
         assert_return(ret, -EINVAL);
 
         client_forget(c);
-        r = client_call(
-                c, FRAME_STATUS, &m, &drmq__proto__status_response__descriptor, on_status, &st);
+        r = client_call(c, FRAME_STATUS, &m, on_status, &st);
         if (r < 0)
                 return r;
 
@@ -928,8 +893,7 @@ _public_ int drmq_metrics(drmq_client *c, const char **ret_text) {
         assert_return(ret_text, -EINVAL);
 
         client_forget(c);
-        r = client_call(
-                c, FRAME_METRICS, &m, &drmq__proto__metrics_response__descriptor, on_metrics, &ms);
+        r = client_call(c, FRAME_METRICS, &m, on_metrics, &ms);
         if (r < 0)
                 return r;
 
@@ -988,8 +952,7 @@ list_config(drmq_client *c, bool of_cluster, const struct drmq_config_key **ret,
 
         client_forget(c);
         m.of_cluster = of_cluster;
-        r = client_call(
-                c, FRAME_CONFIG, &m, &drmq__proto__config_response__descriptor, on_config, &l);
+        r = client_call(c, FRAME_CONFIG, &m, on_config, &l);
         if (r < 0)
                 return r;
 
@@ -1020,7 +983,6 @@ _public_ int drmq_config_set(drmq_client *c, const char *key, const char *value)
         return client_call(c,
                            FRAME_CONFIG_CHANGE,
                            &m,
-                           &drmq__proto__config_change_response__descriptor,
                            /* on_answer= */ NULL,
                            /* userdata= */ NULL);
 }

@@ -166,13 +166,7 @@ _public_ int drmq_balance(drmq_client *c, const struct drmq_balance_info **ret) 
         assert_return(ret, -EINVAL);
 
         client_forget(c);
-        r = client_call_to(c,
-                           ROSTER_SHARD_METADATA,
-                           FRAME_BALANCE,
-                           &m,
-                           &drmq__proto__balance_response__descriptor,
-                           on_answer,
-                           &x);
+        r = client_call_to(c, ROSTER_SHARD_METADATA, FRAME_BALANCE, &m, on_answer, &x);
         if (r < 0)
                 return explain(c, r);
 
@@ -194,7 +188,6 @@ static int change(drmq_client *c, Drmq__Proto__BalanceChange what, uint64_t shar
                                       ROSTER_SHARD_METADATA,
                                       FRAME_BALANCE_CHANGE,
                                       &m,
-                                      &drmq__proto__balance_change_response__descriptor,
                                       /* on_answer= */ NULL,
                                       /* userdata= */ NULL));
 }
@@ -276,13 +269,7 @@ _public_ int drmq_topics_replicas(drmq_client *c,
         client_forget(c);
         m.topic = (char **) names;
         m.n_topic = n;
-        r = client_call_to(c,
-                           ROSTER_SHARD_METADATA,
-                           FRAME_REPLICAS,
-                           &m,
-                           &drmq__proto__replicas_response__descriptor,
-                           on_replicas,
-                           &x);
+        r = client_call_to(c, ROSTER_SHARD_METADATA, FRAME_REPLICAS, &m, on_replicas, &x);
         if (r < 0)
                 return explain_replicas(c, r);
 
@@ -313,7 +300,6 @@ _public_ int drmq_topics_set_replicas(
                                                ROSTER_SHARD_METADATA,
                                                FRAME_REPLICAS_CHANGE,
                                                &m,
-                                               &drmq__proto__replicas_change_response__descriptor,
                                                /* on_answer= */ NULL,
                                                /* userdata= */ NULL));
 }

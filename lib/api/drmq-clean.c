@@ -56,8 +56,7 @@ drmq_clean(drmq_client *c, bool start, const struct drmq_cleaner_info **ret, siz
 
         client_forget(c);
         m.start = start;
-        r = client_call(
-                c, FRAME_CLEAN, &m, &drmq__proto__clean_response__descriptor, on_answer, &x);
+        r = client_call(c, FRAME_CLEAN, &m, on_answer, &x);
         if (r < 0)
                 return r;
 

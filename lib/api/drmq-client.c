@@ -652,11 +652,9 @@ static uint64_t target_of(enum frame_type type) {
 int client_call(drmq_client *c,
                 enum frame_type type,
                 const void *message,
-                const ProtobufCMessageDescriptor *answer_descriptor,
                 int (*on_answer)(int r, const ProtobufCMessage *answer, void *userdata),
                 void *userdata) {
-        return client_call_to(
-                c, target_of(type), type, message, answer_descriptor, on_answer, userdata);
+        return client_call_to(c, target_of(type), type, message, on_answer, userdata);
 }
 
 int client_call_with(drmq_client *c,
@@ -664,7 +662,6 @@ int client_call_with(drmq_client *c,
                      enum frame_type type,
                      const void *message,
                      struct slice table,
-                     const ProtobufCMessageDescriptor *answer_descriptor,
                      int (*on_answer)(int r, const ProtobufCMessage *answer, void *userdata),
                      void *userdata) {
         struct client_call cc = { .client = c, .on_answer = on_answer, .userdata = userdata };
@@ -684,14 +681,7 @@ int client_call_with(drmq_client *c,
                 table = (struct slice){ .data = tried.data, .size = tried.size };
         }
         call_init(&cc.call, on_call_done, &cc);
-        r = call_start_with(&cc.call,
-                            c->roster,
-                            target,
-                            type,
-                            message,
-                            table,
-                            answer_descriptor,
-                            client_deadline(c));
+        r = call_start_with(&cc.call, c->roster, target, type, message, table, client_deadline(c));
         if (r < 0) {
                 client_say(c,
                            r == -ENOMEM ? "out of memory" : "the request is larger than the limit");
@@ -715,13 +705,7 @@ static int call_trial(drmq_client *c, uint64_t id, bool ends) {
         q.id = id;
         q.ends = ends;
         c->trial_id = 0;
-        r = client_call_to(c,
-                           ROSTER_SHARD_METADATA,
-                           FRAME_TRIAL,
-                           &q,
-                           &drmq__proto__trial_response__descriptor,
-                           NULL,
-                           NULL);
+        r = client_call_to(c, ROSTER_SHARD_METADATA, FRAME_TRIAL, &q, NULL, NULL);
         c->trial_id = r < 0 || ends ? 0 : id;
         return r < 0 && c->error_code == DRMQ_ERROR_UNKNOWN_TYPE ? -EOPNOTSUPP : r;
 }
@@ -738,15 +722,8 @@ int client_call_to(drmq_client *c,
                    uint64_t target,
                    enum frame_type type,
                    const void *message,
-                   const ProtobufCMessageDescriptor *answer_descriptor,
                    int (*on_answer)(int r, const ProtobufCMessage *answer, void *userdata),
                    void *userdata) {
-        return client_call_with(c,
-                                target,
-                                type,
-                                message,
-                                (struct slice){ .data = NULL },
-                                answer_descriptor,
-                                on_answer,
-                                userdata);
+        return client_call_with(
+                c, target, type, message, (struct slice){ .data = NULL }, on_answer, userdata);
 }

@@ -105,8 +105,7 @@ _public_ int drmq_nodes(drmq_client *c, const struct drmq_cluster_info **ret) {
         assert_return(ret, -EINVAL);
 
         client_forget(c);
-        r = client_call(
-                c, FRAME_NODES, &m, &drmq__proto__nodes_response__descriptor, on_nodes, &ns);
+        r = client_call(c, FRAME_NODES, &m, on_nodes, &ns);
         if (r < 0)
                 return r;
 
@@ -266,8 +265,7 @@ _public_ int drmq_shortfalls(drmq_client *c,
 
         client_forget(c);
         m.without_node_id = without_node_id;
-        r = client_call(
-                c, FRAME_SHARDS, &m, &drmq__proto__shards_response__descriptor, on_shortfalls, &s);
+        r = client_call(c, FRAME_SHARDS, &m, on_shortfalls, &s);
         if (r < 0)
                 return r;
 
@@ -289,8 +287,7 @@ _public_ int drmq_shards(drmq_client *c,
         assert_return(ret_n, -EINVAL);
 
         client_forget(c);
-        r = client_call(
-                c, FRAME_SHARDS, &m, &drmq__proto__shards_response__descriptor, on_shards, &s);
+        r = client_call(c, FRAME_SHARDS, &m, on_shards, &s);
         if (r < 0)
                 return r;
 
@@ -315,7 +312,6 @@ change_node(drmq_client *c, Drmq__Proto__NodeChange change, uint64_t node_id, co
         return client_call(c,
                            FRAME_NODE_CHANGE,
                            &m,
-                           &drmq__proto__node_change_response__descriptor,
                            /* on_answer= */ NULL,
                            /* userdata= */ NULL);
 }
@@ -368,12 +364,7 @@ _public_ int drmq_shard_add(drmq_client *c, uint32_t n_replicas, uint64_t *ret_s
         client_forget(c);
         m.replicas = n_replicas;
         m.token = io_random_u64(c->io) | 1; /* asking again makes no second one */
-        r = client_call(c,
-                        FRAME_SHARD_ADD,
-                        &m,
-                        &drmq__proto__shard_add_response__descriptor,
-                        on_shard_added,
-                        &shard);
+        r = client_call(c, FRAME_SHARD_ADD, &m, on_shard_added, &shard);
         if (r < 0)
                 return r;
 
@@ -395,7 +386,6 @@ _public_ int drmq_shard_set_replicas(drmq_client *c, uint64_t shard, uint32_t n_
         return client_call(c,
                            FRAME_SHARD_CHANGE,
                            &m,
-                           &drmq__proto__shard_change_response__descriptor,
                            /* on_answer= */ NULL,
                            /* userdata= */ NULL);
 }
@@ -409,8 +399,7 @@ static int on_split(int r, const ProtobufCMessage *answer, void *userdata) {
 static int call_split(drmq_client *c, Drmq__Proto__SplitRequest *m, uint64_t *ret_shard) {
         client_forget(c);
         m->call = client_new_call(c);
-        return client_call(
-                c, FRAME_SPLIT, m, &drmq__proto__split_response__descriptor, on_split, ret_shard);
+        return client_call(c, FRAME_SPLIT, m, on_split, ret_shard);
 }
 
 _public_ int drmq_shard_split(drmq_client *c,
@@ -459,13 +448,7 @@ drmq_leader_transfer(drmq_client *c, uint64_t shard, uint64_t to, uint64_t *ret_
         client_forget(c);
         m.shard = shard;
         m.to_node_id = to;
-        r = client_call_to(c,
-                           shard,
-                           FRAME_TRANSFER_LEADER,
-                           &m,
-                           &drmq__proto__transfer_leader_response__descriptor,
-                           on_transferred,
-                           &leader);
+        r = client_call_to(c, shard, FRAME_TRANSFER_LEADER, &m, on_transferred, &leader);
         if (r < 0)
                 return r;
 
@@ -538,12 +521,7 @@ _public_ int drmq_cluster_watch(drmq_client *c,
                 m.life = w->life;
                 m.after = w->number;
                 m.wait_ms = (uint32_t) (MIN(wait, longest) / USEC_PER_MSEC);
-                r = client_call(c,
-                                FRAME_WATCH,
-                                &m,
-                                &drmq__proto__watch_response__descriptor,
-                                on_events,
-                                &es);
+                r = client_call(c, FRAME_WATCH, &m, on_events, &es);
                 if (r < 0)
                         return r;
                 *w = es.at;

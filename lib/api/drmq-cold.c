@@ -95,7 +95,7 @@ static int ask(drmq_client *c,
 
         m.action = action;
         m.topics = with_topics;
-        r = client_call(c, FRAME_COLD, &m, &drmq__proto__cold_response__descriptor, on_answer, &x);
+        r = client_call(c, FRAME_COLD, &m, on_answer, &x);
         if (r >= 0 && ret)
                 *ret = x.info;
         return r;
@@ -214,7 +214,6 @@ _public_ int drmq_cold_take_over(drmq_client *c, const char *owner_id, bool forc
         return client_call(c,
                            FRAME_COLD,
                            &m,
-                           &drmq__proto__cold_response__descriptor,
                            /* on_answer= */ NULL,
                            NULL);
 }
@@ -252,7 +251,6 @@ _public_ int drmq_cold_accept_loss(drmq_client *c, const char *key) {
                               shard,
                               FRAME_COLD,
                               &m,
-                              &drmq__proto__cold_response__descriptor,
                               /* on_answer= */ NULL,
                               NULL);
 }

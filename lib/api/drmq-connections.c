@@ -144,12 +144,7 @@ int client_list_traffic(drmq_client *c,
         int r;
 
         q.only_users = !ret;
-        r = client_call(c,
-                        FRAME_CONNECTIONS,
-                        &q,
-                        &drmq__proto__connections_response__descriptor,
-                        on_list,
-                        &(struct listing){ c, users, ret });
+        r = client_call(c, FRAME_CONNECTIONS, &q, on_list, &(struct listing){ c, users, ret });
         if (r == -EOPNOTSUPP)
                 client_say(c, "the node cannot list its connections; upgrade it");
         return r;

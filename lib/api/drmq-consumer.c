@@ -419,13 +419,7 @@ static int seek_each(drmq_consumer *k,
         }
         m.query = pointers;
         m.n_query = ELEMENTSOF(queries);
-        r = client_call_to(k->client,
-                           shard,
-                           FRAME_OFFSETS,
-                           &m,
-                           &drmq__proto__offsets_response__descriptor,
-                           on_target,
-                           t);
+        r = client_call_to(k->client, shard, FRAME_OFFSETS, &m, on_target, t);
         if (r < 0)
                 return r;
 
@@ -716,13 +710,7 @@ static int committed_each(drmq_consumer *k,
         m.group = k->group;
         m.partition_id = &id;
         m.n_partition_id = 1;
-        return client_call_to(k->client,
-                              shard,
-                              FRAME_POSITION_FETCH,
-                              &m,
-                              &drmq__proto__position_fetch_response__descriptor,
-                              on_committed,
-                              c);
+        return client_call_to(k->client, shard, FRAME_POSITION_FETCH, &m, on_committed, c);
 }
 
 _public_ int drmq_consumer_committed(drmq_consumer *k,

@@ -64,16 +64,9 @@ drmq_dedup_windows(drmq_client *c, const struct drmq_dedup_window **ret, size_t 
         assert_return(c && ret && ret_n, -EINVAL);
 
         client_forget(c);
-        r = client_call(
-                c, FRAME_SHARDS, &shards, &drmq__proto__shards_response__descriptor, on_shards, &w);
+        r = client_call(c, FRAME_SHARDS, &shards, on_shards, &w);
         for (; r >= 0 && w.next < w.n; w.next++)
-                r = client_call_to(c,
-                                   w.all[w.next].shard,
-                                   FRAME_STATUS,
-                                   &status,
-                                   &drmq__proto__status_response__descriptor,
-                                   on_status,
-                                   &w);
+                r = client_call_to(c, w.all[w.next].shard, FRAME_STATUS, &status, on_status, &w);
         if (r < 0)
                 return r;
         *ret = w.all;

@@ -165,13 +165,7 @@ _public_ int drmq_client_copy_login(drmq_client *c, drmq_client *from) {
                 const usec_t timeout_usec = from->timeout_usec;
 
                 from->timeout_usec = MIN(timeout_usec, USEC_PER_SEC);
-                (void) client_call_to(from,
-                                      ROSTER_HERE,
-                                      FRAME_METADATA,
-                                      &m,
-                                      &drmq__proto__metadata_response__descriptor,
-                                      on_metadata,
-                                      from);
+                (void) client_call_to(from, ROSTER_HERE, FRAME_METADATA, &m, on_metadata, from);
                 from->timeout_usec = timeout_usec;
         }
         if (client_trust(c, client_learned_ca(from)) < 0)

@@ -22,13 +22,7 @@ static int call(drmq_client *c,
                 const void *message,
                 int (*on_answer)(int r, const ProtobufCMessage *answer, void *userdata),
                 void *userdata) {
-        const int r = client_call_to(c,
-                                     ROSTER_SHARD_METADATA,
-                                     type,
-                                     message,
-                                     &drmq__proto__mirrors_response__descriptor,
-                                     on_answer,
-                                     userdata);
+        const int r = client_call_to(c, ROSTER_SHARD_METADATA, type, message, on_answer, userdata);
 
         if (r == -EOPNOTSUPP)
                 client_say(c, "mirrors" ROSTER_LEVEL_JOBS_ERROR);
@@ -393,13 +387,8 @@ static int fence(const struct promotion *p) {
         metadata.topic = (char **) p->topics;
         metadata.n_topic = p->n;
         metadata.current = true;
-        r = client_call_to(p->client,
-                           ROSTER_SHARD_METADATA,
-                           FRAME_METADATA,
-                           &metadata,
-                           &drmq__proto__metadata_response__descriptor,
-                           on_metadata,
-                           &ps);
+        r = client_call_to(
+                p->client, ROSTER_SHARD_METADATA, FRAME_METADATA, &metadata, on_metadata, &ps);
         if (r < 0 || ps.n == 0)
                 return r;
 
@@ -416,7 +405,6 @@ static int fence(const struct promotion *p) {
                                    shard,
                                    FRAME_MIRROR_FENCE,
                                    &q,
-                                   &drmq__proto__mirror_fence_response__descriptor,
                                    /* on_answer= */ NULL,
                                    NULL);
         }

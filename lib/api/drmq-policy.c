@@ -35,13 +35,7 @@ int client_check_level(drmq_client *c, uint32_t needed, const char *features) {
 
         /* A node that has just started reports level 0 until it has applied its first entries. */
         for (;;) {
-                r = client_call_to(c,
-                                   ROSTER_SHARD_METADATA,
-                                   FRAME_NODES,
-                                   &m,
-                                   &drmq__proto__nodes_response__descriptor,
-                                   on_nodes,
-                                   &level);
+                r = client_call_to(c, ROSTER_SHARD_METADATA, FRAME_NODES, &m, on_nodes, &level);
                 /* The caller's own request will be denied too, with an error that names it. A limited
                  * token may be the exception, but it exists only from feature level 8 on. */
                 if (r == -EPERM)
@@ -119,7 +113,6 @@ int client_topic_alter(drmq_client *c,
         return client_call(c,
                            FRAME_TOPIC_ALTER,
                            &m,
-                           &drmq__proto__topic_alter_response__descriptor,
                            /* on_answer= */ NULL,
                            NULL);
 }
@@ -217,13 +210,8 @@ static int ask_chunk(struct chunk *chunk, bool with_readers) {
         m.partition_id = ids;
         m.n_partition_id = chunk->n;
         m.readers = with_readers;
-        return client_call_to(chunk->client,
-                              chunk->places->info->shard,
-                              FRAME_PARTITION,
-                              &m,
-                              &drmq__proto__partition_response__descriptor,
-                              on_chunk,
-                              chunk);
+        return client_call_to(
+                chunk->client, chunk->places->info->shard, FRAME_PARTITION, &m, on_chunk, chunk);
 }
 
 /* @places are sorted by shard. With @is_list, a shard that does not respond is left out. */
@@ -438,13 +426,8 @@ static int purge_shard(drmq_client *c,
                         m.offset[m.n_offset++] = offsets[i].offset;
                         is_done[i] = true;
                 }
-        return client_call_to(c,
-                              t->partitions[first].shard,
-                              FRAME_PURGE,
-                              &m,
-                              &drmq__proto__purge_response__descriptor,
-                              on_purged,
-                              n_messages);
+        return client_call_to(
+                c, t->partitions[first].shard, FRAME_PURGE, &m, on_purged, n_messages);
 }
 
 static int check_purge(drmq_client *c,
@@ -545,7 +528,6 @@ int client_queue_check_reset(drmq_client *c, const struct queue_info *q) {
                            q->topic->partitions[0].shard,
                            FRAME_GROUP_CHANGE,
                            &m,
-                           &drmq__proto__group_change_response__descriptor,
                            /* on_answer= */ NULL,
                            NULL);
         return r == -ENOENT ? 0 : r;

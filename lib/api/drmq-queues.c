@@ -109,13 +109,7 @@ int client_queue_count(drmq_client *c, const struct queue_info *q, struct queue_
                              i++)
                                 if (t->partitions[i].shard == shard)
                                         ids[m.n_partition_id++] = t->partitions[i].id;
-                        r = client_call_to(c,
-                                           shard,
-                                           FRAME_PARTITION,
-                                           &m,
-                                           &drmq__proto__partition_response__descriptor,
-                                           on_counts,
-                                           &k);
+                        r = client_call_to(c, shard, FRAME_PARTITION, &m, on_counts, &k);
                 }
         return r;
 }
@@ -136,7 +130,6 @@ static void await_shards(drmq_client *c, const char *name) {
                                    m.shard,
                                    FRAME_GROUP_ALTER,
                                    &m,
-                                   &drmq__proto__group_alter_response__descriptor,
                                    /* on_answer= */ NULL,
                                    NULL);
         c->timeout_usec = timeout_usec;
@@ -204,12 +197,7 @@ int client_queue_create(drmq_client *c,
         m.topic = topics;
         m.n_topic = 1;
         m.call = client_new_call(c);
-        r = client_call(c,
-                        FRAME_TOPIC_CREATE,
-                        &m,
-                        &drmq__proto__topic_create_response__descriptor,
-                        on_created,
-                        c);
+        r = client_call(c, FRAME_TOPIC_CREATE, &m, on_created, c);
         if (r >= 0)
                 await_shards(c, name);
         return r;
@@ -229,7 +217,6 @@ int client_queue_alter(drmq_client *c, const char *name, const struct queue_chan
         r = client_call(c,
                         FRAME_TOPIC_ALTER,
                         &m,
-                        &drmq__proto__topic_alter_response__descriptor,
                         /* on_answer= */ NULL,
                         NULL);
         if (r >= 0)

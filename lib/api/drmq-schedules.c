@@ -169,13 +169,7 @@ static int ask_shard(struct listing *l, uint64_t shard, const char *name) {
         q.after = l->after;
         l->after[0] = '\0';
         do
-                r = client_call_to(l->client,
-                                   shard,
-                                   FRAME_SCHEDULES,
-                                   &q,
-                                   &drmq__proto__schedules_response__descriptor,
-                                   on_page,
-                                   l);
+                r = client_call_to(l->client, shard, FRAME_SCHEDULES, &q, on_page, l);
         while (r >= 0 && l->after[0]);
         return explain(l->client, r);
 }
@@ -264,13 +258,7 @@ static int send_change(drmq_client *c,
         q.call = client_new_call(c);
         q.schedule = m;
         q.version = version;
-        r = client_call_to(c,
-                           shard,
-                           FRAME_SCHEDULE_CHANGE,
-                           &q,
-                           &drmq__proto__schedule_change_response__descriptor,
-                           on_changed,
-                           ret);
+        r = client_call_to(c, shard, FRAME_SCHEDULE_CHANGE, &q, on_changed, ret);
         /* A node before version 0.5.0 takes the later actions for malformed. */
         if (r == drmq_error_to_errno(DRMQ_ERROR_MALFORMED) &&
             action >= DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_DECLARE) {
@@ -321,8 +309,7 @@ static int create_topic(drmq_client *c, const char *topic) {
         q.topic = (char **) &topic;
         q.n_topic = 1;
         q.create = true;
-        return client_call(
-                c, FRAME_METADATA, &q, &drmq__proto__metadata_response__descriptor, NULL, NULL);
+        return client_call(c, FRAME_METADATA, &q, NULL, NULL);
 }
 
 static int define(drmq_client *c,

@@ -75,8 +75,7 @@ _public_ int drmq_scrub(drmq_client *c, bool start, const struct drmq_scrub_info
 
         client_forget(c);
         m.start = start;
-        r = client_call(
-                c, FRAME_SCRUB, &m, &drmq__proto__scrub_response__descriptor, on_answer, &x);
+        r = client_call(c, FRAME_SCRUB, &m, on_answer, &x);
         if (r < 0)
                 return r;
 

@@ -94,12 +94,7 @@ _public_ int drmq_snapshot_create(drmq_client *c,
         m.name = (char *) name;
         m.token = io_random_u64(c->io) | 1; /* asking again makes no second one */
         m.is_temporary = is_temporary;
-        r = client_call(c,
-                        FRAME_SNAPSHOT_CREATE,
-                        &m,
-                        &drmq__proto__snapshot_create_response__descriptor,
-                        on_created,
-                        &s);
+        r = client_call(c, FRAME_SNAPSHOT_CREATE, &m, on_created, &s);
         if (r < 0)
                 return r;
 
@@ -136,12 +131,7 @@ drmq_snapshot_list(drmq_client *c, const struct drmq_snapshot_info **ret, size_t
         assert_return(ret && ret_n, -EINVAL);
 
         client_forget(c);
-        r = client_call(c,
-                        FRAME_SNAPSHOT_LIST,
-                        &m,
-                        &drmq__proto__snapshot_list_response__descriptor,
-                        on_listed,
-                        &s);
+        r = client_call(c, FRAME_SNAPSHOT_LIST, &m, on_listed, &s);
         if (r < 0)
                 return r;
 
@@ -208,12 +198,7 @@ int client_snapshot_read(drmq_client *c,
 
                 m.position = position + n_read;
                 m.max_bytes = (uint32_t) piece.n_max;
-                r = client_call(c,
-                                FRAME_SNAPSHOT_READ,
-                                &m,
-                                &drmq__proto__snapshot_read_response__descriptor,
-                                on_read,
-                                &piece);
+                r = client_call(c, FRAME_SNAPSHOT_READ, &m, on_read, &piece);
                 if (r < 0)
                         return r;
                 n_read += piece.n;
@@ -252,7 +237,6 @@ int client_snapshot_delete(drmq_client *c, struct snapshot_place place) {
         r = client_call(c,
                         FRAME_SNAPSHOT_DELETE,
                         &m,
-                        &drmq__proto__snapshot_delete_response__descriptor,
                         /* on_answer= */ NULL,
                         NULL);
         if (r == -ENOENT && c->is_in_doubt) {
@@ -302,8 +286,7 @@ int client_backup_create(drmq_client *c,
 
         client_forget(c);
         m.token = io_random_u64(c->io);
-        r = client_call(
-                c, FRAME_BACKUP, &m, &drmq__proto__backup_response__descriptor, on_backup, &p);
+        r = client_call(c, FRAME_BACKUP, &m, on_backup, &p);
         *ret = p.all;
         *ret_n = p.n;
         *ret_is_one_moment = p.is_one_moment;

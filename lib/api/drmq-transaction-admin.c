@@ -115,13 +115,7 @@ static int ask_shard(struct listing *l, uint64_t shard, Drmq__Proto__Transaction
         q->shard = l->shard = shard;
         q->after = l->after;
         do
-                r = client_call_to(l->client,
-                                   shard,
-                                   FRAME_TRANSACTIONS,
-                                   q,
-                                   &drmq__proto__transactions_response__descriptor,
-                                   on_page,
-                                   l);
+                r = client_call_to(l->client, shard, FRAME_TRANSACTIONS, q, on_page, l);
         while (r >= 0 && l->after[0]);
         if (r == -EOPNOTSUPP)
                 client_say(l->client,
@@ -263,13 +257,7 @@ _public_ int drmq_transactions_abort(drmq_client *c, const char *id, const char 
                 return r;
         q.op = DRMQ__PROTO__TRANSACTION_OP__TRANSACTION_TERMINATE;
         q.id = (char *) id;
-        r = client_call_to(c,
-                           l.homes[0],
-                           FRAME_TRANSACTION,
-                           &q,
-                           &drmq__proto__transaction_response__descriptor,
-                           on_terminated,
-                           &response);
+        r = client_call_to(c, l.homes[0], FRAME_TRANSACTION, &q, on_terminated, &response);
         if (r < 0)
                 return r;
 

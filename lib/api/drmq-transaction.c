@@ -105,7 +105,6 @@ request(drmq_producer *p, Drmq__Proto__TransactionOp op, usec_t deadline_usec) {
                        op == OP(FIND) ? ROSTER_ANY : t->shard,
                        FRAME_TRANSACTION,
                        &q,
-                       &drmq__proto__transaction_response__descriptor,
                        deadline_usec);
         if (r < 0)
                 r = client_no_memory(p->client);

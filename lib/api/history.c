@@ -49,12 +49,7 @@ int history_get(drmq_client *c, const char *topic, const struct history_slot **r
         m.history = true;
         m.topic = (char *) (topic ?: "");
         client_forget(c);
-        r = client_call(c,
-                        FRAME_METRICS,
-                        &m,
-                        &drmq__proto__metrics_response__descriptor,
-                        on_response,
-                        &reading);
+        r = client_call(c, FRAME_METRICS, &m, on_response, &reading);
         *ret = reading.slots;
         *ret_n = reading.n;
         return MIN(r, 0);

@@ -26,13 +26,7 @@ int client_issuer(drmq_client *c, struct issuer_info *ret) {
         int r;
 
         *ret = (struct issuer_info){};
-        r = client_call_to(c,
-                           ROSTER_HERE,
-                           FRAME_ISSUER,
-                           &m,
-                           &drmq__proto__issuer_response__descriptor,
-                           on_issuer,
-                           ret);
+        r = client_call_to(c, ROSTER_HERE, FRAME_ISSUER, &m, on_issuer, ret);
         return r == -EOPNOTSUPP ? 0 : r;
 }
 

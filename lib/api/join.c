@@ -31,8 +31,7 @@ int client_cluster_secrets(drmq_client *c, struct cluster_secrets *ret) {
 
         client_forget(c);
         m.for_join = true;
-        return client_call(
-                c, FRAME_CONFIG, &m, &drmq__proto__config_response__descriptor, on_response, &f);
+        return client_call(c, FRAME_CONFIG, &m, on_response, &f);
 }
 
 static int on_reach(int r, const ProtobufCMessage *response, _unused_ void *userdata) {
@@ -45,8 +44,7 @@ int client_reach(drmq_client *c, const char *address) {
         Drmq__Proto__ConfigRequest m = DRMQ__PROTO__CONFIG_REQUEST__INIT;
 
         m.reach = (char *) address;
-        return client_call(
-                c, FRAME_CONFIG, &m, &drmq__proto__config_response__descriptor, on_reach, NULL);
+        return client_call(c, FRAME_CONFIG, &m, on_reach, NULL);
 }
 
 struct rotating {
@@ -82,6 +80,5 @@ int client_rotate(drmq_client *c, struct rotation_call call, struct rotation_sta
         m.step = call.phase;
         m.id = (char *) call.id;
         m.key = (char *) call.key;
-        return client_call(
-                c, FRAME_ROTATE, &m, &drmq__proto__rotate_response__descriptor, on_rotated, &x);
+        return client_call(c, FRAME_ROTATE, &m, on_rotated, &x);
 }

@@ -35,7 +35,6 @@ int client_report_outbox(drmq_client *c,
                               q.database[0] ? ROSTER_SHARD_METADATA : ROSTER_ANY,
                               FRAME_OUTBOX_REPORT,
                               &q,
-                              &drmq__proto__outbox_report_response__descriptor,
                               on_response,
                               &(struct result){ c, ret_sender });
 }

@@ -18,63 +18,18 @@
 /* Who has no session looks again this often, though he is told. */
 #define LOOK_USEC USEC_PER_SEC
 
-/* What all answers begin with. */
+/* Every response begins with these fields, as test-request-table.c checks. */
 struct answer {
         ProtobufCMessage base;
         Drmq__Proto__Error *error;
 };
-static_assert(offsetof(Drmq__Proto__ErrorResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__MetadataResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__ProduceResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__FetchResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__OffsetsResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__TopicCreateResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__TopicAlterResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__TopicDeleteResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__PositionCommitResponse, error) ==
-                      offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__PositionFetchResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__PartitionResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__GroupJoinResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__GroupFetchResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__GroupSettleResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__GroupLeaveResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__GroupWhyResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__StatusResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__SnapshotDeleteResponse, error) ==
-                      offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__SnapshotReadResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__SnapshotListResponse, error) == offsetof(struct answer, error),
-              "layout");
-static_assert(offsetof(Drmq__Proto__SnapshotCreateResponse, error) ==
-                      offsetof(struct answer, error),
-              "layout");
 
-int answer_unpack(const struct frame *f,
-                  enum frame_type type,
-                  const ProtobufCMessageDescriptor *descriptor,
-                  ProtobufCMessage **ret,
-                  uint32_t *ret_code,
-                  char text[static CALL_TEXT_MAX]) {
+static int unpack_as(const struct frame *f,
+                     enum frame_type type,
+                     const ProtobufCMessageDescriptor *descriptor,
+                     ProtobufCMessage **ret,
+                     uint32_t *ret_code,
+                     char text[static CALL_TEXT_MAX]) {
         _cleanup_(message_freep) void *m = NULL;
         bool is_error = f->type == FRAME_ERROR;
         const Drmq__Proto__Error *e;
@@ -100,6 +55,14 @@ int answer_unpack(const struct frame *f,
                                 e->text && e->text[0] ? e->text : drmq_error_text(e->code));
         *ret = is_error ? NULL : TAKE_PTR(m);
         return 0;
+}
+
+int answer_unpack(const struct frame *f,
+                  enum frame_type type,
+                  ProtobufCMessage **ret,
+                  uint32_t *ret_code,
+                  char text[static CALL_TEXT_MAX]) {
+        return unpack_as(f, type, response_descriptor(type), ret, ret_code, text);
 }
 
 /* Answers about several things have an error for each: the first that is about who leads; NULL:
@@ -135,15 +98,12 @@ static const Drmq__Proto__Error *answer_row_error(enum frame_type type, const vo
 }
 
 void answer_on_refused(const struct frame *f,
-                       const ProtobufCMessageDescriptor *descriptor,
                        struct roster *c,
                        uint64_t shard,
                        const struct session *s) {
         _cleanup_(message_freep) void *m = NULL;
 
-        if (f->type == FRAME_ERROR)
-                descriptor = &drmq__proto__error_response__descriptor;
-        if (message_unpack(descriptor, f->header, &m) < 0)
+        if (message_unpack(response_descriptor(f->type), f->header, &m) < 0)
                 m = NULL; /* without memory: without its hint */
         roster_on_refused(c, shard, s, m ? ((struct answer *) m)->error : NULL);
 }
@@ -235,13 +195,7 @@ on_located(_unused_ struct session_request *q, int r, const struct frame *f, voi
         uint32_t code;
 
         /* After an error, such as that of an older node, the call keeps waiting for its shard. */
-        if (r < 0 ||
-            answer_unpack(f,
-                          FRAME_LOCATE,
-                          &drmq__proto__locate_response__descriptor,
-                          (ProtobufCMessage **) &m,
-                          &code,
-                          text) < 0 ||
+        if (r < 0 || answer_unpack(f, FRAME_LOCATE, (ProtobufCMessage **) &m, &code, text) < 0 ||
             code != DRMQ_ERROR_NONE || m->shard <= c->target || m->shard >= ROSTER_SHARDS_MAX)
                 return;
         c->target = m->shard;
@@ -339,8 +293,7 @@ on_request_done(struct session_request *q, int r, const struct frame *answer, vo
                 return;
         }
 
-        r = answer_unpack(
-                answer, c->type, c->answer_descriptor, (ProtobufCMessage **) &m, &code, text);
+        r = unpack_as(answer, c->type, c->answer_descriptor, (ProtobufCMessage **) &m, &code, text);
         if (r < 0) {
                 call_end(c,
                          r,
@@ -390,15 +343,14 @@ on_request_done(struct session_request *q, int r, const struct frame *answer, vo
         if (roster_error_is_leadership(code) && c->target < ROSTER_ANY) {
                 memcpy(c->text, text, sizeof(text));
                 c->error = drmq_error_to_errno(code);
-                answer_on_refused(answer, c->answer_descriptor, c->roster, c->target, c->session);
+                answer_on_refused(answer, c->roster, c->target, c->session);
                 call_send(c);
                 return;
         }
         if (roster_error_is_leadership(code) && c->is_for_any)
                 c->target = ROSTER_SHARD_METADATA; /* this one may be cut off: others know */
         if (code == DRMQ_ERROR_UNBORN && c->target == ROSTER_HERE) /* the search leaves it */
-                answer_on_refused(
-                        answer, c->answer_descriptor, c->roster, ROSTER_SHARD_METADATA, c->session);
+                answer_on_refused(answer, c->roster, ROSTER_SHARD_METADATA, c->session);
         if (roster_may_retry(c->roster, code)) {
                 c->in_doubt = c->in_doubt || code == DRMQ_ERROR_TIMED_OUT;
                 roster_on_retry(c->roster, row ?: error);
@@ -493,7 +445,6 @@ int call_start_with(struct call *c,
                     enum frame_type type,
                     const void *message,
                     struct slice table,
-                    const ProtobufCMessageDescriptor *answer_descriptor,
                     usec_t deadline_usec) {
         struct io *io = roster_io(roster);
         usec_t look_usec = USEC_INFINITY;
@@ -519,7 +470,7 @@ int call_start_with(struct call *c,
         c->target = target;
         c->is_for_any = target == ROSTER_ANY;
         c->type = type;
-        c->answer_descriptor = answer_descriptor;
+        c->answer_descriptor = response_descriptor_for(type, message);
         c->code = DRMQ_ERROR_NONE;
         c->leaders = DRMQ__PROTO__LEADERS__LEADERS_UNSTATED;
         c->header_bytes = w.size;
@@ -553,16 +504,9 @@ int call_start(struct call *c,
                uint64_t target,
                enum frame_type type,
                const void *message,
-               const ProtobufCMessageDescriptor *answer_descriptor,
                usec_t deadline_usec) {
-        return call_start_with(c,
-                               roster,
-                               target,
-                               type,
-                               message,
-                               (struct slice){ .data = NULL },
-                               answer_descriptor,
-                               deadline_usec);
+        return call_start_with(
+                c, roster, target, type, message, (struct slice){ .data = NULL }, deadline_usec);
 }
 
 void call_cancel(struct call *c) {

@@ -65,7 +65,6 @@ bool call_is_pending(const struct call *c);
  * @c:                 not under way
  * @target:            as for roster_session()
  * @message:           protobuf; borrows until return
- * @answer_descriptor: of the type's answer
  * @deadline_usec:     USEC_INFINITY: none
  *
  * Connects where there is no connection. on_done() comes later, from the loop; it may start the call
@@ -78,7 +77,6 @@ int call_start(struct call *c,
                uint64_t target,
                enum frame_type type,
                const void *message,
-               const ProtobufCMessageDescriptor *answer_descriptor,
                usec_t deadline_usec);
 /* The same, with @table; borrows until the call ends. */
 int call_start_with(struct call *c,
@@ -87,7 +85,6 @@ int call_start_with(struct call *c,
                     enum frame_type type,
                     const void *message,
                     struct slice table,
-                    const ProtobufCMessageDescriptor *answer_descriptor,
                     usec_t deadline_usec);
 /* on_done() is not called. Nothing happens where it is not under way. */
 void call_cancel(struct call *c);
@@ -95,7 +92,6 @@ void call_cancel(struct call *c);
 /**
  * answer_unpack() - the header of an answer
  * @f:          an answer: of type @type or FRAME_ERROR
- * @descriptor: of the answer to @type
  * @ret:        returns new; message_free(); NULL where the answer is a FRAME_ERROR
  * @ret_code:   enum drmq_error of the answer as a whole
  * @text:       its words, cut where they do not fit
@@ -104,15 +100,12 @@ void call_cancel(struct call *c);
  */
 int answer_unpack(const struct frame *f,
                   enum frame_type type,
-                  const ProtobufCMessageDescriptor *descriptor,
                   ProtobufCMessage **ret,
                   uint32_t *ret_code,
                   char text[static CALL_TEXT_MAX]);
 
-/* Tells roster_on_refused() what an answer with such an error says. @descriptor: of the answer to
- * its request's type. */
+/* Tells roster_on_refused() what an answer with such an error says. answer_unpack() must have accepted @f. */
 void answer_on_refused(const struct frame *f,
-                       const ProtobufCMessageDescriptor *descriptor,
                        struct roster *c,
                        uint64_t shard,
                        const struct session *s);

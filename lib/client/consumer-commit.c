@@ -208,7 +208,6 @@ static int consumer_send_commit(struct consumer *k) {
                        k->commit_shard,
                        FRAME_POSITION_COMMIT,
                        &m,
-                       &drmq__proto__position_commit_response__descriptor,
                        usec_add(io_now(k->io), k->config.timeout_usec));
         if (r < 0)
                 return r;

@@ -323,11 +323,7 @@ source_on_leadership(struct source *s, const struct frame *answer, const struct 
         struct consumer *k = s->subscription->consumer;
 
         if (k->config.read_from == CONSUMER_READ_LEADER)
-                answer_on_refused(answer,
-                                  &drmq__proto__fetch_response__descriptor,
-                                  k->roster,
-                                  s->shard,
-                                  from);
+                answer_on_refused(answer, k->roster, s->shard, from);
         source_send_on(s);
 }
 
@@ -359,12 +355,7 @@ static void fetch_take_answer(struct fetch *f, const struct frame *answer) {
         uint32_t code = 0;
         int r;
 
-        r = answer_unpack(answer,
-                          FRAME_FETCH,
-                          &drmq__proto__fetch_response__descriptor,
-                          (ProtobufCMessage **) &m,
-                          &code,
-                          text);
+        r = answer_unpack(answer, FRAME_FETCH, (ProtobufCMessage **) &m, &code, text);
         is_leadership = r >= 0 && roster_error_is_leadership(code);
         if (r >= 0 && m && f->chain != 0)
                 chain_check(f, m);

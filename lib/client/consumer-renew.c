@@ -43,7 +43,6 @@ static void consumer_renew_next(struct consumer *k) {
                                shard,
                                FRAME_POSITION_FETCH,
                                &m,
-                               &drmq__proto__position_fetch_response__descriptor,
                                usec_add(io_now(k->io), RENEW_USEC)) >= 0)
                         return;
         }

@@ -122,8 +122,7 @@ static void subscription_call(struct subscription *s,
                               uint64_t target,
                               enum subscription_state state,
                               enum frame_type type,
-                              const void *message,
-                              const ProtobufCMessageDescriptor *answer_descriptor) {
+                              const void *message) {
         struct consumer *k = s->consumer;
         int r;
 
@@ -133,7 +132,6 @@ static void subscription_call(struct subscription *s,
                        target,
                        type,
                        message,
-                       answer_descriptor,
                        usec_add(io_now(k->io), k->config.timeout_usec));
         if (r < 0)
                 subscription_fail(
@@ -148,12 +146,7 @@ void subscription_ask_metadata(struct subscription *s, uint64_t target) {
 
         m.topic = &s->topic;
         m.n_topic = 1;
-        subscription_call(s,
-                          target,
-                          SUBSCRIPTION_METADATA,
-                          FRAME_METADATA,
-                          &m,
-                          &drmq__proto__metadata_response__descriptor);
+        subscription_call(s, target, SUBSCRIPTION_METADATA, FRAME_METADATA, &m);
 }
 
 static void subscription_ask_positions(struct subscription *s) {
@@ -170,12 +163,7 @@ static void subscription_ask_positions(struct subscription *s) {
         m.group = s->consumer->group;
         m.partition_id = ids;
         m.n_partition_id = s->n_run;
-        subscription_call(s,
-                          s->run_shard,
-                          SUBSCRIPTION_POSITIONS,
-                          FRAME_POSITION_FETCH,
-                          &m,
-                          &drmq__proto__position_fetch_response__descriptor);
+        subscription_call(s, s->run_shard, SUBSCRIPTION_POSITIONS, FRAME_POSITION_FETCH, &m);
 }
 
 /* For each partition: beginning, end, and the time where that is asked for. */
@@ -205,12 +193,7 @@ static void subscription_ask_offsets(struct subscription *s) {
         }
         m.query = pointers;
         m.n_query = n;
-        subscription_call(s,
-                          s->run_shard,
-                          SUBSCRIPTION_OFFSETS,
-                          FRAME_OFFSETS,
-                          &m,
-                          &drmq__proto__offsets_response__descriptor);
+        subscription_call(s, s->run_shard, SUBSCRIPTION_OFFSETS, FRAME_OFFSETS, &m);
 }
 
 static bool subscription_wants(const struct subscription *s, uint32_t number) {

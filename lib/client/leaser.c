@@ -285,7 +285,6 @@ static int leg_send(struct leg *g, usec_t now) {
                           m.shard,
                           FRAME_GROUP_RECEIVE,
                           &m,
-                          &drmq__proto__group_fetch_response__descriptor,
                           usec_add(MAX(v->wait_end_usec, now), v->config.timeout_usec));
 }
 
@@ -361,7 +360,6 @@ static void ask_metadata(struct leaser *v, uint64_t target) {
                        target,
                        FRAME_METADATA,
                        &m,
-                       &drmq__proto__metadata_response__descriptor,
                        usec_add(io_now(v->io), v->config.timeout_usec));
         if (r < 0)
                 leaser_fail(v, r, "the request is too large");

@@ -254,12 +254,7 @@ int login_continue(struct login *l,
         text[0] = '\0';
         if (!(response->flags & FRAME_ANSWER))
                 return -EPROTO;
-        r = answer_unpack(response,
-                          FRAME_LOGIN,
-                          &drmq__proto__login_response__descriptor,
-                          (ProtobufCMessage **) &m,
-                          &code,
-                          text);
+        r = answer_unpack(response, FRAME_LOGIN, (ProtobufCMessage **) &m, &code, text);
         if (r < 0)
                 return r;
         if (code == DRMQ_ERROR_LOGIN_FAILED && l->is_from_file && !secret_has_expired(l)) {
@@ -341,12 +336,7 @@ void login_take_renewal(struct login *l, const struct frame *response) {
         if (l->retry_usec != USEC_INFINITY || response->correlation != LOGIN_CORRELATION ||
             (response->type != FRAME_LOGIN && response->type != FRAME_ERROR))
                 return;
-        if (answer_unpack(response,
-                          FRAME_LOGIN,
-                          &drmq__proto__login_response__descriptor,
-                          (ProtobufCMessage **) &m,
-                          &code,
-                          text) >= 0 &&
+        if (answer_unpack(response, FRAME_LOGIN, (ProtobufCMessage **) &m, &code, text) >= 0 &&
             code == DRMQ_ERROR_NONE && m) {
                 secret_free(l->secret);
                 l->secret = TAKE_PTR(l->successor);

@@ -243,7 +243,6 @@ static void once_ask_metadata(struct once *o, bool is_current) {
                        is_current ? ROSTER_SHARD_METADATA : ROSTER_ANY,
                        FRAME_METADATA,
                        &m,
-                       &drmq__proto__metadata_response__descriptor,
                        o->deadline_usec);
         if (r < 0)
                 once_fail_locally(o, r);
@@ -484,7 +483,6 @@ static void once_send(struct once *o, uint64_t shard) {
                                     FRAME_PRODUCE_ONCE,
                                     &m,
                                     (struct slice){ .data = o->table.data, .size = o->table.size },
-                                    &drmq__proto__produce_once_response__descriptor,
                                     o->deadline_usec);
         if (r < 0)
                 once_fail_locally(o, r);

@@ -213,7 +213,6 @@ int route_ask(struct route *route, bool create, uint64_t target) {
                        target,
                        FRAME_METADATA,
                        &m,
-                       &drmq__proto__metadata_response__descriptor,
                        usec_add(now, p->config.timeout_usec));
         if (r < 0)
                 route->call = mem_free(route->call);

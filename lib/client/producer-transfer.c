@@ -126,11 +126,7 @@ static void transfer_free(struct transfer *t) {
 }
 
 static void transfer_on_refused(const struct transfer *t, const struct frame *answer) {
-        answer_on_refused(answer,
-                          &drmq__proto__produce_response__descriptor,
-                          t->producer->roster,
-                          t->outlet->shard,
-                          t->outlet->session);
+        answer_on_refused(answer, t->producer->roster, t->outlet->shard, t->outlet->session);
 }
 
 /* An atomic request that was refused says for most of its batches only that another one was the
@@ -268,12 +264,7 @@ static void transfer_end(struct transfer *t, int r, const struct frame *answer) 
                 return;
         }
 
-        r = answer_unpack(answer,
-                          FRAME_PRODUCE,
-                          &drmq__proto__produce_response__descriptor,
-                          (ProtobufCMessage **) &m,
-                          &code,
-                          text);
+        r = answer_unpack(answer, FRAME_PRODUCE, (ProtobufCMessage **) &m, &code, text);
         if (r == -ENOMEM) {
                 code = DRMQ_ERROR_TIMED_OUT; /* it was answered, but we could not read it */
                 (void) snprintf(text, sizeof(text), "out of memory");

@@ -173,7 +173,6 @@ static int part_start(struct receipts *t,
                                                : &settle,
                                (struct slice){ .data = (void *) (t->rows + p->first),
                                                .size = p->n * sizeof(t->rows[0]) },
-                               &drmq__proto__group_settle_response__descriptor,
                                config->deadline_usec);
 }
 

@@ -24,13 +24,7 @@ static void request_result(_unused_ struct io_timer *t, void *userdata) {
 
         q.partition_id = w->partition_id;
         q.offset = w->offset;
-        if (call_start(&w->call,
-                       w->roster,
-                       w->shard,
-                       FRAME_RESULT_GET,
-                       &q,
-                       &drmq__proto__result_get_response__descriptor,
-                       deadline(w)) < 0)
+        if (call_start(&w->call, w->roster, w->shard, FRAME_RESULT_GET, &q, deadline(w)) < 0)
                 fail(w, -ENOMEM, "out of memory");
 }
 
@@ -100,13 +94,7 @@ int result_wait_start(struct result_wait *w) {
         q.topic = &w->topic;
         q.n_topic = 1;
         q.current = true;
-        return call_start(&w->call,
-                          w->roster,
-                          ROSTER_ANY,
-                          FRAME_METADATA,
-                          &q,
-                          &drmq__proto__metadata_response__descriptor,
-                          deadline(w));
+        return call_start(&w->call, w->roster, ROSTER_ANY, FRAME_METADATA, &q, deadline(w));
 }
 
 struct result_wait *result_wait_free(struct result_wait *w) {

@@ -634,12 +634,7 @@ static void on_question(struct session_request *q, int r, const struct frame *f,
         if (r < 0)
                 return; /* what follows is told as an event */
 
-        r = answer_unpack(f,
-                          FRAME_METADATA,
-                          &drmq__proto__metadata_response__descriptor,
-                          (ProtobufCMessage **) &m,
-                          &code,
-                          text);
+        r = answer_unpack(f, FRAME_METADATA, (ProtobufCMessage **) &m, &code, text);
         if (r >= 0 && code != DRMQ_ERROR_NONE)
                 r = code == DRMQ_ERROR_UNBORN ? -EUNATCH : drmq_error_to_errno(code);
         if (code == DRMQ_ERROR_NOT_PERMITTED && !l->is_usable)

@@ -83,8 +83,7 @@ static void claim_call(struct claim *c,
                        uint64_t target,
                        enum claim_state state,
                        enum frame_type type,
-                       const void *message,
-                       const ProtobufCMessageDescriptor *answer_descriptor) {
+                       const void *message) {
         struct sharer *s = c->sharer;
         int r;
 
@@ -94,7 +93,6 @@ static void claim_call(struct claim *c,
                        target,
                        type,
                        message,
-                       answer_descriptor,
                        usec_add(io_now(s->io), s->config.timeout_usec));
         if (r < 0)
                 claim_give_up(c, r, r == -ENOMEM ? "out of memory" : "the request is too large");
@@ -108,12 +106,7 @@ void claim_ask_metadata(struct claim *c, uint64_t target) {
 
         m.topic = &c->topic;
         m.n_topic = 1;
-        claim_call(c,
-                   target,
-                   CLAIM_METADATA,
-                   FRAME_METADATA,
-                   &m,
-                   &drmq__proto__metadata_response__descriptor);
+        claim_call(c, target, CLAIM_METADATA, FRAME_METADATA, &m);
 }
 
 /* ---- Joining ---- */
@@ -220,12 +213,7 @@ static void claim_ask_offsets(struct claim *c) {
         /* Else it is there on some shards when others refuse it. */
         if (!c->was_ready)
                 m.group = c->sharer->group;
-        claim_call(c,
-                   shard,
-                   CLAIM_OFFSETS,
-                   FRAME_OFFSETS,
-                   &m,
-                   &drmq__proto__offsets_response__descriptor);
+        claim_call(c, shard, CLAIM_OFFSETS, FRAME_OFFSETS, &m);
 }
 
 static uint64_t claim_first_offset(const struct claim *c, Drmq__Proto__OffsetAnswer *const *a) {
@@ -313,12 +301,7 @@ static void claim_ask_group(struct claim *c) {
 
         m.group = c->sharer->group;
         m.partition_id = first->id;
-        claim_call(c,
-                   first->seat->shard,
-                   CLAIM_GROUP,
-                   FRAME_GROUP_WHY,
-                   &m,
-                   &drmq__proto__group_why_response__descriptor);
+        claim_call(c, first->seat->shard, CLAIM_GROUP, FRAME_GROUP_WHY, &m);
 }
 
 /* A partition that is not known is asked about again, with the offsets. */

@@ -233,11 +233,7 @@ static uint32_t share_on_error(struct share *sh, const Drmq__Proto__Error *e) {
 /* What there is to be done after an answer with that error. */
 static void seat_on_error(struct seat *t, uint32_t code, const struct frame *answer) {
         if (roster_error_is_leadership(code)) {
-                answer_on_refused(answer,
-                                  &drmq__proto__group_fetch_response__descriptor,
-                                  t->sharer->roster,
-                                  t->shard,
-                                  t->session);
+                answer_on_refused(answer, t->sharer->roster, t->shard, t->session);
                 seat_lose(t, /* is_broken= */ false);
         } else if (code == DRMQ_ERROR_UNKNOWN_MEMBER || code == DRMQ_ERROR_UNKNOWN_GROUP)
                 seat_join(t);
@@ -255,12 +251,7 @@ static uint32_t fetch_take_answer(struct sharer_fetch *f, const struct frame *an
         const bool is_complete = f->session_id == 0;
         int r;
 
-        r = answer_unpack(answer,
-                          FRAME_GROUP_FETCH,
-                          &drmq__proto__group_fetch_response__descriptor,
-                          (ProtobufCMessage **) &m,
-                          &code,
-                          text);
+        r = answer_unpack(answer, FRAME_GROUP_FETCH, (ProtobufCMessage **) &m, &code, text);
         if (r >= 0 && code != DRMQ_ERROR_NONE) {
                 if (!drmq_error_is_retriable(code) && !roster_error_is_leadership(code) &&
                     code != DRMQ_ERROR_UNKNOWN_MEMBER && code != DRMQ_ERROR_UNKNOWN_GROUP)

@@ -219,7 +219,6 @@ void seat_leave(struct seat *t) {
                                            t->shard,
                                            FRAME_GROUP_LEAVE,
                                            &m,
-                                           &drmq__proto__group_leave_response__descriptor,
                                            usec_add(io_now(s->io), s->config.timeout_usec)) < 0;
 }
 
@@ -354,7 +353,6 @@ void seat_join_new(struct seat *t) {
                                t->shard,
                                FRAME_GROUP_JOIN,
                                &m,
-                               &drmq__proto__group_join_response__descriptor,
                                USEC_INFINITY) >= 0) {
                         t->is_full_join = t->needs_full_join;
                         t->needs_join = t->needs_full_join = false;

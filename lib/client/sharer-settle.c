@@ -253,12 +253,7 @@ on_settled(struct session_request *q, int r, const struct frame *answer, void *u
                 return;
         }
 
-        r = answer_unpack(answer,
-                          FRAME_GROUP_SETTLE,
-                          &drmq__proto__group_settle_response__descriptor,
-                          (ProtobufCMessage **) &m,
-                          &code,
-                          text);
+        r = answer_unpack(answer, FRAME_GROUP_SETTLE, (ProtobufCMessage **) &m, &code, text);
         if (r >= 0 && code == DRMQ_ERROR_NONE &&
             answer->table.size != g->n * sizeof(struct settle_result))
                 r = -EPROTO;
@@ -292,11 +287,7 @@ on_settled(struct session_request *q, int r, const struct frame *answer, void *u
         g->in_doubt = true;
         settling_return(g);
         if (roster_error_is_leadership(code)) {
-                answer_on_refused(answer,
-                                  &drmq__proto__group_settle_response__descriptor,
-                                  t->sharer->roster,
-                                  t->shard,
-                                  t->session);
+                answer_on_refused(answer, t->sharer->roster, t->shard, t->session);
                 seat_lose(t, /* is_broken= */ false);
         } else
                 seat_retry_later(t);

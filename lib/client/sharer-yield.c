@@ -57,7 +57,6 @@ static void on_ask(struct io_timer *t, void *userdata) {
                        m.shard,
                        FRAME_GROUPS,
                        &m,
-                       &drmq__proto__groups_response__descriptor,
                        usec_add(io_now(s->io), s->config.timeout_usec)) < 0)
                 ask_later(s, ASK_USEC);
 }

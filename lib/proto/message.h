@@ -31,3 +31,9 @@ static inline _unused_ void message_freep(void *p) {
 }
 /* Appends the packed message to @w. Return: 0; -ENOMEM; -EMSGSIZE over FRAME_HEADER_BYTES_MAX. */
 int message_pack(const void *message, struct byte_writer *w);
+
+/* requests.c: the messages of a frame type. These return NULL if the type has none. */
+const ProtobufCMessageDescriptor *request_descriptor(uint32_t type);
+const ProtobufCMessageDescriptor *response_descriptor(uint32_t type);
+/* Like response_descriptor(), but a request that wraps another one gets the response of that one. */
+const ProtobufCMessageDescriptor *response_descriptor_for(uint32_t type, const void *request);

@@ -143,7 +143,7 @@ enum drmq_error access_log_in(struct broker_client *c, const char *user, const c
 
         ASSERT_OK(scram_client_start(&s, SCRAM_SHA_512, user, random));
         r = step(c, "SCRAM-SHA-512", s.out, strlen(s.out));
-        challenge = broker_reply_message(r, FRAME_LOGIN, &drmq__proto__login_response__descriptor);
+        challenge = broker_reply_message(r, FRAME_LOGIN);
         ASSERT_OK(scram_client_prove(&s, password, 1, challenge->data.data, challenge->data.len));
         return access_log_in_with(c, "", s.out, strlen(s.out));
 }

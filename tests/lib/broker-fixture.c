@@ -394,14 +394,12 @@ enum drmq_error broker_reply_error(const struct broker_reply *r) {
         return (enum drmq_error) m->error->code;
 }
 
-void *broker_reply_message(const struct broker_reply *r,
-                           uint16_t type,
-                           const ProtobufCMessageDescriptor *descriptor) {
+void *broker_reply_message(const struct broker_reply *r, uint16_t type) {
         void *m;
 
         ASSERT_EQ(broker_reply_error(r), DRMQ_ERROR_NONE);
         ASSERT_EQ(r->frame.type, type);
-        ASSERT_OK(message_unpack(descriptor, r->frame.header, &m));
+        ASSERT_OK(message_unpack(response_descriptor(type), r->frame.header, &m));
         return m;
 }
 
@@ -422,8 +420,7 @@ uint64_t broker_client_topic(struct broker_client *c, const char *name, uint32_t
         create.n_topic = 1;
         first = broker_client_wait(
                 c, broker_client_send(c, FRAME_TOPIC_CREATE, &create, NULL, 0, NULL, 0));
-        created = broker_reply_message(
-                first, FRAME_TOPIC_CREATE, &drmq__proto__topic_create_response__descriptor);
+        created = broker_reply_message(first, FRAME_TOPIC_CREATE);
         ASSERT_EQ(created->n_topic, 1);
         ASSERT_NULL(created->topic[0]->error);
 
@@ -431,8 +428,7 @@ uint64_t broker_client_topic(struct broker_client *c, const char *name, uint32_t
         metadata.n_topic = 1;
         second = broker_client_wait(
                 c, broker_client_send(c, FRAME_METADATA, &metadata, NULL, 0, NULL, 0));
-        told = broker_reply_message(
-                second, FRAME_METADATA, &drmq__proto__metadata_response__descriptor);
+        told = broker_reply_message(second, FRAME_METADATA);
         ASSERT_EQ(told->n_topic, 1);
         ASSERT_EQ(told->topic[0]->n_partition, n_partitions);
         for (uint32_t i = 0; i < n_partitions; i++)
@@ -451,8 +447,7 @@ enum drmq_error broker_client_delete(struct broker_client *c, const char *name) 
         r = broker_client_wait(c, broker_client_send(c, FRAME_TOPIC_DELETE, &q, NULL, 0, NULL, 0));
         if (r->frame.type == FRAME_ERROR)
                 return broker_reply_error(r);
-        m = broker_reply_message(
-                r, FRAME_TOPIC_DELETE, &drmq__proto__topic_delete_response__descriptor);
+        m = broker_reply_message(r, FRAME_TOPIC_DELETE);
         ASSERT_EQ(m->n_topic, 1);
         return m->topic[0]->error ? (enum drmq_error) m->topic[0]->error->code : DRMQ_ERROR_NONE;
 }
@@ -623,7 +618,7 @@ uint64_t broker_client_offset(struct broker_client *c,
         q.query = &queries;
         q.n_query = 1;
         r = broker_client_wait(c, broker_client_send(c, FRAME_OFFSETS, &q, NULL, 0, NULL, 0));
-        m = broker_reply_message(r, FRAME_OFFSETS, &drmq__proto__offsets_response__descriptor);
+        m = broker_reply_message(r, FRAME_OFFSETS);
         ASSERT_EQ(m->n_answer, 1);
         ASSERT_EQ(m->answer[0]->partition_id, partition_id);
         *ret_error =
@@ -662,8 +657,7 @@ bool broker_client_position(struct broker_client *c,
         q.n_partition_id = 1;
         r = broker_client_wait(c,
                                broker_client_send(c, FRAME_POSITION_FETCH, &q, NULL, 0, NULL, 0));
-        m = broker_reply_message(
-                r, FRAME_POSITION_FETCH, &drmq__proto__position_fetch_response__descriptor);
+        m = broker_reply_message(r, FRAME_POSITION_FETCH);
         ASSERT_EQ(m->n_position, 1);
         ASSERT_EQ(m->position[0]->partition_id, partition_id);
         *ret_offset = m->position[0]->offset;
@@ -674,5 +668,5 @@ Drmq__Proto__StatusResponse *broker_client_status(struct broker_client *c) {
         _cleanup_(broker_reply_freep) struct broker_reply *r =
                 broker_client_wait(c, broker_client_send(c, FRAME_STATUS, NULL, NULL, 0, NULL, 0));
 
-        return broker_reply_message(r, FRAME_STATUS, &drmq__proto__status_response__descriptor);
+        return broker_reply_message(r, FRAME_STATUS);
 }

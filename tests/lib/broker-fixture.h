@@ -120,9 +120,7 @@ DEFINE_CLEANUP(struct broker_reply *, broker_reply_free)
 /* Of a whole request: DRMQ_ERROR_NONE where the answer is not FRAME_ERROR. */
 enum drmq_error broker_reply_error(const struct broker_reply *r);
 /* The header; message_free(). Fails the test where the answer is an error. */
-void *broker_reply_message(const struct broker_reply *r,
-                           uint16_t type,
-                           const ProtobufCMessageDescriptor *descriptor);
+void *broker_reply_message(const struct broker_reply *r, uint16_t type);
 
 /* ---- Requests of every day: send, wait, look ---- */
 

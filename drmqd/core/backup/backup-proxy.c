@@ -30,10 +30,7 @@ static void on_done(struct node_call *call, struct node_response *response) {
                              e ? e->text : "It cannot be reached");
 }
 
-bool backup_proxy(struct request *r,
-                  uint64_t node_id,
-                  const void *message,
-                  const ProtobufCMessageDescriptor *response) {
+bool backup_proxy(struct request *r, uint64_t node_id, const void *message) {
         struct broker *b = r->broker;
         struct proxy *x;
 
@@ -56,7 +53,6 @@ bool backup_proxy(struct request *r,
                                 .node_id = node_id,
                                 .type = r->type,
                                 .message = message,
-                                .response = response,
                         });
         return true;
 }

@@ -172,7 +172,6 @@ static void ask(struct backup_node *m, Drmq__Proto__BackupStep step) {
                 .node_id = m->node_id,
                 .type = FRAME_BACKUP_STEP,
                 .message = &q,
-                .response = &drmq__proto__backup_step_response__descriptor,
                 .timeout_usec = CALL_USEC,
         };
         uint64_t shards[DATADIR_SHARDS_MAX];

@@ -33,18 +33,13 @@
 #define BACKUP_STEP(name) DRMQ__PROTO__BACKUP_STEP__BACKUP_##name
 
 /* backup.c: the coordinator */
-void handle_backup(struct request *r);
 /* Ends this node's attempt and its pauses. */
 void backup_stop(struct snapshots *s);
 
 /* backup-step.c: every node */
-void handle_backup_step(struct request *r);
 void backup_step_answer(struct request *r);
 void backup_pauses_end(struct snapshots *s);
 const char *backup_part_name(uint64_t attempt, char dest[static SNAPSHOT_NAME_MAX]);
 
 /* backup-proxy.c. If @node_id is another node, passes the client's request on, ends it later, and returns true. */
-bool backup_proxy(struct request *r,
-                  uint64_t node_id,
-                  const void *message,
-                  const ProtobufCMessageDescriptor *response);
+bool backup_proxy(struct request *r, uint64_t node_id, const void *message);

@@ -216,7 +216,7 @@ void handle_snapshot_read(struct request *r) {
         struct snapshot *snapshot;
 
         if (!request_unpack(r, &drmq__proto__snapshot_read_request__descriptor, (void **) &q) ||
-            backup_proxy(r, q->node_id, q, &drmq__proto__snapshot_read_response__descriptor))
+            backup_proxy(r, q->node_id, q))
                 return;
         if (q->position > INT64_MAX) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request is malformed");

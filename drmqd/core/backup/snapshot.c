@@ -1240,7 +1240,7 @@ void handle_snapshot_delete(struct request *r) {
         struct snapshot *snapshot;
 
         if (!request_unpack(r, &drmq__proto__snapshot_delete_request__descriptor, (void **) &q) ||
-            backup_proxy(r, q->node_id, q, &drmq__proto__snapshot_delete_response__descriptor))
+            backup_proxy(r, q->node_id, q))
                 return;
 
         snapshot = snapshot_find(r->broker->snapshots, q->name);

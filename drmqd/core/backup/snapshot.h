@@ -85,7 +85,3 @@ void snapshots_resume(struct broker *b);
 void snapshots_stop(struct broker *b);
 /* How many are held, and how many bytes for them alone. */
 size_t snapshots_held(const struct broker *b, uint64_t *ret_pinned_bytes);
-void handle_snapshot_create(struct request *r);
-void handle_snapshot_list(struct request *r);
-void handle_snapshot_read(struct request *r);
-void handle_snapshot_delete(struct request *r);

@@ -242,8 +242,7 @@ static void on_response(struct peer_call *c, int error, const struct frame *answ
         _cleanup_(message_freep) Drmq__Proto__LoadResponse *m = NULL;
 
         if (error < 0 || answer->type != FRAME_LOAD ||
-            message_unpack(&drmq__proto__load_response__descriptor, answer->header, (void **) &m) <
-                    0)
+            message_unpack(response_descriptor(FRAME_LOAD), answer->header, (void **) &m) < 0)
                 return;
         note_report(n, m);
         /* One plan per round is enough. If a node is slow, the timer goes on without it. */

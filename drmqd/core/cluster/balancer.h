@@ -60,7 +60,3 @@ void balancer_choose_voters(struct balancer *x,
 void balancer_stats(const struct balancer *x, struct balancer_stats *ret);
 /* Reports the full disks that the balancer cannot relieve. */
 void balancer_find_problems(const struct broker *b, struct problem_list *l);
-/* FRAME_BALANCE */
-void handle_balance(struct request *r);
-/* FRAME_REPLICAS */
-void handle_replicas(struct request *r);

@@ -328,8 +328,7 @@ static void on_join_answer(struct peer_call *c, int error, const struct frame *a
         _cleanup_(message_freep) Drmq__Proto__JoinResponse *m = NULL;
 
         if (b->is_over || error < 0 ||
-            message_unpack(&drmq__proto__join_response__descriptor, answer->header, (void **) &m) <
-                    0)
+            message_unpack(response_descriptor(FRAME_JOIN), answer->header, (void **) &m) < 0)
                 return; /* the timer asks again */
 
         if (m->error && m->error->code == DRMQ_ERROR_REMOVED) {
@@ -430,8 +429,7 @@ static void on_birth_answer(struct peer_call *c, int error, const struct frame *
         _cleanup_(message_freep) Drmq__Proto__BirthResponse *m = NULL;
 
         if (b->is_over || !is_unborn(b) || error < 0 || answer->type != FRAME_BIRTH ||
-            message_unpack(&drmq__proto__birth_response__descriptor, answer->header, (void **) &m) <
-                    0)
+            message_unpack(response_descriptor(FRAME_BIRTH), answer->header, (void **) &m) < 0)
                 return; /* the timer asks again */
         if (!m->self || m->self->node_id == 0 || m->self->incarnation == 0 ||
             m->self->address[0] == '\0' || strlen(m->self->address) > NODE_ADDRESS_MAX ||

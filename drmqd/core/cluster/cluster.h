@@ -19,7 +19,6 @@ void cluster_on_refused(struct broker *b, uint64_t node_id, enum drmq_error code
 void cluster_on_shard_changed(struct broker *b, struct shard *s, unsigned changes);
 /* What the metadata shard says may be different: at the end of every event. */
 void cluster_settle(struct broker *b);
-void handle_birth(struct request *r);
 
 /* decide.c */
 /* Decides what is to follow from what is so, where this node is to. */
@@ -36,15 +35,6 @@ enum class_step decide_class_shards(struct broker *b, struct shard_class k, uint
 /* Adds a shard of class @k on exactly these nodes, unless one of that class is about to be added. */
 void decide_assigned_shard(struct broker *b, struct shard_class k, const uint64_t *nodes);
 void decisions_free_all(struct broker *b);
-void handle_node_change(struct request *r);
-void handle_shard_add(struct request *r);
-void handle_shard_change(struct request *r);
-void handle_split(struct request *r);
-void handle_join(struct request *r);
-void handle_config_change(struct request *r);
-void handle_access_change(struct request *r);
-void handle_balance_change(struct request *r);
-void handle_replicas_change(struct request *r);
 /* The error for a request that needs a feature level which the cluster does not use yet: a retriable one
  * if the cluster is about to. */
 enum drmq_error decide_level_error(const struct broker *b, uint64_t level);
@@ -52,7 +42,6 @@ enum drmq_error decide_level_error(const struct broker *b, uint64_t level);
 void handle_preference(struct request *r);
 
 /* hand-over.c */
-void handle_transfer_leader(struct request *r);
 /* Leader or term of @s are other ones; @has_ended: what was asked for has ended, as s->transfer_result
  * says. */
 void hand_overs_go_on(struct broker *b, struct shard *s, bool has_ended);

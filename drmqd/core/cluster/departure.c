@@ -113,9 +113,7 @@ static void on_response(struct peer_call *c, int error, const struct frame *resp
         const enum verify_state before = v->status.state;
 
         if (error < 0 || response->type != FRAME_VERIFY ||
-            message_unpack(&drmq__proto__verify_response__descriptor,
-                           response->header,
-                           (void **) &m) < 0 ||
+            message_unpack(response_descriptor(FRAME_VERIFY), response->header, (void **) &m) < 0 ||
             m->state > VERIFY_UNREPAIRABLE)
                 return;
 

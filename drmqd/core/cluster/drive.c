@@ -260,8 +260,7 @@ static void on_views(struct peer_call *c, int error, const struct frame *answer)
         _cleanup_(message_freep) Drmq__Proto__ShardsResponse *m = NULL;
 
         if (error >= 0 && answer->type == FRAME_SHARDS &&
-            message_unpack(
-                    &drmq__proto__shards_response__descriptor, answer->header, (void **) &m) >= 0) {
+            message_unpack(response_descriptor(FRAME_SHARDS), answer->header, (void **) &m) >= 0) {
                 for (size_t i = 0; i < m->n_shard; i++) {
                         note_view(d, m->shard[i], m->node_id, a->n_changes);
                         note_voters(d, m->shard[i]);

@@ -9,6 +9,3 @@
 int load_report_new(struct broker *b, bool with_partitions, Drmq__Proto__LoadResponse **ret);
 Drmq__Proto__LoadResponse *load_report_free(Drmq__Proto__LoadResponse *m);
 DEFINE_CLEANUP(Drmq__Proto__LoadResponse *, load_report_free)
-
-/* FRAME_LOAD */
-void handle_load(struct request *r);

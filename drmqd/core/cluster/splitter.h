@@ -72,8 +72,6 @@ void splitter_on_child(struct splitter *sp, uint64_t parent, int error);
 enum split_obstacle splitter_local_obstacle(const struct splitter *sp, uint64_t parent);
 /* cleaner_status.is_overdue, unless the replica is only late in dropping messages that a running split has moved. */
 bool splitter_purge_is_overdue(const struct broker *b, const struct shard *s);
-/* FRAME_SPLIT_REPORT */
-void handle_split_report(struct request *r);
 
 /* split-decide.c, on the leader of shard 0. Both write operations, and describe them in @ret_text. */
 /* Writes the next step of a split. Returns false if none is due. */

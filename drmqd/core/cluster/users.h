@@ -6,8 +6,6 @@
 
 #include "drmqd/core/conn/request.h"
 
-void handle_access_list(struct request *r);
-
 /* Writes the operations for a request to @w, or nothing if the state is already as requested.
  * Return: DRMQ_ERROR_NONE, or the error with its message in @text. */
 enum drmq_error users_validate_change(struct broker *b,

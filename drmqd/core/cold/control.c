@@ -203,9 +203,8 @@ static void on_response(struct peer_call *p, int error, const struct frame *f) {
                 (void) message_unpack(
                         &drmq__proto__error_response__descriptor, f->header, (void **) &e);
                 node_fail(m, e && e->error ? e->error->text : "its response is malformed");
-        } else if (message_unpack(&drmq__proto__cold_response__descriptor,
-                                  f->header,
-                                  (void **) &m->response) < 0)
+        } else if (message_unpack(
+                           response_descriptor(FRAME_COLD), f->header, (void **) &m->response) < 0)
                 node_fail(m, "its response is malformed");
         if (!waits_for_nodes(c))
                 c->next(c);

@@ -5,8 +5,6 @@
 
 #include "drmqd/core/conn/request.h"
 
-void handle_cold(struct request *r);
-
 /* Defers @r until every node has shown that it can write to the same bucket, and that no other cluster owns
  * the prefix. Then calls @handler again, or fails the request. Returns false if that has been done already. */
 bool request_await_bucket(struct request *r, void (*handler)(struct request *r));

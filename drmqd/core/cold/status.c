@@ -210,7 +210,7 @@ int cold_status_new(const struct broker *b,
 
         r = message_pack(&d.response, &w);
         return r < 0 ? r
-                     : message_unpack(&drmq__proto__cold_response__descriptor,
+                     : message_unpack(response_descriptor(FRAME_COLD),
                                       (struct slice){ .data = w.data, .size = w.size },
                                       (void **) ret);
 }

@@ -108,7 +108,7 @@ static void receive(struct node_call *c,
                 .body = body,
                 .n_body = n_body,
         };
-        const int k = descriptor ? message_unpack(descriptor, header, &response.message) : 0;
+        const int k = message_unpack(descriptor, header, &response.message);
 
         if (k < 0) {
                 fail(c, k);
@@ -182,7 +182,8 @@ static void prepare(struct broker *b, struct node_call *c, const struct node_req
                 .node_id = q->node_id ?: node_call_find_leader(b, q->shard),
                 .shard = q->shard,
                 .is_for_leader = q->node_id == 0 || q->shard != 0,
-                .response = q->response,
+                .type = q->type,
+                .response = response_descriptor_for(q->type, q->message),
                 .peer = { .on_done = on_peer_done },
         };
 }

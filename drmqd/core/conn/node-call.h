@@ -19,7 +19,6 @@ struct node_request {
         uint16_t type;
         const void *message, *table; /* both are copied */
         size_t table_bytes;
-        const ProtobufCMessageDescriptor *response; /* NULL: only errors are decoded */
         /* For another node. The link ends if it is silent for all of this time. 0: NODE_CALL_TIMEOUT_USEC. */
         usec_t timeout_usec;
 };
@@ -49,6 +48,7 @@ struct node_call {
         struct broker *broker;
         uint64_t node_id, shard;
         bool is_for_leader;
+        uint16_t type;
         const ProtobufCMessageDescriptor *response;
         struct peer_call peer;
         struct request *request; /* while it is pending on this node */

@@ -237,3 +237,9 @@ void error_init(Drmq__Proto__Error *e,
 /* For a request whose work for one partition can be large. If it names a partition more than a few times, this
  * fails it and returns true. */
 bool request_repeats_partition(struct request *r, const uint64_t *ids, size_t n);
+
+/* The handlers. lib/layers says which of them a folder may call. */
+#define CLIENT_REQUEST(number, type, name, q, a, handler, ...) void handler(struct request *r);
+#define PEER_REQUEST CLIENT_REQUEST
+#define OTHER_FRAME(...)
+#include "proto/requests.def"

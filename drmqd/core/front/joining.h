@@ -6,5 +6,5 @@
 #include "drmqd/core/front/permit-rules.h"
 #include "drmqd/core/front/request-table.h"
 
-/* @message is the request's, if its row has a descriptor. */
+/* @message is the request's, if its row checks or describes it. */
 bool joining_may(const struct check *k, const struct request_type *row, const void *message);

@@ -13,5 +13,3 @@
 
 /* Ends @r, which is a login request with the mechanism TOKEN or OAUTHBEARER, or a renewal. */
 void login_outside(struct request *r, const Drmq__Proto__LoginRequest *q);
-/* FRAME_ISSUER */
-void handle_issuer(struct request *r);

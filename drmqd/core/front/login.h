@@ -29,6 +29,5 @@
 
 #include "drmqd/core/conn/request.h"
 
-void handle_login(struct request *r);
 /* Tells a gateway how it should connect. */
 void login_add_hints(struct conn *c, Drmq__Proto__LoginResponse *response);

@@ -11,6 +11,7 @@
 #include "base/text/job-step.h"
 #include "drmqd/core/cluster/acl-change.h"
 #include "drmqd/core/conn/auth.h"
+#include "drmqd/core/front/relay.h"
 #include "drmqd/core/node/route.h"
 #include "state/groups/dead-letter.h"
 
@@ -233,18 +234,11 @@ void check_fetch(struct check *k, const void *message) {
                 need_partition(k, RIGHT_READ, le64_get(rows[i].partition_id));
 }
 
-void check_offsets(struct check *k, const void *message) {
-        const Drmq__Proto__OffsetsRequest *q = message;
+void check_partitions(struct check *k, uint16_t type, unsigned right, const void *message) {
+        uint64_t id;
 
-        for (size_t i = 0; i < q->n_query; i++)
-                need_partition(k, RIGHT_DESCRIBE, q->query[i]->partition_id);
-}
-
-void check_partition(struct check *k, const void *message) {
-        const Drmq__Proto__PartitionRequest *q = message;
-
-        for (size_t i = 0; i < q->n_partition_id; i++)
-                need_partition(k, RIGHT_DESCRIBE, q->partition_id[i]);
+        for (size_t i = 0; relay_partition_at(type, message, i, &id); i++)
+                need_partition(k, right, id);
 }
 
 /* Whether the request does no more than a producer's automatic creation, apart from the placement. */
@@ -334,13 +328,6 @@ void check_topic_delete(struct check *k, const void *message) {
 
         for (size_t i = 0; i < q->n_name; i++)
                 need(k, RIGHT_DELETE, RESOURCE_TOPIC, q->name[i]);
-}
-
-void check_purge(struct check *k, const void *message) {
-        const Drmq__Proto__PurgeRequest *q = message;
-
-        for (size_t i = 0; i < q->n_partition_id; i++)
-                need_partition(k, RIGHT_DELETE, q->partition_id[i]);
 }
 
 void check_commit(struct check *k, const void *message) {
@@ -578,11 +565,6 @@ void check_runs(struct check *k, const void *message) {
                 deny(k, RIGHT_READ, RESOURCE_GROUP, q->group);
 }
 
-void check_batch_list(struct check *k, const void *message) {
-        need_partition(
-                k, RIGHT_DESCRIBE, ((const Drmq__Proto__BatchListRequest *) message)->partition_id);
-}
-
 void describe_step_approval(const struct broker *b, const void *message, char *dest, size_t n) {
         const Drmq__Proto__StepApproveRequest *q = message;
         const struct topic_partition *tp =
@@ -713,13 +695,6 @@ void check_mirror_change(struct check *k, const void *message) {
                 need(k, RIGHT_MANAGE, RESOURCE_TOPIC, q->change[i]->topic);
 }
 
-void check_mirror_fence(struct check *k, const void *message) {
-        const Drmq__Proto__MirrorFenceRequest *q = message;
-
-        for (size_t i = 0; i < q->n_partition_id; i++)
-                need_partition(k, RIGHT_MANAGE, q->partition_id[i]);
-}
-
 void check_mirror_append(struct check *k, const void *message) {
         const struct mirror_slice *rows = (const struct mirror_slice *) k->table.data;
 
@@ -728,13 +703,6 @@ void check_mirror_append(struct check *k, const void *message) {
                 need_partition(k, RIGHT_MANAGE, le64_get(rows[i].partition_id));
                 need_partition(k, RIGHT_WRITE, le64_get(rows[i].partition_id));
         }
-}
-
-void check_mirror_read(struct check *k, const void *message) {
-        const Drmq__Proto__MirrorReadRequest *q = message;
-
-        for (size_t i = 0; i < q->n_partition_id; i++)
-                need_partition(k, RIGHT_READ, q->partition_id[i]);
 }
 
 void check_mirror_sync(struct check *k, const void *message) {

@@ -172,8 +172,8 @@ static void keep_login(struct conn *c, const struct request_type *row, const voi
         const struct access_user *u;
         struct access_user next;
 
-        if (!q || row->descriptor != &drmq__proto__access_change_request__descriptor ||
-            !users_is_password_change(q) || !(u = conn_grants(c).user) || !streq(q->user, u->name))
+        if (!q || row->number != FRAME_ACCESS_CHANGE || !users_is_password_change(q) ||
+            !(u = conn_grants(c).user) || !streq(q->user, u->name))
                 return;
         next = *u;
         if (users_set_password(&next, q) && next.verifier_bytes > 0)
@@ -196,6 +196,8 @@ static void decide(struct check *k, const struct request_type *row, const void *
               !grants_cluster_right(&k->grants, row->role, row->cluster_right))) ||
             (k->grants.limit && !row->serves_limited))
                 k->error = DRMQ_ERROR_NOT_PERMITTED;
+        else if (row->partition_right != 0)
+                check_partitions(k, row->number, row->partition_right, message);
         else if (row->check)
                 row->check(k, message);
         /* The row was checked only so that the error can name the resource. */
@@ -262,9 +264,7 @@ bool permit_await_current(struct request *r, void (*resume)(struct request *r)) 
 }
 
 static bool needs_message(const struct check *k, const struct request_type *row) {
-        if (!row->descriptor)
-                return false;
-        return row->describe || (k->grants.role != ROLE_ADMIN && row->check);
+        return row->describe || (k->grants.role != ROLE_ADMIN && row->checks_message);
 }
 
 /* /health tells this to anyone. A gateway that has no login needs it for its own health check. */
@@ -335,7 +335,7 @@ bool request_permit(struct request *r, void (*resume)(struct request *r)) {
                 request_drop(r);
                 return false;
         }
-        if (needs_message(&k, row) && !request_unpack(r, row->descriptor, &message))
+        if (needs_message(&k, row) && !request_unpack(r, request_descriptor(r->type), &message))
                 return false;
 
         decide(&k, row, message);

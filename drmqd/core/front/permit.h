@@ -3,7 +3,7 @@
 
 /*
  * The one check of every client request against the client's rights (conn/principal.h). The table of
- * request-table.h says what each type of request needs.
+ * proto/requests.def says what each type of request needs.
  *
  *  I1  A request is permitted or denied as a whole, before its handler sees it. The error is
  *      DRMQ_ERROR_NOT_PERMITTED, and its text names the user, the operation and the resource.

@@ -14,7 +14,7 @@ enum {
 };
 
 struct relay_type {
-        const ProtobufCMessageDescriptor *request, *response;
+        const ProtobufCMessageDescriptor *request;
         const char *rows;      /* the request's field with the rows, which need not be repeated */
         const char *more_rows; /* a field that is empty, or has an element for each row */
         const char *results;   /* the response's field with an element for each row */

@@ -40,52 +40,23 @@ static size_t step_bytes(_unused_ const uint8_t *row, struct slice rest) {
         return blob_bytes(rest, /* has_number= */ true, 2);
 }
 
-#define PAIR(q, a)                                                                                 \
-        .request = &drmq__proto__##q##_request__descriptor,                                        \
-        .response = &drmq__proto__##a##_response__descriptor
-#define TYPE(name) PAIR(name, name)
+#define RULE_NO_RELAY .rows = NULL
+#define RULE_RELAY(...) __VA_ARGS__
 #define SETTLES .row_bytes = sizeof(struct settle_row), .result_bytes = sizeof(struct settle_result)
 #define BATCHES .row_bytes = sizeof(struct produce_slice), .body_bytes = produce_bytes
 
-/* clang-format off */
 static const struct relay_type types[_FRAME_TYPE_MAX] = {
-        [FRAME_PRODUCE] = { TYPE(produce), BATCHES, .result_bytes = sizeof(struct produce_result), .flags = RELAY_SPANS },
-        [FRAME_PRODUCE_ONCE] = { PAIR(produce, produce_once), BATCHES },
-        [FRAME_FETCH] = { TYPE(fetch), .row_bytes = sizeof(struct fetch_want), .flags = RELAY_SPANS | RELAY_POLLS },
-        [FRAME_OFFSETS] = { TYPE(offsets), .rows = "query", .results = "answer", .flags = RELAY_SPANS },
-        [FRAME_PARTITION] = { TYPE(partition), .rows = "partition_id", .results = "partition", .flags = RELAY_SPANS },
-        [FRAME_PURGE] = { TYPE(purge), .rows = "partition_id", .more_rows = "offset" },
-        [FRAME_POSITION_COMMIT] = { TYPE(position_commit), .rows = "position", .more_rows = "instead_of", .flags = RELAY_SPANS },
-        [FRAME_POSITION_FETCH] = { TYPE(position_fetch), .rows = "partition_id", .results = "position", .flags = RELAY_SPANS },
-        [FRAME_ORDERED_COMMIT] = { TYPE(position_commit), .rows = "position", .more_rows = "instead_of" },
-        [FRAME_ORDERED_OFFSETS] = { TYPE(position_fetch), .rows = "partition_id", .results = "position" },
-        [FRAME_ORDERED_REJECT] = { PAIR(ordered_reject, position_commit), .rows = "partition_id" },
-        [FRAME_GROUP_JOIN] = { TYPE(group_join), .rows = "partition" },
-        [FRAME_GROUP_FETCH] = { TYPE(group_fetch), .row_bytes = sizeof(struct group_want), .flags = RELAY_SPANS | RELAY_POLLS },
-        [FRAME_GROUP_SETTLE] = { TYPE(group_settle), SETTLES },
-        [FRAME_GROUP_HOLD] = { PAIR(group_hold, group_settle), SETTLES, .body_bytes = progress_bytes, .results = "attempt" },
-        [FRAME_GROUP_LEAVE] = { TYPE(group_leave), .rows = "partition_id" },
-        [FRAME_GROUP_CHANGE] = { TYPE(group_change), .rows = "partition" },
-        [FRAME_GROUP_WHY] = { TYPE(group_why), .rows = "partition_id" },
-        [FRAME_RESULT_STORE] = { PAIR(group_settle, group_settle), SETTLES, .body_bytes = result_bytes },
-        [FRAME_STEP_STORE] = { PAIR(step, group_settle), SETTLES, .body_bytes = step_bytes },
-        [FRAME_STEP_APPEND] = { PAIR(step, step_append), .rows = "partition_id", .flags = RELAY_ONE_BODY },
-        [FRAME_RESULT_GET] = { TYPE(result_get), .rows = "partition_id" },
-        [FRAME_BATCH_LIST] = { TYPE(batch_list), .rows = "partition_id" },
-        [FRAME_STEP_APPROVE] = { TYPE(step_approve), .rows = "partition_id" },
-        [FRAME_JOB_LIST] = { TYPE(job_list), .rows = "partition_id" },
-        [FRAME_JOB_FIND] = { TYPE(job_find), .rows = "partition_id", .results = "job" },
-        [FRAME_JOB_CHANGE] = { TYPE(job_change), .rows = "partition_id" },
-        [FRAME_MIRROR_FENCE] = { TYPE(mirror_fence), .rows = "partition_id" },
-        [FRAME_MIRROR_APPEND] = { TYPE(mirror_append), .row_bytes = sizeof(struct mirror_slice), .body_bytes = mirror_bytes,
-                                  .result_bytes = sizeof(struct mirror_result) },
-        [FRAME_MIRROR_READ] = { TYPE(mirror_read), .rows = "partition_id", .results = "partition" },
-        [FRAME_MIRROR_SYNC] = { TYPE(mirror_sync), .rows = "partition", .results = "difference" },
+#define CLIENT_REQUEST(number, type, name, q, a, handler, permission, relay, ...)                  \
+        [type] = { .request = &drmq__proto__##q##_request__descriptor, RULE_##relay },
+#define PEER_REQUEST(...)
+#define OTHER_FRAME(...)
+#include "proto/requests.def"
 };
-/* clang-format on */
 
 const struct relay_type *relay_type_find(uint16_t type) {
-        return type < _FRAME_TYPE_MAX && types[type].request ? types + type : NULL;
+        return type < _FRAME_TYPE_MAX && (types[type].rows || types[type].row_bytes > 0)
+                       ? types + type
+                       : NULL;
 }
 
 /* ---- Fields. The repeated ones here hold 64-bit numbers or pointers. ---- */
@@ -133,6 +104,17 @@ static uint64_t partition_of_row(const void *message, const ProtobufCFieldDescri
         return MEMBER(uint64_t,
                       ((void **) ARRAY(message, f))[i],
                       find_field(f->descriptor, "partition_id")->offset);
+}
+
+bool relay_partition_at(uint16_t type, const void *message, size_t i, uint64_t *ret) {
+        const ProtobufCFieldDescriptor *f = find_field(types[type].request, types[type].rows);
+
+        assert(f);
+
+        if (i >= count_rows(message, f))
+                return false;
+        *ret = partition_of_row(message, f, i);
+        return true;
 }
 
 /* Returns 0 if the request names no partition. */
@@ -276,7 +258,7 @@ static void spread_error(struct relay_part *p) {
         }
         b = table.failed ? NULL : buf_new(table.size + 1);
         if (!b || p->response ||
-            message_unpack(x->type->response,
+            message_unpack(response_descriptor(x->request->type),
                            (struct slice){ .data = header.data, .size = header.size },
                            &p->response) < 0)
                 return;
@@ -380,7 +362,7 @@ merge_keys(const struct relay *x, Drmq__Proto__MirrorReadResponse *merged, struc
 }
 
 static void answer_merged(struct relay *x) {
-        const ProtobufCMessageDescriptor *d = x->type->response;
+        const ProtobufCMessageDescriptor *d = response_descriptor(x->request->type);
         _cleanup_(mem_freep) struct byte_writer *lists = new0(struct byte_writer, d->n_fields);
         _cleanup_(mem_freep) void *merged = mem_dup(x->parts->response, d->sizeof_message);
         _cleanup_(mem_freep) size_t *used = new (size_t, x->n_parts);

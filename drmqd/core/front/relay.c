@@ -225,7 +225,6 @@ static int send_local(struct relay_part *p, const struct byte_writer w[static 3]
         const struct node_request q = {
                 .node_id = whole->broker->shard_config.node_id,
                 .type = whole->type,
-                .response = p->relay->type->response,
         };
         struct request *r;
 
@@ -288,7 +287,6 @@ static int send_remote(struct relay_part *p, uint64_t node_id, struct byte_write
                                 .message = &q,
                                 .table = w[1].data,
                                 .table_bytes = w[1].size,
-                                .response = p->relay->type->response,
                                 .timeout_usec = NODE_CALL_TIMEOUT_USEC +
                                                 (p->relay->type->flags & RELAY_POLLS
                                                          ? c->broker->poll_usec_max

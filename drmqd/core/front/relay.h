@@ -25,12 +25,10 @@ void relay_on_greeting(struct conn *c, bool follows_moves);
 /* For conn_protocol.on_free. */
 void relay_on_conn_free(struct conn *c);
 
-/* relay-rows.c: FRAME_LOCATE */
-void handle_locate(struct request *r);
+/* relay-rows.c: gets the partition of row @i of a request whose relay rule has .rows. Returns false after the last row. */
+bool relay_partition_at(uint16_t type, const void *message, size_t i, uint64_t *ret);
 
 /* relay-guest.c */
 void relay_init(struct broker *b);
-/* FRAME_RELAY */
-void handle_relay(struct request *r);
 /* @requests: link_requests() of the link. */
 void relay_on_link_gone(struct broker *b, const struct list *requests);

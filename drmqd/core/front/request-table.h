@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* The description of every frame type: its name, its handlers, when it is served and who may send it. A new
- * type needs a row in request-table.c. If clients send it, it also needs one in
- * tests/unit/broker/test-permit.c. */
+/* The node's view of a row of proto/requests.def: its handlers, when it is served and who may send it. */
 
 #include "drmqd/core/conn/request.h"
 
@@ -22,6 +20,7 @@ enum {
 };
 
 struct request_type {
+        uint16_t number;
         const char *name; /* in the audit and in drmq_requests_total; it must never change */
         bool is_notice;   /* a node only sends this type, so it has no metric */
 
@@ -36,13 +35,13 @@ struct request_type {
         enum { TRIAL_NEVER, TRIAL_OF_ADMIN, TRIAL_OF_ANYONE } trial;
 
         /* The permission that a client needs. Without @what, the type is for administrators only. */
-        const char *what;       /* completes "may not" and "requested to" */
-        enum access_role role;  /* the lowest one that may make the request */
-        unsigned cluster_right; /* an ACL for this right on the cluster overrides @role */
-        bool is_change;         /* it is audited */
-        bool serves_limited;    /* a login with a limited token may make it too */
-        /* Of the message that the next two get. NULL: they get none. */
-        const ProtobufCMessageDescriptor *descriptor;
+        const char *what;         /* completes "may not" and "requested to" */
+        enum access_role role;    /* the lowest one that may make the request */
+        unsigned cluster_right;   /* an ACL for this right on the cluster overrides @role */
+        bool is_change;           /* it is audited */
+        bool serves_limited;      /* a login with a limited token may make it too */
+        unsigned partition_right; /* instead of @check: needed on each partition that it names */
+        bool checks_message;      /* otherwise @check gets only the table */
         /* Optional: checks topics and groups. It is not called for an administrator. */
         void (*check)(struct check *k, const void *message);
         /* Optional: replaces @what in the audit. If it writes nothing, the request changes nothing. */

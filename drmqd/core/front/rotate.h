@@ -5,5 +5,4 @@
 
 #include "drmqd/core/conn/request.h"
 
-void handle_rotate(struct request *r);
 void describe_rotate(const struct broker *b, const void *message, char *dest, size_t n);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/core/front/trial-request.h"
-
+/* FRAME_TRIAL: begins or ends a trial (conn/trial.h), or runs one request in it. */
 #include "drmqd/core/cluster/cluster.h"
+#include "drmqd/core/conn/request.h"
 #include "drmqd/core/conn/trial.h"
 #include "drmqd/core/front/permit.h"
 #include "drmqd/core/front/request-table.h"

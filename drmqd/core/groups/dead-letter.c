@@ -249,7 +249,6 @@ static void make_topic(struct dead_letters *d,
                 .shard = SHARD_METADATA,
                 .type = FRAME_TOPIC_CREATE,
                 .message = &q,
-                .response = &drmq__proto__topic_create_response__descriptor,
                 .timeout_usec = CALL_USEC,
         };
 

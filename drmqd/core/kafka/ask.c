@@ -165,7 +165,6 @@ const struct kafka_reply *kafka_ask(struct kafka_call *call, const struct kafka_
                 .message = ask->message,
                 .table = ask->table,
                 .table_bytes = ask->table_bytes,
-                .response = ask->response,
         };
         struct reply *reply;
 

@@ -70,7 +70,6 @@ struct kafka_call {
 struct kafka_ask {
         enum frame_type type;
         const void *message;
-        const ProtobufCMessageDescriptor *response;
         const void *table;
         size_t table_bytes;
         /* The node that is to serve it; 0 for this one. peer_dispatch() must list the type. */

@@ -56,7 +56,6 @@ const struct kafka_reply *kafka_ask_for_shards(struct kafka_call *call, uint64_t
                          &(struct kafka_ask){
                                  .type = FRAME_SHARDS,
                                  .message = &q,
-                                 .response = &drmq__proto__shards_response__descriptor,
                                  .node_id = node_id,
                          });
 }

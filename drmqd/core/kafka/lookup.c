@@ -54,7 +54,6 @@ const struct kafka_reply *kafka_refresh(struct kafka_call *call) {
                          &(struct kafka_ask){
                                  .type = FRAME_METADATA,
                                  .message = &q,
-                                 .response = &drmq__proto__metadata_response__descriptor,
                          });
 }
 

@@ -253,7 +253,6 @@ static int create_missing(struct kafka_call *call) {
                               &(struct kafka_ask){
                                       .type = FRAME_TOPIC_CREATE,
                                       .message = &create,
-                                      .response = &drmq__proto__topic_create_response__descriptor,
                                       .node_id = kafka_controller(call),
                               });
         return kafka_then(call, on_created, CREATE_USEC);
@@ -265,7 +264,7 @@ static int wanted_compare(const void *a, const void *b) {
         return memcmp(&x->id, &y->id, sizeof(x->id)) ?: is_by_id(x) ? 0 : strcmp(x->name, y->name);
 }
 
-static int handle_metadata(struct kafka_call *call) {
+static int handle_kafka_metadata(struct kafka_call *call) {
         struct metadata *m = kafka_new(call, struct metadata, 1);
         struct metadata_request *q = call->body;
         size_t n = 0;
@@ -352,7 +351,7 @@ static int handle_cluster(struct kafka_call *call) {
 
 const struct kafka_api kafka_metadata_apis[] = {
         { .wire = { "Metadata", 3, 0, 13, 9, metadata_request_schema, metadata_response_schema },
-          .handle = handle_metadata,
+          .handle = handle_kafka_metadata,
           .is_read_only = true },
         { .wire = { "DescribeCluster",
                     60,

@@ -141,13 +141,11 @@ static int handle_step(struct kafka_call *call) {
         login.mechanism = (char *) (TAKE_PTR(s->mechanism) ?: "");
         login.is_renewal = call->conn->principal.expires_ms != 0;
         login.data = (ProtobufCBinaryData){ q->data.size, (uint8_t *) q->data.data };
-        call->state =
-                (void *) kafka_ask(call,
-                                   &(struct kafka_ask){
-                                           .type = FRAME_LOGIN,
-                                           .message = &login,
-                                           .response = &drmq__proto__login_response__descriptor,
-                                   });
+        call->state = (void *) kafka_ask(call,
+                                         &(struct kafka_ask){
+                                                 .type = FRAME_LOGIN,
+                                                 .message = &login,
+                                         });
         return kafka_then(call, on_step, LOGIN_USEC);
 }
 

@@ -137,13 +137,11 @@ submit(struct kafka_call *call, Drmq__Proto__TransactionOp op, uint64_t *ids, si
         native.n_partition_id = n_ids;
         native.raises_epoch =
                 call->header.key == KEY_END && call->header.version >= END_VERSION_RAISES_EPOCH;
-        call->state = (void *) kafka_ask(
-                call,
-                &(struct kafka_ask){
-                        .type = FRAME_TRANSACTION,
-                        .message = &native,
-                        .response = &drmq__proto__transaction_response__descriptor,
-                });
+        call->state = (void *) kafka_ask(call,
+                                         &(struct kafka_ask){
+                                                 .type = FRAME_TRANSACTION,
+                                                 .message = &native,
+                                         });
         return kafka_then(call, respond, USEC_INFINITY);
 }
 

@@ -26,6 +26,3 @@ DEFINE_CLEANUP(struct mender *, mender_free)
 bool mender_want(struct mender *m, const struct shard *s, uint64_t index);
 /* A shard is not here any more. */
 void mender_forget(struct mender *m, uint64_t shard);
-
-/* Of a node, on the bulk lane. */
-void handle_entry_read(struct request *r);

@@ -160,9 +160,8 @@ static void on_response(struct peer_call *c, int error, const struct frame *resp
         if (error < 0)
                 f->n_silent++;
         if (error < 0 || response->type != FRAME_RANGE_READ ||
-            message_unpack(&drmq__proto__range_read_response__descriptor,
-                           response->header,
-                           (void **) &m) < 0 ||
+            message_unpack(response_descriptor(FRAME_RANGE_READ), response->header, (void **) &m) <
+                    0 ||
             m->next_offset <= f->hole.first ||
             !fits_hole(f, response->body, MIN(m->next_offset, f->hole.end)) || !mix(f, m))
                 f->is_uncertain = true;

@@ -40,4 +40,3 @@ struct refill *refill_cancel(struct refill *f);
 
 int range_reads_new(struct range_reads **ret);
 struct range_reads *range_reads_free(struct range_reads *all);
-void handle_range_read(struct request *r);

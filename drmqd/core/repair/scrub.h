@@ -78,6 +78,3 @@ struct verify_status scrubber_verify(struct scrubber *x, struct shard *s, uint64
 void scrubber_end_verification(struct scrubber *x, const struct shard *s);
 /* Whether the last attempt to repair a file of the shard found that no reachable replica has its data. */
 bool scrubber_has_unrepairable(const struct scrubber *x, uint64_t shard);
-
-void handle_scrub(struct request *r);
-void handle_verify(struct request *r);

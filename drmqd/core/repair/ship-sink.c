@@ -505,11 +505,7 @@ static void start_job(struct ship_sink *s,
 
 /* The answer's header. Return: 0, and a new message; negative errno: what the leader said, or
  * -EPROTO. */
-static int unpack_answer(int error,
-                         const struct frame *f,
-                         enum frame_type type,
-                         const ProtobufCMessageDescriptor *descriptor,
-                         void **ret) {
+static int unpack_answer(int error, const struct frame *f, enum frame_type type, void **ret) {
         _cleanup_(message_freep) Drmq__Proto__ErrorResponse *e = NULL;
         int r;
 
@@ -528,7 +524,7 @@ static int unpack_answer(int error,
         }
         if (f->type != type)
                 return -EPROTO;
-        r = message_unpack(descriptor, f->header, ret);
+        r = message_unpack(response_descriptor(type), f->header, ret);
         return r == -EBADMSG ? -EPROTO : r;
 }
 
@@ -616,11 +612,7 @@ static void on_chunk(struct peer_call *c, int error, const struct frame *answer)
 
         read->is_pending = false;
         s->is_quick = io_now(s->io) < usec_add(read->sent_usec, SLOW_READ_USEC);
-        r = unpack_answer(error,
-                          answer,
-                          FRAME_CATCH_UP_READ,
-                          &drmq__proto__catch_up_read_response__descriptor,
-                          (void **) &m);
+        r = unpack_answer(error, answer, FRAME_CATCH_UP_READ, (void **) &m);
         if (r < 0) {
                 sink_wire_failed(s, r, "reading the leader's files");
                 return;
@@ -836,11 +828,7 @@ static void on_hold(struct peer_call *c, int error, const struct frame *answer) 
         int r;
 
         s->is_asking = false;
-        r = unpack_answer(error,
-                          answer,
-                          FRAME_CATCH_UP_OPEN,
-                          &drmq__proto__catch_up_open_response__descriptor,
-                          (void **) &m);
+        r = unpack_answer(error, answer, FRAME_CATCH_UP_OPEN, (void **) &m);
         if (r >= 0) {
                 s->hold = m->hold;
                 s->result.last_index = m->last_index;

@@ -143,9 +143,8 @@ static void offer_on_answer(struct peer_call *c, int error, const struct frame *
         struct shard *s;
 
         if (error >= 0 && answer->type == FRAME_CATCH_UP_OFFER)
-                error = message_unpack(&drmq__proto__catch_up_offer_response__descriptor,
-                                       answer->header,
-                                       (void **) &m);
+                error = message_unpack(
+                        response_descriptor(FRAME_CATCH_UP_OFFER), answer->header, (void **) &m);
         if (error < 0 || !m) {
                 offer_again(o, OFFER_RETRY_USEC);
                 return;

@@ -86,9 +86,3 @@ bool ship_progress(const struct ships *ships,
                    uint64_t node_id,
                    uint64_t *ret_done_bytes,
                    uint64_t *ret_n_bytes);
-
-/* Requests of peers, on the bulk lane. */
-void handle_catch_up_offer(struct request *r);
-void handle_catch_up_open(struct request *r);
-void handle_catch_up_read(struct request *r);
-void handle_catch_up_close(struct request *r);

@@ -13,6 +13,5 @@
 #include "drmqd/core/conn/request.h"
 #include "drmqd/core/report/exposition.h"
 
-void handle_outbox_report(struct request *r);
 void outboxes_find_problems(const struct broker *b, struct problem_list *l);
 void report_outboxes(struct exposition *e, const struct broker *b);

@@ -183,8 +183,7 @@ static void on_response(struct peer_call *call, int error, const struct frame *f
 
         poll_free(CONTAINER_OF(call, struct poll, call));
         if (error >= 0 && f->type == FRAME_SHARDS &&
-            message_unpack(&drmq__proto__shards_response__descriptor, f->header, (void **) &m) >=
-                    0 &&
+            message_unpack(response_descriptor(FRAME_SHARDS), f->header, (void **) &m) >= 0 &&
             broker_census(r->broker, &census) >= 0)
                 for (size_t i = 0; i < m->n_shard; i++)
                         if (streq(m->shard[i]->role, "leader"))

@@ -7,14 +7,10 @@
 #include "drmqd/core/report/health.h"
 
 /* report.c */
-void handle_metrics(struct request *r);
 /* All metrics as text. Return: 0; -ENOMEM; -EMSGSIZE over the writer's limit. */
 int broker_report(struct broker *b, struct byte_writer *w);
 
-/* nodes.c */
-void handle_nodes(struct request *r);
 /* shards.c */
-void handle_shards(struct request *r);
 void shard_find_member_problems(const struct broker *b,
                                 const struct shard *s,
                                 const struct census *census,
@@ -30,6 +26,3 @@ int shards_visit_led(const struct broker *b,
 /* status.c */
 /* How messages are synced before they are acknowledged: "group", "never", or after which time. */
 const char *broker_sync_text(const struct broker *b, char dest[static FORMAT_MAX]);
-void handle_status(struct request *r);
-void handle_partition(struct request *r);
-void handle_config(struct request *r);

@@ -6,6 +6,5 @@
 #include "drmqd/core/conn/request.h"
 #include "drmqd/core/report/exposition.h"
 
-void handle_connections(struct request *r);
 void report_client_load(struct exposition *e, const struct broker *b);
 void report_quotas(struct exposition *e, struct broker *b);

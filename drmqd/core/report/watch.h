@@ -30,4 +30,3 @@ void watch_on_link(struct broker *b, uint64_t node_id, bool is_up, const char *w
 Drmq__Proto__PeerLag *watch_lags(const struct broker *b, size_t *ret_n);
 /* @node_id has told so. */
 void watch_on_lags(struct broker *b, uint64_t node_id, Drmq__Proto__PeerLag *const *lags, size_t n);
-void handle_watch(struct request *r);

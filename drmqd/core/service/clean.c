@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "drmqd/core/service/clean.h"
-
+/* Starts the cleaners of this node's replicas (shard/cleaner/cleaner.h), and reports their progress. */
 #include <inttypes.h>
 
 #include "base/alloc.h"
 #include "drmqd/core/cluster/splitter.h"
+#include "drmqd/core/conn/request.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "proto/message.h"

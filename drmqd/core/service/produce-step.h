@@ -9,7 +9,6 @@
 
 #include "drmqd/core/conn/request.h"
 
-void handle_step_forward(struct request *r);
 /* Call it for any request with a key. Returns false if the request has ended: it repeats a piece of a step, comes from
  * an earlier leader, would overtake another step, exceeds a limit, or comes from a gateway that still runs steps. */
 bool step_forward_admit(struct request *r, struct shard *s, const Drmq__Proto__ProduceKey *q);

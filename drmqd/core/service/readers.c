@@ -142,8 +142,7 @@ static void on_response(struct peer_call *c, int error, const struct frame *f) {
         struct readers *r = c->userdata;
 
         if (error < 0 || f->type != FRAME_PARTITION ||
-            message_unpack(&drmq__proto__partition_response__descriptor, f->header, (void **) &m) <
-                    0 ||
+            message_unpack(response_descriptor(FRAME_PARTITION), f->header, (void **) &m) < 0 ||
             m->n_partition != r->n_ids)
                 r->error = -EAGAIN;
         for (size_t i = 0; m && i < m->n_partition; i++) {

@@ -7,12 +7,10 @@
 #include "drmqd/core/groups/coordinator.h"
 
 /* produce.c */
-void handle_produce(struct request *r);
-/* The same, of one whose turn it is. */
+/* Like handle_produce(), for a request whose turn has come. */
 void produce_judge(struct request *r);
 
 /* fetch.c */
-void handle_fetch(struct request *r);
 /* Makes a fetch respond as if its wait had ended, but never within this call. */
 void fetch_hurry(struct request *r);
 /* Makes the member's open fetches on this connection respond soon, and take no further messages. */
@@ -30,8 +28,6 @@ void fetch_resume(struct broker *b);
  * others; what is being read is answered when it is read. */
 void fetch_stop(struct broker *b, bool from_leader);
 void fetch_free_all(struct broker *b);
-
-void handle_group_fetch(struct request *r);
 
 /* group-requests.c */
 /* A request that waits for what becomes of its operations. */
@@ -80,31 +76,17 @@ bool join_admits_receive(struct request *r,
                          Drmq__Proto__GroupJoinRequest *q,
                          const uint64_t *ids,
                          struct shard **ret);
-void handle_group_config(struct request *r);
-void handle_group_join(struct request *r);
-void handle_group_settle(struct request *r);
-void handle_group_leave(struct request *r);
 /* Of an untrusted table. */
 bool settle_row_is_valid(const struct settle_row *row);
 void settle_row_write(const struct broker *b,
                       const struct shard *s,
                       struct byte_writer *w,
                       const struct settle_row *row);
-/* group-hold.c */
-void handle_group_hold(struct request *r);
 /* group-receive.c */
-void handle_group_receive(struct request *r);
-void handle_receive_stop(struct request *r);
 /* Whether the cluster has FEATURE_LEVEL_RECEIVE. If not, the request is answered, or deferred to @handler. */
 bool receives_are_known(struct request *r, void (*handler)(struct request *r));
-/* group-status.c */
-void handle_groups(struct request *r);
-void handle_group_change(struct request *r);
-void handle_group_why(struct request *r);
 
 /* job-list.c, job-change.c, job-call.c */
-void handle_job_list(struct request *r);
-void handle_runs(struct request *r);
 /* Logs what the history needs before the operations of @rows: to @w, or without that to the coordinator. */
 void run_reports_log(struct broker *b,
                      struct shard *s,
@@ -119,24 +101,14 @@ void deliveries_add_ids(const struct shard *s,
                         struct byte_writer *w);
 /* Returns the id of the batch that waits for a job, or NULL if this leader knows none. */
 const char *batch_of_job(const struct shard *s, uint64_t partition_id, uint64_t offset);
-void handle_job_change(struct request *r);
 void job_calls_free(struct broker *b);
 
 /* offsets.c */
-void handle_offsets(struct request *r);
 void offsets_free_all(struct broker *b);
 
 /* topics.c */
-void handle_metadata(struct request *r);
-void handle_topic_create(struct request *r);
-void handle_topic_alter(struct request *r);
-void handle_topic_delete(struct request *r);
 /* Drops, on the data shard, what shard 0 no longer knows: a delete that a crash interrupted. */
 int topics_reconcile(struct broker *b);
 /* After every event: what was deleted on shard 0 goes from the shards that are led here. */
 void topics_settle(struct broker *b);
 void topics_free_all(struct broker *b);
-
-/* positions.c */
-void handle_position_commit(struct request *r);
-void handle_position_fetch(struct request *r);

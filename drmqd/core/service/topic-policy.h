@@ -41,8 +41,6 @@ enum drmq_error policy_check_batch(struct request *r,
 /* Call it before proposing a batch with a time to live, so that the shard records when it expires. */
 void policy_prepare_expiry(const struct broker *b, struct shard *s);
 
-void handle_purge(struct request *r);
-
 /* Whether @offset is past the end of a partition whose topic deletes acknowledged messages. To commit it
  * would delete messages unread. */
 bool policy_forbids_offset(const struct broker *b, uint64_t partition_id, uint64_t offset);

@@ -49,7 +49,6 @@ static void send_request(struct transaction_call *call) {
                                 .shard = call->shard,
                                 .type = FRAME_TRANSACTION_PEER,
                                 .message = &call->message,
-                                .response = &drmq__proto__transaction_response__descriptor,
                         });
 }
 

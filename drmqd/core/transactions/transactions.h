@@ -59,10 +59,6 @@ bool transactions_are_paused(const struct transaction_service *x);
 /* Whether a transaction that this node coordinates may be decided, but not complete. */
 bool transactions_are_ending(const struct transaction_service *x);
 
-void handle_transaction(struct request *r);
-void handle_transaction_peer(struct request *r);
-void handle_transactions(struct request *r);
-
 /* The age of a transaction that began at append time @begun_ms. */
 uint64_t transaction_age_ms(const struct shard *s, int64_t begun_ms);
 

@@ -34,13 +34,7 @@ static int on_settings(int r, const ProtobufCMessage *answer, void *userdata) {
 
 static int
 ask(drmq_client *c, uint64_t target, const Drmq__Proto__GroupAlterRequest *m, struct reading *x) {
-        const int r = client_call_to(c,
-                                     target,
-                                     FRAME_GROUP_ALTER,
-                                     m,
-                                     &drmq__proto__group_alter_response__descriptor,
-                                     x ? on_settings : NULL,
-                                     x);
+        const int r = client_call_to(c, target, FRAME_GROUP_ALTER, m, x ? on_settings : NULL, x);
 
         if (r < 0 && c->error_code == DRMQ_ERROR_INVALID_NAME && scope_is_valid(m->group)) {
                 client_say(c, QUEUE_SETTINGS_LEVEL_ERROR);
@@ -156,12 +150,8 @@ int client_configured_groups(drmq_client *c,
                              void (*on_group)(const char *name, void *userdata),
                              void *userdata) {
         const Drmq__Proto__GroupAlterRequest m = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
-        const int r = client_call(c,
-                                  FRAME_GROUP_ALTER,
-                                  &m,
-                                  &drmq__proto__group_alter_response__descriptor,
-                                  on_names,
-                                  &(struct listing){ on_group, userdata });
+        const int r = client_call(
+                c, FRAME_GROUP_ALTER, &m, on_names, &(struct listing){ on_group, userdata });
 
         if (r >= 0 || c->error_code != DRMQ_ERROR_INVALID_NAME)
                 return r;
@@ -206,7 +196,6 @@ int client_configured_queues(drmq_client *c,
                               ROSTER_ANY,
                               FRAME_GROUP_ALTER,
                               &m,
-                              &drmq__proto__group_alter_response__descriptor,
                               on_queues,
                               &(struct queue_listing){ visit, userdata });
 }
@@ -241,11 +230,5 @@ _public_ int drmq_group_throttle(drmq_client *c,
         }
         m.group = (char *) group;
         m.partition_id = t->partitions[partition].id;
-        return client_call_to(c,
-                              t->partitions[partition].shard,
-                              FRAME_GROUP_WHY,
-                              &m,
-                              &drmq__proto__group_why_response__descriptor,
-                              on_why,
-                              ret);
+        return client_call_to(c, t->partitions[partition].shard, FRAME_GROUP_WHY, &m, on_why, ret);
 }

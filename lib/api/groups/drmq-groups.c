@@ -356,13 +356,7 @@ static int ask_shard(struct groups *gs, uint64_t shard, const char *group, bool 
         do {
                 m.from_group_id = gs->next_group_id;
                 m.from_member = gs->next_member;
-                r = client_call_to(gs->client,
-                                   shard,
-                                   FRAME_GROUPS,
-                                   &m,
-                                   &drmq__proto__groups_response__descriptor,
-                                   on_groups,
-                                   gs);
+                r = client_call_to(gs->client, shard, FRAME_GROUPS, &m, on_groups, gs);
         } while (r >= 0 && gs->next_group_id != 0);
         return r;
 }
@@ -525,13 +519,7 @@ _public_ int drmq_group_leases(drmq_client *c,
                 do {
                         m.shard = places.shards[i];
                         m.from_group_id = l.next_group_id;
-                        r = client_call_to(c,
-                                           m.shard,
-                                           FRAME_GROUPS,
-                                           &m,
-                                           &drmq__proto__groups_response__descriptor,
-                                           on_leases,
-                                           &l);
+                        r = client_call_to(c, m.shard, FRAME_GROUPS, &m, on_leases, &l);
                 } while (r >= 0 && l.next_group_id != 0);
         if (r < 0)
                 return r;
@@ -688,13 +676,7 @@ static int ask_shard_positions(struct positions *ps, uint64_t shard, const char 
                         return client_no_memory(ps->client);
                 m.from_partition_id = ps->next_partition_id;
                 m.from_group = from;
-                r = client_call_to(ps->client,
-                                   shard,
-                                   FRAME_GROUPS,
-                                   &m,
-                                   &drmq__proto__groups_response__descriptor,
-                                   on_positions,
-                                   ps);
+                r = client_call_to(ps->client, shard, FRAME_GROUPS, &m, on_positions, ps);
         } while (r >= 0 && ps->next_partition_id != 0);
         return r;
 }
@@ -976,7 +958,6 @@ static int change_on_shard(drmq_client *c,
                            shard,
                            FRAME_GROUP_CHANGE,
                            &m,
-                           &drmq__proto__group_change_response__descriptor,
                            /* on_answer= */ NULL,
                            /* userdata= */ NULL);
         /* It was there: an attempt whose answer was lost, or somebody else, has deleted it. */
@@ -1060,7 +1041,6 @@ commit_on_shard(drmq_client *c, const struct drmq_group_info *infos, size_t n, u
                                       ? FRAME_POSITION_COMMIT
                                       : FRAME_ORDERED_COMMIT,
                               &m,
-                              &drmq__proto__position_commit_response__descriptor,
                               /* on_answer= */ NULL,
                               /* userdata= */ NULL);
 }
@@ -1395,13 +1375,7 @@ _public_ int drmq_group_why_with_order(drmq_client *c,
         m.group = (char *) group;
         m.partition_id = t->partitions[partition].id;
         m.offset = offset;
-        return client_call_to(c,
-                              t->partitions[partition].shard,
-                              FRAME_GROUP_WHY,
-                              &m,
-                              &drmq__proto__group_why_response__descriptor,
-                              on_why,
-                              &w);
+        return client_call_to(c, t->partitions[partition].shard, FRAME_GROUP_WHY, &m, on_why, &w);
 }
 
 /* ---- Leases, by their tokens ---- */
@@ -1452,7 +1426,6 @@ static int settle_on_shard(drmq_client *c,
                 FRAME_GROUP_SETTLE,
                 &m,
                 (struct slice){ .data = (void *) some, .size = s.n * sizeof(*some) },
-                &drmq__proto__group_settle_response__descriptor,
                 on_settled,
                 &s);
 }

@@ -827,7 +827,6 @@ settle_now(drmq_client *c, struct settle_row row, uint64_t shard, enum settle_ki
                                 FRAME_GROUP_SETTLE,
                                 &q,
                                 (struct slice){ .data = (void *) &row, .size = sizeof(row) },
-                                &drmq__proto__group_settle_response__descriptor,
                                 on_settled_now,
                                 c);
 }

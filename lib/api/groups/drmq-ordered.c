@@ -119,14 +119,10 @@ static int call_member(drmq_client *c,
                 return r;
         q->group = (char *) group;
         q->member = (char *) member;
-        return explain(c,
-                       client_call_to(c,
-                                      ROSTER_SHARD_METADATA,
-                                      FRAME_ORDERED_MEMBER,
-                                      q,
-                                      &drmq__proto__ordered_member_response__descriptor,
-                                      on_member,
-                                      &call));
+        return explain(
+                c,
+                client_call_to(
+                        c, ROSTER_SHARD_METADATA, FRAME_ORDERED_MEMBER, q, on_member, &call));
 }
 
 _public_ int drmq_ordered_join(drmq_client *c,
@@ -224,13 +220,8 @@ _public_ int drmq_ordered_members(drmq_client *c,
         q.group = (char *) (group ?: "");
         do {
                 q.from_group = (char *) l.next_group;
-                r = client_call_to(c,
-                                   ROSTER_SHARD_METADATA,
-                                   FRAME_ORDERED_GROUPS,
-                                   &q,
-                                   &drmq__proto__ordered_groups_response__descriptor,
-                                   on_listing,
-                                   &l);
+                r = client_call_to(
+                        c, ROSTER_SHARD_METADATA, FRAME_ORDERED_GROUPS, &q, on_listing, &l);
         } while (r >= 0 && l.next_group[0]);
 
         kept = client_keep(c, (l.n + 1) * sizeof(*kept));
@@ -287,12 +278,7 @@ static int resolve(drmq_client *c, struct drmq_ordered_partition *p) {
         q.topic = (char **) &p->topic;
         q.n_topic = 1;
         q.current = true;
-        return client_call(c,
-                           FRAME_METADATA,
-                           &q,
-                           &drmq__proto__metadata_response__descriptor,
-                           on_metadata,
-                           &(struct offsets_batch){ c, &p, 1 });
+        return client_call(c, FRAME_METADATA, &q, on_metadata, &(struct offsets_batch){ c, &p, 1 });
 }
 
 static int shard_compare(const void *a, const void *b) {
@@ -357,13 +343,8 @@ static int fetch_batch(struct offsets_batch *b, void *request) {
                 ids[i] = b->partitions[i]->partition_id;
         q.partition_id = ids;
         q.n_partition_id = b->n;
-        return client_call_to(b->client,
-                              b->partitions[0]->shard,
-                              FRAME_ORDERED_OFFSETS,
-                              &q,
-                              &drmq__proto__position_fetch_response__descriptor,
-                              on_offsets,
-                              b);
+        return client_call_to(
+                b->client, b->partitions[0]->shard, FRAME_ORDERED_OFFSETS, &q, on_offsets, b);
 }
 
 static int fetch_offsets(drmq_client *c,
@@ -418,7 +399,6 @@ static int send_commit(struct offsets_batch *b, void *request, bool is_start) {
                               b->partitions[0]->shard,
                               FRAME_ORDERED_COMMIT,
                               &q,
-                              &drmq__proto__position_commit_response__descriptor,
                               /* on_answer= */ NULL,
                               /* userdata= */ NULL);
 }
@@ -522,7 +502,6 @@ _public_ int drmq_ordered_reject(drmq_client *c,
                            partition->shard,
                            FRAME_ORDERED_REJECT,
                            &q,
-                           &drmq__proto__position_commit_response__descriptor,
                            /* on_answer= */ NULL,
                            /* userdata= */ NULL);
         if (r == -EOPNOTSUPP)

@@ -15,7 +15,6 @@ static int ask(drmq_client *c, uint64_t shard, const Drmq__Proto__GroupAlterRequ
                               shard,
                               FRAME_GROUP_ALTER,
                               m,
-                              &drmq__proto__group_alter_response__descriptor,
                               on_stored,
                               /* userdata= */ NULL);
 }

@@ -22,13 +22,7 @@ static Drmq__Proto__MetadataResponse *list_topics(drmq_client *c) {
 
         q.all = true;
         c->timeout_usec = MIN(timeout_usec, METADATA_USEC);
-        (void) client_call_to(c,
-                              ROSTER_HERE,
-                              FRAME_METADATA,
-                              &q,
-                              &drmq__proto__metadata_response__descriptor,
-                              inquiry_keep,
-                              (void *) &m);
+        (void) client_call_to(c, ROSTER_HERE, FRAME_METADATA, &q, inquiry_keep, (void *) &m);
         c->timeout_usec = timeout_usec;
         return m;
 }

@@ -56,19 +56,9 @@ int inquiry_ask_first(struct inquiry *x) {
         const Drmq__Proto__NodesRequest q = DRMQ__PROTO__NODES_REQUEST__INIT;
         int r;
 
-        r = client_call(x->client,
-                        FRAME_SHARDS,
-                        &shards_request,
-                        &drmq__proto__shards_response__descriptor,
-                        inquiry_keep,
-                        (void *) &x->first);
+        r = client_call(x->client, FRAME_SHARDS, &shards_request, inquiry_keep, (void *) &x->first);
         if (r >= 0)
-                r = client_call(x->client,
-                                FRAME_NODES,
-                                &q,
-                                &drmq__proto__nodes_response__descriptor,
-                                inquiry_keep,
-                                (void *) &x->nodes);
+                r = client_call(x->client, FRAME_NODES, &q, inquiry_keep, (void *) &x->nodes);
         if (r < 0)
                 return r;
 
@@ -115,12 +105,7 @@ static void on_response(struct session_request *q, int r, const struct frame *f,
         if (r < 0)
                 return;
         q->on_done = NULL;
-        r = answer_unpack(f,
-                          FRAME_SHARDS,
-                          &drmq__proto__shards_response__descriptor,
-                          (ProtobufCMessage **) &report->response,
-                          &code,
-                          text);
+        r = answer_unpack(f, FRAME_SHARDS, (ProtobufCMessage **) &report->response, &code, text);
         if (r >= 0 && code != DRMQ_ERROR_NONE)
                 report->response = message_free(report->response);
 }
@@ -177,13 +162,7 @@ static int ask_others(struct inquiry *x, usec_t first_usec) {
 
         /* The metadata has the addresses, and the ticket of a client on the Unix socket. */
         c->timeout_usec = x->lacks_quorum ? SHORT_USEC : patience_usec;
-        r = client_call_to(c,
-                           ROSTER_HERE,
-                           FRAME_METADATA,
-                           &q,
-                           &drmq__proto__metadata_response__descriptor,
-                           NULL,
-                           NULL);
+        r = client_call_to(c, ROSTER_HERE, FRAME_METADATA, &q, NULL, NULL);
         c->timeout_usec = timeout_usec;
         if (r == -ECANCELED)
                 return r;

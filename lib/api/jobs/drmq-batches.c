@@ -54,13 +54,8 @@ static int list_partition(drmq_client *c, const struct drmq_topic_info *t, struc
         q.offset = l->offset;
         q.limit = l->offset > 0 ? 1 : ROWS_MAX;
         l->queue = step_origin(t->name);
-        return client_call_to(c,
-                              t->partitions[l->partition].shard,
-                              FRAME_BATCH_LIST,
-                              &q,
-                              &drmq__proto__batch_list_response__descriptor,
-                              on_rows,
-                              l);
+        return client_call_to(
+                c, t->partitions[l->partition].shard, FRAME_BATCH_LIST, &q, on_rows, l);
 }
 
 int client_list_batches(drmq_client *c, const char *queue, batch_visitor_t visit, void *userdata) {
@@ -131,7 +126,6 @@ int client_approve_step(drmq_client *c, const char *queue, struct drmq_job_id st
                            t->partitions[step.partition].shard,
                            FRAME_STEP_APPROVE,
                            &q,
-                           &drmq__proto__step_approve_response__descriptor,
                            /* on_answer= */ NULL,
                            /* userdata= */ NULL);
         return r == -ERANGE ? -ENOENT : r;

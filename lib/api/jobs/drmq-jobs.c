@@ -22,15 +22,7 @@ static int call_leader(drmq_client *c,
                        const void *message,
                        int (*on_answer)(int r, const ProtobufCMessage *answer, void *userdata),
                        void *userdata) {
-        const int r = client_call_to(c,
-                                     p->shard,
-                                     type,
-                                     message,
-                                     type == FRAME_JOB_LIST
-                                             ? &drmq__proto__job_list_response__descriptor
-                                             : &drmq__proto__job_change_response__descriptor,
-                                     on_answer,
-                                     userdata);
+        const int r = client_call_to(c, p->shard, type, message, on_answer, userdata);
 
         if (r == -EOPNOTSUPP)
                 client_say(c,

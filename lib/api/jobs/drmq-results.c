@@ -134,7 +134,6 @@ static int lookup_start(struct lookup *l,
                        t->partitions[query->partition].shard,
                        FRAME_RESULT_GET,
                        &q,
-                       &drmq__proto__result_get_response__descriptor,
                        client_deadline(c)) < 0)
                 return client_no_memory(c);
         return 0;
@@ -257,7 +256,6 @@ int client_append_step(drmq_client *c,
                        t->partitions[0].shard,
                        FRAME_STEP_APPEND,
                        &q,
-                       &drmq__proto__step_append_response__descriptor,
                        client_deadline(c));
         r = r < 0 ? client_no_memory(c) : await_call(c, &call);
         call_done(&call);

@@ -24,13 +24,7 @@ static int call_find(struct search *s,
                      uint64_t shard,
                      const Drmq__Proto__JobFindRequest *q,
                      int (*on_answer)(int r, const ProtobufCMessage *answer, void *userdata)) {
-        const int r = client_call_to(s->client,
-                                     shard,
-                                     FRAME_JOB_FIND,
-                                     q,
-                                     &drmq__proto__job_find_response__descriptor,
-                                     on_answer,
-                                     s);
+        const int r = client_call_to(s->client, shard, FRAME_JOB_FIND, q, on_answer, s);
 
         if (r == -EOPNOTSUPP)
                 client_say(s->client, JOB_IDS_LEVEL_ERROR);

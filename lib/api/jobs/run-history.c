@@ -191,13 +191,7 @@ static int ask_shards_once(struct reading *x, const struct run_filter *f) {
                 return client_no_memory(c);
         for (; r >= 0 && q->shard < ROSTER_SHARDS_MAX; q->shard++)
                 if (is_wanted[q->shard])
-                        r = client_call_to(c,
-                                           q->shard,
-                                           FRAME_RUNS,
-                                           q,
-                                           &drmq__proto__runs_response__descriptor,
-                                           on_response,
-                                           x);
+                        r = client_call_to(c, q->shard, FRAME_RUNS, q, on_response, x);
         if (r == -EOPNOTSUPP)
                 client_say(c, HISTORY_LEVEL_ERROR);
         /* Without a topic, a shard reports only a partition that has just left it. */

@@ -109,11 +109,8 @@ on_looked(struct call *c, int r, const char *text, const ProtobufCMessage *answe
         schedule(a);
 }
 
-static void start_call(struct sim_admin *a,
-                       call_done_t on_done,
-                       enum frame_type type,
-                       const void *message,
-                       const ProtobufCMessageDescriptor *descriptor) {
+static void
+start_call(struct sim_admin *a, call_done_t on_done, enum frame_type type, const void *message) {
         call_init(&a->call, on_done, a);
         if (call_start(&a->call,
                        a->actor.roster,
@@ -122,7 +119,6 @@ static void start_call(struct sim_admin *a,
                                : ROSTER_SHARD_METADATA,
                        type,
                        message,
-                       descriptor,
                        sim_actor_now(&a->actor) + CALL_USEC) < 0)
                 abort();
 }
@@ -141,7 +137,7 @@ static void look(struct sim_admin *a) {
         m.topic = topics;
         m.n_topic = n;
         m.current = true;
-        start_call(a, on_looked, FRAME_METADATA, &m, &drmq__proto__metadata_response__descriptor);
+        start_call(a, on_looked, FRAME_METADATA, &m);
 }
 
 static void change(struct sim_admin *a, unsigned i) {
@@ -163,11 +159,7 @@ static void change(struct sim_admin *a, unsigned i) {
                 m.topic = list;
                 m.n_topic = 1;
                 m.call = random_u64(&a->random) | 1;
-                start_call(a,
-                           on_changed,
-                           FRAME_TOPIC_CREATE,
-                           &m,
-                           &drmq__proto__topic_create_response__descriptor);
+                start_call(a, on_changed, FRAME_TOPIC_CREATE, &m);
                 break;
         }
         case 2:
@@ -177,11 +169,7 @@ static void change(struct sim_admin *a, unsigned i) {
                 m.name = names;
                 m.n_name = 1;
                 m.call = random_u64(&a->random) | 1;
-                start_call(a,
-                           on_changed,
-                           FRAME_TOPIC_DELETE,
-                           &m,
-                           &drmq__proto__topic_delete_response__descriptor);
+                start_call(a, on_changed, FRAME_TOPIC_DELETE, &m);
                 break;
         }
         default: {
@@ -191,11 +179,7 @@ static void change(struct sim_admin *a, unsigned i) {
                 m.partitions = a->n_partitions + 6;
                 m.call = random_u64(&a->random) | 1;
                 a->n_partitions = m.partitions;
-                start_call(a,
-                           on_changed,
-                           FRAME_TOPIC_ALTER,
-                           &m,
-                           &drmq__proto__topic_alter_response__descriptor);
+                start_call(a, on_changed, FRAME_TOPIC_ALTER, &m);
         }
         }
 }
@@ -231,11 +215,7 @@ static void change_snapshots(struct sim_admin *a) {
                 a->subject = number;
                 sim_snapshot_name(name, number);
                 m.name = name;
-                start_call(a,
-                           on_snapshot_changed,
-                           FRAME_SNAPSHOT_DELETE,
-                           &m,
-                           &drmq__proto__snapshot_delete_response__descriptor);
+                start_call(a, on_snapshot_changed, FRAME_SNAPSHOT_DELETE, &m);
         } else {
                 Drmq__Proto__SnapshotCreateRequest m = DRMQ__PROTO__SNAPSHOT_CREATE_REQUEST__INIT;
 
@@ -243,11 +223,7 @@ static void change_snapshots(struct sim_admin *a) {
                 sim_snapshot_name(name, a->subject);
                 m.name = name;
                 m.token = a->subject + 1;
-                start_call(a,
-                           on_snapshot_changed,
-                           FRAME_SNAPSHOT_CREATE,
-                           &m,
-                           &drmq__proto__snapshot_create_response__descriptor);
+                start_call(a, on_snapshot_changed, FRAME_SNAPSHOT_CREATE, &m);
         }
 }
 

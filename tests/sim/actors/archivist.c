@@ -54,11 +54,7 @@ static void set_local_retention(struct sim_archivist *a, const struct topic *t, 
         m.name = t->name;
         m.setting = &list;
         m.n_setting = 1;
-        sim_request_start(&a->request,
-                          ROSTER_SHARD_METADATA,
-                          FRAME_TOPIC_ALTER,
-                          &m,
-                          &drmq__proto__topic_alter_response__descriptor);
+        sim_request_start(&a->request, ROSTER_SHARD_METADATA, FRAME_TOPIC_ALTER, &m);
 }
 
 /* Mostly switches tiering on, and now and then off. Returns whether it has sent a request. */
@@ -89,11 +85,7 @@ static void create_own(struct sim_archivist *a) {
         topic.n_setting = 1;
         m.topic = &topics;
         m.n_topic = 1;
-        sim_request_start(&a->request,
-                          ROSTER_SHARD_METADATA,
-                          FRAME_TOPIC_CREATE,
-                          &m,
-                          &drmq__proto__topic_create_response__descriptor);
+        sim_request_start(&a->request, ROSTER_SHARD_METADATA, FRAME_TOPIC_CREATE, &m);
 }
 
 static void delete_own(struct sim_archivist *a) {
@@ -102,11 +94,7 @@ static void delete_own(struct sim_archivist *a) {
 
         m.name = &name;
         m.n_name = 1;
-        sim_request_start(&a->request,
-                          ROSTER_SHARD_METADATA,
-                          FRAME_TOPIC_DELETE,
-                          &m,
-                          &drmq__proto__topic_delete_response__descriptor);
+        sim_request_start(&a->request, ROSTER_SHARD_METADATA, FRAME_TOPIC_DELETE, &m);
 }
 
 static void produce_own(struct sim_archivist *a, const struct topic *t) {
@@ -127,22 +115,14 @@ static void produce_own(struct sim_archivist *a, const struct topic *t) {
                 .partition_id = le64_of(p->id),
                 .batch_bytes = le32_of((uint32_t) a->request.batch.size),
         };
-        sim_request_start(&a->request,
-                          p->shard,
-                          FRAME_PRODUCE,
-                          &m,
-                          &drmq__proto__produce_response__descriptor);
+        sim_request_start(&a->request, p->shard, FRAME_PRODUCE, &m);
 }
 
 static void flush(struct sim_archivist *a) {
         Drmq__Proto__ColdRequest m = DRMQ__PROTO__COLD_REQUEST__INIT;
 
         m.action = DRMQ__PROTO__COLD_ACTION__COLD_FLUSH;
-        sim_request_start(&a->request,
-                          ROSTER_SHARD_METADATA,
-                          FRAME_COLD,
-                          &m,
-                          &drmq__proto__cold_response__descriptor);
+        sim_request_start(&a->request, ROSTER_SHARD_METADATA, FRAME_COLD, &m);
 }
 
 static void on_response(

@@ -185,17 +185,12 @@ static void on_response(struct call *call,
 
 /* ---- Requests ---- */
 
-static void start(struct control *c,
-                  uint64_t shard,
-                  enum frame_type type,
-                  const void *message,
-                  const ProtobufCMessageDescriptor *descriptor) {
+static void start(struct control *c, uint64_t shard, enum frame_type type, const void *message) {
         if (call_start(&c->call,
                        c->d->actor.roster,
                        shard,
                        type,
                        message,
-                       descriptor,
                        sim_world_now(c->d->all->world) + CALL_USEC) < 0)
                 abort();
 }
@@ -214,7 +209,7 @@ static void create(struct control *c) {
         topic.n_setting = 1;
         m.topic = topics;
         m.n_topic = 1;
-        start(c, 0, FRAME_TOPIC_CREATE, &m, &drmq__proto__topic_create_response__descriptor);
+        start(c, 0, FRAME_TOPIC_CREATE, &m);
 }
 
 static void look_up(struct control *c) {
@@ -222,7 +217,7 @@ static void look_up(struct control *c) {
 
         m.topic = (char **) &topic_name;
         m.n_topic = 1;
-        start(c, 0, FRAME_METADATA, &m, &drmq__proto__metadata_response__descriptor);
+        start(c, 0, FRAME_METADATA, &m);
 }
 
 /* The rate of a group never changes. Its other limits do, and may be off. */
@@ -249,7 +244,7 @@ static void limit(struct control *c, unsigned group) {
         m.setting = settings;
         m.n_setting = N_SETTINGS;
         m.call = random_u64(&d->random) | 1;
-        start(c, 0, FRAME_GROUP_ALTER, &m, &drmq__proto__group_alter_response__descriptor);
+        start(c, 0, FRAME_GROUP_ALTER, &m);
 }
 
 static void change_schedule(struct control *c, Drmq__Proto__ScheduleAction action) {
@@ -268,7 +263,7 @@ static void change_schedule(struct control *c, Drmq__Proto__ScheduleAction actio
         m.action = action;
         m.call = c->d->stage; /* that of the add is the schedule's id */
         m.schedule = &s;
-        start(c, 0, FRAME_SCHEDULE_CHANGE, &m, &drmq__proto__schedule_change_response__descriptor);
+        start(c, 0, FRAME_SCHEDULE_CHANGE, &m);
 }
 
 static void change_job(struct control *c, Drmq__Proto__JobAction action, uint64_t offset) {
@@ -286,7 +281,7 @@ static void change_job(struct control *c, Drmq__Proto__JobAction action, uint64_
         m.action = c->action = action;
         m.offset = &offset;
         m.n_offset = 1;
-        start(c, d->shard, FRAME_JOB_CHANGE, &m, &drmq__proto__job_change_response__descriptor);
+        start(c, d->shard, FRAME_JOB_CHANGE, &m);
 }
 
 static void reset(struct control *c, uint64_t offset) {
@@ -301,11 +296,7 @@ static void reset(struct control *c, uint64_t offset) {
         m.partition = partitions;
         m.n_partition = 1;
         m.call = random_u64(&c->d->random) | 1;
-        start(c,
-              c->d->shard,
-              FRAME_GROUP_CHANGE,
-              &m,
-              &drmq__proto__group_change_response__descriptor);
+        start(c, c->d->shard, FRAME_GROUP_CHANGE, &m);
 }
 
 static void purge(struct control *c, uint64_t offset) {
@@ -314,7 +305,7 @@ static void purge(struct control *c, uint64_t offset) {
         m.partition_id = &c->d->partition_id;
         m.offset = &offset;
         m.n_partition_id = m.n_offset = 1;
-        start(c, c->d->shard, FRAME_PURGE, &m, &drmq__proto__purge_response__descriptor);
+        start(c, c->d->shard, FRAME_PURGE, &m);
 }
 
 static void run_delayed(struct control *c, uint64_t from) {

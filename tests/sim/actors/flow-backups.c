@@ -129,16 +129,12 @@ static void check_backup(struct flow_backups *b) {
 
 /* ---- Reading ---- */
 
-static void start(struct flow_backups *b,
-                  enum frame_type type,
-                  const void *message,
-                  const ProtobufCMessageDescriptor *response) {
+static void start(struct flow_backups *b, enum frame_type type, const void *message) {
         if (call_start(&b->call,
                        b->actor.roster,
                        ROSTER_HERE,
                        type,
                        message,
-                       response,
                        sim_actor_now(&b->actor) + CALL_USEC) < 0)
                 abort();
 }
@@ -185,7 +181,7 @@ static void read_piece(struct flow_backups *b) {
         m.node_id = b->nodes[b->part];
         m.file = b->file;
         m.position = b->position;
-        start(b, FRAME_SNAPSHOT_READ, &m, &drmq__proto__snapshot_read_response__descriptor);
+        start(b, FRAME_SNAPSHOT_READ, &m);
 }
 
 static void delete_part(struct flow_backups *b) {
@@ -194,7 +190,7 @@ static void delete_part(struct flow_backups *b) {
         m.name = b->name;
         m.node_id = b->nodes[--b->n_parts];
         b->parts[b->n_parts] = manifest_free(b->parts[b->n_parts]);
-        start(b, FRAME_SNAPSHOT_DELETE, &m, &drmq__proto__snapshot_delete_response__descriptor);
+        start(b, FRAME_SNAPSHOT_DELETE, &m);
 }
 
 static void on_created(struct flow_backups *b, const Drmq__Proto__BackupResponse *m) {
@@ -236,7 +232,7 @@ static void on_timer(_unused_ struct io_timer *t, void *userdata) {
 
         m.token = random_u64(&b->random);
         b->asked_usec = sim_actor_now(&b->actor);
-        start(b, FRAME_BACKUP, &m, &drmq__proto__backup_response__descriptor);
+        start(b, FRAME_BACKUP, &m);
 }
 
 struct flow_backups *

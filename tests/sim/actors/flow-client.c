@@ -121,7 +121,6 @@ static void start(struct flow_slot *s,
                   uint64_t shard,
                   enum frame_type type,
                   const void *message,
-                  const ProtobufCMessageDescriptor *response,
                   bool has_row,
                   const void *body,
                   size_t size) {
@@ -141,7 +140,6 @@ static void start(struct flow_slot *s,
                     message,
                     has_row ? (struct slice){ .data = (void *) &s->row, .size = sizeof(s->row) }
                             : (struct slice){},
-                    response,
                     s->asked_usec + CALL_USEC) < 0)
                 abort();
 }
@@ -150,9 +148,8 @@ void flow_call(struct flow_slot *s,
                uint64_t shard,
                enum frame_type type,
                const void *message,
-               const ProtobufCMessageDescriptor *response,
                const char *body) {
-        start(s, shard, type, message, response, false, body, body ? strlen(body) : 0);
+        start(s, shard, type, message, false, body, body ? strlen(body) : 0);
 }
 
 static char *id_of(const struct flow_job *j, char id[static ID_SIZE]) {
@@ -257,7 +254,6 @@ void flow_fail(struct flow_slot *s, enum settle_kind kind, uint32_t delay_ms) {
               s->receipt.shard,
               FRAME_GROUP_SETTLE,
               &m,
-              &drmq__proto__group_settle_response__descriptor,
               /* has_row= */ true,
               NULL,
               0);
@@ -280,8 +276,7 @@ void flow_acknowledge(struct flow_slot *s, const char *step) {
         start(s,
               s->receipt.shard,
               step ? FRAME_STEP_STORE : FRAME_RESULT_STORE,
-              &m, /* without a step, it is as empty as a GroupSettleRequest */
-              &drmq__proto__group_settle_response__descriptor,
+              &m,
               /* has_row= */ true,
               body.data,
               body.size);
@@ -302,7 +297,6 @@ void flow_find(struct flow_slot *s, uint32_t partition) {
                           shard,
                           FRAME_JOB_FIND,
                           &m,
-                          &drmq__proto__job_find_response__descriptor,
                           /* body= */ NULL);
 }
 
@@ -317,6 +311,5 @@ void flow_ask_result(struct flow_slot *s, struct flow_place place) {
                           shard,
                           FRAME_RESULT_GET,
                           &m,
-                          &drmq__proto__result_get_response__descriptor,
                           /* body= */ NULL);
 }

@@ -75,7 +75,6 @@ void flow_call(struct flow_slot *s,
                uint64_t shard,
                enum frame_type type,
                const void *message,
-               const ProtobufCMessageDescriptor *response,
                const char *body);
 /* Sends the id and the key of @s->job, with this value. */
 void flow_send(struct flow_slot *s, unsigned value);

@@ -200,12 +200,7 @@ static void append_step(struct flow_slot *s, const char *step) {
         m.group = (char *) FLOW_GROUP;
         m.key = key;
         if (flow_client_locate(s->client, queue, /* partition= */ 0, &m.partition_id, &shard))
-                flow_call(s,
-                          shard,
-                          FRAME_STEP_APPEND,
-                          &m,
-                          &drmq__proto__step_append_response__descriptor,
-                          step);
+                flow_call(s, shard, FRAME_STEP_APPEND, &m, step);
 }
 
 static void append_batch(struct sim_flows *f, struct flow_slot *s) {
@@ -250,12 +245,7 @@ static void change_job(struct sim_flows *f,
         s->write = m.action;
         *sent_usec = MIN(*sent_usec, sim_world_now(f->all->world));
         TRACE(f, "action %d on run %u of job %u", m.action, s->run, s->job);
-        flow_call(s,
-                  shard,
-                  FRAME_JOB_CHANGE,
-                  &m,
-                  &drmq__proto__job_change_response__descriptor,
-                  NULL);
+        flow_call(s, shard, FRAME_JOB_CHANGE, &m, NULL);
 }
 
 static void retry(struct sim_flows *f, struct flow_slot *s, const struct letter *l) {
@@ -449,19 +439,9 @@ static void set_up(struct sim_flows *f, struct flow_slot *s) {
         create.topic = topics;
         create.n_topic = FLOW_QUEUES;
         if (f->stage == ADD_SHARD)
-                flow_call(s,
-                          0,
-                          FRAME_SHARD_ADD,
-                          &add,
-                          &drmq__proto__shard_add_response__descriptor,
-                          NULL);
+                flow_call(s, 0, FRAME_SHARD_ADD, &add, NULL);
         else
-                flow_call(s,
-                          0,
-                          FRAME_TOPIC_CREATE,
-                          &create,
-                          &drmq__proto__topic_create_response__descriptor,
-                          NULL);
+                flow_call(s, 0, FRAME_TOPIC_CREATE, &create, NULL);
 }
 
 static void take_sent(struct sim_flows *f, struct flow_slot *s) {

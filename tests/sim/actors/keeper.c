@@ -80,11 +80,8 @@ static void schedule(struct sim_keeper *k) {
 static void on_response(
         struct call *c, int r, const char *text, const ProtobufCMessage *answer, void *userdata);
 
-static void start(struct sim_keeper *k,
-                  enum frame_type type,
-                  const void *message,
-                  size_t table_bytes,
-                  const ProtobufCMessageDescriptor *descriptor) {
+static void
+start(struct sim_keeper *k, enum frame_type type, const void *message, size_t table_bytes) {
         const bool is_metadata = type == FRAME_TOPIC_CREATE || type == FRAME_METADATA;
 
         call_init(&k->call, on_response, k);
@@ -98,7 +95,6 @@ static void start(struct sim_keeper *k,
                             type,
                             message,
                             (struct slice){ .data = (const void *) &k->table, .size = table_bytes },
-                            descriptor,
                             sim_actor_now(&k->actor) + CALL_USEC) < 0)
                 abort();
 }
@@ -251,7 +247,7 @@ static void create(struct sim_keeper *k) {
         }
         m.topic = pointers;
         m.n_topic = 3;
-        start(k, FRAME_TOPIC_CREATE, &m, 0, &drmq__proto__topic_create_response__descriptor);
+        start(k, FRAME_TOPIC_CREATE, &m, 0);
 }
 
 static void look_up(struct sim_keeper *k) {
@@ -259,7 +255,7 @@ static void look_up(struct sim_keeper *k) {
 
         m.topic = (char **) topic_names;
         m.n_topic = 3;
-        start(k, FRAME_METADATA, &m, 0, &drmq__proto__metadata_response__descriptor);
+        start(k, FRAME_METADATA, &m, 0);
 }
 
 static void on_looked_up(struct sim_keeper *k, const Drmq__Proto__MetadataResponse *m) {
@@ -295,11 +291,7 @@ static void produce(struct sim_keeper *k) {
                 .partition_id = le64_of(k->lane->id),
                 .batch_bytes = le32_of((uint32_t) k->batch.size),
         };
-        start(k,
-              FRAME_PRODUCE,
-              &m,
-              sizeof(k->table.produce),
-              &drmq__proto__produce_response__descriptor);
+        start(k, FRAME_PRODUCE, &m, sizeof(k->table.produce));
 }
 
 static void on_produced(struct sim_keeper *k) {
@@ -326,7 +318,7 @@ static void fetch(struct sim_keeper *k) {
                 .partition_id = le64_of(k->lane->id),
                 .offset = le64_of(k->offset),
         };
-        start(k, FRAME_FETCH, &m, sizeof(k->table.fetch), &drmq__proto__fetch_response__descriptor);
+        start(k, FRAME_FETCH, &m, sizeof(k->table.fetch));
 }
 
 static void purge(struct sim_keeper *k) {
@@ -337,7 +329,7 @@ static void purge(struct sim_keeper *k) {
         m.partition_id = &k->lane->id;
         m.offset = &k->offset;
         m.n_partition_id = m.n_offset = 1;
-        start(k, FRAME_PURGE, &m, 0, &drmq__proto__purge_response__descriptor);
+        start(k, FRAME_PURGE, &m, 0);
 }
 
 static void commit(struct sim_keeper *k) {
@@ -353,7 +345,7 @@ static void commit(struct sim_keeper *k) {
         m.group = (char *) "kept-audit";
         m.position = positions;
         m.n_position = 1;
-        start(k, FRAME_POSITION_COMMIT, &m, 0, &drmq__proto__position_commit_response__descriptor);
+        start(k, FRAME_POSITION_COMMIT, &m, 0);
 }
 
 /* A join is followed by a fetch, and that by acknowledgements. */
@@ -372,7 +364,7 @@ static void join(struct sim_keeper *k) {
         m.partition = ps;
         m.n_partition = 1;
         m.settings = &settings;
-        start(k, FRAME_GROUP_JOIN, &m, 0, &drmq__proto__group_join_response__descriptor);
+        start(k, FRAME_GROUP_JOIN, &m, 0);
 }
 
 static bool on_joined(struct sim_keeper *k, const Drmq__Proto__GroupJoinResponse *joined) {
@@ -386,11 +378,7 @@ static bool on_joined(struct sim_keeper *k, const Drmq__Proto__GroupJoinResponse
                 .group_id = le64_of(k->lane->group_id),
         };
         m.member = MEMBER;
-        start(k,
-              FRAME_GROUP_FETCH,
-              &m,
-              sizeof(k->table.group),
-              &drmq__proto__group_fetch_response__descriptor);
+        start(k, FRAME_GROUP_FETCH, &m, sizeof(k->table.group));
         return true;
 }
 
@@ -418,11 +406,7 @@ static bool on_delivered(struct sim_keeper *k, const Drmq__Proto__GroupFetchResp
                 }
         }
         if (n > 0)
-                start(k,
-                      FRAME_GROUP_SETTLE,
-                      &m,
-                      n * sizeof(struct settle_row),
-                      &drmq__proto__group_settle_response__descriptor);
+                start(k, FRAME_GROUP_SETTLE, &m, n * sizeof(struct settle_row));
         return n > 0;
 }
 

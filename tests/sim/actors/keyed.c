@@ -78,7 +78,6 @@ static void add_partitions(struct sim_keyed_client *c) {
                        ROSTER_SHARD_METADATA,
                        FRAME_TOPIC_ALTER,
                        &m,
-                       &drmq__proto__topic_alter_response__descriptor,
                        sim_actor_now(&c->actor) + USEC_PER_SEC) < 0)
                 abort();
 }

@@ -57,22 +57,14 @@ static void limit(struct sim_limiter *x) {
         m.setting = settings;
         m.n_setting = ELEMENTSOF(settings);
         m.call = random_u64(&x->random) | 1;
-        sim_request_start(&x->request,
-                          ROSTER_SHARD_METADATA,
-                          FRAME_GROUP_ALTER,
-                          &m,
-                          &drmq__proto__group_alter_response__descriptor);
+        sim_request_start(&x->request, ROSTER_SHARD_METADATA, FRAME_GROUP_ALTER, &m);
 }
 
 static void add_shard(struct sim_limiter *x) {
         Drmq__Proto__ShardAddRequest m = DRMQ__PROTO__SHARD_ADD_REQUEST__INIT;
 
         m.token = x->stage;
-        sim_request_start(&x->request,
-                          ROSTER_SHARD_METADATA,
-                          FRAME_SHARD_ADD,
-                          &m,
-                          &drmq__proto__shard_add_response__descriptor);
+        sim_request_start(&x->request, ROSTER_SHARD_METADATA, FRAME_SHARD_ADD, &m);
 }
 
 /* A topic's partitions are spread only over the shards that are running. */
@@ -97,11 +89,7 @@ static void create(struct sim_limiter *x) {
         topic.if_missing = true;
         m.topic = topics;
         m.n_topic = 1;
-        sim_request_start(&x->request,
-                          ROSTER_SHARD_METADATA,
-                          FRAME_TOPIC_CREATE,
-                          &m,
-                          &drmq__proto__topic_create_response__descriptor);
+        sim_request_start(&x->request, ROSTER_SHARD_METADATA, FRAME_TOPIC_CREATE, &m);
 }
 
 static void on_response(_unused_ struct call *call,

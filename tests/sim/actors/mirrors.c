@@ -103,7 +103,6 @@ static void start(struct actor *a,
                   uint64_t shard,
                   enum frame_type type,
                   const void *message,
-                  const ProtobufCMessageDescriptor *descriptor,
                   const void *table,
                   size_t table_bytes) {
         struct buf *b = must(buf_new(a->body.size + 1));
@@ -121,7 +120,6 @@ static void start(struct actor *a,
                             type,
                             message,
                             (struct slice){ .data = table, .size = table_bytes },
-                            descriptor,
                             sim_actor_now(&a->actor) + CALL_USEC) < 0)
                 abort();
 }
@@ -158,13 +156,7 @@ static void mirror_on_timer(_unused_ struct io_timer *t, void *userdata) {
                 };
                 end = is_gap ? base : base + source_count(base);
         }
-        start(a,
-              m->shard,
-              FRAME_MIRROR_APPEND,
-              &q,
-              &drmq__proto__mirror_append_response__descriptor,
-              a->rows,
-              n * sizeof(a->rows[0]));
+        start(a, m->shard, FRAME_MIRROR_APPEND, &q, a->rows, n * sizeof(a->rows[0]));
 }
 
 static void mirror_on_response(struct call *c,
@@ -358,13 +350,7 @@ static void create(struct sim_mirrors *m) {
         topic.mirror = &source;
         q.topic = topics;
         q.n_topic = 1;
-        start(&m->promoter,
-              0,
-              FRAME_TOPIC_CREATE,
-              &q,
-              &drmq__proto__topic_create_response__descriptor,
-              NULL,
-              0);
+        start(&m->promoter, 0, FRAME_TOPIC_CREATE, &q, NULL, 0);
 }
 
 static void change(struct sim_mirrors *m, Drmq__Proto__MirrorAction action) {
@@ -377,13 +363,7 @@ static void change(struct sim_mirrors *m, Drmq__Proto__MirrorAction action) {
         q.action = action;
         q.change = changes;
         q.n_change = 1;
-        start(&m->promoter,
-              0,
-              FRAME_MIRROR_CHANGE,
-              &q,
-              &drmq__proto__mirrors_response__descriptor,
-              NULL,
-              0);
+        start(&m->promoter, 0, FRAME_MIRROR_CHANGE, &q, NULL, 0);
 }
 
 static void promoter_on_timer(_unused_ struct io_timer *t, void *userdata) {
@@ -402,13 +382,7 @@ static void promoter_on_timer(_unused_ struct io_timer *t, void *userdata) {
         case LOOK_UP:
                 metadata.topic = topics;
                 metadata.n_topic = 1;
-                start(a,
-                      0,
-                      FRAME_METADATA,
-                      &metadata,
-                      &drmq__proto__metadata_response__descriptor,
-                      NULL,
-                      0);
+                start(a, 0, FRAME_METADATA, &metadata, NULL, 0);
                 break;
         case FORCE:
         case OPEN:
@@ -417,38 +391,20 @@ static void promoter_on_timer(_unused_ struct io_timer *t, void *userdata) {
         case FENCE:
                 fence.partition_id = &m->partition_id;
                 fence.n_partition_id = 1;
-                start(a,
-                      m->shard,
-                      FRAME_MIRROR_FENCE,
-                      &fence,
-                      &drmq__proto__mirror_fence_response__descriptor,
-                      NULL,
-                      0);
+                start(a, m->shard, FRAME_MIRROR_FENCE, &fence, NULL, 0);
                 break;
         case FETCH:
                 fetch.from_leader = true;
                 m->want = (struct fetch_want){ .partition_id = le64_of(m->partition_id),
                                                .offset = le64_of(m->offset) };
-                start(a,
-                      m->shard,
-                      FRAME_FETCH,
-                      &fetch,
-                      &drmq__proto__fetch_response__descriptor,
-                      &m->want,
-                      sizeof(m->want));
+                start(a, m->shard, FRAME_FETCH, &fetch, &m->want, sizeof(m->want));
                 break;
         default:
                 m->produced = (struct produce_slice){
                         .partition_id = le64_of(m->partition_id),
                         .batch_bytes = le32_of(write_batch(&a->body, 0, 1, /* is_source= */ false)),
                 };
-                start(a,
-                      m->shard,
-                      FRAME_PRODUCE,
-                      &produce,
-                      &drmq__proto__produce_response__descriptor,
-                      &m->produced,
-                      sizeof(m->produced));
+                start(a, m->shard, FRAME_PRODUCE, &produce, &m->produced, sizeof(m->produced));
         }
 }
 

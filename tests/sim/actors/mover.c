@@ -31,17 +31,13 @@ on_done(struct call *c, int r, const char *text, const ProtobufCMessage *respons
                                 random_chance(&m->random, 1, 4) ? PAUSE_USEC / 100 : PAUSE_USEC);
 }
 
-static void start(struct sim_mover *m,
-                  enum frame_type type,
-                  const void *request,
-                  const ProtobufCMessageDescriptor *descriptor) {
+static void start(struct sim_mover *m, enum frame_type type, const void *request) {
         call_init(&m->call, on_done, m);
         if (call_start(&m->call,
                        m->actor.roster,
                        ROSTER_SHARD_METADATA,
                        type,
                        request,
-                       descriptor,
                        sim_actor_now(&m->actor) + CALL_USEC) < 0)
                 abort();
 }
@@ -91,7 +87,7 @@ request_split(struct sim_mover *m, const struct state *s, const struct topic_par
                   request.n_partition_id,
                   request.replicas);
         m->is_cancelling = request.cancel;
-        start(m, FRAME_SPLIT, &request, &drmq__proto__split_response__descriptor);
+        start(m, FRAME_SPLIT, &request);
 }
 
 static void request_replicas(struct sim_mover *m, const struct topic *t) {
@@ -109,10 +105,7 @@ static void request_replicas(struct sim_mover *m, const struct topic *t) {
                   request.replicas,
                   name);
         m->is_cancelling = false;
-        start(m,
-              FRAME_REPLICAS_CHANGE,
-              &request,
-              &drmq__proto__replicas_change_response__descriptor);
+        start(m, FRAME_REPLICAS_CHANGE, &request);
 }
 
 /* The mover takes the partitions from any node, so it also makes requests that are out of date. */

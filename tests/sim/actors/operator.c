@@ -106,8 +106,7 @@ static void start_call_to(struct sim_operator *o,
                           uint64_t target,
                           enum sim_change change,
                           enum frame_type type,
-                          const void *message,
-                          const ProtobufCMessageDescriptor *descriptor) {
+                          const void *message) {
         o->change = change;
         call_init(&o->call, on_changed, o);
         if (call_start(&o->call,
@@ -115,7 +114,6 @@ static void start_call_to(struct sim_operator *o,
                        target,
                        type,
                        message,
-                       descriptor,
                        sim_actor_now(&o->actor) + CALL_USEC) < 0)
                 abort();
 }
@@ -123,9 +121,8 @@ static void start_call_to(struct sim_operator *o,
 static void start_call(struct sim_operator *o,
                        enum sim_change change,
                        enum frame_type type,
-                       const void *message,
-                       const ProtobufCMessageDescriptor *descriptor) {
-        start_call_to(o, ROSTER_SHARD_METADATA, change, type, message, descriptor);
+                       const void *message) {
+        start_call_to(o, ROSTER_SHARD_METADATA, change, type, message);
 }
 
 static void transfer(struct sim_operator *o) {
@@ -138,8 +135,7 @@ static void transfer(struct sim_operator *o) {
                       m.shard, /* who leads it is asked */
                       SIM_CHANGE_TRANSFER,
                       FRAME_TRANSFER_LEADER,
-                      &m,
-                      &drmq__proto__transfer_leader_response__descriptor);
+                      &m);
 }
 
 static void change_node(struct sim_operator *o, enum sim_change change, unsigned node) {
@@ -159,8 +155,7 @@ static void change_node(struct sim_operator *o, enum sim_change change, unsigned
         m.node_id = node;
         m.address = o->servers[node - 1].address;
         m.call = random_u64(&o->random) | 1;
-        start_call(
-                o, change, FRAME_NODE_CHANGE, &m, &drmq__proto__node_change_response__descriptor);
+        start_call(o, change, FRAME_NODE_CHANGE, &m);
 }
 
 static void add_shard(struct sim_operator *o) {
@@ -168,11 +163,7 @@ static void add_shard(struct sim_operator *o) {
 
         o->node = 0;
         m.replicas = o->spreads ? REPLICAS_MIN : 0;
-        start_call(o,
-                   SIM_CHANGE_SHARD,
-                   FRAME_SHARD_ADD,
-                   &m,
-                   &drmq__proto__shard_add_response__descriptor);
+        start_call(o, SIM_CHANGE_SHARD, FRAME_SHARD_ADD, &m);
 }
 
 /* Never to fewer than one of which can be lost. */
@@ -184,11 +175,7 @@ static void change_replicas(struct sim_operator *o) {
         m.replicas = (uint32_t) random_between(
                 &o->random, REPLICAS_MIN, is_spreading(o) ? REPLICAS_MIN : o->all->n_servers);
         m.call = random_u64(&o->random) | 1;
-        start_call(o,
-                   SIM_CHANGE_REPLICAS,
-                   FRAME_SHARD_CHANGE,
-                   &m,
-                   &drmq__proto__shard_change_response__descriptor);
+        start_call(o, SIM_CHANGE_REPLICAS, FRAME_SHARD_CHANGE, &m);
 }
 
 static void change_setting(struct sim_operator *o) {
@@ -199,11 +186,7 @@ static void change_setting(struct sim_operator *o) {
         m.key = (char *) "limits.poll_time";
         m.value = (char *) values[random_below(&o->random, ELEMENTSOF(values))];
         m.call = random_u64(&o->random) | 1;
-        start_call(o,
-                   SIM_CHANGE_SETTING,
-                   FRAME_CONFIG_CHANGE,
-                   &m,
-                   &drmq__proto__config_change_response__descriptor);
+        start_call(o, SIM_CHANGE_SETTING, FRAME_CONFIG_CHANGE, &m);
 }
 
 static void spread(struct sim_operator *o) {

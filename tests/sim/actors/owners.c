@@ -29,8 +29,7 @@ static void start_call(struct sim_owner *o,
                        call_done_t on_done,
                        uint64_t shard,
                        enum frame_type type,
-                       const void *message,
-                       const ProtobufCMessageDescriptor *descriptor) {
+                       const void *message) {
         o->sent_usec = now_of(o);
         call_init(&o->call, on_done, o);
         if (call_start(&o->call,
@@ -38,7 +37,6 @@ static void start_call(struct sim_owner *o,
                        shard,
                        type,
                        message,
-                       descriptor,
                        sim_actor_now(&o->actor) + CALL_USEC) < 0)
                 abort();
 }
@@ -143,12 +141,7 @@ static void send_member_request(struct sim_owner *o) {
                 o->generation = o->n_held = 0;
         } else if (o->acknowledges)
                 q.generation = o->generation;
-        start_call(o,
-                   on_member,
-                   ROSTER_SHARD_METADATA,
-                   FRAME_ORDERED_MEMBER,
-                   &q,
-                   &drmq__proto__ordered_member_response__descriptor);
+        start_call(o, on_member, ROSTER_SHARD_METADATA, FRAME_ORDERED_MEMBER, &q);
 }
 
 /* Each member commits an offset that identifies it. */
@@ -189,12 +182,7 @@ static void ask_for_offset(struct sim_owner *o) {
         q.group = (char *) GROUP;
         q.partition_id = &o->watched.id;
         q.n_partition_id = 1;
-        start_call(o,
-                   on_offsets,
-                   o->watched.shard,
-                   FRAME_ORDERED_OFFSETS,
-                   &q,
-                   &drmq__proto__position_fetch_response__descriptor);
+        start_call(o, on_offsets, o->watched.shard, FRAME_ORDERED_OFFSETS, &q);
 }
 
 static void
@@ -230,12 +218,7 @@ static void send_commit(struct sim_owner *o) {
         q.generation = o->kept_generation;
         q.position = &positions;
         q.n_position = 1;
-        start_call(o,
-                   on_commit,
-                   o->kept.shard,
-                   FRAME_ORDERED_COMMIT,
-                   &q,
-                   &drmq__proto__position_commit_response__descriptor);
+        start_call(o, on_commit, o->kept.shard, FRAME_ORDERED_COMMIT, &q);
 }
 
 static void on_timer(struct io_timer *t, void *userdata) {

@@ -20,18 +20,14 @@ static void schedule(struct sim_prober *p) {
         sim_actor_pause(&p->actor, &p->random, p->pause_max_usec);
 }
 
-static void start_call(struct sim_prober *p,
-                       call_done_t on_done,
-                       enum frame_type type,
-                       const void *message,
-                       const ProtobufCMessageDescriptor *descriptor) {
+static void
+start_call(struct sim_prober *p, call_done_t on_done, enum frame_type type, const void *message) {
         call_init(&p->call, on_done, p);
         if (call_start(&p->call,
                        p->actor.roster,
                        ROSTER_HERE,
                        type,
                        message,
-                       descriptor,
                        sim_actor_now(&p->actor) + CALL_USEC) < 0)
                 abort();
 }
@@ -109,12 +105,7 @@ on_fetched(struct session_request *request, int r, const struct frame *answer, v
 
         (void) request;
         if (r >= 0)
-                r = answer_unpack(answer,
-                                  FRAME_FETCH,
-                                  &drmq__proto__fetch_response__descriptor,
-                                  (ProtobufCMessage **) &m,
-                                  &code,
-                                  text);
+                r = answer_unpack(answer, FRAME_FETCH, (ProtobufCMessage **) &m, &code, text);
         if (r < 0 || code != DRMQ_ERROR_NONE || m->n_partition != 1 || m->partition[0]->error) {
                 sim_history_cancel(p->history, q->operation);
                 sim_history_cancel(p->history, q->end_operation);
@@ -210,7 +201,7 @@ static void ask_for_topic(struct sim_prober *p) {
         sim_topic_name(name, p->topic);
         m.topic = names;
         m.n_topic = 1;
-        start_call(p, on_topics, FRAME_METADATA, &m, &drmq__proto__metadata_response__descriptor);
+        start_call(p, on_topics, FRAME_METADATA, &m);
 }
 
 static void ask_for_end(struct sim_prober *p) {
@@ -223,7 +214,7 @@ static void ask_for_end(struct sim_prober *p) {
         query.kind = DRMQ__PROTO__OFFSET_KIND__OFFSET_END;
         m.query = queries;
         m.n_query = 1;
-        start_call(p, on_end, FRAME_OFFSETS, &m, &drmq__proto__offsets_response__descriptor);
+        start_call(p, on_end, FRAME_OFFSETS, &m);
 }
 
 static void on_timer(struct io_timer *t, void *userdata) {

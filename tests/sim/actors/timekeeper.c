@@ -216,11 +216,8 @@ static void on_response(
                 pause_a_while(k);
 }
 
-static void start(struct sim_timekeeper *k,
-                  uint64_t shard,
-                  enum frame_type type,
-                  const void *message,
-                  const ProtobufCMessageDescriptor *descriptor) {
+static void
+start(struct sim_timekeeper *k, uint64_t shard, enum frame_type type, const void *message) {
         const struct slice table = { .data = (const void *) &k->want,
                                      .size = type == FRAME_FETCH ? sizeof(k->want) : 0 };
 
@@ -231,7 +228,6 @@ static void start(struct sim_timekeeper *k,
                             type,
                             message,
                             table,
-                            descriptor,
                             sim_actor_now(&k->actor) + CALL_USEC) < 0)
                 abort();
 }
@@ -250,7 +246,7 @@ static void create(struct sim_timekeeper *k) {
         topic.n_setting = 1;
         m.topic = topics;
         m.n_topic = 1;
-        start(k, 0, FRAME_TOPIC_CREATE, &m, &drmq__proto__topic_create_response__descriptor);
+        start(k, 0, FRAME_TOPIC_CREATE, &m);
 }
 
 static void look_up(struct sim_timekeeper *k) {
@@ -258,7 +254,7 @@ static void look_up(struct sim_timekeeper *k) {
 
         m.topic = (char **) &topic_name;
         m.n_topic = 1;
-        start(k, 0, FRAME_METADATA, &m, &drmq__proto__metadata_response__descriptor);
+        start(k, 0, FRAME_METADATA, &m);
 }
 
 /* A request that fails is repeated under the same call number. That of the add is the schedule's id. */
@@ -277,18 +273,14 @@ static void change(struct sim_timekeeper *k, Drmq__Proto__ScheduleAction action)
         m.action = action;
         m.call = (uint64_t) k->stage << 32 | (k->stage == RUN ? k->n_runs : k->index);
         m.schedule = &s;
-        start(k,
-              k->stage == RUN ? k->shard : 0,
-              FRAME_SCHEDULE_CHANGE,
-              &m,
-              &drmq__proto__schedule_change_response__descriptor);
+        start(k, k->stage == RUN ? k->shard : 0, FRAME_SCHEDULE_CHANGE, &m);
 }
 
 static void list(struct sim_timekeeper *k) {
         Drmq__Proto__SchedulesRequest m = DRMQ__PROTO__SCHEDULES_REQUEST__INIT;
 
         m.shard = k->shard;
-        start(k, k->shard, FRAME_SCHEDULES, &m, &drmq__proto__schedules_response__descriptor);
+        start(k, k->shard, FRAME_SCHEDULES, &m);
 }
 
 static void fetch(struct sim_timekeeper *k) {
@@ -297,7 +289,7 @@ static void fetch(struct sim_timekeeper *k) {
         m.from_leader = true;
         k->want = (struct fetch_want){ .partition_id = le64_of(k->partition_id),
                                        .offset = le64_of(k->offset) };
-        start(k, k->shard, FRAME_FETCH, &m, &drmq__proto__fetch_response__descriptor);
+        start(k, k->shard, FRAME_FETCH, &m);
 }
 
 static void on_timer(_unused_ struct io_timer *t, void *userdata) {

@@ -10,8 +10,7 @@
 void sim_request_start(struct sim_request *q,
                        uint64_t shard,
                        enum frame_type type,
-                       const void *message,
-                       const ProtobufCMessageDescriptor *descriptor) {
+                       const void *message) {
         const size_t table_bytes = type == FRAME_PRODUCE ? sizeof(q->table.produce)
                                    : type == FRAME_FETCH ? sizeof(q->table.fetch)
                                                          : 0;
@@ -25,7 +24,6 @@ void sim_request_start(struct sim_request *q,
                             type,
                             message,
                             (struct slice){ .data = (const void *) &q->table, .size = table_bytes },
-                            descriptor,
                             sim_actor_now(q->actor) + CALL_USEC) < 0)
                 abort();
 }
@@ -42,11 +40,8 @@ void sim_request_fetch(struct sim_request *q,
                 .partition_id = le64_of(topics->partitions[partition].id),
                 .offset = le64_of(offset),
         };
-        sim_request_start(q,
-                          from_leader ? topics->partitions[partition].shard : ROSTER_ANY,
-                          FRAME_FETCH,
-                          &m,
-                          &drmq__proto__fetch_response__descriptor);
+        sim_request_start(
+                q, from_leader ? topics->partitions[partition].shard : ROSTER_ANY, FRAME_FETCH, &m);
 }
 
 static void on_batch(struct sim_ledger *ledger,
@@ -117,11 +112,7 @@ void sim_request_copied_offset(struct sim_request *q, const struct sim_transacti
         m.group = (char *) SIM_COPIER_GROUP;
         m.partition_id = &id;
         m.n_partition_id = 1;
-        sim_request_start(q,
-                          topics->partitions[SIM_LEDGER_INPUT].shard,
-                          FRAME_ORDERED_OFFSETS,
-                          &m,
-                          &drmq__proto__position_fetch_response__descriptor);
+        sim_request_start(q, topics->partitions[SIM_LEDGER_INPUT].shard, FRAME_ORDERED_OFFSETS, &m);
 }
 
 bool sim_request_on_copied_offset(struct sim_request *q,

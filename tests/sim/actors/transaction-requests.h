@@ -31,8 +31,7 @@ struct sim_request {
 void sim_request_start(struct sim_request *q,
                        uint64_t shard,
                        enum frame_type type,
-                       const void *message,
-                       const ProtobufCMessageDescriptor *descriptor);
+                       const void *message);
 void sim_request_fetch(struct sim_request *q,
                        const struct sim_transaction_topics *topics,
                        unsigned partition,

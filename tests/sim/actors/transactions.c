@@ -155,11 +155,7 @@ static void add_shard(struct sim_transactions *x) {
         Drmq__Proto__ShardAddRequest m = DRMQ__PROTO__SHARD_ADD_REQUEST__INIT;
 
         m.token = x->n_shards_added + 1;
-        sim_request_start(&x->request,
-                          ROSTER_SHARD_METADATA,
-                          FRAME_SHARD_ADD,
-                          &m,
-                          &drmq__proto__shard_add_response__descriptor);
+        sim_request_start(&x->request, ROSTER_SHARD_METADATA, FRAME_SHARD_ADD, &m);
 }
 
 /* A topic's partitions are spread only over the shards that are running. */
@@ -200,11 +196,7 @@ static void create(struct sim_transactions *x) {
         topics[1].n_setting = ELEMENTSOF(settings);
         m.topic = list;
         m.n_topic = ELEMENTSOF(list);
-        sim_request_start(&x->request,
-                          ROSTER_SHARD_METADATA,
-                          FRAME_TOPIC_CREATE,
-                          &m,
-                          &drmq__proto__topic_create_response__descriptor);
+        sim_request_start(&x->request, ROSTER_SHARD_METADATA, FRAME_TOPIC_CREATE, &m);
 }
 
 static void look_up(struct sim_transactions *x) {
@@ -212,11 +204,7 @@ static void look_up(struct sim_transactions *x) {
 
         m.topic = topic_names;
         m.n_topic = ELEMENTSOF(topic_names);
-        sim_request_start(&x->request,
-                          ROSTER_SHARD_METADATA,
-                          FRAME_METADATA,
-                          &m,
-                          &drmq__proto__metadata_response__descriptor);
+        sim_request_start(&x->request, ROSTER_SHARD_METADATA, FRAME_METADATA, &m);
 }
 
 static void on_looked_up(struct sim_transactions *x, const Drmq__Proto__MetadataResponse *m) {

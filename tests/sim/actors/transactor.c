@@ -90,11 +90,7 @@ static void ask_home(struct sim_transactor *t,
         for (; op == OP(ADD) && m.n_partition_id < t->n_writes; m.n_partition_id++)
                 ids[m.n_partition_id] =
                         t->topics->partitions[t->writes[m.n_partition_id].partition].id;
-        sim_request_start(q,
-                          op == OP(FIND) ? ROSTER_ANY : t->home,
-                          FRAME_TRANSACTION,
-                          &m,
-                          &drmq__proto__transaction_response__descriptor);
+        sim_request_start(q, op == OP(FIND) ? ROSTER_ANY : t->home, FRAME_TRANSACTION, &m);
 }
 
 static Drmq__Proto__ProducerTransaction transaction_of(const struct sim_transactor *t,
@@ -138,11 +134,7 @@ static void produce(struct sim_transactor *t,
                 .partition_id = le64_of(t->topics->partitions[w->partition].id),
                 .batch_bytes = le32_of((uint32_t) q->batch.size),
         };
-        sim_request_start(q,
-                          t->topics->partitions[w->partition].shard,
-                          FRAME_PRODUCE,
-                          &m,
-                          &drmq__proto__produce_response__descriptor);
+        sim_request_start(q, t->topics->partitions[w->partition].shard, FRAME_PRODUCE, &m);
 }
 
 static void write_offset(struct sim_transactor *t) {
@@ -156,11 +148,8 @@ static void write_offset(struct sim_transactor *t) {
         m.position = positions;
         m.n_position = 1;
         m.transaction = &x;
-        sim_request_start(&t->main,
-                          t->topics->partitions[SIM_LEDGER_INPUT].shard,
-                          FRAME_ORDERED_COMMIT,
-                          &m,
-                          &drmq__proto__position_commit_response__descriptor);
+        sim_request_start(
+                &t->main, t->topics->partitions[SIM_LEDGER_INPUT].shard, FRAME_ORDERED_COMMIT, &m);
 }
 
 /* Returns whether it has sent a write that races with the end of the transaction. */

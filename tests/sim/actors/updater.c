@@ -65,8 +65,7 @@ static void start(struct sim_updater *u,
                   uint64_t shard,
                   enum frame_type type,
                   const void *message,
-                  size_t table_bytes,
-                  const ProtobufCMessageDescriptor *descriptor) {
+                  size_t table_bytes) {
         call_init(&u->call, on_response, u);
         if (type == FRAME_PRODUCE)
                 u->call.sent_body = u->batch;
@@ -76,7 +75,6 @@ static void start(struct sim_updater *u,
                             type,
                             message,
                             (struct slice){ .data = (const void *) &u->table, .size = table_bytes },
-                            descriptor,
                             sim_actor_now(&u->actor) + CALL_USEC) < 0)
                 abort();
 }
@@ -201,12 +199,7 @@ static void create(struct sim_updater *u) {
         topic.n_setting = ELEMENTSOF(settings);
         m.topic = topics;
         m.n_topic = 1;
-        start(u,
-              ROSTER_SHARD_METADATA,
-              FRAME_TOPIC_CREATE,
-              &m,
-              0,
-              &drmq__proto__topic_create_response__descriptor);
+        start(u, ROSTER_SHARD_METADATA, FRAME_TOPIC_CREATE, &m, 0);
 }
 
 static void look_up(struct sim_updater *u) {
@@ -214,12 +207,7 @@ static void look_up(struct sim_updater *u) {
 
         m.topic = (char **) &topic_name;
         m.n_topic = 1;
-        start(u,
-              ROSTER_SHARD_METADATA,
-              FRAME_METADATA,
-              &m,
-              0,
-              &drmq__proto__metadata_response__descriptor);
+        start(u, ROSTER_SHARD_METADATA, FRAME_METADATA, &m, 0);
 }
 
 static void on_looked_up(struct sim_updater *u, const Drmq__Proto__MetadataResponse *m) {
@@ -267,12 +255,7 @@ static void produce(struct sim_updater *u) {
                 .partition_id = le64_of(u->partition_id),
                 .batch_bytes = le32_of((uint32_t) u->batch.size),
         };
-        start(u,
-              u->shard,
-              FRAME_PRODUCE,
-              &m,
-              sizeof(u->table.produce),
-              &drmq__proto__produce_response__descriptor);
+        start(u, u->shard, FRAME_PRODUCE, &m, sizeof(u->table.produce));
 }
 
 static void on_produced(struct sim_updater *u) {
@@ -310,12 +293,7 @@ static void fetch(struct sim_updater *u) {
                 .partition_id = le64_of(u->partition_id),
                 .offset = le64_of(u->offset),
         };
-        start(u,
-              m.from_leader ? u->shard : ROSTER_ANY,
-              FRAME_FETCH,
-              &m,
-              sizeof(u->table.fetch),
-              &drmq__proto__fetch_response__descriptor);
+        start(u, m.from_leader ? u->shard : ROSTER_ANY, FRAME_FETCH, &m, sizeof(u->table.fetch));
 }
 
 static void on_response(

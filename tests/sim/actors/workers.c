@@ -216,7 +216,6 @@ static void send_said(struct sim_worker *w) {
                             &m,
                             (struct slice){ .data = (uint8_t *) w->rows,
                                             .size = w->n_said * sizeof(w->rows[0]) },
-                            &drmq__proto__group_settle_response__descriptor,
                             USEC_INFINITY) < 0)
                 abort();
 
@@ -377,7 +376,6 @@ static void change(struct sim_worker *w, Drmq__Proto__GroupChange what) {
                        w->paused_shard,
                        FRAME_GROUP_CHANGE,
                        &m,
-                       &drmq__proto__group_change_response__descriptor,
                        USEC_INFINITY) < 0)
                 abort();
 }

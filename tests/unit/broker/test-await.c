@@ -26,7 +26,6 @@ struct fixture {
         struct sim_process *client;
         struct session *sessions[N];
         struct session_request request;
-        const ProtobufCMessageDescriptor *descriptor; /* of the answer */
         unsigned n_answers;
         uint32_t code; /* of the last one */
         bool is_current;
@@ -111,7 +110,7 @@ static void on_answer(struct session_request *q, int r, const struct frame *a, v
 
         ASSERT_OK(r);
         f->n_answers++;
-        ASSERT_OK(answer_unpack(a, q->type, f->descriptor, &m, &f->code, text));
+        ASSERT_OK(answer_unpack(a, q->type, &m, &f->code, text));
         if (f->code == DRMQ_ERROR_NONE && q->type == FRAME_METADATA) {
                 const Drmq__Proto__MetadataResponse *topics = (const void *) m;
 
@@ -142,13 +141,11 @@ static void send_with(struct fixture *f,
                       const struct sim_server *s,
                       enum frame_type type,
                       const void *message,
-                      const ProtobufCMessageDescriptor *descriptor,
                       struct slice table,
                       const struct slice *body) {
         struct byte_writer w;
 
         f->request = (struct session_request){ .on_done = on_answer, .userdata = f };
-        f->descriptor = descriptor;
         byte_writer_init(&w, 0);
         ASSERT_OK(message_pack(message, &w));
         ASSERT_OK(session_send(f->sessions[s - f->servers],
@@ -173,12 +170,9 @@ static uint32_t await_answer(struct fixture *f) {
         return f->code;
 }
 
-static uint32_t ask(struct fixture *f,
-                    const struct sim_server *s,
-                    enum frame_type type,
-                    const void *message,
-                    const ProtobufCMessageDescriptor *descriptor) {
-        send_with(f, s, type, message, descriptor, (struct slice){}, NULL);
+static uint32_t
+ask(struct fixture *f, const struct sim_server *s, enum frame_type type, const void *message) {
+        send_with(f, s, type, message, (struct slice){}, NULL);
         return await_answer(f);
 }
 
@@ -190,9 +184,7 @@ static void create_topic(struct fixture *f, const struct sim_server *s, const ch
         topic.partitions = 1;
         q.topic = topics;
         q.n_topic = 1;
-        ASSERT_EQ(
-                ask(f, s, FRAME_TOPIC_CREATE, &q, &drmq__proto__topic_create_response__descriptor),
-                DRMQ_ERROR_NONE);
+        ASSERT_EQ(ask(f, s, FRAME_TOPIC_CREATE, &q), DRMQ_ERROR_NONE);
 }
 
 static uint32_t look_up(struct fixture *f, const struct sim_server *s, const char *name) {
@@ -201,7 +193,7 @@ static uint32_t look_up(struct fixture *f, const struct sim_server *s, const cha
 
         q.topic = names;
         q.n_topic = 1;
-        return ask(f, s, FRAME_METADATA, &q, &drmq__proto__metadata_response__descriptor);
+        return ask(f, s, FRAME_METADATA, &q);
 }
 
 static void cut(struct fixture *f, const struct sim_server *s) {
@@ -236,7 +228,7 @@ static uint32_t delete_topic(struct fixture *f, const struct sim_server *s, cons
 
         q.name = names;
         q.n_name = 1;
-        return ask(f, s, FRAME_TOPIC_DELETE, &q, &drmq__proto__topic_delete_response__descriptor);
+        return ask(f, s, FRAME_TOPIC_DELETE, &q);
 }
 
 static uint32_t look_closely(struct fixture *f, const struct sim_server *s, const char *name) {
@@ -246,7 +238,7 @@ static uint32_t look_closely(struct fixture *f, const struct sim_server *s, cons
         q.topic = names;
         q.n_topic = 1;
         q.current = true;
-        return ask(f, s, FRAME_METADATA, &q, &drmq__proto__metadata_response__descriptor);
+        return ask(f, s, FRAME_METADATA, &q);
 }
 
 TEST(who_wants_to_know_what_there_is_now_is_told_that_or_that_nobody_knows) {
@@ -284,7 +276,7 @@ static uint32_t change_node(struct fixture *f,
 
         q.change = change;
         q.node_id = node_id;
-        return ask(f, s, FRAME_NODE_CHANGE, &q, &drmq__proto__node_change_response__descriptor);
+        return ask(f, s, FRAME_NODE_CHANGE, &q);
 }
 
 static uint32_t drain(struct fixture *f, const struct sim_server *s, uint64_t node_id) {
@@ -307,7 +299,7 @@ static uint32_t create_old(struct fixture *f, const struct sim_server *s) {
         topic.name = (char *) "old";
         q.topic = topics;
         q.n_topic = 1;
-        return ask(f, s, FRAME_TOPIC_CREATE, &q, &drmq__proto__topic_create_response__descriptor);
+        return ask(f, s, FRAME_TOPIC_CREATE, &q);
 }
 
 static uint32_t alter_new(struct fixture *f, const struct sim_server *s) {
@@ -315,14 +307,14 @@ static uint32_t alter_new(struct fixture *f, const struct sim_server *s) {
 
         q.name = (char *) "new";
         q.partitions = 2;
-        return ask(f, s, FRAME_TOPIC_ALTER, &q, &drmq__proto__topic_alter_response__descriptor);
+        return ask(f, s, FRAME_TOPIC_ALTER, &q);
 }
 
 static uint32_t add_large_shard(struct fixture *f, const struct sim_server *s) {
         Drmq__Proto__ShardAddRequest q = DRMQ__PROTO__SHARD_ADD_REQUEST__INIT;
 
         q.replicas = N + 1;
-        return ask(f, s, FRAME_SHARD_ADD, &q, &drmq__proto__shard_add_response__descriptor);
+        return ask(f, s, FRAME_SHARD_ADD, &q);
 }
 
 static uint32_t change_new_shard(struct fixture *f, const struct sim_server *s) {
@@ -330,7 +322,7 @@ static uint32_t change_new_shard(struct fixture *f, const struct sim_server *s) 
 
         q.shard = SHARD_FIRST + 1;
         q.replicas = 1;
-        return ask(f, s, FRAME_SHARD_CHANGE, &q, &drmq__proto__shard_change_response__descriptor);
+        return ask(f, s, FRAME_SHARD_CHANGE, &q);
 }
 
 static uint32_t set_new_key(struct fixture *f, const struct sim_server *s) {
@@ -338,7 +330,7 @@ static uint32_t set_new_key(struct fixture *f, const struct sim_server *s) {
 
         q.key = (char *) "new.key";
         q.value = (char *) "1";
-        return ask(f, s, FRAME_CONFIG_CHANGE, &q, &drmq__proto__config_change_response__descriptor);
+        return ask(f, s, FRAME_CONFIG_CHANGE, &q);
 }
 
 TEST(a_leader_that_was_stopped_refuses_no_change_for_good) {
@@ -370,11 +362,7 @@ hand_over(struct fixture *f, const struct sim_server *s, uint64_t shard, uint64_
 
         q.shard = shard;
         q.to_node_id = node_id;
-        return ask(f,
-                   s,
-                   FRAME_TRANSFER_LEADER,
-                   &q,
-                   &drmq__proto__transfer_leader_response__descriptor);
+        return ask(f, s, FRAME_TRANSFER_LEADER, &q);
 }
 
 TEST(a_leader_that_was_stopped_refuses_no_heir_for_good) {
@@ -411,9 +399,7 @@ TEST(who_was_cut_off_does_not_say_that_there_is_no_such_shard) {
         cut(&f, other);
         run(&f, 5 * USEC_PER_SEC);
         q.replicas = N;
-        ASSERT_EQ(
-                ask(&f, leader, FRAME_SHARD_ADD, &q, &drmq__proto__shard_add_response__descriptor),
-                DRMQ_ERROR_NONE);
+        ASSERT_EQ(ask(&f, leader, FRAME_SHARD_ADD, &q), DRMQ_ERROR_NONE);
         ASSERT_EQ(hand_over(&f, other, SHARD_FIRST + 1, /* node_id= */ 0), DRMQ_ERROR_NOT_LEADER);
         done(&f);
 }
@@ -435,7 +421,6 @@ send_message(struct fixture *f, const struct sim_server *s, const char *name, in
                   s,
                   FRAME_PRODUCE,
                   &q,
-                  &drmq__proto__produce_response__descriptor,
                   (struct slice){ .data = (const void *) &row, .size = sizeof(row) },
                   &batch);
         slice_done(&batch);
@@ -483,11 +468,7 @@ static uint32_t commit_instead(struct fixture *f,
         q.group = (char *) "group";
         q.position = positions;
         q.n_position = 1;
-        return ask(f,
-                   s,
-                   FRAME_POSITION_COMMIT,
-                   &q,
-                   &drmq__proto__position_commit_response__descriptor);
+        return ask(f, s, FRAME_POSITION_COMMIT, &q);
 }
 
 /* Of an empty partition: it is behind its end, wherever that is by now. */
@@ -543,7 +524,7 @@ static uint32_t join_group(struct fixture *f, const struct sim_server *s, const 
         q.member = 1;
         q.partition = partitions;
         q.n_partition = 1;
-        return ask(f, s, FRAME_GROUP_JOIN, &q, &drmq__proto__group_join_response__descriptor);
+        return ask(f, s, FRAME_GROUP_JOIN, &q);
 }
 
 /* @group_id: 0: its position. */
@@ -560,7 +541,7 @@ delete_group(struct fixture *f, const struct sim_server *s, const char *name, ui
         q.group = (char *) "group";
         q.partition = partitions;
         q.n_partition = 1;
-        return ask(f, s, FRAME_GROUP_CHANGE, &q, &drmq__proto__group_change_response__descriptor);
+        return ask(f, s, FRAME_GROUP_CHANGE, &q);
 }
 
 TEST(a_leader_that_was_stopped_does_not_say_that_a_group_has_been_deleted) {
@@ -598,13 +579,7 @@ TEST(nothing_is_founded_by_what_is_remembered) {
         leader = await_leader(&f, SHARD_METADATA, NULL);
         other = f.servers + (leader == f.servers ? 1 : 0);
         q.replicas = N;
-        send_with(&f,
-                  leader,
-                  FRAME_SHARD_ADD,
-                  &q,
-                  &drmq__proto__shard_add_response__descriptor,
-                  (struct slice){},
-                  NULL);
+        send_with(&f, leader, FRAME_SHARD_ADD, &q, (struct slice){}, NULL);
         for (unsigned i = 0;
              i < 100000 && !cluster_shard(&broker_metadata_state(other->broker)->cluster, number);
              i++)
@@ -642,7 +617,7 @@ static uint32_t look_for(struct fixture *f,
         asked.time_ms = INT64_MAX;
         q.query = queries;
         q.n_query = 1;
-        return ask(f, s, FRAME_OFFSETS, &q, &drmq__proto__offsets_response__descriptor);
+        return ask(f, s, FRAME_OFFSETS, &q);
 }
 
 static uint32_t look_for_end(struct fixture *f, const struct sim_server *s, uint64_t partition) {
@@ -658,7 +633,7 @@ static uint32_t describe(struct fixture *f, const struct sim_server *s, uint64_t
 
         q.partition_id = &partition;
         q.n_partition_id = 1;
-        return ask(f, s, FRAME_PARTITION, &q, &drmq__proto__partition_response__descriptor);
+        return ask(f, s, FRAME_PARTITION, &q);
 }
 
 TEST(a_leader_that_was_stopped_does_not_say_how_far_a_partition_went) {
@@ -706,7 +681,6 @@ read_at(struct fixture *f, const struct sim_server *s, uint64_t offset, bool fro
                   s,
                   FRAME_FETCH,
                   &q,
-                  &drmq__proto__fetch_response__descriptor,
                   (struct slice){ .data = (const void *) &want, .size = sizeof(want) },
                   NULL);
         return await_answer(f);
@@ -727,15 +701,14 @@ static uint32_t fetch_position(struct fixture *f, const struct sim_server *s) {
         q.group = (char *) "group";
         q.partition_id = &id;
         q.n_partition_id = 1;
-        return ask(
-                f, s, FRAME_POSITION_FETCH, &q, &drmq__proto__position_fetch_response__descriptor);
+        return ask(f, s, FRAME_POSITION_FETCH, &q);
 }
 
 static uint32_t list_groups(struct fixture *f, const struct sim_server *s) {
         Drmq__Proto__GroupsRequest q = DRMQ__PROTO__GROUPS_REQUEST__INIT;
 
         q.shard = SHARD_FIRST;
-        return ask(f, s, FRAME_GROUPS, &q, &drmq__proto__groups_response__descriptor);
+        return ask(f, s, FRAME_GROUPS, &q);
 }
 
 static uint32_t ask_why(struct fixture *f, const struct sim_server *s) {
@@ -743,7 +716,7 @@ static uint32_t ask_why(struct fixture *f, const struct sim_server *s) {
 
         q.group = (char *) "group";
         q.partition_id = partition_id(s, "topic");
-        return ask(f, s, FRAME_GROUP_WHY, &q, &drmq__proto__group_why_response__descriptor);
+        return ask(f, s, FRAME_GROUP_WHY, &q);
 }
 
 static uint32_t join_what_is_read_alone(struct fixture *f, const struct sim_server *s) {
@@ -785,9 +758,7 @@ static struct sim_server *begin_single(struct fixture *f, uint64_t seed) {
         metadata = await_leader(f, SHARD_METADATA, NULL);
         q.replicas = 1;
         q.token = 1;
-        ASSERT_EQ(
-                ask(f, metadata, FRAME_SHARD_ADD, &q, &drmq__proto__shard_add_response__descriptor),
-                DRMQ_ERROR_NONE);
+        ASSERT_EQ(ask(f, metadata, FRAME_SHARD_ADD, &q), DRMQ_ERROR_NONE);
         (void) await_leader(f, SHARD_FIRST + 1, NULL);
         run(f, 2 * USEC_PER_SEC);
         create_topic(f, metadata, "other");

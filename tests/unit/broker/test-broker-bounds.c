@@ -33,8 +33,7 @@ create(struct broker_client *c, const char *name, uint32_t n_partitions, bool by
                 m.n_topic = 1;
                 broker_client_send(c, FRAME_METADATA, &m, NULL, 0, NULL, 0);
                 r = broker_client_wait(c, c->correlation);
-                answer = broker_reply_message(
-                        r, FRAME_METADATA, &drmq__proto__metadata_response__descriptor);
+                answer = broker_reply_message(r, FRAME_METADATA);
                 ASSERT_EQ(answer->n_topic, 1);
                 error = answer->topic[0]->error ? answer->topic[0]->error->code : DRMQ_ERROR_NONE;
                 message_free(answer);
@@ -47,8 +46,7 @@ create(struct broker_client *c, const char *name, uint32_t n_partitions, bool by
                 q.n_topic = 1;
                 broker_client_send(c, FRAME_TOPIC_CREATE, &q, NULL, 0, NULL, 0);
                 r = broker_client_wait(c, c->correlation);
-                answer = broker_reply_message(
-                        r, FRAME_TOPIC_CREATE, &drmq__proto__topic_create_response__descriptor);
+                answer = broker_reply_message(r, FRAME_TOPIC_CREATE);
                 ASSERT_EQ(answer->n_topic, 1);
                 error = answer->topic[0]->error ? answer->topic[0]->error->code : DRMQ_ERROR_NONE;
                 message_free(answer);

@@ -32,13 +32,12 @@ static void done(struct broker_fixture *f, struct broker_client *c) {
 static void *ask(struct broker_client *c,
                  enum frame_type type,
                  const void *message,
-                 const ProtobufCMessageDescriptor *descriptor,
                  enum drmq_error *ret_error) {
         _cleanup_(broker_reply_freep) struct broker_reply *r =
                 broker_client_wait(c, broker_client_send(c, type, message, NULL, 0, NULL, 0));
 
         *ret_error = broker_reply_error(r);
-        return *ret_error == DRMQ_ERROR_NONE ? broker_reply_message(r, type, descriptor) : NULL;
+        return *ret_error == DRMQ_ERROR_NONE ? broker_reply_message(r, type) : NULL;
 }
 
 /* Return: the group's id. */
@@ -60,7 +59,7 @@ static uint64_t join(struct broker_client *c,
         q.window = window;
         q.partition = partitions;
         q.n_partition = 1;
-        m = ask(c, FRAME_GROUP_JOIN, &q, &drmq__proto__group_join_response__descriptor, &error);
+        m = ask(c, FRAME_GROUP_JOIN, &q, &error);
         ASSERT_EQ(error, DRMQ_ERROR_NONE);
         ASSERT_NULL(m->partition[0]->error);
         return m->partition[0]->group_id;
@@ -107,8 +106,7 @@ static void leave(struct broker_client *c, const char *group, uint64_t partition
         q.member = MEMBER;
         q.partition_id = &partition_id;
         q.n_partition_id = 1;
-        message_free(ask(
-                c, FRAME_GROUP_LEAVE, &q, &drmq__proto__group_leave_response__descriptor, &error));
+        message_free(ask(c, FRAME_GROUP_LEAVE, &q, &error));
         ASSERT_EQ(error, DRMQ_ERROR_NONE);
 }
 
@@ -128,7 +126,7 @@ static Drmq__Proto__GroupsResponse *groups(struct broker_client *c,
                 q.from_group_id = behind->next_group_id;
                 q.from_member = behind->next_member;
         }
-        m = ask(c, FRAME_GROUPS, &q, &drmq__proto__groups_response__descriptor, &error);
+        m = ask(c, FRAME_GROUPS, &q, &error);
         ASSERT_EQ(error, DRMQ_ERROR_NONE);
         return m;
 }
@@ -144,11 +142,7 @@ static enum drmq_error change_one(struct broker_client *c,
         q.group = (char *) group;
         q.partition = &partition;
         q.n_partition = 1;
-        message_free(ask(c,
-                         FRAME_GROUP_CHANGE,
-                         &q,
-                         &drmq__proto__group_change_response__descriptor,
-                         &error));
+        message_free(ask(c, FRAME_GROUP_CHANGE, &q, &error));
         return error;
 }
 
@@ -188,7 +182,7 @@ static Drmq__Proto__GroupWhyResponse *why(struct broker_client *c,
         q.group = (char *) group;
         q.partition_id = partition_id;
         q.offset = offset;
-        return ask(c, FRAME_GROUP_WHY, &q, &drmq__proto__group_why_response__descriptor, ret_error);
+        return ask(c, FRAME_GROUP_WHY, &q, ret_error);
 }
 
 #define ASSERT_WHY(c, id, offset, expected)                                                        \
@@ -354,11 +348,7 @@ static void commit_many(struct broker_client *c, const char *group, uint64_t fir
         q.group = (char *) group;
         q.position = pointers;
         q.n_position = n;
-        message_free(ask(c,
-                         FRAME_POSITION_COMMIT,
-                         &q,
-                         &drmq__proto__position_commit_response__descriptor,
-                         &error));
+        message_free(ask(c, FRAME_POSITION_COMMIT, &q, &error));
         ASSERT_EQ(error, DRMQ_ERROR_NONE);
 }
 
@@ -371,7 +361,7 @@ static uint64_t begin_scrape(struct broker_client *c) {
 static Drmq__Proto__MetricsResponse *end_scrape(struct broker_client *c, uint64_t correlation) {
         _cleanup_(broker_reply_freep) struct broker_reply *r = broker_client_wait(c, correlation);
 
-        return broker_reply_message(r, FRAME_METRICS, &drmq__proto__metrics_response__descriptor);
+        return broker_reply_message(r, FRAME_METRICS);
 }
 
 static void await_slow_scrape(struct broker_fixture *f) {
@@ -624,7 +614,7 @@ TEST(who_does_not_lead_says_so) {
 
         begin(&f, &c, 2);
         q.shard = 77;
-        ASSERT_NULL(ask(&c, FRAME_GROUPS, &q, &drmq__proto__groups_response__descriptor, &error));
+        ASSERT_NULL(ask(&c, FRAME_GROUPS, &q, &error));
         ASSERT_EQ(error, DRMQ_ERROR_NOT_LEADER);
         done(&f, &c);
 }
@@ -687,11 +677,7 @@ static void commit(struct broker_client *c, const char *group, uint64_t id, uint
         q.group = (char *) group;
         q.position = positions;
         q.n_position = 1;
-        message_free(ask(c,
-                         FRAME_POSITION_COMMIT,
-                         &q,
-                         &drmq__proto__position_commit_response__descriptor,
-                         &error));
+        message_free(ask(c, FRAME_POSITION_COMMIT, &q, &error));
         ASSERT_EQ(error, DRMQ_ERROR_NONE);
 }
 
@@ -721,7 +707,7 @@ TEST(positions_of_single_mode_come_in_parts) {
         do {
                 _cleanup_(message_freep) Drmq__Proto__GroupsResponse *m = NULL;
 
-                m = ask(&c, FRAME_GROUPS, &q, &drmq__proto__groups_response__descriptor, &error);
+                m = ask(&c, FRAME_GROUPS, &q, &error);
                 ASSERT_EQ(error, DRMQ_ERROR_NONE);
                 for (size_t i = 0; i < m->n_position; i++, n++) {
                         const Drmq__Proto__GroupPosition *p = m->position[i];

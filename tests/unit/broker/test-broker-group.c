@@ -71,8 +71,7 @@ take_joined(struct broker_client *c, uint64_t correlation, uint64_t *ret_group_i
 
         if (broker_reply_error(r) != DRMQ_ERROR_NONE)
                 return broker_reply_error(r);
-        m = broker_reply_message(
-                r, FRAME_GROUP_JOIN, &drmq__proto__group_join_response__descriptor);
+        m = broker_reply_message(r, FRAME_GROUP_JOIN);
         ASSERT_EQ(m->n_partition, 1);
         if (m->partition[0]->error)
                 return (enum drmq_error) m->partition[0]->error->code;
@@ -131,8 +130,7 @@ static struct got take(struct broker_client *c, uint64_t correlation) {
 
         if (got.error != DRMQ_ERROR_NONE)
                 return got;
-        m = broker_reply_message(
-                r, FRAME_GROUP_FETCH, &drmq__proto__group_fetch_response__descriptor);
+        m = broker_reply_message(r, FRAME_GROUP_FETCH);
         if (m->n_partition > 0) {
                 const Drmq__Proto__GroupFetchPartition *p = m->partition[0];
 
@@ -258,8 +256,7 @@ TEST(who_waits_where_the_group_is_paused_is_told_why) {
         ASSERT_EQ(got.n, 0);
         ASSERT_STREQ(got.why_paused, "by a person");
         r = broker_client_wait(&c, send_join(&c, "g", id, 8, 16, /* lease_ms= */ 0));
-        m = broker_reply_message(
-                r, FRAME_GROUP_JOIN, &drmq__proto__group_join_response__descriptor);
+        m = broker_reply_message(r, FRAME_GROUP_JOIN);
         ASSERT_STREQ(m->partition[0]->why_paused, "by a person");
 
         change(&c, DRMQ__PROTO__GROUP_CHANGE__GROUP_RESUME, "g", id);
@@ -2196,8 +2193,7 @@ TEST(a_deleted_topic_is_not_in_the_way_of_who_joins) {
                 r = broker_client_wait(
                         &c, broker_client_send(&c, FRAME_GROUP_JOIN, &q, NULL, 0, NULL, 0));
                 ASSERT_EQ(broker_reply_error(r), DRMQ_ERROR_NONE);
-                m = broker_reply_message(
-                        r, FRAME_GROUP_JOIN, &drmq__proto__group_join_response__descriptor);
+                m = broker_reply_message(r, FRAME_GROUP_JOIN);
                 ASSERT_EQ(m->n_partition, q.n_partition);
                 for (size_t i = 0; i < m->n_partition; i++) {
                         const Drmq__Proto__GroupJoined *p = m->partition[i];
@@ -2256,8 +2252,7 @@ TEST(a_topic_that_is_read_alone_in_part_is_shared_in_no_part) {
         q.partition = pointers;
         q.n_partition = ELEMENTSOF(pointers);
         r = broker_client_wait(&c, broker_client_send(&c, FRAME_GROUP_JOIN, &q, NULL, 0, NULL, 0));
-        m = broker_reply_message(
-                r, FRAME_GROUP_JOIN, &drmq__proto__group_join_response__descriptor);
+        m = broker_reply_message(r, FRAME_GROUP_JOIN);
         ASSERT_EQ(m->n_partition, ELEMENTSOF(partitions));
         for (size_t i = 0; i < m->n_partition; i++) {
                 const Drmq__Proto__GroupJoined *p = m->partition[i];
@@ -2531,8 +2526,8 @@ static struct settle_row chance_row(struct chance *t) {
 }
 
 static void chance_learn_groups(struct chance *t, const struct broker_reply *r) {
-        _cleanup_(message_freep) Drmq__Proto__GroupJoinResponse *m = broker_reply_message(
-                r, FRAME_GROUP_JOIN, &drmq__proto__group_join_response__descriptor);
+        _cleanup_(message_freep) Drmq__Proto__GroupJoinResponse *m =
+                broker_reply_message(r, FRAME_GROUP_JOIN);
 
         for (unsigned i = 0; i < CHANCE_TOPICS; i++)
                 if (m->partition[0]->partition_id == t->ids[i] && !m->partition[0]->error)
@@ -2547,10 +2542,8 @@ static void chance_learn(struct chance *t, struct broker_client *c) {
                 if (r->frame.type == FRAME_GROUP_JOIN)
                         chance_learn_groups(t, r);
                 if (r->frame.type == FRAME_GROUP_FETCH) {
-                        Drmq__Proto__GroupFetchResponse *m = broker_reply_message(
-                                r,
-                                FRAME_GROUP_FETCH,
-                                &drmq__proto__group_fetch_response__descriptor);
+                        Drmq__Proto__GroupFetchResponse *m =
+                                broker_reply_message(r, FRAME_GROUP_FETCH);
 
                         for (size_t i = 0; i < m->n_delivery; i++) {
                                 const Drmq__Proto__GroupDelivery *d = m->delivery[i];

@@ -901,8 +901,7 @@ TEST(long_polls_past_their_limit_are_answered_and_keep_nobody_out) {
 
                 if (!r)
                         continue;
-                answer = broker_reply_message(
-                        r, FRAME_FETCH, &drmq__proto__fetch_response__descriptor);
+                answer = broker_reply_message(r, FRAME_FETCH);
                 ASSERT_EQ(r->frame.body.size, 0);
                 answer = message_free(answer);
                 n_answered++;
@@ -1866,7 +1865,7 @@ TEST(a_damaged_batch_is_refused_by_name_and_its_neighbours_are_served) {
                 before = broker_client_wait(&c, broker_client_send_fetch(&c, id, 0, 0, 0));
                 ASSERT_EQ(broker_reply_count(before, id, 0), 5);
                 at = broker_client_wait(&c, broker_client_send_fetch(&c, id, 5, 60000, 0));
-                m = broker_reply_message(at, FRAME_FETCH, &drmq__proto__fetch_response__descriptor);
+                m = broker_reply_message(at, FRAME_FETCH);
                 ASSERT_EQ(m->n_partition, 1);
                 ASSERT_EQ(m->partition[0]->error->code, DRMQ_ERROR_DAMAGED);
                 ASSERT_EQ(m->partition[0]->next_good_offset, 6);
@@ -2016,7 +2015,7 @@ TEST(messages_that_the_log_has_lost_are_refused_and_not_waited_for) {
         ASSERT_EQ(broker_reply_count(r, id, 0), 5);
         r = broker_reply_free(r);
         r = broker_client_wait(&c, broker_client_send_fetch(&c, id, 5, 600000, 0));
-        m = broker_reply_message(r, FRAME_FETCH, &drmq__proto__fetch_response__descriptor);
+        m = broker_reply_message(r, FRAME_FETCH);
         ASSERT_EQ(m->n_partition, 1);
         ASSERT_NOT_NULL(m->partition[0]->error);
         ASSERT_EQ(m->partition[0]->error->code, DRMQ_ERROR_DAMAGED);

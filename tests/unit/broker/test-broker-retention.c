@@ -45,7 +45,7 @@ assert_gone(struct broker_client *c, uint64_t id, uint64_t offset, uint64_t firs
         _cleanup_(broker_reply_freep) struct broker_reply *r = broker_client_wait(
                 c, broker_client_send_fetch(c, id, offset, /* wait_ms= */ 600000, 0));
         _cleanup_(message_freep) Drmq__Proto__FetchResponse *m =
-                broker_reply_message(r, FRAME_FETCH, &drmq__proto__fetch_response__descriptor);
+                broker_reply_message(r, FRAME_FETCH);
 
         ASSERT_EQ(m->n_partition, 1);
         ASSERT_NOT_NULL(m->partition[0]->error);

@@ -35,8 +35,7 @@ static enum drmq_error snapshot_create(struct broker_client *c,
                                broker_client_send(c, FRAME_SNAPSHOT_CREATE, &q, NULL, 0, NULL, 0));
         if (broker_reply_error(r) != DRMQ_ERROR_NONE)
                 return broker_reply_error(r);
-        m = broker_reply_message(
-                r, FRAME_SNAPSHOT_CREATE, &drmq__proto__snapshot_create_response__descriptor);
+        m = broker_reply_message(r, FRAME_SNAPSHOT_CREATE);
         ASSERT_NOT_NULL(m->snapshot);
         ASSERT_STREQ(m->snapshot->name, name);
         if (ret_bytes)
@@ -63,8 +62,7 @@ static size_t snapshot_count(struct broker_client *c, uint64_t *ret_pinned) {
         size_t n;
 
         r = broker_client_wait(c, broker_client_send(c, FRAME_SNAPSHOT_LIST, &q, NULL, 0, NULL, 0));
-        m = broker_reply_message(
-                r, FRAME_SNAPSHOT_LIST, &drmq__proto__snapshot_list_response__descriptor);
+        m = broker_reply_message(r, FRAME_SNAPSHOT_LIST);
         n = m->n_snapshot;
         if (ret_pinned)
                 *ret_pinned = m->pinned_bytes;
@@ -101,8 +99,7 @@ static void read_file(struct broker_client *c,
         for (;;) {
                 _cleanup_(broker_reply_freep) struct broker_reply *r =
                         broker_client_wait(c, send_read(c, name, file, w->size, piece));
-                Drmq__Proto__SnapshotReadResponse *m = broker_reply_message(
-                        r, FRAME_SNAPSHOT_READ, &drmq__proto__snapshot_read_response__descriptor);
+                Drmq__Proto__SnapshotReadResponse *m = broker_reply_message(r, FRAME_SNAPSHOT_READ);
 
                 ASSERT_LE(r->frame.body.size, piece);
                 ASSERT_EQ(m->crc32c, crc32c(0, r->frame.body.data, r->frame.body.size));

@@ -36,7 +36,7 @@ send_watch(struct broker_client *c, uint64_t life, uint64_t after, uint32_t wait
 static Drmq__Proto__WatchResponse *take_watch(struct broker_client *c, uint64_t correlation) {
         _cleanup_(broker_reply_freep) struct broker_reply *r = broker_client_wait(c, correlation);
 
-        return broker_reply_message(r, FRAME_WATCH, &drmq__proto__watch_response__descriptor);
+        return broker_reply_message(r, FRAME_WATCH);
 }
 
 TEST(a_node_tells_who_leads_since_it_began) {
@@ -306,7 +306,7 @@ TEST(a_lost_leader_is_not_reported_as_the_whole_log_behind) {
         watch_for(&f, &c, 5);
 
         reply = broker_client_wait(&c, broker_client_send(&c, FRAME_SHARDS, &q, NULL, 0, NULL, 0));
-        m = broker_reply_message(reply, FRAME_SHARDS, &drmq__proto__shards_response__descriptor);
+        m = broker_reply_message(reply, FRAME_SHARDS);
         for (size_t i = 0; i < m->shard[SHARD_FIRST]->n_member; i++)
                 most = MAX(most, m->shard[SHARD_FIRST]->member[i]->lag_entries);
         ASSERT_GT(most, 0);
@@ -349,13 +349,13 @@ TEST(a_node_alone_tells_of_itself) {
 
         begin(&f, &c);
         nr = broker_client_wait(&c, broker_client_send(&c, FRAME_NODES, &nq, NULL, 0, NULL, 0));
-        n = broker_reply_message(nr, FRAME_NODES, &drmq__proto__nodes_response__descriptor);
+        n = broker_reply_message(nr, FRAME_NODES);
         ASSERT_EQ(n->n_node, 1);
         ASSERT_EQ(n->node[0]->id, 1);
         ASSERT_TRUE(n->node[0]->is_up);
 
         sr = broker_client_wait(&c, broker_client_send(&c, FRAME_SHARDS, &sq, NULL, 0, NULL, 0));
-        s = broker_reply_message(sr, FRAME_SHARDS, &drmq__proto__shards_response__descriptor);
+        s = broker_reply_message(sr, FRAME_SHARDS);
         ASSERT_EQ(s->n_shard, 2);
         for (size_t i = 0; i < s->n_shard; i++) {
                 ASSERT_EQ(s->shard[i]->shard, i);

@@ -55,7 +55,7 @@ metadata(struct broker_client *c, const char *const *names, size_t n, bool all, 
         q.all = all;
         q.create = create;
         r = broker_client_wait(c, broker_client_send(c, FRAME_METADATA, &q, NULL, 0, NULL, 0));
-        return broker_reply_message(r, FRAME_METADATA, &drmq__proto__metadata_response__descriptor);
+        return broker_reply_message(r, FRAME_METADATA);
 }
 
 static uint64_t send_create(struct broker_client *c,
@@ -86,8 +86,7 @@ static enum drmq_error created(struct broker_client *c, uint64_t correlation, si
 
         if (r->frame.type == FRAME_ERROR)
                 return broker_reply_error(r);
-        m = broker_reply_message(
-                r, FRAME_TOPIC_CREATE, &drmq__proto__topic_create_response__descriptor);
+        m = broker_reply_message(r, FRAME_TOPIC_CREATE);
         ASSERT_LT(i, m->n_topic);
         return m->topic[i]->error ? (enum drmq_error) m->topic[i]->error->code : DRMQ_ERROR_NONE;
 }
@@ -201,8 +200,7 @@ TEST(two_that_make_one_topic_at_once_both_find_it_made) {
                 broker_client_send(&clients[i], FRAME_METADATA, &q, NULL, 0, NULL, 0);
         for (size_t i = 0; i < ELEMENTSOF(clients); i++) {
                 struct broker_reply *r = broker_client_wait(&clients[i], clients[i].correlation);
-                Drmq__Proto__MetadataResponse *m = broker_reply_message(
-                        r, FRAME_METADATA, &drmq__proto__metadata_response__descriptor);
+                Drmq__Proto__MetadataResponse *m = broker_reply_message(r, FRAME_METADATA);
 
                 ASSERT_NULL(m->topic[0]->error);
                 ASSERT_EQ(m->topic[0]->n_partition, 1);
@@ -361,7 +359,7 @@ TEST(a_long_poll_of_a_topic_that_is_deleted_is_told_so) {
         broker_fixture_run(&f, USEC_PER_SEC);
         ASSERT_EQ(broker_client_delete(&other, "a"), DRMQ_ERROR_NONE);
         r = broker_client_wait(&c, 3 + 2);
-        m = broker_reply_message(r, FRAME_FETCH, &drmq__proto__fetch_response__descriptor);
+        m = broker_reply_message(r, FRAME_FETCH);
         ASSERT_EQ(m->n_partition, 1);
         ASSERT_EQ(m->partition[0]->error->code, DRMQ_ERROR_UNKNOWN_PARTITION);
         message_free(m);
@@ -699,7 +697,7 @@ static Drmq__Proto__FetchResponse *fetch(struct broker_client *c,
         q.max_bytes = max_bytes;
         *ret = broker_client_wait(
                 c, broker_client_send(c, FRAME_FETCH, &q, wants, n * sizeof(wants[0]), NULL, 0));
-        return broker_reply_message(*ret, FRAME_FETCH, &drmq__proto__fetch_response__descriptor);
+        return broker_reply_message(*ret, FRAME_FETCH);
 }
 
 /* The same with reads that go to jobs, and with those that need none. */
@@ -1044,7 +1042,7 @@ TEST(status_and_partitions_say_what_there_is) {
         q.partition_id = ids;
         q.n_partition_id = 3;
         r = broker_client_wait(&c, broker_client_send(&c, FRAME_PARTITION, &q, NULL, 0, NULL, 0));
-        p = broker_reply_message(r, FRAME_PARTITION, &drmq__proto__partition_response__descriptor);
+        p = broker_reply_message(r, FRAME_PARTITION);
         ASSERT_EQ(p->n_partition, 3);
         ASSERT_EQ(p->partition[0]->next_offset, 5);
         ASSERT_EQ(p->partition[0]->n_batches, 1);
@@ -1091,7 +1089,7 @@ TEST(a_stop_answers_what_is_in_flight_and_refuses_what_is_new) {
                 1,
                 /* atomic= */ false);
         r = broker_client_wait(&c, poll);
-        m = broker_reply_message(r, FRAME_FETCH, &drmq__proto__fetch_response__descriptor);
+        m = broker_reply_message(r, FRAME_FETCH);
         ASSERT_EQ(m->n_partition, 1);
         ASSERT_EQ(m->partition[0]->error->code, DRMQ_ERROR_STOPPING);
         message_free(m);

@@ -164,7 +164,7 @@ static struct fetched take(struct node *n, uint64_t correlation, uint64_t id, ui
         _cleanup_(broker_reply_freep) struct broker_reply *r =
                 broker_client_wait(&n->c, correlation);
         _cleanup_(message_freep) Drmq__Proto__FetchResponse *m =
-                broker_reply_message(r, FRAME_FETCH, &drmq__proto__fetch_response__descriptor);
+                broker_reply_message(r, FRAME_FETCH);
         const Drmq__Proto__FetchPartition *p = m->partition[0];
 
         if (p->error)
@@ -423,8 +423,7 @@ static Drmq__Proto__GroupFetchResponse *fetch_leased(struct node *n, const struc
         r = broker_client_wait(
                 &n->c,
                 broker_client_send(&n->c, FRAME_GROUP_FETCH, &q, &want, sizeof(want), NULL, 0));
-        return broker_reply_message(
-                r, FRAME_GROUP_FETCH, &drmq__proto__group_fetch_response__descriptor);
+        return broker_reply_message(r, FRAME_GROUP_FETCH);
 }
 
 TEST(leases_outlast_an_outage) {

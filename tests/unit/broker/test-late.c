@@ -167,17 +167,13 @@ on_call(struct call *c, int r, const char *text, const ProtobufCMessage *answer,
 }
 
 /* Asks for one thing, again and again until it is answered. */
-static struct outcome ask(struct late *t,
-                          enum frame_type type,
-                          const void *message,
-                          const ProtobufCMessageDescriptor *answer,
-                          bool is_late) {
+static struct outcome ask(struct late *t, enum frame_type type, const void *message, bool is_late) {
         struct outcome o = {};
         struct call c;
 
         call_init(&c, on_call, &o);
         late_set(t, is_late);
-        ASSERT_OK(call_start(&c, t->roster, ROSTER_ANY, type, message, answer, USEC_INFINITY));
+        ASSERT_OK(call_start(&c, t->roster, ROSTER_ANY, type, message, USEC_INFINITY));
         late_set(t, false);
         while (!o.is_done)
                 broker_fixture_run(&t->broker, USEC_PER_MSEC);
@@ -194,12 +190,7 @@ static enum drmq_error create(struct late *t, const char *name, uint64_t number,
         m.topic = topics;
         m.n_topic = 1;
         m.call = number;
-        return ask(t,
-                   FRAME_TOPIC_CREATE,
-                   &m,
-                   &drmq__proto__topic_create_response__descriptor,
-                   is_late)
-                .error;
+        return ask(t, FRAME_TOPIC_CREATE, &m, is_late).error;
 }
 
 static void drop(struct late *t, uint64_t number, bool is_late) {
@@ -209,11 +200,7 @@ static void drop(struct late *t, uint64_t number, bool is_late) {
         m.name = names;
         m.n_name = 1;
         m.call = number;
-        (void) ask(t,
-                   FRAME_TOPIC_DELETE,
-                   &m,
-                   &drmq__proto__topic_delete_response__descriptor,
-                   is_late);
+        (void) ask(t, FRAME_TOPIC_DELETE, &m, is_late);
 }
 
 static void extend(struct late *t, uint32_t n_partitions, uint64_t number, bool is_late) {
@@ -222,8 +209,7 @@ static void extend(struct late *t, uint32_t n_partitions, uint64_t number, bool 
         m.name = (char *) "t";
         m.partitions = n_partitions;
         m.call = number;
-        (void) ask(
-                t, FRAME_TOPIC_ALTER, &m, &drmq__proto__topic_alter_response__descriptor, is_late);
+        (void) ask(t, FRAME_TOPIC_ALTER, &m, is_late);
 }
 
 static size_t count_partitions(struct late *t) {
@@ -232,8 +218,7 @@ static size_t count_partitions(struct late *t) {
 
         m.topic = names;
         m.n_topic = 1;
-        return ask(t, FRAME_METADATA, &m, &drmq__proto__metadata_response__descriptor, false)
-                .n_partitions;
+        return ask(t, FRAME_METADATA, &m, false).n_partitions;
 }
 
 TEST(a_topic_is_made_and_deleted_once_however_often_that_is_said) {
@@ -290,11 +275,7 @@ static void pause_group(struct late *t, uint64_t id, uint64_t number, bool on, b
         m.partition = &partitions;
         m.n_partition = 1;
         m.call = number;
-        (void) ask(t,
-                   FRAME_GROUP_CHANGE,
-                   &m,
-                   &drmq__proto__group_change_response__descriptor,
-                   is_late);
+        (void) ask(t, FRAME_GROUP_CHANGE, &m, is_late);
 }
 
 TEST(a_group_that_goes_on_is_not_paused_by_what_was_said_before) {
@@ -332,8 +313,7 @@ static void drain(struct late *t, uint64_t number, bool on, bool is_late) {
                 on ? DRMQ__PROTO__NODE_CHANGE__NODE_DRAIN : DRMQ__PROTO__NODE_CHANGE__NODE_UNDRAIN;
         m.node_id = datadir_identity(t->broker.broker->datadir)->node_id;
         m.call = number;
-        (void) ask(
-                t, FRAME_NODE_CHANGE, &m, &drmq__proto__node_change_response__descriptor, is_late);
+        (void) ask(t, FRAME_NODE_CHANGE, &m, is_late);
 }
 
 static enum node_state node_state(const struct late *t) {
@@ -381,11 +361,7 @@ static void set_position_instead_of(struct late *t,
                 m.n_instead_of = 1;
         }
         m.call = number;
-        (void) ask(t,
-                   FRAME_POSITION_COMMIT,
-                   &m,
-                   &drmq__proto__position_commit_response__descriptor,
-                   is_late);
+        (void) ask(t, FRAME_POSITION_COMMIT, &m, is_late);
 }
 
 static void

@@ -468,7 +468,7 @@ TEST(a_client_gets_the_report_by_frame) {
         begin(&f, &c);
         r = broker_client_wait(&c,
                                broker_client_send(&c, FRAME_METRICS, &request, NULL, 0, NULL, 0));
-        answer = broker_reply_message(r, FRAME_METRICS, &drmq__proto__metrics_response__descriptor);
+        answer = broker_reply_message(r, FRAME_METRICS);
         ASSERT_EQ(strncmp(answer->text, "# HELP drmq_", 12), 0);
         ASSERT_NOT_NULL(strstr(answer->text, "\ndrmq_requests_total{type=\"metrics\"} 1\n"));
         end(&f, &c);

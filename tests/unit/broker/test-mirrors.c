@@ -83,12 +83,11 @@ static const struct partition *partition(void) {
         return state_partition(data(), 1);
 }
 
-static void *
-call(uint16_t type, const void *message, const ProtobufCMessageDescriptor *descriptor) {
+static void *call(uint16_t type, const void *message) {
         _cleanup_(broker_reply_freep) struct broker_reply *r = broker_client_wait(
                 &client, broker_client_send(&client, type, message, NULL, 0, NULL, 0));
 
-        return broker_reply_message(r, type, descriptor);
+        return broker_reply_message(r, type);
 }
 
 /* ---- Appends ---- */
@@ -381,8 +380,7 @@ static Drmq__Proto__MirrorState change(Drmq__Proto__MirrorAction action) {
                                        .partition_id = 1,
                                        .epoch = epoch,
                                        .source = SOURCE("9"),
-                                       .error = "recreated\033"))),
-                     &drmq__proto__mirrors_response__descriptor);
+                                       .error = "recreated\033"))));
 
         return m->mirror[0]->state;
 }
@@ -418,8 +416,7 @@ static uint64_t report(uint64_t check, uint64_t source_end, uint64_t lag, const 
                                        .check = check,
                                        .source_end = source_end,
                                        .lag = lag,
-                                       .problem = (char *) problem))),
-                     &drmq__proto__mirrors_response__descriptor);
+                                       .problem = (char *) problem))));
 
         broker_fixture_run(&node, USEC_PER_SEC);
         return m->mirror[0]->check;
@@ -491,9 +488,9 @@ static void end_transaction_on_partition(void) {
         Drmq__Proto__TransactionRequest *q = REQUEST(
                 Transaction, transaction, .id = "x", .producer_id = -1, .timeout_ms = 10000);
 
-        message_free(call(FRAME_TRANSACTION, q, &drmq__proto__transaction_response__descriptor));
+        message_free(call(FRAME_TRANSACTION, q));
         q->op = DRMQ__PROTO__TRANSACTION_OP__TRANSACTION_INIT;
-        m = call(FRAME_TRANSACTION, q, &drmq__proto__transaction_response__descriptor);
+        m = call(FRAME_TRANSACTION, q);
         q->op = DRMQ__PROTO__TRANSACTION_OP__TRANSACTION_ADD;
         q->producer_id = m->producer_id;
         q->epoch = m->epoch;
@@ -568,9 +565,7 @@ static bool is_healthy(void) {
 
 static bool has_metric(const char *line) {
         _cleanup_(message_freep) Drmq__Proto__MetricsResponse *m =
-                call(FRAME_METRICS,
-                     REQUEST(Metrics, metrics),
-                     &drmq__proto__metrics_response__descriptor);
+                call(FRAME_METRICS, REQUEST(Metrics, metrics));
 
         return strstr(m->text, line);
 }
@@ -607,8 +602,7 @@ static Drmq__Proto__MirrorSyncResult sync_partition(Drmq__Proto__MirrorPartition
         p->partition_id = 1;
         p->epoch = epoch;
         m = call(FRAME_MIRROR_SYNC,
-                 REQUEST(MirrorSync, mirror_sync, ONE(partition, MirrorPartition, p)),
-                 &drmq__proto__mirror_sync_response__descriptor);
+                 REQUEST(MirrorSync, mirror_sync, ONE(partition, MirrorPartition, p)));
         return m->result[0];
 }
 
@@ -694,8 +688,7 @@ static uint64_t join_and_fetch(void) {
                                    sizeof(want),
                                    NULL,
                                    0));
-        m = broker_reply_message(
-                r, FRAME_GROUP_FETCH, &drmq__proto__group_fetch_response__descriptor);
+        m = broker_reply_message(r, FRAME_GROUP_FETCH);
         for (size_t i = 0; i < m->n_delivery; i++)
                 for (uint64_t offset = m->delivery[i]->first_offset;
                      offset <= m->delivery[i]->last_offset;
@@ -747,8 +740,7 @@ TEST(a_lease_group_gets_only_what_was_unfinished_at_the_source) {
                     REQUEST(MirrorRead,
                             mirror_read,
                             .n_partition_id = 1,
-                            .partition_id = (uint64_t[]){ 1 }),
-                    &drmq__proto__mirror_read_response__descriptor);
+                            .partition_id = (uint64_t[]){ 1 }));
         ASSERT_EQ(read->partition[0]->group[0]->offset, 1);
         ASSERT_EQ(read->partition[0]->cancelled[0], 5);
         ASSERT_EQ(read->partition[0]->moved[0]->offset, 7);

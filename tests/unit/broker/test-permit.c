@@ -7,7 +7,6 @@
  * Another protocol adds a `struct protocol`, its rows, and a test that its operations all have one.
  */
 
-#include "drmqd/core/front/request-table.h"
 #include "drmqd/core/kafka/apis.h"
 #include "tests/lib/access-fixture.h"
 #include "tests/lib/kafka-fixture.h"
@@ -434,31 +433,6 @@ TEST(every_native_operation_has_a_row) {
         access_fixture_done(&f);
 }
 
-TEST(every_frame_type_has_a_complete_row_in_the_request_table) {
-        for (unsigned type = 0; type <= _FRAME_TYPE_MAX; type++) {
-                const struct request_type *t = request_type_find((uint16_t) type);
-                const bool is_unassigned = type == _FRAME_TYPE_MAX ||
-                                           (!t && type > FRAME_STEP_APPEND) ||
-                                           (type > FRAME_GROUP_WHY && type < FRAME_PEER_HELLO);
-
-                if (!t != is_unassigned)
-                        printf("# check frame type %u in front/request-table.c\n", type);
-                ASSERT_EQ(!t, is_unassigned);
-                if (!t)
-                        continue;
-
-                ASSERT_EQ(!t->client, !t->what);
-                ASSERT_TRUE(t->client || t->stages == 0);
-                ASSERT_TRUE(!t->is_forwarded || (t->client && !t->peer));
-                ASSERT_TRUE(!t->describe || (t->is_change && t->descriptor));
-                for (unsigned earlier = 0; earlier < type; earlier++) {
-                        const struct request_type *e = request_type_find((uint16_t) earlier);
-
-                        ASSERT_TRUE(!e || !streq(e->name, t->name));
-                }
-        }
-}
-
 TEST(every_kafka_api_has_a_row) {
         for (int16_t key = 0; key < METRICS_KAFKA_KEYS; key++) {
                 const struct kafka_api *api = kafka_find_api(key);
@@ -480,14 +454,11 @@ static void connect_reader(struct broker_client *c, const char *groups) {
         ASSERT_EQ(access_log_in(c, "reader", ACCESS_PASSWORD), DRMQ_ERROR_NONE);
 }
 
-static void *call_for(struct broker_client *c,
-                      uint16_t type,
-                      const void *message,
-                      const ProtobufCMessageDescriptor *descriptor) {
+static void *call_for(struct broker_client *c, uint16_t type, const void *message) {
         _cleanup_(broker_reply_freep) struct broker_reply *r =
                 broker_client_wait(c, broker_client_send(c, type, message, NULL, 0, NULL, 0));
 
-        return broker_reply_message(r, type, descriptor);
+        return broker_reply_message(r, type);
 }
 
 TEST(a_failure_report_cannot_reach_the_dead_letters_of_another_group) {
@@ -544,10 +515,7 @@ TEST(the_cursor_of_committed_offsets_names_no_hidden_group) {
                           DRMQ_ERROR_NONE);
         }
         connect_reader(&c, "visible");
-        m = call_for(&c,
-                     FRAME_GROUPS,
-                     REQUEST(Groups, groups, .shard = 1, .positions = true),
-                     &drmq__proto__groups_response__descriptor);
+        m = call_for(&c, FRAME_GROUPS, REQUEST(Groups, groups, .shard = 1, .positions = true));
         ASSERT_EQ(m->n_position, 0u);
         ASSERT_EQ(m->next_partition_id, ACCESS_PARTITION);
         ASSERT_STREQ(m->next_group, "visible");
@@ -578,10 +546,7 @@ TEST(the_cursor_of_ordered_groups_names_no_hidden_group) {
                                               .topic = topics)),
                           DRMQ_ERROR_NONE);
         connect_reader(&c, "visible");
-        m = call_for(&c,
-                     FRAME_ORDERED_GROUPS,
-                     REQUEST(OrderedGroups, ordered_groups),
-                     &drmq__proto__ordered_groups_response__descriptor);
+        m = call_for(&c, FRAME_ORDERED_GROUPS, REQUEST(OrderedGroups, ordered_groups));
         ASSERT_EQ(m->n_member, 0u);
         ASSERT_STREQ(m->next_group, "visible");
         broker_client_end(&c);

@@ -22,20 +22,19 @@ static struct state *shard_state(void) {
         return broker_find_shard(f.node.broker, 1)->state;
 }
 
-static void *
-call(struct user *u, uint16_t type, const void *q, const ProtobufCMessageDescriptor *d) {
+static void *call(struct user *u, uint16_t type, const void *q) {
         _cleanup_(broker_reply_freep) struct broker_reply *r = broker_client_wait(
                 &u->client, broker_client_send(&u->client, type, q, NULL, 0, NULL, 0));
 
         ASSERT_EQ(broker_reply_error(r), DRMQ_ERROR_NONE);
-        return broker_reply_message(r, type, d);
+        return broker_reply_message(r, type);
 }
 
 static void transact(struct user *u, Drmq__Proto__TransactionOp op) {
         _cleanup_(message_freep) Drmq__Proto__TransactionResponse *m = NULL;
 
         u->request.op = op;
-        m = call(u, FRAME_TRANSACTION, &u->request, &drmq__proto__transaction_response__descriptor);
+        m = call(u, FRAME_TRANSACTION, &u->request);
         if (op == OP(FIND))
                 return;
         u->request.producer_id = m->producer_id;
@@ -187,8 +186,7 @@ static void cancel(struct user *u, uint64_t partition_id, uint64_t offset, const
                               .partition_id = partition_id,
                               .offset = &offset,
                               .n_offset = 1);
-        _cleanup_(message_freep) Drmq__Proto__JobChangeResponse *m =
-                call(u, FRAME_JOB_CHANGE, q, &drmq__proto__job_change_response__descriptor);
+        _cleanup_(message_freep) Drmq__Proto__JobChangeResponse *m = call(u, FRAME_JOB_CHANGE, q);
 
         ASSERT_TRUE(streq(m->result[0]->outcome, outcome));
 }

@@ -25,8 +25,8 @@ static struct settle_row receive(struct broker_client *c, uint64_t partition_id)
                                                                         .partition = &p));
         _cleanup_(broker_reply_freep) struct broker_reply *r = broker_client_wait(
                 c, broker_client_send(c, FRAME_GROUP_RECEIVE, q, NULL, 0, NULL, 0));
-        _cleanup_(message_freep) Drmq__Proto__GroupFetchResponse *m = broker_reply_message(
-                r, FRAME_GROUP_RECEIVE, &drmq__proto__group_fetch_response__descriptor);
+        _cleanup_(message_freep) Drmq__Proto__GroupFetchResponse *m =
+                broker_reply_message(r, FRAME_GROUP_RECEIVE);
 
         ASSERT_EQ(m->n_delivery, 1);
         return (struct settle_row){ .partition_id = le64_of(partition_id),

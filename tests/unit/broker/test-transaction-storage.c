@@ -61,8 +61,7 @@ static void request(struct node *n, Drmq__Proto__TransactionOp op) {
         q.raises_epoch = !n->keeps_epoch;
         r = broker_client_wait(&n->c,
                                broker_client_send(&n->c, FRAME_TRANSACTION, &q, NULL, 0, NULL, 0));
-        m = broker_reply_message(
-                r, FRAME_TRANSACTION, &drmq__proto__transaction_response__descriptor);
+        m = broker_reply_message(r, FRAME_TRANSACTION);
         ASSERT_NULL(m->error);
         if (op == OP(FIND))
                 return;

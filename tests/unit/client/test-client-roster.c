@@ -1315,7 +1315,6 @@ static void ask_at(struct run *t, struct asked *a, uint64_t target, usec_t timeo
                              target,
                              FRAME_TOPIC_DELETE,
                              &m,
-                             &drmq__proto__topic_delete_response__descriptor,
                              io_now(t->s.io) + timeout_usec));
 }
 
@@ -1383,7 +1382,6 @@ static void ask_anybody(struct run *t, struct asked *a) {
                              ROSTER_ANY,
                              FRAME_METADATA,
                              &m,
-                             &drmq__proto__metadata_response__descriptor,
                              io_now(t->s.io) + 2 * USEC_PER_SEC));
 }
 

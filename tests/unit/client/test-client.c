@@ -31,13 +31,8 @@ on_call(struct call *c, int r, const char *text, const ProtobufCMessage *answer,
                 Drmq__Proto__StatusRequest m = DRMQ__PROTO__STATUS_REQUEST__INIT;
 
                 a->again = false;
-                ASSERT_OK(call_start(c,
-                                     a->scene->roster,
-                                     ROSTER_HERE,
-                                     FRAME_STATUS,
-                                     &m,
-                                     &drmq__proto__status_response__descriptor,
-                                     USEC_INFINITY));
+                ASSERT_OK(call_start(
+                        c, a->scene->roster, ROSTER_HERE, FRAME_STATUS, &m, USEC_INFINITY));
         }
 }
 
@@ -83,7 +78,6 @@ static int ask_status(struct asked *a, usec_t timeout_usec) {
                           ROSTER_HERE,
                           FRAME_STATUS,
                           &m,
-                          &drmq__proto__status_response__descriptor,
                           timeout_usec == USEC_INFINITY ? USEC_INFINITY
                                                         : io_now(a->scene->io) + timeout_usec);
 }

@@ -266,7 +266,7 @@ static struct broker_reply *work_until_response(struct scene *x) {
 
 static void check(struct scene *x, const struct broker_reply *r) {
         _cleanup_(message_freep) Drmq__Proto__BackupResponse *m =
-                broker_reply_message(r, FRAME_BACKUP, &drmq__proto__backup_response__descriptor);
+                broker_reply_message(r, FRAME_BACKUP);
         uint64_t n_sent = 0, n_acked = 0;
 
         for (size_t i = 0; i < m->n_node_id; i++)

@@ -101,8 +101,8 @@ static uint64_t send_change(struct broker_client *c,
 static void
 await_change(struct broker_client *c, Drmq__Proto__TransactionRequest *q, uint64_t correlation) {
         _cleanup_(broker_reply_freep) struct broker_reply *r = broker_client_wait(c, correlation);
-        _cleanup_(message_freep) Drmq__Proto__TransactionResponse *m = broker_reply_message(
-                r, FRAME_TRANSACTION, &drmq__proto__transaction_response__descriptor);
+        _cleanup_(message_freep) Drmq__Proto__TransactionResponse *m =
+                broker_reply_message(r, FRAME_TRANSACTION);
 
         q->producer_id = m->producer_id;
         q->epoch = m->epoch;

@@ -89,7 +89,7 @@ static enum drmq_error describe(struct broker_client *c, uint64_t id) {
         q.partition_id = &id;
         q.n_partition_id = 1;
         r = broker_client_wait(c, broker_client_send(c, FRAME_PARTITION, &q, NULL, 0, NULL, 0));
-        m = broker_reply_message(r, FRAME_PARTITION, &drmq__proto__partition_response__descriptor);
+        m = broker_reply_message(r, FRAME_PARTITION);
         return m->partition[0]->error ? (enum drmq_error) m->partition[0]->error->code
                                       : DRMQ_ERROR_NONE;
 }
@@ -105,7 +105,7 @@ static enum drmq_error fetch(struct broker_client *c, uint64_t id) {
         _cleanup_(broker_reply_freep) struct broker_reply *r =
                 broker_client_wait(c, broker_client_send_fetch(c, id, 0, 0, 0));
         _cleanup_(message_freep) Drmq__Proto__FetchResponse *m =
-                broker_reply_message(r, FRAME_FETCH, &drmq__proto__fetch_response__descriptor);
+                broker_reply_message(r, FRAME_FETCH);
 
         return m->partition[0]->error ? (enum drmq_error) m->partition[0]->error->code
                                       : DRMQ_ERROR_NONE;

@@ -112,7 +112,7 @@ static bool is_told_of(struct cluster_fixture *f, const struct sim_server *full)
 
         connect_to(f, SHARD_FIRST, &c);
         r = broker_client_wait(&c, broker_client_send(&c, FRAME_SHARDS, &q, NULL, 0, NULL, 0));
-        m = broker_reply_message(r, FRAME_SHARDS, &drmq__proto__shards_response__descriptor);
+        m = broker_reply_message(r, FRAME_SHARDS);
         broker_reply_free(r);
         broker_client_end(&c);
         ASSERT_EQ(m->shard[SHARD_FIRST]->n_member, CLUSTER_FIXTURE_NODES);

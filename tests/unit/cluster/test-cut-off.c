@@ -241,13 +241,8 @@ static usec_t time_a_call(struct cluster_fixture *f, struct roster *roster) {
         struct call c;
 
         call_init(&c, on_metadata, NULL);
-        ASSERT_OK(call_start(&c,
-                             roster,
-                             ROSTER_ANY,
-                             FRAME_METADATA,
-                             &q,
-                             &drmq__proto__metadata_response__descriptor,
-                             begun + 10 * USEC_PER_SEC));
+        ASSERT_OK(
+                call_start(&c, roster, ROSTER_ANY, FRAME_METADATA, &q, begun + 10 * USEC_PER_SEC));
         while (call_is_pending(&c))
                 cluster_fixture_run(f, USEC_PER_MSEC);
         call_done(&c);

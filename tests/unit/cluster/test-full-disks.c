@@ -150,7 +150,7 @@ static bool explains(struct scene *x, const char *cause) {
         _cleanup_(broker_reply_freep) struct broker_reply *r =
                 ask(x, SHARD_METADATA, FRAME_BALANCE, NULL);
         _cleanup_(message_freep) Drmq__Proto__BalanceResponse *m =
-                broker_reply_message(r, FRAME_BALANCE, &drmq__proto__balance_response__descriptor);
+                broker_reply_message(r, FRAME_BALANCE);
         _cleanup_(problem_list_done) struct problem_list l = {};
         bool has_note = false, has_problem = false;
 

@@ -89,8 +89,7 @@ TEST(whoever_takes_it_is_not_drained, .timeout_sec = 60) {
         r = broker_client_wait(&c,
                                broker_client_send(&c, FRAME_TRANSFER_LEADER, &m, NULL, 0, NULL, 0));
         ASSERT_EQ(broker_reply_error(r), DRMQ_ERROR_NONE);
-        answer = broker_reply_message(
-                r, FRAME_TRANSFER_LEADER, &drmq__proto__transfer_leader_response__descriptor);
+        answer = broker_reply_message(r, FRAME_TRANSFER_LEADER);
         ASSERT_EQ(answer->leader_node_id, 6 - leader->number - drain.node_id);
         message_free(answer);
         broker_reply_free(r);

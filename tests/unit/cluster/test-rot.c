@@ -1127,7 +1127,7 @@ static enum drmq_error read_at(struct broker_client *c,
                 c, broker_client_send(c, FRAME_FETCH, &q, &want, sizeof(want), NULL, 0));
         error = broker_reply_error(r);
         if (error == DRMQ_ERROR_NONE) {
-                m = broker_reply_message(r, FRAME_FETCH, &drmq__proto__fetch_response__descriptor);
+                m = broker_reply_message(r, FRAME_FETCH);
                 n = r->frame.table.size / sizeof(rows[0]);
                 rows = (const void *) r->frame.table.data;
                 if (n > 0)

@@ -730,8 +730,7 @@ static uint64_t join(struct broker_client *c, uint64_t id, uint64_t offset) {
         q.partition = &list;
         q.n_partition = 1;
         r = broker_client_wait(c, broker_client_send(c, FRAME_GROUP_JOIN, &q, NULL, 0, NULL, 0));
-        m = broker_reply_message(
-                r, FRAME_GROUP_JOIN, &drmq__proto__group_join_response__descriptor);
+        m = broker_reply_message(r, FRAME_GROUP_JOIN);
         ASSERT_NULL(m->partition[0]->error);
         return m->partition[0]->group_id;
 }
@@ -775,8 +774,7 @@ TEST(a_member_that_abandons_a_fetch_and_joins_again_gets_its_messages) {
                 if (!is_early)
                         produce(&x, 2, 1);
                 r = broker_client_wait(&c, poll);
-                m = broker_reply_message(
-                        r, FRAME_GROUP_FETCH, &drmq__proto__group_fetch_response__descriptor);
+                m = broker_reply_message(r, FRAME_GROUP_FETCH);
                 ASSERT_EQ(m->n_delivery, 1);
                 ASSERT_EQ(m->delivery[0]->first_offset, x.next[2] - RECORDS);
                 ASSERT_EQ(m->delivery[0]->delivery, 1);

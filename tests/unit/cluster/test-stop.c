@@ -59,8 +59,7 @@ static void assert_request_hint(const struct cluster_fixture *f,
 static void assert_fetch_hint(const struct cluster_fixture *f,
                               const struct broker_reply *r,
                               const struct sim_server *old) {
-        Drmq__Proto__FetchResponse *m =
-                broker_reply_message(r, FRAME_FETCH, &drmq__proto__fetch_response__descriptor);
+        Drmq__Proto__FetchResponse *m = broker_reply_message(r, FRAME_FETCH);
 
         ASSERT_EQ(m->n_partition, 1);
         assert_hint(f, m->partition[0]->error, old);

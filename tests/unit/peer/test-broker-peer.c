@@ -138,7 +138,7 @@ TEST(nodes_are_told_with_whom_they_hear) {
         expect_error(&node, send_request(&node, UINT16_MAX), DRMQ_ERROR_UNKNOWN_TYPE);
         broker_client_connect(&c, &f);
         r = broker_client_wait(&c, send_request(&c, FRAME_NODES));
-        m = broker_reply_message(r, FRAME_NODES, &drmq__proto__nodes_response__descriptor);
+        m = broker_reply_message(r, FRAME_NODES);
         ASSERT_EQ(m->n_node, 2);
         ASSERT_EQ(m->node[0]->id, m->node_id);
         ASSERT_TRUE(m->node[0]->is_up);
@@ -177,8 +177,7 @@ static uint64_t add_shard(struct broker_fixture *f, struct broker_client *c, uin
                         broker_fixture_run(f, USEC_PER_SEC);
                         continue;
                 }
-                m = broker_reply_message(
-                        r, FRAME_SHARD_ADD, &drmq__proto__shard_add_response__descriptor);
+                m = broker_reply_message(r, FRAME_SHARD_ADD);
                 shard = m->shard;
                 message_free(m);
                 return shard;

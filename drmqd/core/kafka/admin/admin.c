@@ -221,15 +221,12 @@ int kafka_admin_check(struct kafka_call *call, void *items, size_t n, size_t siz
         return 0;
 }
 
-const struct kafka_reply *kafka_ask_controller(struct kafka_call *call,
-                                               enum frame_type type,
-                                               const void *message,
-                                               const ProtobufCMessageDescriptor *response) {
+const struct kafka_reply *
+kafka_ask_controller(struct kafka_call *call, enum frame_type type, const void *message) {
         return kafka_ask(call,
                          &(struct kafka_ask){
                                  .type = type,
                                  .message = message,
-                                 .response = response,
                                  .node_id = kafka_controller(call),
                          });
 }

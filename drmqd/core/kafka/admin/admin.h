@@ -58,10 +58,8 @@ int kafka_admin_check(struct kafka_call *call, void *items, size_t n, size_t siz
 int kafka_admin_merge_repeats(
         struct kafka_call *call, void *items, size_t *n, size_t size, enum kafka_error error);
 /* Sends a request to the leader of shard 0. */
-const struct kafka_reply *kafka_ask_controller(struct kafka_call *call,
-                                               enum frame_type type,
-                                               const void *message,
-                                               const ProtobufCMessageDescriptor *response);
+const struct kafka_reply *
+kafka_ask_controller(struct kafka_call *call, enum frame_type type, const void *message);
 
 /* The number of replicas of the topic's least replicated partition. If @t is NULL, the highest
  * number that any shard of messages has. */

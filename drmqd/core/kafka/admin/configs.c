@@ -327,11 +327,7 @@ static int alter_resource(struct kafka_call *call, struct resource *r, bool vali
         native.name = (char *) r->item.name;
         native.version = topic_version(t);
         if (r->item.error == KAFKA_NONE && native.n_setting > 0 && !validate_only)
-                r->item.reply =
-                        kafka_ask_controller(call,
-                                             FRAME_TOPIC_ALTER,
-                                             &native,
-                                             &drmq__proto__topic_alter_response__descriptor);
+                r->item.reply = kafka_ask_controller(call, FRAME_TOPIC_ALTER, &native);
         return 0;
 }
 

@@ -94,7 +94,6 @@ static int purge_shard(struct kafka_call *call,
                            &(struct kafka_ask){
                                    .type = FRAME_PURGE,
                                    .message = &native,
-                                   .response = &drmq__proto__purge_response__descriptor,
                            });
         return 0;
 }
@@ -125,12 +124,12 @@ static int purge(struct kafka_call *call) {
         return kafka_then(call, respond, KAFKA_CHANGE_USEC);
 }
 
-static int handle_purge(struct kafka_call *call) {
+static int handle_kafka_purge(struct kafka_call *call) {
         return kafka_refresh_then(call, purge);
 }
 
 const struct kafka_api kafka_delete_records_apis[] = {
         { .wire = { "DeleteRecords", 21, 0, 2, 2, purge_request_schema, purge_topics_schema },
-          .handle = handle_purge },
+          .handle = handle_kafka_purge },
         {},
 };

@@ -183,10 +183,7 @@ int kafka_alter_group_configs(struct kafka_call *call,
         native.config = pointers;
         native.version = group_config_version(broker_metadata_state(call->broker), item->name);
         if (item->error == KAFKA_NONE && native.n_config > 0 && !validate_only)
-                item->reply = kafka_ask_controller(call,
-                                                   FRAME_GROUP_CONFIG,
-                                                   &native,
-                                                   &drmq__proto__group_config_response__descriptor);
+                item->reply = kafka_ask_controller(call, FRAME_GROUP_CONFIG, &native);
         return 0;
 }
 

@@ -228,7 +228,6 @@ static const struct kafka_reply *ask_abort(struct kafka_call *call, const char *
                          &(struct kafka_ask){
                                  .type = FRAME_TRANSACTION,
                                  .message = &native,
-                                 .response = &drmq__proto__transaction_response__descriptor,
                                  .node_id = kafka_shard_leader(call, home),
                          });
 }

@@ -154,10 +154,7 @@ static int reassign(struct kafka_call *call) {
 
         /* Kafka's tools have no confirmation. */
         m.may_lower = true;
-        q->reply = kafka_ask_controller(call,
-                                        FRAME_REPLICAS_CHANGE,
-                                        &m,
-                                        &drmq__proto__replicas_change_response__descriptor);
+        q->reply = kafka_ask_controller(call, FRAME_REPLICAS_CHANGE, &m);
         return kafka_then(call, respond, KAFKA_CHANGE_USEC);
 }
 

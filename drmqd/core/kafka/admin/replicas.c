@@ -218,19 +218,16 @@ static int ask_for_sizes(struct kafka_call *call) {
         for (size_t i = 0; i < n; i += SIZES_PER_REQUEST) {
                 sizes.partition_id = ids + i;
                 sizes.n_partition_id = MIN(n - i, (size_t) SIZES_PER_REQUEST);
-                q->sizes[i / SIZES_PER_REQUEST] =
-                        kafka_ask(call,
-                                  &(struct kafka_ask){
-                                          .type = FRAME_PARTITION,
-                                          .message = &sizes,
-                                          .response = &drmq__proto__partition_response__descriptor,
-                                  });
+                q->sizes[i / SIZES_PER_REQUEST] = kafka_ask(call,
+                                                            &(struct kafka_ask){
+                                                                    .type = FRAME_PARTITION,
+                                                                    .message = &sizes,
+                                                            });
         }
         q->reply = kafka_ask(call,
                              &(struct kafka_ask){
                                      .type = FRAME_STATUS,
                                      .message = &status,
-                                     .response = &drmq__proto__status_response__descriptor,
                              });
         return kafka_then(call, respond_dirs, KAFKA_CHANGE_USEC);
 }

@@ -85,11 +85,7 @@ void kafka_alter_throttle(struct kafka_call *call,
         m.key = (char *) THROTTLE_KEY;
         m.value = value;
         if (item->error == KAFKA_NONE && !validate_only)
-                item->reply =
-                        kafka_ask_controller(call,
-                                             FRAME_CONFIG_CHANGE,
-                                             &m,
-                                             &drmq__proto__config_change_response__descriptor);
+                item->reply = kafka_ask_controller(call, FRAME_CONFIG_CHANGE, &m);
 }
 
 void kafka_shorten_throttled_replicas(struct kafka_config *configs, size_t n) {

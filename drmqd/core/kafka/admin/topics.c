@@ -287,8 +287,7 @@ static int create(struct kafka_call *call) {
                 return describe_created(call);
 
         native.charged_user_id = reserve_user(call->conn);
-        q->reply = kafka_ask_controller(
-                call, FRAME_TOPIC_CREATE, &native, &drmq__proto__topic_create_response__descriptor);
+        q->reply = kafka_ask_controller(call, FRAME_TOPIC_CREATE, &native);
         return kafka_then(call, on_created, KAFKA_CHANGE_USEC);
 }
 
@@ -391,10 +390,7 @@ static int delete_topics(struct kafka_call *call) {
                 native.version[native.n_version++] = t->version;
         }
         if (native.n_name > 0)
-                q->reply = kafka_ask_controller(call,
-                                                FRAME_TOPIC_DELETE,
-                                                &native,
-                                                &drmq__proto__topic_delete_response__descriptor);
+                q->reply = kafka_ask_controller(call, FRAME_TOPIC_DELETE, &native);
         return kafka_then(call, on_deleted, KAFKA_CHANGE_USEC);
 }
 
@@ -454,11 +450,7 @@ static int extend(struct kafka_call *call) {
                 native.charged_user_id = reserve_user(call->conn);
                 native.node_id = t->node_ids;
                 native.n_node_id = t->n_node_ids;
-                t->item.reply =
-                        kafka_ask_controller(call,
-                                             FRAME_TOPIC_ALTER,
-                                             &native,
-                                             &drmq__proto__topic_alter_response__descriptor);
+                t->item.reply = kafka_ask_controller(call, FRAME_TOPIC_ALTER, &native);
         }
         return kafka_then(call, on_extended, KAFKA_CHANGE_USEC);
 }

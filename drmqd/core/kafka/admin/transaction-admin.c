@@ -35,7 +35,6 @@ ask_home(struct kafka_call *call, uint64_t shard, const char *id, const char *af
                          &(struct kafka_ask){
                                  .type = FRAME_TRANSACTIONS,
                                  .message = &q,
-                                 .response = &drmq__proto__transactions_response__descriptor,
                          });
 }
 

@@ -21,10 +21,7 @@ const struct access *kafka_users(struct kafka_call *call, struct kafka_item *who
 const struct kafka_reply *kafka_change_user(struct kafka_call *call,
                                             Drmq__Proto__AccessChangeRequest *change) {
         change->may_add_user = true;
-        return kafka_ask_controller(call,
-                                    FRAME_ACCESS_CHANGE,
-                                    change,
-                                    &drmq__proto__access_change_response__descriptor);
+        return kafka_ask_controller(call, FRAME_ACCESS_CHANGE, change);
 }
 
 void kafka_user_item_finish(struct kafka_call *call, struct kafka_item *item) {

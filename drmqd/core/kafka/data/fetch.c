@@ -541,7 +541,6 @@ static int submit(struct kafka_call *call) {
                                        &(struct kafka_ask){
                                                .type = FRAME_FETCH,
                                                .message = &native,
-                                               .response = &drmq__proto__fetch_response__descriptor,
                                                .table = rows.data,
                                                .table_bytes = rows.size,
                                        });
@@ -604,7 +603,7 @@ static int resolve(struct kafka_call *call) {
         return check_unique(q, n) ?: submit(call);
 }
 
-static int handle_fetch(struct kafka_call *call) {
+static int handle_kafka_fetch(struct kafka_call *call) {
         struct fetch_request *q = call->body;
         const struct fetch_session *session = find_session(call);
 
@@ -621,6 +620,6 @@ static int handle_fetch(struct kafka_call *call) {
 
 const struct kafka_api kafka_fetch_apis[] = {
         { .wire = { "Fetch", 1, 4, 17, 12, fetch_request_schema, fetch_response_schema },
-          .handle = handle_fetch },
+          .handle = handle_kafka_fetch },
         {},
 };

@@ -169,13 +169,11 @@ static int submit(struct kafka_call *call) {
                                 p->query = native.query[native.n_query++] = query;
                 }
         }
-        call->state =
-                (void *) kafka_ask(call,
-                                   &(struct kafka_ask){
-                                           .type = FRAME_OFFSETS,
-                                           .message = &native,
-                                           .response = &drmq__proto__offsets_response__descriptor,
-                                   });
+        call->state = (void *) kafka_ask(call,
+                                         &(struct kafka_ask){
+                                                 .type = FRAME_OFFSETS,
+                                                 .message = &native,
+                                         });
         return kafka_then(call, respond, USEC_INFINITY);
 }
 

@@ -369,7 +369,6 @@ static int submit(struct kafka_call *call) {
                                      &(struct kafka_ask){
                                              .type = FRAME_PRODUCE,
                                              .message = &native,
-                                             .response = &drmq__proto__produce_response__descriptor,
                                              .table = rows,
                                              .table_bytes = n * sizeof(rows[0]),
                                              .batches = batches,
@@ -380,7 +379,7 @@ static int submit(struct kafka_call *call) {
                                                             : USEC_INFINITY);
 }
 
-static int handle_produce(struct kafka_call *call) {
+static int handle_kafka_produce(struct kafka_call *call) {
         const struct produce_request *q = call->body;
 
         if (q->transactional_id && q->transactional_id[0] &&
@@ -400,7 +399,7 @@ static int handle_produce(struct kafka_call *call) {
 
 const struct kafka_api kafka_produce_apis[] = {
         { .wire = { "Produce", 0, 0, 13, 9, produce_request_schema, produce_response_schema },
-          .handle = handle_produce,
+          .handle = handle_kafka_produce,
           .overlaps = true },
         {},
 };

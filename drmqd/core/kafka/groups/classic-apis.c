@@ -231,13 +231,11 @@ static int remove_consumers(struct kafka_call *call) {
                         continue;
                 message.member = found->name;
                 message.generation = g->generation;
-                m->reply = kafka_ask(
-                        call,
-                        &(struct kafka_ask){
-                                .type = FRAME_ORDERED_MEMBER,
-                                .message = &message,
-                                .response = &drmq__proto__ordered_member_response__descriptor,
-                        });
+                m->reply = kafka_ask(call,
+                                     &(struct kafka_ask){
+                                             .type = FRAME_ORDERED_MEMBER,
+                                             .message = &message,
+                                     });
         }
         return kafka_then(call, on_removed, 10 * USEC_PER_SEC);
 }

@@ -147,7 +147,6 @@ ask(struct kafka_call *call, Drmq__Proto__OrderedMemberRequest *message, const c
                              &(struct kafka_ask){
                                      .type = FRAME_ORDERED_MEMBER,
                                      .message = message,
-                                     .response = &drmq__proto__ordered_member_response__descriptor,
                              });
         return kafka_then(call, on_reply, 10 * USEC_PER_SEC);
 }

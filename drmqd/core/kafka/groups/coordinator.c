@@ -134,13 +134,11 @@ static int find_homes(struct kafka_call *call) {
                     transaction_home(broker_metadata_state(call->broker), q->keys[i]) != 0)
                         continue;
                 native.id = (char *) q->keys[i];
-                *reply = kafka_ask(
-                        call,
-                        &(struct kafka_ask){
-                                .type = FRAME_TRANSACTION,
-                                .message = &native,
-                                .response = &drmq__proto__transaction_response__descriptor,
-                        });
+                *reply = kafka_ask(call,
+                                   &(struct kafka_ask){
+                                           .type = FRAME_TRANSACTION,
+                                           .message = &native,
+                                   });
         }
         return kafka_then(call, find_leaders, USEC_INFINITY);
 }

@@ -28,11 +28,8 @@ static bool may_retry(struct kafka_call *call) {
                io_now(call->broker->io) < job->deadline_usec && kafka_charge_as_poll(call);
 }
 
-static const struct kafka_reply *ask_leader(struct kafka_call *call,
-                                            uint64_t shard,
-                                            enum frame_type type,
-                                            const void *message,
-                                            const ProtobufCMessageDescriptor *response) {
+static const struct kafka_reply *
+ask_leader(struct kafka_call *call, uint64_t shard, enum frame_type type, const void *message) {
         const struct kafka_positions *job = call->state;
         const struct cluster_shard *placement =
                 cluster_shard(&broker_metadata_state(call->broker)->cluster, shard);
@@ -47,7 +44,6 @@ static const struct kafka_reply *ask_leader(struct kafka_call *call,
                          &(struct kafka_ask){
                                  .type = type,
                                  .message = message,
-                                 .response = response,
                                  .node_id = node_id,
                          });
 }
@@ -94,11 +90,7 @@ ask_read(struct kafka_call *call, struct kafka_position *const *ps, size_t n) {
         q.partition_id = ids;
         q.n_partition_id = n;
         q.allow_pending = true;
-        return ask_leader(call,
-                          ps[0]->shard,
-                          FRAME_ORDERED_OFFSETS,
-                          &q,
-                          &drmq__proto__position_fetch_response__descriptor);
+        return ask_leader(call, ps[0]->shard, FRAME_ORDERED_OFFSETS, &q);
 }
 
 static const struct kafka_reply *
@@ -129,11 +121,7 @@ ask_commit(struct kafka_call *call, struct kafka_position *const *ps, size_t n) 
         q.n_position = n;
         q.past_end = true;
         q.transaction = job->transaction;
-        return ask_leader(call,
-                          ps[0]->shard,
-                          FRAME_ORDERED_COMMIT,
-                          &q,
-                          &drmq__proto__position_commit_response__descriptor);
+        return ask_leader(call, ps[0]->shard, FRAME_ORDERED_COMMIT, &q);
 }
 
 static const struct kafka_reply *
@@ -160,11 +148,7 @@ ask_change(struct kafka_call *call, struct kafka_position *const *ps, size_t n) 
         q.group = (char *) job->group;
         q.partition = pointers;
         q.n_partition = n;
-        return ask_leader(call,
-                          ps[0]->shard,
-                          FRAME_GROUP_CHANGE,
-                          &q,
-                          &drmq__proto__group_change_response__descriptor);
+        return ask_leader(call, ps[0]->shard, FRAME_GROUP_CHANGE, &q);
 }
 
 static enum kafka_error position_error(enum drmq_error error) {
@@ -416,8 +400,7 @@ static int list_page(struct kafka_call *call) {
         q.from_member = job->at_member;
         q.from_partition_id = job->at_partition;
         q.from_group = (char *) job->at_group;
-        job->reply = ask_leader(
-                call, q.shard, FRAME_GROUPS, &q, &drmq__proto__groups_response__descriptor);
+        job->reply = ask_leader(call, q.shard, FRAME_GROUPS, &q);
         return kafka_then(call, on_page, ATTEMPT_USEC);
 }
 

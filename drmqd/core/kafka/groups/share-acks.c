@@ -136,17 +136,15 @@ int share_acks_settle(struct kafka_call *call, const struct shard *shard) {
                     ? -E2BIG
                     : byte_writer_result(&s.rows);
         if (r >= 0 && s.rows.size > 0)
-                reply = kafka_ask(
-                        call,
-                        &(struct kafka_ask){
-                                .type = FRAME_GROUP_SETTLE,
-                                .node_id = leader,
-                                .conn = q->conn ? q->conn->conn : NULL,
-                                .message = &native,
-                                .response = &drmq__proto__group_settle_response__descriptor,
-                                .table = s.rows.data,
-                                .table_bytes = s.rows.size,
-                        });
+                reply = kafka_ask(call,
+                                  &(struct kafka_ask){
+                                          .type = FRAME_GROUP_SETTLE,
+                                          .node_id = leader,
+                                          .conn = q->conn ? q->conn->conn : NULL,
+                                          .message = &native,
+                                          .table = s.rows.data,
+                                          .table_bytes = s.rows.size,
+                                  });
         byte_writer_done(&s.rows);
         SHARE_FOREACH(q, p) {
                 if (p->replica == shard && p->is_unsettled)

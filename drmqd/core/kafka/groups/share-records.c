@@ -73,13 +73,11 @@ int share_find_starts(struct kafka_call *call) {
                 p->search_row = native.n_query;
         }
         if (native.n_query > 0)
-                q->searched =
-                        kafka_ask(call,
-                                  &(struct kafka_ask){
-                                          .type = FRAME_OFFSETS,
-                                          .message = &native,
-                                          .response = &drmq__proto__offsets_response__descriptor,
-                                  });
+                q->searched = kafka_ask(call,
+                                        &(struct kafka_ask){
+                                                .type = FRAME_OFFSETS,
+                                                .message = &native,
+                                        });
         return 0;
 }
 
@@ -206,7 +204,6 @@ int share_join(struct kafka_call *call, const struct shard *shard) {
                                   .type = FRAME_GROUP_JOIN,
                                   .conn = q->conn->conn,
                                   .message = &native,
-                                  .response = &drmq__proto__group_join_response__descriptor,
                           });
         SHARE_FOREACH(q, p) {
                 if (p->is_joining)
@@ -273,7 +270,6 @@ int share_fetch(struct kafka_call *call) {
                                        .type = FRAME_GROUP_FETCH,
                                        .conn = q->conn->conn,
                                        .message = &native,
-                                       .response = &drmq__proto__group_fetch_response__descriptor,
                                        .table = wants,
                                        .table_bytes = n * sizeof(*wants),
                                });

@@ -327,7 +327,6 @@ static void leave(struct kafka_call *call, const struct shard *shard) {
                                          .type = FRAME_GROUP_LEAVE,
                                          .conn = q->conn->conn,
                                          .message = &native,
-                                         .response = &drmq__proto__group_leave_response__descriptor,
                                  });
 }
 

@@ -5,7 +5,6 @@
 
 #include "drmqd/core/conn/request.h"
 
-void handle_group_alter(struct request *r);
 /* If these return false, the request has failed or is deferred to @handler. */
 bool group_changes_are_valid(struct request *r, const Drmq__Proto__GroupAlterRequest *q);
 bool queue_settings_are_known(struct request *r, void (*handler)(struct request *r));

@@ -6,13 +6,10 @@
 #include "drmqd/core/conn/request.h"
 
 /* ordered-members.c: served by the leader of shard 0. */
-void handle_ordered_member(struct request *r);
-void handle_ordered_groups(struct request *r);
 /* Whether the cluster has ordered groups and @group is a valid name. If not, the request is answered. */
 bool ordered_request_is_valid(struct request *r, const char *group);
 
 /* ordered-offsets.c: served by the leader of the partitions' shard. */
-void handle_ordered_offsets(struct request *r);
 /* For handle_position_commit(), which must propose the commit within the same call. Returns whether
  * it may do so. If not, the request is answered or deferred. */
 bool ordered_may_commit(struct request *r, const Drmq__Proto__PositionCommitRequest *q);
@@ -31,5 +28,4 @@ void ordered_fail_leased(struct request *r, const char *group, const char *topic
 void ordered_fail_committed(struct request *r, const char *group, uint64_t id);
 
 /* ordered-reject.c: served by the leader of the partition's shard. */
-void handle_ordered_reject(struct request *r);
 void ordered_rejects_free(struct broker *b);

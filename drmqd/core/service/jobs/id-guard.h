@@ -50,5 +50,3 @@ int id_guard_note(struct proposal *p,
                   struct shard *s,
                   uint64_t topic_id,
                   const struct job_key *key);
-
-void handle_job_ids(struct request *r);

@@ -7,8 +7,6 @@
 #include "drmqd/core/conn/request.h"
 #include "drmqd/core/service/jobs/id-guard.h"
 
-void handle_job_find(struct request *r);
-
 /* The key of an id that @user sends, or looks for. */
 struct job_key job_key_of(const char *user, const void *id, size_t size);
 

@@ -23,8 +23,6 @@ int result_add(struct shard *s,
                struct slice *ret_batch,
                struct entry_slice *ret);
 
-void handle_result_store(struct request *r);
-void handle_result_get(struct request *r);
 /* Returns the partition of the topic @prefix + TOPIC that is on the shard of @source. If there is none, it returns NULL
  * and begins to create it. @s is any shard that this node leads, and @c may be NULL. */
 const struct topic_partition *results_target(struct broker *b,

@@ -45,8 +45,6 @@ struct step_message {
         size_t size;
 };
 
-void handle_step_append(struct request *r);
-
 /* Checks the feature level, and returns the StepRequest, unless @ret is NULL, and the terms of its steps.
  * The caller frees both. Returns false if the request is answered, or deferred to @handler. */
 bool step_request_unpack(struct request *r,

@@ -35,14 +35,6 @@ void mirror_write_new(struct byte_writer *w,
                       uint64_t partition_id,
                       const Drmq__Proto__MirrorSource *source);
 
-void handle_mirrors(struct request *r);
-void handle_mirror_report(struct request *r);
-void handle_mirror_change(struct request *r);
-void handle_mirror_fence(struct request *r);
-void handle_mirror_append(struct request *r);
-void handle_mirror_read(struct request *r);
-void handle_mirror_sync(struct request *r);
-
 /* Returns the shard of the partitions, once it and shard 0 are up to date here. Otherwise the request has ended, or
  * @handler is called again. */
 struct shard *

@@ -32,7 +32,3 @@ void scheduler_run(struct scheduler *sc,
                    struct request *r,
                    const struct schedule *x,
                    uint64_t call);
-
-/* schedule-requests.c */
-void handle_schedules(struct request *r);
-void handle_schedule_change(struct request *r);

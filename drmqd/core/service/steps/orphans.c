@@ -129,7 +129,7 @@ static void on_response(struct node_call *call, struct node_response *response) 
         struct step_runner *y = CONTAINER_OF(call, struct step_runner, orphans.call);
         const Drmq__Proto__BatchListResponse *m = response->message;
 
-        if (response->error == DRMQ_ERROR_NONE && call->response && !m->has_more)
+        if (response->error == DRMQ_ERROR_NONE && call->type == FRAME_BATCH_LIST && !m->has_more)
                 y->orphans.n_drained++;
         else
                 y->orphans.version = 0;
@@ -143,8 +143,7 @@ static void ask(struct step_runner *y, const struct topic *t) {
         const struct topic_partition *tp = t->partitions[o->n_drained % t->n_partitions];
         struct node_request q = { .shard = broker_shard_of(y->broker, tp),
                                   .type = FRAME_BATCH_LIST,
-                                  .message = &list,
-                                  .response = &drmq__proto__batch_list_response__descriptor };
+                                  .message = &list };
         char *name = o->name;
 
         list.partition_id = tp->id;

@@ -33,6 +33,3 @@ void step_runner_settle(struct step_runner *y);
 /* I9. Removes the partitions of deleted queues whose batches have yet to be counted, and returns how many are left. */
 size_t step_runner_filter_drops(const struct step_runner *y, uint64_t *ids, size_t n);
 bool step_runner_is_stuck(const struct step_runner *y);
-
-void handle_batch_list(struct request *r);
-void handle_step_approve(struct request *r);

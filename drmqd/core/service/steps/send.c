@@ -53,9 +53,9 @@ static void on_response(struct node_call *call, struct node_response *response) 
                           response->text);
                 return;
         }
-        if (call->response == &drmq__proto__result_get_response__descriptor)
+        if (call->type == FRAME_RESULT_GET)
                 c->state = ((const Drmq__Proto__ResultGetResponse *) response->message)->state;
-        else if (m) {
+        else if (call->type == FRAME_STEP_FORWARD) {
                 c->is_duplicate = m->is_duplicate;
                 c->fingerprint = m->fingerprint;
                 c->has_offset = m->n_offset > 0;
@@ -95,10 +95,6 @@ static void call(const struct step_call *like,
                 .message = message,
                 .table = table->data,
                 .table_bytes = table->size,
-                .response =
-                        type == FRAME_STEP_FORWARD ? &drmq__proto__produce_once_response__descriptor
-                        : type == FRAME_RESULT_GET ? &drmq__proto__result_get_response__descriptor
-                                                   : NULL,
         };
 
         if (!c) {
