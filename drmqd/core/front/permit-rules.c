@@ -784,6 +784,11 @@ void check_access_change(struct check *k, const void *message) {
                         k->what =
                                 "create a password, a token or an access key, which would outlive its login";
                 break;
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ALTER:
+                if (!q->sets_role && (!q->sets_password || is_own) &&
+                    (q->n_quota > 0 ? has_cluster_right(k, RIGHT_ALTER_CONFIGS) : q->sets_password))
+                        return;
+                break;
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_TOKEN_REVOKE:
                 if (k->grants.user && k->conn->principal.key_expires_ms == 0 &&
                     (t ? t->user == k->grants.user : state_has_done(metadata(k), q->call)))
@@ -1077,6 +1082,15 @@ void describe_access_change(const struct broker *b, const void *message, char *d
                         q->acl[0]->resource,
                         q->acl[0]->name,
                         q->acl[0]->host);
+        else if (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ALTER)
+                (void) snprintf(dest,
+                                n,
+                                "change user \"%.128s\"%s%s%s%s",
+                                q->user,
+                                q->sets_password ? ", its password" : "",
+                                q->n_quota > 0 ? ", its quotas" : "",
+                                q->sets_role ? ", its role to " : "",
+                                q->sets_role ? access_role_name((enum access_role) q->role) : "");
         else if (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_KEY_CREATE)
                 (void) snprintf(dest, n, "create an access key for user \"%.128s\"", q->user);
         else if (q->n_rule > 0 && (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ALLOW ||

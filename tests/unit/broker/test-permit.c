@@ -261,6 +261,8 @@ static const struct operation operations[] = {
         { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(ALLOW) },
         { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(REVOKE) },
         { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(QUOTA) },
+        { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(USER_ALTER) },
+        { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(USER_ALTER, .sets_password = true) },
         { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(TOKEN_CREATE) },
         { &native, FRAME_ACCESS_CHANGE, ROLE_ADMIN, 0, 0, CHANGE(TOKEN_REVOKE, .token_id = 5) },
 
