@@ -6,6 +6,7 @@
 
 #include "base/alloc.h"
 #include "base/fs.h"
+#include "base/invisible.h"
 #include "base/text/ini.h"
 #include "base/logging.h"
 #include "state/cluster/access.h"
@@ -97,6 +98,7 @@ int config_file_load(struct config_file *f, const char *path, const struct progr
         r = fs_read_file(path, INI_BYTES_MAX, &text, &n);
         if (r < 0)
                 return log_error_errno(-EINVAL, "Cannot read %s: %s", path, strerror(-r));
+        log_invisible_characters(path, text, n);
         r = config_file_parse(f, text, n, program);
         if (r == -EINVAL)
                 return log_error_errno(

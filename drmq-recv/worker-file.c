@@ -11,6 +11,7 @@
 
 #include "base/alloc.h"
 #include "base/fs.h"
+#include "base/invisible.h"
 #include "base/text/ini.h"
 #include "base/logging.h"
 #include "base/text/parse.h"
@@ -181,6 +182,8 @@ int worker_file_load(struct worker_file *f, const char *path) {
         int r;
 
         r = fs_read_file(path, FILE_BYTES_MAX, &text, &n);
+        if (r >= 0)
+                log_invisible_characters(path, text, n);
         if (r == -EFBIG)
                 r = reject(f, 0, "The file is larger than 64K");
         else if (r >= 0)

@@ -23,6 +23,7 @@
 #include "base/fs.h"
 #include "base/text/ini.h"
 #include "drmqd/config-cluster.h"
+#include "drmqd/config-invisible.h"
 #include "drmqd/config-names.h"
 #include "drmqd/config-peers.h"
 #include "proto/frame.h"
@@ -758,6 +759,8 @@ int config_check(const struct config *c, struct config_notes *notes) {
         assert(notes);
 
         r = check_addresses(c, notes);
+        if (r >= 0)
+                r = config_check_invisible(c, notes);
         if (r >= 0)
                 r = check_cluster(c, notes);
         if (r < 0)

@@ -4,6 +4,7 @@
 
 #include "base/alloc.h"
 #include "base/fs.h"
+#include "base/invisible.h"
 #include "base/logging.h"
 #include "drmq-mirror/kafka/keystore.h"
 
@@ -133,6 +134,7 @@ static int read_properties(struct kafka_properties *p, const char *path) {
         r = fs_read_file(path, PROPERTIES_BYTES_MAX, &text, &n);
         if (r < 0)
                 return log_error_errno(EINVAL, "Cannot read %s: %s", path, strerrordesc_np(-r));
+        log_invisible_characters(path, text, n);
         r = kafka_properties_parse(p, text, n);
         explicit_bzero(text, n);
         if (r < 0)

@@ -8,6 +8,7 @@
 #include "auth/password.h"
 #include "base/alloc.h"
 #include "base/fs.h"
+#include "base/invisible.h"
 #include "base/logging.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
@@ -42,6 +43,8 @@ static int load_file(struct items *s, const char *path) {
         const int r =
                 fs_read_file(streq(path, "-") ? "/dev/stdin" : path, FILE_BYTES_MAX, &text, &n);
 
+        if (r >= 0)
+                log_invisible_characters(path, text, n);
         return r < 0 ? log_error_errno(r, "Cannot read %s: %m", path)
                      : check_sections(path, items_parse(s, path, text, n));
 }

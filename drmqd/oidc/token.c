@@ -151,7 +151,7 @@ static int read_user(struct token_check *t, const json_t *claims) {
                 return reject(t, "the token has no string \"%s\" (%s.user_claim)", claim, section);
         /* A character that cannot be seen would let one user look like another. */
         if (snprintf(t->user, sizeof(t->user), "%s:%s", section, name) > (int) USER_NAME_MAX ||
-            !user_name_is_valid(t->user) || text_invisible_note(name)[0])
+            !user_name_is_valid(t->user) || text_space_note(name))
                 return reject(
                         t,
                         "the user's name must be 1 to %zu bytes of visible characters, without spaces, quotation marks or backslashes",

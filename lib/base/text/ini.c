@@ -173,7 +173,7 @@ int ini_parse(const char *text, size_t n, ini_callback_t callback, void *userdat
 
                 if (line.kind == INI_MALFORMED && text_invisible_note(s)[0])
                         line.why =
-                                "the line contains a no-break space or a zero-width space; use ordinary spaces";
+                                "the line contains a no-break space or another invisible character; use ordinary spaces";
                 line.number = number;
                 r = callback(userdata, &line);
                 if (r < 0)

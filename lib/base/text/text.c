@@ -38,7 +38,43 @@ char *text_blank_controls(char *s) {
         return s;
 }
 
-const char *text_invisible_note(const char *s) {
+/* Returns the character at @p. A byte that is not UTF-8 counts as Latin-1. */
+static uint32_t decode(const uint8_t *p, size_t n, size_t *ret_length) {
+        const size_t length = utf8_sequence_length(p, n) ?: 1;
+        uint32_t code = length == 1 ? p[0] : p[0] & (0x7fu >> length);
+
+        for (size_t i = 1; i < length; i++)
+                code = code << 6 | (p[i] & 0x3fu);
+        *ret_length = length;
+        return code;
+}
+
+const char *text_find_invisible(const char *s, size_t n, uint32_t *ret_code) {
+        /* Spaces, the soft hyphen, fillers, joiners, separators and marks of direction. */
+        static const uint16_t ranges[][2] = {
+                { 0xa0, 0xa0 },     { 0xad, 0xad },     { 0x61c, 0x61c },   { 0x180e, 0x180e },
+                { 0x2000, 0x200f }, { 0x2028, 0x202f }, { 0x205f, 0x206f }, { 0x3000, 0x3000 },
+                { 0x3164, 0x3164 }, { 0xfeff, 0xfeff },
+        };
+        const uint8_t *p = (const uint8_t *) s;
+
+        for (size_t i = 0, length; i < n; i += length) {
+                const uint32_t code = decode(p + i, n - i, &length);
+
+                /* Joiners belong to the spelling of Persian words and of emoji. */
+                if ((code == 0x200c || code == 0x200d) && i > 0 && p[i - 1] >= 0x80 &&
+                    i + length < n && p[i + length] >= 0x80)
+                        continue;
+                for (size_t k = 0; k < ELEMENTSOF(ranges) && code >= ranges[k][0]; k++)
+                        if (code <= ranges[k][1]) {
+                                *ret_code = code;
+                                return s + i;
+                        }
+        }
+        return NULL;
+}
+
+const char *text_space_note(const char *s) {
         static const char *const notes[][2] = {
                 { "\u00a0", " (the text contains a no-break space, U+00A0)" },
                 { "\u2007", " (the text contains a no-break space, U+2007)" },
@@ -50,5 +86,13 @@ const char *text_invisible_note(const char *s) {
         for (size_t i = 0; i < ELEMENTSOF(notes); i++)
                 if (strstr(s, notes[i][0]))
                         return notes[i][1];
-        return "";
+        return NULL;
+}
+
+const char *text_invisible_note(const char *s) {
+        uint32_t code;
+
+        if (!text_find_invisible(s, strlen(s), &code))
+                return "";
+        return text_space_note(s) ?: " (the text contains an invisible character)";
 }

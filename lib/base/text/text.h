@@ -16,6 +16,9 @@ size_t utf8_sequence_length(const void *p, size_t n);
 size_t text_span(const char *s, size_t n);
 /* Replaces each control byte with a space. Returns @s. */
 char *text_blank_controls(char *s);
-/* If @s contains a character that looks like a space or like nothing, returns a remark that names it, to be
- * appended to an error message. Otherwise the result is empty. */
+/* Returns the first non-ASCII character that looks like a space or like nothing, or NULL. */
+const char *text_find_invisible(const char *s, size_t n, uint32_t *ret_code);
+/* If @s contains such a character, returns a remark to append to an error message. Otherwise the result is empty. */
 const char *text_invisible_note(const char *s);
+/* Returns that remark only for a no-break or zero-width space, and otherwise NULL. */
+const char *text_space_note(const char *s);

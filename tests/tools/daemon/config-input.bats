@@ -51,6 +51,50 @@ says_only() {
         says_only "Read configuration c.conf"
 }
 
+@test "an invisible character in data_dir is an error, unless that directory exists" {
+        for pair in $'00A0 \xc2\xa0' $'00A0 \xa0' $'200B \xe2\x80\x8b' $'200E \xe2\x80\x8e' $'3000 \xe3\x80\x80'; do
+                for name in "queue${pair#* }" "${pair#* }queue"; do
+                        echo "node.data_dir = $name" >c.conf
+                        check --config c.conf
+                        expect 78
+                        says "c.conf:1: node.data_dir contains the invisible character U[+]${pair%% *}, and no directory"
+                        check --config c.conf --data-dir overridden
+                        says_only "Read configuration c.conf"
+                        mkdir "$name"
+                        check --config c.conf
+                        expect 0
+                        says 'so the node uses it'
+                        check --data-dir "$name/new"
+                        expect 0
+                done
+        done
+        DRMQ_NODE_DATA_DIR=$'queue\r' check
+        expect 78
+        says 'DRMQ_NODE_DATA_DIR: .* U[+]000D'
+        # An accented letter that contains the byte A0, and two Persian letters with a non-joiner.
+        printf 'node.data_dir = voil\xc3\xa0 \xd9\x87\xe2\x80\x8c\xd9\x87\n' >c.conf
+        check --config c.conf
+        says_only "Read configuration c.conf"
+}
+
+@test "an invisible character in another value or another file is reported" {
+        printf '%s\xc2\xa0\n' node.address_file=nodes node.listen=unix:s backup.status_dir=b oidc.scope=openid >c.conf
+        check --config c.conf
+        expect 0
+        for line in 1 2 3 4; do says "c.conf:$line: .* U[+]00A0, which is part of the value"; done
+        check --set $'log.max_age=7d\xe2\x80\x8e'
+        expect 64
+        says 'contains an invisible character'
+
+        printf '\xef\xbb\xbf# a\xc2\xa0comment\ncommand = cat >out\xc2\xa0\n' >c.conf
+        for tool in 'drmq-recv --config' 'drmq-mirror --config' 'drmqctl apply'; do
+                # shellcheck disable=SC2086 # two words
+                run_timeout $tool c.conf
+                says 'c.conf:2: The line contains the invisible character U[+]00A0'
+                [[ $stderr != *c.conf:1:* ]]
+        done
+}
+
 @test "comments and quotes are dropped from other values" {
         printf '%s\n' '[ log ] # retention' 'max_age = 7d # a week' 'max_bytes = "10 GB" ; quoted' "reserve='10mb'" \
                 'sync=never' 'sync= # default' >c.conf
