@@ -379,6 +379,28 @@ class Consumer(Connection):
         return self.commit(self.group, self.group, {partition: 1}, epoch or self.epoch, self.id)[0]
 
 
+def uncommitted(group):
+    c = Connection()
+
+    def check_deletion():
+        assert c.describe(group).state == "Empty"
+        assert [g.error for g in c.ask("delete", groups=[group, group, "never"]).groups] == [0, 69, 69]
+        assert c.describe(group).state == "Dead"
+
+    for _ in range(10):  # the deletion races with the logging of the leave
+        a = Member(group).settle_alone()
+        assert a.ask("leave", group=group, members=[dict(id=a.id)]).error == 0
+        check_deletion()
+    a = Member(group)
+    assert a.join().error == 0  # it leaves before the group is logged
+    assert a.ask("leave", group=group, members=[dict(id=a.id)]).error == 0
+    check_deletion()
+    first, second = Consumer(group, "a"), Consumer(group, "b")
+    assert first.beat(epoch=-1) == 0 and c.ask("delete", groups=[group]).groups[0].error == 68
+    assert second.beat(epoch=-1) == 0
+    check_deletion()
+
+
 def consumer_protocol(group):
     a = Consumer(group, "a")
     assert a.partitions == [0, 1]

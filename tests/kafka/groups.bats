@@ -110,6 +110,7 @@ has_metric() { drmqctl metrics | grep -Fx "$1"; }
 @test "a join that does not fit is rejected and leaves the group alone" { protocol rejected_joins; }
 @test "malformed subscriptions and assignments are passed on unchanged" { protocol damaged_data; }
 @test "groups and offsets are deleted only when no member uses them" { protocol administration; }
+@test "a group whose members left without a commit can be described and deleted" { protocol uncommitted; }
 @test "KIP-848: a partition moves only after its owner has given it up" { protocol consumer_protocol; }
 @test "KIP-848: a revocation ends at the rebalance timeout, or at once if nobody has to act" { protocol consumer_revocations; }
 @test "KIP-848: a static member's partitions wait for it, until an administrator removes it" { protocol static_consumers; }

@@ -25,6 +25,7 @@ struct ordered_coordinator {
         bool is_in_flight; /* I1 */
         struct waiter waiter;
         struct list waits;
+        struct vacated_groups vacated;
         struct ordered_counters counters;
 };
 
@@ -84,6 +85,7 @@ static bool refresh(struct ordered_coordinator *c) {
 
         if (term != c->term) {
                 c->term = term;
+                vacated_clear(&c->vacated);
                 fail_waits(c, s ? DRMQ_ERROR_NOT_LEADER : DRMQ_ERROR_STOPPING);
                 if (term != 0)
                         begin_term(c);
@@ -148,6 +150,7 @@ static void scan_member(struct ordered_coordinator *c,
         }
         c->counters.n_expelled += !m->is_expelled;
         m->is_expelled = true;
+        vacated_add(&c->vacated, g->name, now);
         ordered_write_op(w, ORDERED_OP_LEAVE, g->name, m->name, g->generation);
 }
 
@@ -288,6 +291,7 @@ int ordered_coordinator_new(struct broker *b,
         c->prefers_range = prefers_range;
         c->timer = (struct io_timer){ .on_timer = on_timer, .userdata = c };
         c->timer_usec = USEC_INFINITY;
+        vacated_init(&c->vacated);
         list_init(&c->waits);
         *ret = c;
         return 0;
@@ -298,9 +302,14 @@ struct ordered_coordinator *ordered_coordinator_free(struct ordered_coordinator 
                 return NULL;
         io_timer_cancel(c->broker->io, &c->timer);
         fail_waits(c, DRMQ_ERROR_STOPPING);
+        vacated_clear(&c->vacated);
         return mem_free(c);
 }
 
 struct ordered_counters *ordered_counters(struct ordered_coordinator *c) {
         return &c->counters;
+}
+
+struct vacated_groups *ordered_vacated(struct ordered_coordinator *c) {
+        return &c->vacated;
 }

@@ -16,6 +16,7 @@
  *  I3  A new leader gives every member a whole session timeout.
  */
 
+#include "drmqd/core/groups/vacated.h"
 #include "drmqd/core/node/core.h"
 #include "proto/error.h"
 
@@ -40,6 +41,7 @@ int ordered_coordinator_new(struct broker *b,
 /* Ends all waits with an error. Takes NULL, returns NULL. */
 struct ordered_coordinator *ordered_coordinator_free(struct ordered_coordinator *c);
 struct ordered_counters *ordered_counters(struct ordered_coordinator *c);
+struct vacated_groups *ordered_vacated(struct ordered_coordinator *c);
 
 /* Follows changes of leadership and topics, and starts a round if one is needed. Called at the end
  * of every event. */

@@ -413,7 +413,10 @@ static void group_write(struct classic_group *g) {
 
 /* Takes the next step after any change. The group may be freed. */
 static void group_advance(struct classic_group *g) {
+        const struct broker *b = g->coordinator->broker;
+
         if (g->members.n_nodes == 0) {
+                vacated_add(ordered_vacated(b->ordered), g->name, io_now(b->io));
                 g->phase = CLASSIC_STABLE;
                 g->delay_usec = 0;
                 g->is_dirty = ordered_is_classic(logged_group(g));

@@ -2,10 +2,12 @@
 /*
  * ListGroups, DescribeGroups, ConsumerGroupDescribe and DeleteGroups. A group exists while it has
  * members or committed offsets. Without members it has no protocol, and is shown as classic.
+ * A group that has neither can still be described and deleted for a while (groups/vacated.h).
  * ListGroups and DeleteGroups also cover share groups.
  */
 #include <stdio.h>
 
+#include "drmqd/core/groups/ordered-coordinator.h"
 #include "drmqd/core/kafka/admin/acl.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/groups/classic.h"
@@ -16,6 +18,7 @@
 #define NO_OPERATIONS INT32_MIN
 #define FILTERS_MAX 32u
 #define KEY_LIST_GROUPS 16
+#define LEAVE_POLL_USEC (5 * USEC_PER_MSEC)
 
 struct shown_member {
         const char *id;
@@ -116,6 +119,10 @@ static bool has_members(struct kafka_call *call, const char *name) {
         return classic_find(call->broker->classic, name) || kafka_find_group(call, name);
 }
 
+static bool is_vacated(const struct kafka_call *call, const char *name) {
+        return vacated_has(ordered_vacated(call->broker->ordered), name, io_now(call->broker->io));
+}
+
 static struct shown_group summarize(struct kafka_call *call, const char *name) {
         static const char *const phases[] = {
                 [CLASSIC_STABLE] = "Stable",
@@ -131,7 +138,7 @@ static struct shown_group summarize(struct kafka_call *call, const char *name) {
                 .protocol_type = "consumer",
         };
 
-        if (classic) {
+        if (classic && classic->members.n_nodes > 0) {
                 out.state = phases[classic->phase];
                 out.protocol_type = classic->protocol_type;
                 out.protocol = classic->phase == CLASSIC_STABLE ? classic->protocol : "";
@@ -416,7 +423,8 @@ static int describe_one(struct kafka_call *call, struct shown_group *out) {
                 return 0;
         if (!is_consumer && !s)
                 return not_found(call, out, classic ? "is not a consumer group" : "not found");
-        if (!is_consumer && !classic && !map_find(&s->names, out->name)) {
+        if (!is_consumer && !classic && !map_find(&s->names, out->name) &&
+            !is_vacated(call, out->name)) {
                 out->error = s->job.error;
                 out->state = "Dead";
                 return out->error || call->header.version < 6 ? 0
@@ -472,6 +480,8 @@ static int delete_next(struct kafka_call *call);
 static int delete_end(struct kafka_call *call, enum kafka_error error) {
         struct groups_message *q = call->body;
 
+        if (!error)
+                vacated_remove(ordered_vacated(call->broker->ordered), q->names[q->n_groups]);
         q->groups[q->n_groups] =
                 (struct shown_group){ .name = q->names[q->n_groups], .error = error };
         q->n_groups++;
@@ -492,8 +502,11 @@ static int on_found(struct kafka_call *call) {
         struct kafka_positions *job = call->state;
         const enum kafka_error error = job->error ?: delete_error(call, job->group);
 
-        if (error || job->n == 0)
-                return delete_end(call, error ?: KAFKA_GROUP_ID_NOT_FOUND);
+        if (error)
+                return delete_end(call, error);
+        if (job->n == 0)
+                return delete_end(
+                        call, is_vacated(call, job->group) ? KAFKA_NONE : KAFKA_GROUP_ID_NOT_FOUND);
         job->op = KAFKA_POSITION_DELETE;
         job->on_done = on_deleted;
         return kafka_positions_run(call);
@@ -508,12 +521,18 @@ static int collect_share(struct kafka_call *call, const Drmq__Proto__GroupStatus
 static int delete_next(struct kafka_call *call) {
         struct kafka_positions *job = call->state;
         struct groups_message *q = call->body;
+        const struct classic_group *classic;
         enum kafka_error error;
 
         if (q->n_groups == q->n_names)
                 return kafka_respond(call, q);
         job->group = q->names[q->n_groups];
         error = delete_error(call, job->group);
+        /* LeaveGroup responds before the departure of the last member is logged. */
+        classic = classic_find(call->broker->classic, job->group);
+        if (error == KAFKA_NON_EMPTY_GROUP && classic && classic->members.n_nodes == 0 &&
+            classic->write)
+                return kafka_sleep(call, delete_next, LEAVE_POLL_USEC);
         if (error)
                 return delete_end(call, error);
         job->n = 0;

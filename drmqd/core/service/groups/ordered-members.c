@@ -348,6 +348,9 @@ static bool write_action(const struct member_call *call, struct byte_writer *w) 
                 }
                 if (!renew(call))
                         return false;
+                vacated_add(ordered_vacated(call->request->broker->ordered),
+                            q->group,
+                            io_now(call->request->broker->io));
                 ordered_write_op(w, ORDERED_OP_LEAVE, q->group, q->member, q->generation);
                 return true;
         default:
