@@ -10,6 +10,7 @@ struct config_foreign_name {
         const char *whose;
         const char *theirs;
         const char *ours;
+        enum alias_form form;
 };
 extern const struct config_foreign_name config_foreign_names[];
 extern const size_t config_n_foreign_names;

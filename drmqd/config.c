@@ -11,6 +11,7 @@
 #include "base/alloc.h"
 #include "base/text/format.h"
 #include "drmqd/config-listeners.h"
+#include "drmqd/config-names.h"
 #include "log/shard-log.h"
 #include "loop/stream-threads.h"
 #include "s3/s3.h"
@@ -917,6 +918,25 @@ struct broker_setting *config_settings_free(struct broker_setting *settings) {
         return mem_free(settings);
 }
 
+static void
+add_aliases(struct broker_setting *s, const struct config *c, const struct config_key *k) {
+        const void *member = (const char *) c + k->member;
+
+        if (k->type == CONFIG_BOOL)
+                s->number = *(const bool *) member;
+        else if (k->type < CONFIG_NAME)
+                s->number = *(const uint64_t *) member /
+                            (k->type == CONFIG_DURATION ? USEC_PER_MSEC : 1);
+        for (size_t i = 0; i < config_n_foreign_names; i++) {
+                const struct config_foreign_name *f = config_foreign_names + i;
+
+                if (f->form == ALIAS_NONE || !streq(f->ours, k->name))
+                        continue;
+                assert(s->n_aliases < SETTING_ALIASES_MAX);
+                s->aliases[s->n_aliases++] = (struct setting_alias){ f->theirs, f->form };
+        }
+}
+
 int config_settings_new(const struct config *c, struct broker_setting **ret) {
         _cleanup_(config_settings_freep) struct broker_setting *settings = NULL;
 
@@ -941,6 +961,7 @@ int config_settings_new(const struct config *c, struct broker_setting **ret) {
                         .pending = mem_strdup(c->pending[i] ? c->pending[i] : ""),
                         .can_reload = k->can_reload,
                 };
+                add_aliases(s, c, k);
                 if (!s->name || !s->value || !s->default_value || !s->source || !s->where ||
                     !s->pending)
                         return -ENOMEM;

@@ -291,6 +291,12 @@ static const struct backup_status *broker_read_backups(void *userdata) {
         return backups_read(&s->backups, s->config);
 }
 
+static const char *broker_bound_address(void *userdata, size_t i) {
+        const struct shell *s = userdata;
+
+        return i < s->sockets.n ? listener_name(s->sockets.listeners[i]) : NULL;
+}
+
 static const char *broker_own_address(void *userdata, struct io_stream *client) {
         struct shell *s = userdata;
 
@@ -444,6 +450,7 @@ static const struct broker_events broker_events = {
         .fetch_issuer = oidc_fetch,
         .verify_token = oidc_verify,
         .own_address = broker_own_address,
+        .bound_address = broker_bound_address,
         .read_backups = broker_read_backups,
         .read_join_secrets = broker_read_join_secrets,
         .rotate = broker_rotate,

@@ -316,12 +316,18 @@ def delete_records():
     assert [p.error for p in fetch(c, "purged", {0: 1, 1: 0, 2: 2}).values()] == [1, 0, 1]
 
 
+def print_broker_config(name):
+    print(describe(Connection(), "1", BROKER, [name])[name])
+
+
 def brokers():
     drmqctl("config", "set", "limits.connections", "777")
     for node, address in enumerate(ADDRESSES, 1):
         c = Connection(address)
         own = describe(c, str(node), BROKER)
         assert (own["log.retention.ms"], own["default.replication.factor"]) == ("2592000000", "3")
+        assert own["listeners"] == own["advertised.listeners"] == f"PLAINTEXT://{address}", own
+        assert (own["broker.rack"], own["log.dirs"]) == (None, own["node.data_dir"])
         assert own["num.partitions"] == own["topics.partitions"] == "2"
         until(lambda: describe(c, "", BROKER) == {"max.connections": "777", "limits.connections": "777"})
         assert describe(c, str(node + 1), BROKER) == 42

@@ -4,10 +4,16 @@
 # ApiVersions and Metadata against one node.
 
 load ../lib/drmq
+load ../lib/tls
 load kafka
 
 setup_file() { start_kafka_node; }
-teardown_file() { stop_drmqd; }
+teardown_file() {
+        stop_drmqd
+        for name in placed golden; do [ ! -d "$(drmqd_dir "$name")" ] || stop_drmqd "$name"; done
+}
+
+config() { KAFKA=$(cat "$(drmqd_dir "$1")/address") py_case admin print_broker_config "$2"; }
 
 @test "kcat lists the node and a topic's partitions" {
         drmqctl topics create listed --partitions 3
@@ -45,4 +51,22 @@ teardown_file() { stop_drmqd; }
         drmqctl metrics >"$BATS_TEST_TMPDIR/metrics"
         grep -E '^drmq_kafka_requests_total\{api="Metadata"\} [1-9]' "$BATS_TEST_TMPDIR/metrics"
         grep -E '^drmq_kafka_errors_total\{api="Metadata"\} [1-9]' "$BATS_TEST_TMPDIR/metrics"
+}
+
+@test "DescribeConfigs reports the bound ports, the advertised addresses and the rack" {
+        tls_setup
+        # shellcheck disable=SC2154 # set by tls_setup
+        start_drmqd_as placed "${tls_options[@]}" --advertise localhost:1 --set tls.advertise=localhost:2 --set node.rack=east
+        config placed listeners | tr , '\n' | grep -Fx "PLAINTEXT://$(cat "$(drmqd_dir placed)/address")"
+        config placed listeners | grep 'SSL://[^,]*:[1-9]'
+        [ "$(config placed advertised.listeners)" = PLAINTEXT://localhost:1,SSL://localhost:2 ]
+        [ "$(config placed broker.rack)" = east ]
+}
+
+@test "the golden data directory has its two throttle rates" {
+        mkdir -p "$(drmqd_dir golden)"
+        tar -C "$(drmqd_dir golden)" -xzf "$BATS_TEST_DIRNAME/../golden/throttle-rates/stopped.tar.gz"
+        start_drmqd_as golden
+        [ "$(config golden leader.replication.throttled.rate)" = 1000000 ]
+        [ "$(config golden follower.replication.throttled.rate)" = 2000000 ]
 }

@@ -30,3 +30,7 @@ teardown() { cluster_teardown; }
 @test "a throttle limits the copy, and its removal keeps the operator's own limit" {
         FIRST_DATA=$(cluster_data 1) py_case reassign throttle
 }
+
+@test "each throttle rate is set and deleted on its own, and the lower one applies" {
+        py_case reassign separate_rates
+}

@@ -101,7 +101,7 @@ def throttle() -> None:
     assert describe(c, "1", BROKER, RATES) == {}
     for address in os.environ["KAFKA"].split(","):  # two of the nodes have to forward it
         assert alter(Connection(address), "", (RATES[1], SET, "1000000"), kind=BROKER) == 0
-    until(lambda: describe(c, "1", BROKER, RATES) == dict.fromkeys(RATES, "1000000"))
+    until(lambda: describe(c, "1", BROKER, RATES) == {RATES[1]: "1000000"})
     until(lambda: 'copy-throttled",severity="notice"} 1' in drmqctl("-b", second, "metrics"))
     # The tool lists each replica of a large topic.
     listed = "leader.replication.throttled.replicas"
@@ -119,3 +119,28 @@ def throttle() -> None:
     until(lambda: describe(c, "1", BROKER, RATES) == {})
     own = "cluster.catch_up_bytes_per_second"
     assert describe(c, "1", BROKER, [own]) == {own: "50M"}
+
+
+def separate_rates() -> None:
+    c = Connection()
+    leader, follower = RATES
+    key = "cluster.throttle_bytes_per_second"
+
+    def expect(enforced: str, rates: dict[str, str]) -> None:
+        until(lambda: describe(c, "1", BROKER, [key, *RATES]) == {key: enforced, **rates})
+
+    assert alter(c, "1", (leader, SET, "1048576"), kind=BROKER) == 0
+    assert alter(c, "1", (follower, SET, "2097152"), kind=BROKER) == 0
+    expect("1M", {leader: "1048576", follower: "2097152"})
+    assert "throttle_rates" not in drmqctl("config", "show")
+    for address in os.environ["KAFKA"].split(","):
+        assert alter(Connection(address), "", (leader, DELETE, None), kind=BROKER) == 0
+        expect("2M", {follower: "2097152"})
+    for value in "", "1,1", "x,", ",,", "9" * 60 + ",":
+        assert subprocess.run(["drmqctl", "config", "set", "cluster.throttle_rates", value]).returncode != 0
+    drmqctl("config", "set", key, "3M")
+    expect("3M", dict.fromkeys(RATES, "3145728"))
+    assert alter(c, "1", (follower, DELETE, None), kind=BROKER) == 0
+    expect("3M", {leader: "3145728"})
+    drmqctl("config", "unset", key)
+    expect("off", {})

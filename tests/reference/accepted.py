@@ -126,6 +126,7 @@ ACCEPTED = {
         error("OffsetCommit", "empty group name", 0, 24),
         error("ShareGroupHeartbeat", "empty name", 42, 24),
     ],
+    "Empty groups": [],
     "Group epochs": [
         value("JoinGroup", ANY, "GenerationId", r"[1-9]\d*", r"[1-9]\d*"),
         value("(Consumer|Share)Group(Heartbeat|Describe)", ANY, "(Member|Group|Assignment)Epoch",

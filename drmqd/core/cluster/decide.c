@@ -29,6 +29,7 @@
 #include "drmqd/core/cluster/plan.h"
 #include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/cluster/target-plan.h"
+#include "drmqd/core/cluster/throttle-rates.h"
 #include "drmqd/core/cluster/users.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/trial.h"
@@ -961,6 +962,32 @@ static enum drmq_error judge_setting_level(struct decision *d) {
                       "drmqctl nodes)");
 }
 
+static enum drmq_error
+judge_throttle(struct decision *d, const char *change, struct byte_writer *w) {
+        const struct throttle_rates old = throttle_rates_get(cluster_of(d));
+        struct throttle_rates t = old;
+
+        if (!throttle_rates_merge(&t, change))
+                return refuse(
+                        d, DRMQ_ERROR_INVALID_ARGUMENT, "The rates are invalid. Use " THROTTLE_KEY);
+        if (t.leader == old.leader && t.follower == old.follower)
+                return DRMQ_ERROR_NONE; /* I2 */
+        if (throttle_rates_lower(t) > 0 &&
+            cluster_of(d)->settings.n_nodes + 2 > CLUSTER_SETTINGS_MAX)
+                return refuse(d,
+                              DRMQ_ERROR_TOO_MANY,
+                              "The cluster has reached the maximum number of settings");
+        throttle_rates_write(w, t);
+        if (throttle_rates_lower(t) == 0)
+                return decide(d,
+                              DRMQ_MESSAGE_SETTING_CHANGED,
+                              "Cluster setting " THROTTLE_KEY " was unset");
+        return decide(d,
+                      DRMQ_MESSAGE_SETTING_CHANGED,
+                      "Cluster setting " THROTTLE_KEY " was set to %" PRIu64,
+                      throttle_rates_lower(t));
+}
+
 static enum drmq_error judge_setting(struct decision *d, struct byte_writer *w) {
         const Drmq__Proto__ConfigChangeRequest *q = d->message;
         const struct cluster *c = cluster_of(d);
@@ -979,6 +1006,8 @@ static enum drmq_error judge_setting(struct decision *d, struct byte_writer *w) 
                               "A key can be at most %u bytes long, and a value at most %u",
                               SETTING_KEY_MAX,
                               SETTING_VALUE_MAX);
+        if (streq(q->key, THROTTLE_RATES_KEY) && c->feature_level >= FEATURE_LEVEL_THROTTLE_RATES)
+                return judge_throttle(d, q->value, w);
         /* What is there can go, also where this version does not know it. */
         if ((is_set || !s) &&
             !(setting_is_retired_key(q->key) && c->feature_level >= FEATURE_LEVEL_MARKS))
@@ -1010,6 +1039,8 @@ static enum drmq_error judge_setting(struct decision *d, struct byte_writer *w) 
                               "The cluster has reached the maximum number of settings");
 
         cluster_write_setting(w, q->key, q->value);
+        if (streq(q->key, THROTTLE_KEY) && cluster_setting(c, THROTTLE_RATES_KEY))
+                cluster_write_setting(w, THROTTLE_RATES_KEY, "");
         if (ends_review)
                 cluster_write_setting(w, REVIEW_KEY, "");
         return is_set ? decide(d,

@@ -7,8 +7,6 @@
 #include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
 
-#define KAFKA_PORT 9092
-
 struct kafka_uuid kafka_topic_id(const struct topic *t) {
         struct kafka_uuid id;
 

@@ -5,6 +5,8 @@
 
 #include "drmqd/core/kafka/access.h"
 
+#define KAFKA_PORT 9092
+
 /* The creation time and the id of partition 0. It is never reused. */
 struct kafka_uuid kafka_topic_id(const struct topic *t);
 /* Returns NULL if this node knows of no such topic. */

@@ -257,6 +257,8 @@ struct broker_events {
         int (*verify_token)(struct token_check *t);
         /* Returns what replaces a wildcard in @advertise for this client, or else NULL. @client may be NULL, and so may this. */
         const char *(*own_address)(void *userdata, struct io_stream *client);
+        /* Returns the address to which socket @i is bound, or NULL after the last. May be NULL. */
+        const char *(*bound_address)(void *userdata, size_t i);
         /* Returns an array by enum backup_task. May be NULL. */
         const struct backup_status *(*read_backups)(void *userdata);
         /* Returns NULL, or why the step has failed. May be NULL. */
@@ -280,6 +282,24 @@ struct broker_events {
         void (*on_event_done)(void *userdata);
 };
 
+/* How Kafka's DescribeConfigs reports a key under Kafka's name for it. */
+enum alias_form {
+        ALIAS_NONE, /* not at all, because the two are only similar */
+        ALIAS_BOOLEAN,
+        ALIAS_INT,
+        ALIAS_LONG, /* -1 stands for "off" */
+        ALIAS_TEXT,
+        /* These values come from the running node. */
+        ALIAS_NODE_ID,
+        ALIAS_RACK,
+        ALIAS_REPLICAS,
+        ALIAS_LISTENERS,
+        ALIAS_ADVERTISED,
+        ALIAS_LEADER_RATE,
+        ALIAS_FOLLOWER_RATE,
+};
+#define SETTING_ALIASES_MAX 2u
+
 /* One key of the configuration, for who asks the node for it (FRAME_CONFIG). */
 struct broker_setting {
         char *name;
@@ -289,4 +309,10 @@ struct broker_setting {
         char *where;   /* "FILE:LINE", a variable, an option; else empty */
         char *pending; /* what a restart would make of it; empty: the same */
         bool can_reload;
+        uint64_t number; /* the value, if it is numeric; a time is in milliseconds */
+        struct setting_alias {
+                const char *name;
+                enum alias_form form;
+        } aliases[SETTING_ALIASES_MAX];
+        size_t n_aliases;
 };

@@ -72,6 +72,10 @@ unsigned listeners_find(const struct broker *b, uint16_t port) {
         return 0;
 }
 
+const char *listeners_name(const struct broker *b, unsigned listener) {
+        return b->listeners->own[listener - 1].name;
+}
+
 void listeners_fill_ping(const struct broker *b, Drmq__Proto__PeerPing *ping) {
         if (!b->listeners)
                 return;

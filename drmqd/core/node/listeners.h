@@ -17,6 +17,8 @@
 int listeners_open(struct broker *b, const struct broker_listener *configured, size_t n);
 void listeners_close(struct broker *b);
 unsigned listeners_find(const struct broker *b, uint16_t port);
+/* @listener must not be 0. */
+const char *listeners_name(const struct broker *b, unsigned listener);
 
 /* Adds this node's listeners to a ping, which borrows them. */
 void listeners_fill_ping(const struct broker *b, Drmq__Proto__PeerPing *ping);

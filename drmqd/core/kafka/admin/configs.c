@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. */
+#include "drmqd/core/kafka/admin/broker-configs.h"
 #include "drmqd/core/kafka/admin/throttle.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/admin/group-configs.h"
@@ -60,124 +61,6 @@ KAFKA_SCHEMA_OF(describe_response,
                 KAFKA_THROTTLE(),
                 KAFKA_STRUCTS(all, described_resource))
 
-/* The source of a key of drmq.conf. */
-static int8_t setting_source(const struct broker *b, const char *key) {
-        for (size_t i = 0; key && i < b->n_settings; i++)
-                if (streq(b->settings[i].name, key) && !streq(b->settings[i].source, "default"))
-                        return streq(b->settings[i].source, "cluster") ? KAFKA_SOURCE_CLUSTER
-                                                                       : KAFKA_SOURCE_NODE;
-        return KAFKA_SOURCE_DEFAULT;
-}
-
-static void add_broker_config(const struct broker *b,
-                              struct resource *r,
-                              struct kafka_config c,
-                              const char *key) {
-        c.source = setting_source(b, key);
-        c.is_default = c.source == KAFKA_SOURCE_DEFAULT;
-        c.is_read_only = !kafka_configs_are_throttles(&c, 1);
-        if (!c.is_read_only && b->throttle_bytes_per_second == 0)
-                return;
-        /* The empty name stands for what is set for the whole cluster. */
-        if (r->item.name[0] || c.source == KAFKA_SOURCE_CLUSTER)
-                r->configs[r->n_configs++] = c;
-}
-
-/* Lists the Kafka configs that have an equivalent, and then the keys of drmq.conf. */
-static int describe_broker(struct kafka_call *call, struct resource *r) {
-        const struct broker *b = call->broker;
-        const int64_t id = (int64_t) datadir_identity(b->datadir)->node_id;
-        const char *id_text = kafka_config_number(call, id);
-        const struct {
-                const char *name, *key;
-                int8_t type;
-                int64_t value;
-        } known[] = {
-                { "auto.create.topics.enable",
-                  "topics.auto_create",
-                  KAFKA_CONFIG_BOOLEAN,
-                  b->auto_create },
-                { "broker.id", "node.id", KAFKA_CONFIG_INT, id },
-                { "default.replication.factor",
-                  NULL,
-                  KAFKA_CONFIG_INT,
-                  kafka_replication_factor(call, NULL) },
-                { THROTTLE_FOLLOWER_RATE,
-                  THROTTLE_KEY,
-                  KAFKA_CONFIG_LONG,
-                  (int64_t) b->throttle_bytes_per_second },
-                { "group.initial.rebalance.delay.ms",
-                  "groups.initial_rebalance_delay",
-                  KAFKA_CONFIG_INT,
-                  (int64_t) (b->initial_rebalance_usec / USEC_PER_MSEC) },
-                { THROTTLE_LEADER_RATE,
-                  THROTTLE_KEY,
-                  KAFKA_CONFIG_LONG,
-                  (int64_t) b->throttle_bytes_per_second },
-                { "log.retention.ms",
-                  "log.max_age",
-                  KAFKA_CONFIG_LONG,
-                  kafka_log_retention_ms(call) },
-                { "max.connections",
-                  "limits.connections",
-                  KAFKA_CONFIG_INT,
-                  (int64_t) b->connections_max },
-                { "message.max.bytes",
-                  "limits.batch_size",
-                  KAFKA_CONFIG_INT,
-                  (int64_t) b->batch_bytes_max },
-                { "num.partitions", "topics.partitions", KAFKA_CONFIG_INT, b->default_partitions },
-                { "transaction.max.timeout.ms",
-                  "transactions.max_timeout",
-                  KAFKA_CONFIG_INT,
-                  (int64_t) MIN(b->transaction_limits.timeout_usec_max / USEC_PER_MSEC,
-                                (usec_t) INT32_MAX) },
-                { "transaction.partition.verification.enable", NULL, KAFKA_CONFIG_BOOLEAN, true },
-                { "transaction.two.phase.commit.enable", NULL, KAFKA_CONFIG_BOOLEAN, false },
-                { "transactional.id.expiration.ms",
-                  "transactions.id_expiry",
-                  KAFKA_CONFIG_INT,
-                  (int64_t) MIN(b->transaction_limits.id_expiry_usec / USEC_PER_MSEC,
-                                (usec_t) INT32_MAX) },
-        };
-
-        if (!id_text)
-                return -ENOMEM;
-        if (r->item.name[0] && !streq(r->item.name, id_text)) {
-                kafka_item_fail(call,
-                                &r->item,
-                                KAFKA_INVALID_REQUEST,
-                                "This is node %s. Ask each node for its own configs",
-                                id_text);
-                return 0;
-        }
-
-        r->configs = kafka_new(call, struct kafka_config, ELEMENTSOF(known) + b->n_settings);
-        if (!r->configs)
-                return -ENOMEM;
-        for (size_t i = 0; i < ELEMENTSOF(known); i++) {
-                const char *value = known[i].type != KAFKA_CONFIG_BOOLEAN
-                                            ? kafka_config_number(call, known[i].value)
-                                    : known[i].value ? "true"
-                                                     : "false";
-
-                if (!value)
-                        return -ENOMEM;
-                add_broker_config(
-                        b,
-                        r,
-                        (struct kafka_config){ known[i].name, value, .type = known[i].type },
-                        known[i].key);
-        }
-        for (const struct broker_setting *s = b->settings; s < b->settings + b->n_settings; s++)
-                add_broker_config(
-                        b,
-                        r,
-                        (struct kafka_config){ s->name, s->value, .type = KAFKA_CONFIG_STRING },
-                        s->name);
-        return 0;
-}
-
 static void keep_wanted_configs(struct resource *r) {
         size_t n = 0;
 
@@ -206,7 +89,7 @@ static int describe_resource(struct kafka_call *call, struct resource *r) {
                 return 0;
         }
         if (r->item.type == RESOURCE_BROKER)
-                return describe_broker(call, r);
+                return kafka_describe_broker_configs(call, &r->item, &r->configs, &r->n_configs);
         if (r->item.type != RESOURCE_TOPIC)
                 kafka_item_fail(call,
                                 &r->item,
@@ -298,7 +181,12 @@ static int alter_resource(struct kafka_call *call, struct resource *r, bool vali
                                                  validate_only);
         if (r->item.type == RESOURCE_BROKER &&
             kafka_configs_are_throttles(r->configs, r->n_configs)) {
-                kafka_alter_throttle(call, &r->item, r->configs, r->n_configs, validate_only);
+                kafka_alter_throttle(call,
+                                     &r->item,
+                                     r->configs,
+                                     r->n_configs,
+                                     call->header.key == KEY_INCREMENTAL_ALTER,
+                                     validate_only);
                 return 0;
         }
         if (r->item.type != RESOURCE_TOPIC)

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/text/parse.h"
+#include "drmqd/core/cluster/throttle-rates.h"
 #include "drmqd/core/node/route.h"
 
 #define FEATURE_LEVEL_THROTTLE 11u
@@ -19,7 +20,7 @@ bool kafka_configs_are_throttles(const struct kafka_config *configs, size_t n) {
         return n > 0;
 }
 
-/* Lowers @rate to that of the config. Returns what is wrong with it, or NULL. */
+/* Sets @rate if the config is a limit. Returns what is wrong with it, or NULL. */
 static const char *take_rate(const struct broker *b, const struct kafka_config *c, uint64_t *rate) {
         int64_t value;
 
@@ -37,7 +38,9 @@ static const char *take_rate(const struct broker *b, const struct kafka_config *
                 if (streq(s->name, THROTTLE_KEY) && !streq(s->source, "default") &&
                     !streq(s->source, "cluster"))
                         return "this node's own configuration sets " THROTTLE_KEY;
-        *rate = MIN(*rate, (uint64_t) value);
+        /* Kafka's default, the highest number, stands for no limit. */
+        if ((uint64_t) value <= THROTTLE_RATE_MAX)
+                *rate = (uint64_t) value;
         return NULL;
 }
 
@@ -45,12 +48,13 @@ void kafka_alter_throttle(struct kafka_call *call,
                           struct kafka_item *item,
                           const struct kafka_config *configs,
                           size_t n,
+                          bool is_incremental,
                           bool validate_only) {
         Drmq__Proto__ConfigChangeRequest m = DRMQ__PROTO__CONFIG_CHANGE_REQUEST__INIT;
         const struct cluster *cluster = &broker_metadata_state(call->broker)->cluster;
-        uint64_t rate = UINT64_MAX;
-        bool has_rate = false;
-        char value[24] = "";
+        bool has_leader = !is_incremental, has_follower = !is_incremental;
+        struct throttle_rates rates = {};
+        char value[48];
 
         if (kafka_cluster_denial(call, ROLE_ADMIN))
                 kafka_item_fail(call,
@@ -59,7 +63,9 @@ void kafka_alter_throttle(struct kafka_call *call,
                                 "User %s may not change the cluster's settings",
                                 call->conn->principal.name);
         for (const struct kafka_config *c = configs; c < configs + n; c++) {
-                const char *problem = take_rate(call->broker, c, &rate);
+                const bool is_leader = streq(c->name, THROTTLE_LEADER_RATE);
+                const char *problem =
+                        take_rate(call->broker, c, is_leader ? &rates.leader : &rates.follower);
 
                 if (problem)
                         kafka_item_fail(call,
@@ -68,12 +74,11 @@ void kafka_alter_throttle(struct kafka_call *call,
                                         "Cannot set %s: %s",
                                         c->name,
                                         problem);
-                has_rate = has_rate || !streq(c->name, DIRECTORY_RATE);
+                has_leader |= is_leader;
+                has_follower |= streq(c->name, THROTTLE_FOLLOWER_RATE);
         }
-        /* Kafka's default, the highest number, stands for no limit. */
-        if (rate <= THROTTLE_RATE_MAX)
-                (void) snprintf(value, sizeof(value), "%" PRIu64, rate);
-        if (!has_rate || (!value[0] && !cluster_setting(cluster, THROTTLE_KEY)))
+        if ((!has_leader && !has_follower) ||
+            (throttle_rates_lower(rates) == 0 && !cluster_setting(cluster, THROTTLE_KEY)))
                 return;
 
         /* A right on the cluster is not enough for the native request. */
@@ -82,7 +87,20 @@ void kafka_alter_throttle(struct kafka_call *call,
                                 item,
                                 KAFKA_CLUSTER_AUTHORIZATION_FAILED,
                                 "Only an administrator may change the throttle");
-        m.key = (char *) THROTTLE_KEY;
+        /* With a precision of 0, the number 0 is printed as nothing. */
+        if (cluster->feature_level >= FEATURE_LEVEL_THROTTLE_RATES) {
+                m.key = (char *) THROTTLE_RATES_KEY;
+                (void) snprintf(value,
+                                sizeof(value),
+                                "%.*" PRIu64 ",%.*" PRIu64,
+                                has_leader,
+                                rates.leader,
+                                has_follower,
+                                rates.follower);
+        } else {
+                m.key = (char *) THROTTLE_KEY;
+                (void) snprintf(value, sizeof(value), "%.0" PRIu64, throttle_rates_lower(rates));
+        }
         m.value = value;
         if (item->error == KAFKA_NONE && !validate_only)
                 item->reply = kafka_ask_controller(call, FRAME_CONFIG_CHANGE, &m);

@@ -18,7 +18,7 @@ const char *kafka_config_number(struct kafka_call *call, int64_t value) {
         return arena_string(&call->arena, text, strlen(text));
 }
 
-int64_t kafka_log_retention_ms(const struct kafka_call *call) {
+static int64_t log_retention_ms(const struct kafka_call *call) {
         const usec_t usec = call->broker->shard_config.retention.max_age_usec;
 
         return usec > 0 ? (int64_t) (usec / USEC_PER_MSEC) : -1;
@@ -61,7 +61,7 @@ static const char *default_value(const struct kafka_call *call,
         if (def->fallback)
                 return def->fallback;
         if (streq(def->name, "retention.ms"))
-                number = policy_is_set(p) ? -1 : kafka_log_retention_ms(call);
+                number = policy_is_set(p) ? -1 : log_retention_ms(call);
         else if (streq(def->name, "max.message.bytes"))
                 number = (int64_t) call->broker->batch_bytes_max;
         else if (streq(def->name, "min.insync.replicas"))

@@ -33,8 +33,6 @@ struct kafka_config {
 
 /* Returns @value in decimal, or NULL without memory. */
 const char *kafka_config_number(struct kafka_call *call, int64_t value);
-/* log.max_age in milliseconds, or -1. */
-int64_t kafka_log_retention_ms(const struct kafka_call *call);
 
 /* The settings and the configs of a topic, and the native settings that lead to them. */
 struct kafka_topic_change {
