@@ -136,6 +136,25 @@ def messages():
     until(lambda: counts(url) == [0, 0, 0])
 
 
+def differences():
+    """docs/sqs.md lists these differences from Amazon's service."""
+    url = create("differences.fifo", FifoQueue="true", ContentBasedDeduplication="true", VisibilityTimeout="600")
+
+    def send(*names):
+        for name in names:
+            sqs.send_message(QueueUrl=url, MessageBody=name, MessageGroupId=name)
+
+    send("retried", "waiting")
+    for _ in range(4):
+        message, = receive(url)
+        assert message["Body"] == "retried"
+        sqs.change_message_visibility(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"], VisibilityTimeout=0)
+
+    sqs.purge_queue(QueueUrl=url)
+    send("waiting", "new")
+    assert bodies(receive(url) + poll(url)) == ["new"]
+
+
 def errors():
     """Applications catch these errors by class or by code."""
     url = create("errors", VisibilityTimeout="5")

@@ -33,6 +33,8 @@ kafka_send() { timeout 60 kcat -P -b "$(cat "$(drmqd_dir)/address")" -t "$@"; }
 
 @test "errors have the classes and codes that applications catch" { boto errors; }
 
+@test "retries go before waiting FIFO groups, and a purge keeps de-duplication ids" { boto differences; }
+
 @test "a dead-letter queue, and moving its messages back" { boto dead_letters; }
 
 # recipe HEADING: prints the code under that heading of the guide, for this test's gateway.
