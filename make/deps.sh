@@ -10,7 +10,8 @@
 #   kafka   the clients that `make check-kafka` runs   interop   what `make check-interop` needs besides
 #   java   what fetches and runs Apache Kafka
 #   bench   what `make bench-publish` needs besides
-#   sqs   what installs the clients that `make check-sqs` runs        clients   what builds and tests clients/
+#   sqs   what installs the clients that `make check-sqs` runs        clients   what tests clients/
+#   libraries   the tools of `make clients`
 #   bystanders   what `make check-bystanders` needs in addition to check and clients
 #   model   what `make check-model` needs in addition to check
 #   containers   what `make check-containers` needs in addition to check        ci   what only .ci/run needs
@@ -30,9 +31,10 @@ kafka=(kcat python3-boto3 python3-confluent-kafka python3-kafka python3-lz4 pyth
 command -v npm >/dev/null || kafka+=(npm)
 sqs=(kcat python3-venv python3-boto3 php-cli php-xml php-symfony-amazon-sqs-messenger nginx-light)
 command -v npm >/dev/null || sqs+=(npm)
-clients=(git pgbouncer postgresql python3-venv python3-boto3 redis-server systemd)
-command -v npm >/dev/null || clients+=(npm)
-bystanders=(python3-venv python3-boto3 nginx-light libnginx-mod-stream)
+libraries=(python3-venv)
+command -v npm >/dev/null || libraries+=(npm)
+clients=("${libraries[@]}" git pgbouncer postgresql python3-boto3 redis-server systemd)
+bystanders=(python3-venv python3-boto3 haproxy)
 model=(esbuild python3-hypothesis)
 command -v node >/dev/null || model+=(nodejs)
 bench=(iputils-ping nftables wrk python3-confluent-kafka)
@@ -45,7 +47,7 @@ more=(git clang libclang-rt-dev clang-format clang-tidy shellcheck flake8 mandoc
         nftables python3 user-mode-linux btrfs-progs kmod qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
 manual=(mandoc python3-lxml python3-markdown-it python3-pygments)
 containers=(buildah docker-compose mmdebstrap runc umoci)
-systemd=(systemd-container dbus libnss-systemd sudo nginx-light libnginx-mod-stream python3-boto3)
+systemd=(systemd-container dbus libnss-systemd sudo haproxy python3-boto3)
 portable=(binutils gcc patchelf python3 tzdata "${dashboard[@]}")
 cross=(mmdebstrap qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
 [ "$(uname -m)" != aarch64 ] || cross=(mmdebstrap qemu-user gcc-x86-64-linux-gnu libc6-dev-amd64-cross)
@@ -71,6 +73,7 @@ for arg in "$@"; do
         browser) packages+=("${browser[@]}") ;;
         kafka) packages+=("${kafka[@]}") ;;
         sqs) packages+=("${sqs[@]}") ;;
+        libraries) packages+=("${libraries[@]}") ;;
         clients) packages+=("${clients[@]}") ;;
         bystanders) packages+=("${bystanders[@]}") ;;
         model) packages+=("${model[@]}") ;;
@@ -87,7 +90,7 @@ for arg in "$@"; do
         ci) packages+=(ccache) ;;
         containers) packages+=("${containers[@]}") ;;
         *)
-                echo "usage: deps.sh [--only-check|--list] build|check|dashboard|browser|deb|package|more|kafka|sqs|clients|model|bench|java|interop|systemd|containers|portable|cross|manual|ci..." >&2
+                echo "usage: deps.sh [--only-check|--list] build|check|dashboard|browser|deb|package|more|kafka|sqs|libraries|clients|model|bench|java|interop|systemd|containers|portable|cross|manual|ci..." >&2
                 exit 2
                 ;;
         esac

@@ -324,7 +324,8 @@ def http(app):
 
 @bystander(baseline=0.5)
 def sqs(app):
-    app.start_python("with_sqs.py", app.cluster.url("producer"), app.cluster.url("consumer"), f"shop-{app.name}",
+    """It swaps the load balancers, so a machine that vanishes takes a long poll of `sqs` and a send of `http`."""
+    app.start_python("with_sqs.py", app.cluster.url("consumer"), app.cluster.url("producer"), f"shop-{app.name}",
                      settings=None, environment={"AWS_CONFIG_FILE": str(app.cluster.settings / "aws.config"),
                                                  "AWS_SHARED_CREDENTIALS_FILE": "/dev/null",
                                                  "AWS_EC2_METADATA_DISABLED": "true"})

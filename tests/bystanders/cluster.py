@@ -4,6 +4,7 @@ import contextlib
 import fcntl
 import json
 import os
+import re
 import shlex
 import signal
 import socket
@@ -189,22 +190,26 @@ class Cluster:
         return self.machines if role == "producer" else self.machines[::-1]
 
     def update_balancers(self):
-        """Without systemd, a gateway's port is closed while it restarts. With max_fails=0, nginx retries it at once."""
+        """Uses the guide's settings, but tries the machines in a fixed order."""
+        guide = (TOP / "docs/production.md").read_text()
+        settings, options = re.search(r"bind :8443\n((?:.*\n)*?) +server a \S+(.*)", guide).groups()
         text = ""
         for role, host in BALANCERS.items():
-            servers = "".join(f"server {m.host}:{self.https_port} max_fails=0{' backup' * (i > 0)};"
-                              for i, m in enumerate(self.gateways(role)))
-            text += f"upstream {role} {{ {servers} }}\n"
-            text += f"server {{ listen {host}:{self.https_port}; proxy_pass {role}; proxy_connect_timeout 2s; }}\n"
-        config = self.directory / "nginx.conf"
-        config.write_text("load_module /usr/lib/nginx/modules/ngx_stream_module.so; daemon off; pid nginx.pid;\n"
-                          f"error_log nginx.log; events {{}}\nstream {{\n{text}}}\n")
+            text += f"listen {role}\nbind {host}:{self.https_port}\n{settings}balance first\nlog stderr daemon\n"
+            text += "".join(f"server {m.host} {m.host}:{self.https_port}{options}\n" for m in self.gateways(role))
+        config = self.directory / "haproxy.cfg"
+        config.with_suffix(".new").write_text(text)
+        config.with_suffix(".new").replace(config)
+        log = config.with_suffix(".log")
+        log.touch()
+        loads = log.read_text().count("Loading success")
         if self.balancer:
-            self.balancer.send_signal(signal.SIGHUP)
+            self.balancer.send_signal(signal.SIGUSR2)
         else:
-            self.balancer = subprocess.Popen(["nginx", "-p", self.directory, "-c", config, "-e", "nginx.log"],
-                                             env=self.environment, stdin=subprocess.DEVNULL)
-            until((self.directory / "nginx.pid").exists, "nginx to listen", 0.02)
+            with log.open("a") as f:
+                self.balancer = subprocess.Popen(["haproxy", "-W", "-db", "-n", "400", "-f", config],
+                                                 env=self.environment, stdin=subprocess.DEVNULL, stdout=f, stderr=f)
+        until(lambda: log.read_text().count("Loading success") > loads, "HAProxy to load its settings", 0.05)
 
     def check_servers(self):
         for machine in self.machines:

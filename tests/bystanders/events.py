@@ -8,6 +8,7 @@ import random
 import re
 import signal
 import threading
+import time
 from dataclasses import dataclass
 from typing import Callable
 
@@ -337,9 +338,19 @@ def lossy_links(run):
         run.cluster.await_health()
 
 
+def poll_empty_topic(cluster):
+    """The load balancer must not mistake a long poll for a machine that has vanished."""
+    login, topic = cluster.variables("jobs.env"), f"shop-empty-{time.monotonic_ns()}"
+    cluster.ctl("topics", "create", topic)
+    cluster.run("curl", "-fsS", "--cacert", login["DRMQ_CA"], "--oauth2-bearer", login["DRMQ_TOKEN"],
+                "--json", '{"wait_ms": 11000}',
+                f"{cluster.url('consumer')}/consumer-groups/{topic}/topics/{topic}/receive")
+
+
 @event("docs/production.md", is_planned=False, drops_packets=True)
 def vanish(run):
     """The machine that clients try first leads all shards, and then disappears without closing a connection."""
+    poll_empty_topic(run.cluster)
     machine = run.cluster.machines[0]
     with machine.in_use:
         lead_from(run, machine)
@@ -355,3 +366,6 @@ def vanish(run):
                 for pid in pids:
                     os.kill(pid, signal.SIGCONT)
         run.cluster.await_health()
+    for name in "http", "sqs":
+        if run.pauses().get((name, "vanish"), 0) > 58:
+            run.problems.append(f"the load balancer left {name} to wait for its own timeout of a minute")

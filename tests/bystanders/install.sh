@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # install.sh RELEASE: installs the Kafka client and Django in build/bystanders, and builds the clients of that release, unless they
-# are up to date. Run `make clients` first.
+# are up to date. Run `make deps-clients` first.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 release=${1:?usage: install.sh RELEASE}

@@ -180,11 +180,8 @@ follow 'Connect an application'
 follow 'Add a load balancer'
 follow 'Set up alerts'
 on a 'tar -C /srv -c .' | tar -C /srv -x
-{
-        echo "load_module /usr/lib/nginx/modules/ngx_stream_module.so; daemon off; master_process off; pid $work/nginx.pid; events {}"
-        section 'Add a load balancer' | sed -n '/^stream {/,/^\x60/ { /^\x60/!p }'
-} >nginx.conf
-/usr/sbin/nginx -c "$work/nginx.conf" -e stderr &
+section 'Add a load balancer' | sed -n '/^listen /,/^\x60/ { /^\x60/!p }' >haproxy.cfg
+/usr/sbin/haproxy -db -n 500 -f haproxy.cfg &
 sed -i 's/_interval: .*/_interval: 2s/' /srv/monitoring/prometheus.yml
 "$prometheus" --config.file=/srv/monitoring/prometheus.yml --web.listen-address=127.0.0.1:9090 --storage.tsdb.path=metrics --log.level=warn &
 

@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """with_kafka.py ROLE SETTINGS GROUP TOPIC [TARGET]: an idempotent producer, and the consumer that ROLE names."""
+import re
 import sys
 import time
+from pathlib import Path
 
 from confluent_kafka import AcknowledgeType, Consumer, KafkaException, Producer, ShareConsumer, TopicPartition
 
@@ -59,8 +61,9 @@ def transform():
                     raise
                 report("error in", call.__name__, error)
 
-    # docs/production.md gives transactional producers this strategy.
-    consumer, writer = member(), Producer(settings | {"transactional.id": group, "metadata.recovery.strategy": "none"})
+    guide = (Path(__file__).parents[3] / "docs/production.md").read_text()
+    advice = dict(re.findall(r"^([\w.]+)=(.*)", re.search(r"```properties(.*?)```", guide, re.S)[1], re.M))
+    consumer, writer = member(), Producer(settings | advice | {"transactional.id": group})
     retry(writer.init_transactions)
     while True:
         message = next_message(consumer)
