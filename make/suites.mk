@@ -96,14 +96,16 @@ check-sqs: product
 	@tests/sqs/install.sh
 	$(call run_tests,$(sort $(wildcard tests/sqs/*.bats)))
 
-.PHONY: clients check-clients
+.PHONY: clients deps-clients check-clients
 clients: build/clients/built
-build/clients/built: tests/clients/install.sh tests/clients/requirements.txt \
-  $(wildcard $(addprefix clients/,python/*.toml python/drmq/*.py python/drmq/*/*.py node/*.* node/src/* node/test/*))
-	$(quiet)tests/clients/install.sh && touch $@
+build/clients/built: make/clients.sh LICENSE \
+  $(wildcard $(addprefix clients/,python/*.toml python/drmq/*.py python/drmq/*/*.py node/*.* node/src/*))
+	$(quiet)make/clients.sh && touch $@
+deps-clients: clients
+	@tests/clients/install.sh
 build/example-node/installed: $(addprefix docs/examples/typescript-service/,package.json package-lock.json .npmrc) | clients
 	$(call say,NPM)mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --silent --ignore-scripts && touch $(@F)
-check-clients: deps-check clients build/bullmq/installed build/example-node/installed $(addprefix $(B)/bin/,$(tools))
+check-clients: deps-check deps-clients build/bullmq/installed build/example-node/installed $(addprefix $(B)/bin/,$(tools))
 	$(call run_tests,$(sort $(wildcard tests/clients/*.bats)))
 
 .PHONY: check-matrix
@@ -123,7 +125,7 @@ FIRST_SEED ?= 1
 SEEDS ?= $(if $(SANITIZE),$(shell seq -f %gof5 5),$(shell seq $(FIRST_SEED) $$(($(FIRST_SEED) + 29))))
 previous_release := $(lastword $(RELEASES))
 .PHONY: check-bystanders deps-bystanders
-deps-bystanders: deps-check clients
+deps-bystanders: deps-check deps-clients
 	@tests/bystanders/install.sh $(previous_release)
 check-bystanders: deps-bystanders product
 	@rm -f build/bystanders/pauses-*.tsv
@@ -191,7 +193,7 @@ without_f55be4d1 := level-9 job-libraries libraries-% setup $(without_d81e1626)
 without_14f2cf83 := level-8 moves-level-8 $(without_f55be4d1)
 without_f0783d1 := features gateway moves-gateway $(without_14f2cf83)
 upgrade_suites = $(filter-out $(patsubst %,tests/upgrade/%.bats,first-release $(without_$(1))),$(wildcard tests/upgrade/*.bats))
-check-upgrade: deps-kafka all release clients build/example-node/installed
+check-upgrade: deps-kafka all release deps-clients build/example-node/installed
 	$(call run_tests,$(sort tests/upgrade/first-release.bats@f0783d1 $(foreach r,$(RELEASES),$(addsuffix @$(r),$(call upgrade_suites,$(r))))))
 
 # Each suite runs in its own container; see tests/systemd/README.md.
@@ -199,7 +201,7 @@ DRMQ_INSTALL ?= deb
 from_build := $(filter make,$(DRMQ_INSTALL))
 systemd_suites := $(filter-out $(if $(from_build),%/packages.bats %/production.sh),$(sort $(wildcard tests/systemd/*.bats)) tests/systemd/production.sh)
 .PHONY: check-systemd deps-systemd
-deps-systemd: deps-check clients
+deps-systemd: deps-check deps-clients
 	@make/deps.sh systemd
 check-systemd: deps-systemd $(if $(from_build),product,deb)
 	@bash -c '. tests/cold/stores.bash && store_install minio'

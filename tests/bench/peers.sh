@@ -58,10 +58,11 @@ fetch() { # ROW
         celery-*)
                 compgen -G "$root/build/celery/lib/*/site-packages/hiredis" >/dev/null || {
                         /usr/bin/python3 -m venv "$root/build/celery"
-                        "$root/build/celery/bin/pip" install --quiet --disable-pip-version-check -c "$root/tests/sqs/requirements.txt" 'celery[redis]' hiredis
+                        "$root/build/celery/bin/pip" install --quiet --disable-pip-version-check -c "$root/tests/sqs/requirements.txt" \
+                                'celery[redis]==5.6.3' kombu==5.6.2 hiredis
                 }
                 ;;
-        bullmq-*) make -s -C "$root" clients build/bullmq/installed ;;
+        bullmq-*) make -s -C "$root" deps-clients build/bullmq/installed ;;
         *) make -s -C "$root" build/bench/bench-peer ;;
         esac
         "$root/tests/bench/fetch-peers.sh" "$peers"

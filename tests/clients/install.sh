@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Installs the pinned tools in build/clients, unless they are up to date, and builds both packages there.
+# Installs the pinned test tools in build/clients, and unpacks the Node package beside them. It writes only files that have changed.
+# Run `make clients` first.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 out=$PWD/build/clients
@@ -14,14 +15,22 @@ if ! cmp -s tests/clients/requirements.txt "$out/venv/requirements.txt"; then
         "$out/venv/bin/pip" install --quiet --no-compile --no-deps -r tests/clients/requirements.txt
         cp tests/clients/requirements.txt "$out/venv/"
 fi
-rm -rf "$out"/drmq-* "$out"/node/{src,test,dist,*.js}
-"$out/venv/bin/pip" wheel --quiet --no-index --no-build-isolation --wheel-dir "$out" clients/python
 
 mkdir -p "$out/node"
-cp -r LICENSE clients/node/{src,test,*.json,*.mjs,*.md,.npmrc} "$out/node/"
-cd "$out/node"
-if ! cmp -s package-lock.json installed; then
-        npm ci --silent --ignore-scripts
-        cp package-lock.json installed
+work=$(mktemp -d "$out-new.XXXXXX")
+trap 'rm -rf "$work"' EXIT
+
+if ! cmp -s tests/clients/package-lock.json "$out/node/installed"; then
+        cp tests/clients/{package.json,package-lock.json,.npmrc} "$work"
+        (cd "$work" && npm ci --silent --ignore-scripts)
+        rm -rf "$out/node/node_modules"
+        mv "$work/node_modules" "$out/node/"
+        cp tests/clients/package-lock.json "$out/node/installed"
 fi
-npm pack --silent --foreground-scripts --pack-destination "$out"
+
+tar -C "$work" -xf "$out"/drmq-*.tgz
+cp -r clients/node/{src,test,tsconfig.json,eslint.config.mjs} "$work/package"
+for new in "$work"/package/*; do
+        old=$out/node/${new##*/}
+        diff -rq "$new" "$old" &>/dev/null || { rm -rf "$old" && mv "$new" "$old"; }
+done

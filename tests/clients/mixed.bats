@@ -7,14 +7,7 @@ load clients
 load ../lib/tls
 
 setup_file() {
-        local repo=$BATS_FILE_TMPDIR/repo
-
-        mkdir -p "$repo/clients"
-        cp -r "$root/clients/python" "$repo/clients"
-        git -C "$repo" init -q
-        git -C "$repo" add .
-        git -C "$repo" -c user.name=test -c user.email=test@example.org commit -qm test
-        install_python "git+file://$repo#subdirectory=clients/python"
+        install_python "$built"/drmq-*.whl
         install_node
         start_drmqd
         start_gateway

@@ -21,7 +21,7 @@ block() { # LANGUAGE N
         install_python "$built"/drmq-*.whl
         cd "$app"
         { block python 1 && block python 2; } >shop.py
-        "$python" -m mypy --strict --cache-dir "$built/mypy" shop.py
+        "$python" -m mypy --strict --cache-dir "$BATS_FILE_TMPDIR/mypy" shop.py
         cat >test_shop.py <<'END'
 import subprocess, sys, shop
 def test_shop(drmq_node):
@@ -45,7 +45,7 @@ END
         install_python "$built"/drmq-*.whl
         cd "$app"
         block python 3 >search.py
-        "$python" -m mypy --strict --cache-dir "$built/mypy" search.py
+        "$python" -m mypy --strict --cache-dir "$BATS_FILE_TMPDIR/mypy" search.py
         cat >test_search.py <<'END'
 import contextlib, os, subprocess, sys, drmq, search
 from waiting import until
@@ -76,5 +76,5 @@ END
 @test "ruff and mypy find nothing" {
         cd "$root/clients/python"
         "$built/venv/bin/ruff" check --no-cache
-        PYTHONPATH='' "$python" -m mypy --cache-dir "$built/mypy" drmq tests
+        PYTHONPATH='' "$python" -m mypy --cache-dir "$BATS_FILE_TMPDIR/mypy" drmq tests
 }

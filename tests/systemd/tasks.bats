@@ -1,7 +1,7 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# The unit of docs/tasks.md with drmq-tasks and drmq-tasks-node. It needs `make clients`.
+# The unit of docs/tasks.md with drmq-tasks and drmq-tasks-node. It needs `make deps-clients`.
 
 load machine
 

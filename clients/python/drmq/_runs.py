@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What a worker adds to the history of runs: each job's task, its times, and the job that it came from."""
+"""Reports each job's task, times and parent job to the history of runs."""
 
 import time
 
