@@ -160,7 +160,7 @@ static int pause_polling(drmq_client *c) {
         return r == -ETIMEDOUT ? 0 : r;
 }
 
-/* Only a leader knows of a flush, so it is requested again after each election. */
+/* The request is repeated after each election, because below feature level 12 only a leader knows of a flush. */
 static int run_stage(drmq_client *c, Drmq__Proto__ColdAction action, bool wait) {
         const struct drmq_cold_info *info = NULL;
         usec_t deadline_usec = client_deadline(c);

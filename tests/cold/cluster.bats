@@ -124,6 +124,19 @@ metric() { drmqctl metrics -b "$(cluster_address "$1")" | awk -v name="$2" '$1 =
         cluster_wait_healthy
 }
 
+@test "a new leader completes a flush that nobody waits for" {
+        send_lines "$topic" 1 100
+        bucket_down
+        drmqctl cold flush >/dev/null
+        leader=$(cluster_leader 1)
+        cluster_kill "$leader"
+        bucket_up
+        wait_until status_is "any(.topics[]; .topic == \"$topic\" and .local_bytes == 0 and .cold_bytes > 0)"
+        holds "$topic" 1 100
+        cluster_node_start "$leader"
+        cluster_wait_healthy
+}
+
 @test "a new leader continues the uploads, and sweeps the orphans of the old one" {
         bucket_objects >before
         send_lines "$topic" 1 30000

@@ -31,6 +31,7 @@ enum chore {
         CHORE_REWRITE,
         CHORE_SURVEY,
         CHORE_EVICT,
+        CHORE_FLUSHED, /* a new leader does the remaining chores without a request */
         CHORE_SWEEP,
         CHORE_DELETE,
         CHORE_CHECKPOINT,
@@ -52,6 +53,7 @@ struct tiering_notes {
         bool is_flushing;
         enum chore flushed; /* the chore that the flush waits for */
         uint64_t flush_index;
+        uint64_t n_flushes; /* the logged requests that this flush completes */
         usec_t flush_begin_usec;
         usec_t flush_usec; /* when the last flush failed, and why; 0: it did not */
         char flush_text[TIERING_ERROR_MAX];
@@ -104,7 +106,8 @@ struct tiering {
         struct shard *shard;
         char *dir;           /* where objects are staged */
         uint64_t term;       /* 0: this replica does not lead */
-        uint64_t flush_term; /* of a flush that has not begun yet; 0: there is none */
+        uint64_t flush_term; /* of the last call of tiering_flush() */
+        bool wants_flush;    /* that flush has not begun yet */
         struct tiering_notes notes;
         uint64_t n_errors, n_uploads, uploaded_bytes;
         bool wants_stager;

@@ -2,7 +2,8 @@
 /*
  * A call serves one request, in steps. Each step is a job that uses the bucket, or a request to all other nodes.
  *
- *     status, flush, clean    ask the nodes, and merge their reports
+ *     status, clean           ask the nodes, and merge their reports
+ *     flush                   log the request in the shards that this node leads; continue as for the status
  *     take over               list what would be lost; rewrite the marker, or end a conflict between copies
  *     check                   verify the marker and write a probe; the other nodes read and rewrite it; delete it
  *
@@ -44,6 +45,13 @@ struct other_node {
         char failure[IO_BUCKET_ERROR_MAX + 64];
 };
 
+/* A request for a flush that a shard is logging. */
+struct flush {
+        struct waiter waiter;
+        struct call *call;
+        struct shard *shard; /* NULL once the waiter has been called */
+};
+
 struct call {
         struct list link; /* broker.cold_calls */
         struct broker *broker;
@@ -54,6 +62,10 @@ struct call {
 
         struct other_node *others;
         size_t n_others;
+
+        struct flush *flushes;
+        size_t n_flushes, n_unlogged;
+        enum drmq_error flush_error;
 
         struct io_job job;
         struct io_timer timer;
@@ -78,6 +90,10 @@ static void call_free(struct call *c) {
                 message_free(c->others[i].response);
         }
         mem_free(c->others);
+        for (size_t i = 0; i < c->n_flushes; i++)
+                if (c->flushes[i].shard)
+                        list_remove(&c->flushes[i].waiter.link);
+        mem_free(c->flushes);
         io_bucket_page_done(&c->page);
         takeover_done(&c->takeover);
         message_free(c->message);
@@ -496,6 +512,102 @@ static void answer_report(struct call *c) {
         call_free(c);
 }
 
+static void collect_reports(struct call *c) {
+        if (c->request->peer_node_id != 0)
+                answer_report(c);
+        else
+                ask_nodes(c, c->message, REPORT_USEC, answer_report);
+}
+
+/* ---- Flushing ---- */
+
+/* Without local messages, a flush consists of chores that a new leader does anyway. */
+static bool must_log_flush(const struct shard *s, const struct state *metadata) {
+        if (metadata->cluster.feature_level < FEATURE_LEVEL_FLUSHES)
+                return false;
+        MAP_FOREACH(&s->state->partitions, n) {
+                const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+                const struct topic_partition *tp = state_topic_partition(metadata, p->id);
+
+                if (tp && policy_is_tiered(&tp->topic->policy.policy) &&
+                    MAX(p->cold.local_offset, p->first_offset) < p->next_offset)
+                        return true;
+        }
+        return false;
+}
+
+static void on_flush_timer(_unused_ struct io_timer *t, void *userdata) {
+        struct call *c = userdata;
+        struct broker *b = c->broker;
+        const enum drmq_error code = c->n_unlogged > 0 ? DRMQ_ERROR_BUSY : c->flush_error;
+
+        if (code == DRMQ_ERROR_NONE)
+                collect_reports(c);
+        else {
+                request_fail(c->request, code, "Cannot log the flush: %s", drmq_error_text(code));
+                call_free(c);
+        }
+        broker_settle(b);
+}
+
+/* The call continues from its timer, because a shard may be applying entries or closing. */
+static void count_logged(struct call *c) {
+        if (--c->n_unlogged == 0)
+                (void) io_timer_set(c->broker->io, &c->timer, 0);
+}
+
+static void on_flush_logged(struct waiter *w, int error) {
+        struct flush *f = CONTAINER_OF(w, struct flush, waiter);
+        struct shard *s = TAKE_PTR(f->shard);
+
+        /* If this replica has stopped leading, its report makes the client repeat the request. */
+        if (error >= 0)
+                tiering_flush(s->tiering);
+        else if (error != -ESTALE && error != -ECANCELED)
+                f->call->flush_error = broker_outcome(s, error);
+        count_logged(f->call);
+}
+
+static void log_flush(struct call *c, struct shard *s) {
+        _cleanup_(proposal_freep) struct proposal *p = proposal_new(ENTRY_ADMIN, 0);
+        _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
+        struct flush *f = c->flushes + c->n_flushes++;
+
+        *f = (struct flush){ .call = c, .shard = s };
+        c->n_unlogged++;
+        cold_write_flush(&w);
+        if (!p || proposal_take_body(p, &w) < 0)
+                on_flush_logged(&f->waiter, -ENOMEM);
+        else
+                shard_propose(s, TAKE_PTR(p), shard_append_time_ms(s), &f->waiter, on_flush_logged);
+}
+
+static void begin_flush(struct call *c) {
+        struct broker *b = c->broker;
+
+        c->flushes = new (struct flush, b->n_shards + 1);
+        c->timer = (struct io_timer){ .on_timer = on_flush_timer, .userdata = c };
+        if (!c->flushes || io_timer_set(b->io, &c->timer, usec_add(io_now(b->io), JOB_USEC)) < 0) {
+                fail_for_memory(c->request);
+                call_free(c);
+                return;
+        }
+        c->n_unlogged = 1; /* until the end of this loop */
+        for (size_t i = 0; i < b->n_shards; i++) {
+                struct shard *s = b->shards[i];
+
+                if (!shard_is_writable(s))
+                        continue;
+                if (!must_log_flush(s, broker_metadata_state(b)))
+                        tiering_flush(s->tiering);
+                else if (b->stage == BROKER_SERVING && !s->is_stopping)
+                        log_flush(c, s);
+                else
+                        c->flush_error = DRMQ_ERROR_STOPPING;
+        }
+        count_logged(c);
+}
+
 /* The replicas must have applied the evictions before their cleaners start. */
 static bool await_replicas(struct request *r) {
         const struct broker *b = r->broker;
@@ -522,9 +634,6 @@ static bool start_action(struct request *r, Drmq__Proto__ColdAction action) {
                                 r, DRMQ_ERROR_INVALID_ARGUMENT, "No topic has a local retention");
                         return false;
                 }
-                for (size_t i = 0; i < b->n_shards; i++)
-                        if (shard_is_writable(b->shards[i]))
-                                tiering_flush(b->shards[i]->tiering);
         } else if (action == DRMQ__PROTO__COLD_ACTION__COLD_CLEAN) {
                 if (await_replicas(r))
                         return false;
@@ -652,8 +761,8 @@ void handle_cold(struct request *r) {
                 run_job(c, job_rewrite_probe, answer_outcome);
         } else if (c->message->action == DRMQ__PROTO__COLD_ACTION__COLD_TAKE_OVER)
                 run_job(c, job_load_marker, begin_takeover);
-        else if (r->peer_node_id != 0)
-                answer_report(c);
+        else if (c->message->action == DRMQ__PROTO__COLD_ACTION__COLD_FLUSH)
+                begin_flush(c);
         else
-                ask_nodes(c, c->message, REPORT_USEC, answer_report);
+                collect_reports(c);
 }

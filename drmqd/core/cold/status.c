@@ -161,9 +161,10 @@ static void report_shard(struct draft *d,
                                 s->node_id,
                                 cleaner_error_text(cleaner.error));
 
-        /* A client repeats its flush until every shard has a leader. */
+        /* A client repeats its flush until every shard has a leader that has accepted it. */
         if (shard_is_writable(s) &&
-            !(is_flush && lags_behind_topics(s, broker_metadata_state(b)))) {
+            !(is_flush &&
+              (!t->has_accepted_flush || lags_behind_topics(s, broker_metadata_state(b))))) {
                 row->leader_node_id = s->node_id;
                 row->term = raft_term(s->raft);
         }

@@ -25,6 +25,7 @@
 #define STAGING_DIR "cold-upload"
 
 static bool settings_begin(struct tiering *t);
+static bool flushed_begin(struct tiering *t);
 
 static const struct {
         bool (*begin)(struct tiering *t);
@@ -35,6 +36,7 @@ static const struct {
         [CHORE_REWRITE] = { rewrite_begin, "rewrite an object" },
         [CHORE_SURVEY] = { survey_begin, "drop unused objects" },
         [CHORE_EVICT] = { evict_begin, "evict messages" },
+        [CHORE_FLUSHED] = { flushed_begin, "log the end of a flush" },
         [CHORE_SWEEP] = { sweep_begin, "search for orphans" },
         [CHORE_DELETE] = { delete_begin, "delete objects" },
         [CHORE_CHECKPOINT] = { checkpoint_upload_begin, "upload a checkpoint" },
@@ -354,18 +356,51 @@ static bool settings_begin(struct tiering *t) {
         return true;
 }
 
+static void on_flushed(struct tiering *t, int r) {
+        if (r >= 0) {
+                t->notes.flush_usec = 0;
+                tiering_flushed(t, CHORE_FLUSHED);
+        }
+        tiering_end(t, r);
+}
+
+static bool flushed_begin(struct tiering *t) {
+        if (t->notes.n_flushes == 0)
+                tiering_flushed(t, CHORE_FLUSHED);
+        if (!tiering_is_flushing(t, CHORE_FLUSHED))
+                return false;
+
+        cold_write_flushed(&t->ops, t->notes.n_flushes);
+        tiering_log(t, on_flushed);
+        return true;
+}
+
 static bool has_flush_request(const struct tiering *t) {
-        return may_act(t) && t->flush_term == t->shard->led_term;
+        return may_act(t) && t->wants_flush && t->flush_term == t->shard->led_term;
+}
+
+/* A chore that is still failing would end the flush again. */
+static bool may_resume_flush(const struct tiering *t) {
+        for (size_t i = 0; i < _CHORE_MAX; i++)
+                if (t->notes.failures[i].n > 0)
+                        return false;
+        return t->term != 0 && t->shard->state->cold.n_flushes > 0 && !t->notes.is_flushing &&
+               tiering_has_waited(t, t->notes.flush_usec, FLUSH_FAILURE_TICKS);
 }
 
 /* A flush starts between two chores, so that none of them has missed a part of it. */
 static void begin_flush(struct tiering *t) {
-        t->flush_term = 0;
+        t->wants_flush = false;
         t->notes.is_flushing = true;
         t->notes.flushed = CHORE_SETTINGS;
         t->notes.flush_index = t->shard->state->index;
         t->notes.flush_begin_usec = tiering_now(t);
-        t->notes.survey_id = t->notes.flush_usec = 0;
+        t->notes.n_flushes = t->shard->state->cold.n_flushes;
+        t->notes.survey_id = 0;
+}
+
+static void forget_failures(struct tiering *t) {
+        t->notes.flush_usec = 0;
         memset(t->notes.failures, 0, sizeof(t->notes.failures));
         MAP_FOREACH(&t->shard->state->cold.objects, n)
                 CONTAINER_OF(n, struct cold_object, by_id)->retry_usec = 0;
@@ -418,6 +453,8 @@ static void look(struct tiering *t) {
         notice_term(t);
         t->wants_stager = false;
         if (has_flush_request(t))
+                forget_failures(t);
+        if (has_flush_request(t) || may_resume_flush(t))
                 begin_flush(t);
         flushed = t->notes.flushed;
 
@@ -451,6 +488,7 @@ void tiering_settle(struct tiering *t) {
 
 void tiering_flush(struct tiering *t) {
         t->flush_term = t->shard->led_term;
+        t->wants_flush = true;
         if (!t->is_busy)
                 wake(t, 0);
 }
@@ -463,7 +501,8 @@ static void add_leader_status(const struct tiering *t, struct tiering_status *re
                 t->broker->shard_config.cleaner.within_usec ?: CLEAN_WITHIN_USEC_DEFAULT;
         const char *error = notes->stuck_text[0] ? notes->stuck_text : notes->unreadable_text;
 
-        if (!tiering_has_waited(t, notes->flush_usec, FLUSH_FAILURE_TICKS))
+        if (!tiering_has_waited(t, notes->flush_usec, FLUSH_FAILURE_TICKS) ||
+            (notes->flush_usec > 0 && t->shard->state->cold.n_flushes > 0))
                 error = notes->flush_text;
         for (size_t i = _CHORE_MAX; i-- > 0;)
                 if (notes->failures[i].text[0])
@@ -488,6 +527,7 @@ void tiering_status(const struct tiering *t, struct tiering_status *ret) {
                 .catalog_size = cold_catalog_size(state),
                 .catalog_max = tiering_config(t).catalog_max,
                 .is_flushing = has_flush_request(t),
+                .has_accepted_flush = t->flush_term == t->shard->led_term,
                 .is_unconditional = t->is_unconditional,
                 .n_errors = t->n_errors,
                 .n_uploads = t->n_uploads,

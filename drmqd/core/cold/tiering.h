@@ -13,7 +13,8 @@
  *     delete       delete garbage that is due
  *     sweep        make objects garbage that the catalog does not know
  *
- * It keeps no progress of its own: a new leader continues from the catalog.
+ * It keeps no progress of its own: a new leader continues from the catalog. If the log has an unfinished request for a
+ * flush, the leader flushes, and does so again after a failure.
  *
  *  I1  Nothing is written to the bucket or deleted from it unless its marker names this cluster.
  *  I2  An object is listed only after it has been read back, and its messages are evicted only if it has
@@ -48,9 +49,10 @@ struct tiering_status {
         uint64_t catalog_size, catalog_max;
 
         /* Only the leader sets these. */
-        bool is_flushing; /* tiering_flush() has neither completed nor failed */
-        bool is_overdue;  /* purged messages have been in the bucket for over log.clean_within */
-        bool is_erasing;  /* the bucket still holds purged messages */
+        bool is_flushing;        /* tiering_flush() has neither completed nor failed */
+        bool has_accepted_flush; /* tiering_flush() was called in this term */
+        bool is_overdue; /* purged messages have been in the bucket for over log.clean_within */
+        bool is_erasing; /* the bucket still holds purged messages */
         int64_t checkpoint_ms; /* when this leader last uploaded a checkpoint; 0: it has not */
         char error[TIERING_ERROR_MAX]; /* why a chore is failing; empty if none is */
 

@@ -239,6 +239,21 @@ serves_store() { # NODE
         says 'another copy of this cluster'
 }
 
+@test "an unfinished flush is completed" {
+        local dir
+
+        dir=$(drmqd_dir flush)
+        mkdir "$dir"
+        tar -C "$dir" -xzf "$golden/cold-flush/killed.tar.gz"
+        drmqctl log dump "$dir/data" | grep 'request a flush'
+        start_drmqd_as flush --set "cold.url=file://$dir/bucket"
+        is_evicted() { drmqctl -b "unix:$dir/socket" cold status --json | jq -e '.topics[0] | .local_bytes == 0 and .cold_bytes > 0'; }
+        wait_until is_evicted
+        run_timeout drmq-recv -b "unix:$dir/socket" events -e
+        stop_drmqd flush
+        prints "$(seq 0 99)"
+}
+
 @test "linked objects and both forms of a published catalog are read" {
         local dir
 

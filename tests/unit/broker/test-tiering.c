@@ -404,6 +404,58 @@ TEST(a_flush_does_not_overtake_the_deletion_of_a_topic) {
         end(&n);
 }
 
+static void request_flush(struct node *n) {
+        Drmq__Proto__ColdRequest q = DRMQ__PROTO__COLD_REQUEST__INIT;
+
+        q.action = DRMQ__PROTO__COLD_ACTION__COLD_FLUSH;
+        call(n, FRAME_COLD, &q);
+}
+
+TEST(a_flush_survives_a_power_cut_at_any_time_and_happens_once) {
+        for (usec_t usec = 0; usec < 2 * USEC_PER_SEC; usec = 2 * usec + USEC_PER_MSEC) {
+                struct node n;
+                uint64_t id;
+
+                begin(&n);
+                id = tiered(&n, "t", 1, HOUR_MS);
+                produce(&n, id, 'A', 40);
+                request_flush(&n);
+                broker_fixture_run(&n.f, usec);
+                cut_power(&n);
+                run(&n, 10);
+                ASSERT_EQ(partition_of(&n, id)->cold.local_offset, 40);
+                ASSERT_TRUE(status_of(&n).checkpoint_ms > 0);
+
+                produce(&n, id, 'B', 1);
+                cut_power(&n);
+                run(&n, 10);
+                ASSERT_EQ(partition_of(&n, id)->cold.local_offset, 40);
+                end(&n);
+        }
+}
+
+TEST(a_failed_flush_is_reported_until_it_has_been_completed) {
+        struct node n;
+        uint64_t id;
+
+        begin(&n);
+        id = tiered(&n, "t", 1, HOUR_MS);
+        produce(&n, id, 'A', 10);
+        set_owner(&n, 1);
+        request_flush(&n);
+        request_flush(&n);
+        for (unsigned i = 0; i < 10; i++) {
+                run(&n, 2);
+                ASSERT_TRUE(status_of(&n).error[0]);
+        }
+        set_owner(&n, 0);
+        run(&n, 10);
+        ASSERT_STREQ(status_of(&n).error, "");
+        ASSERT_EQ(partition_of(&n, id)->cold.local_offset, 10);
+        ASSERT_EQ(shard_of(&n)->state->cold.n_flushes, 0);
+        end(&n);
+}
+
 TEST(an_object_that_vanishes_before_eviction_is_uploaded_again) {
         struct io_bucket_error error;
         char key[COLD_KEY_MAX];
