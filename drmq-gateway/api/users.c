@@ -3,7 +3,6 @@
 /* The routes for users, their quotas and their permission rules. The brokers decide who may use them. */
 
 #include "api/changes.h"
-#include "auth/scram.h"
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/server/areas.h"
 
@@ -66,7 +65,6 @@ static int list_users(struct http_request *q, drmq_client *c) {
         return http_reply_json(q, 200, json_pack("{sO}", "users", list));
 }
 
-/* Returns 1 if the request has a role. */
 static int read_role(struct http_request *q, enum drmq_role *role) {
         const json_t *value = json_object_get(q->json, "role");
         const int i = index_of(value, roles, ELEMENTSOF(roles));
@@ -76,7 +74,7 @@ static int read_role(struct http_request *q, enum drmq_role *role) {
         if (i < 0)
                 return http_fail(q, 400, "\"role\" must be user, monitor or admin.");
         *role = (enum drmq_role) i;
-        return 1;
+        return 0;
 }
 
 static int add_user(struct http_request *q, drmq_client *c) {
@@ -89,66 +87,50 @@ static int add_user(struct http_request *q, drmq_client *c) {
         return http_reply_done(q, drmq_user_add(c, http_param(q, "user"), password, role));
 }
 
-static int set_quotas(struct http_request *q, drmq_client *c, const uint64_t *limits) {
-        unsigned given = 0;
-
-        for (size_t i = 0; i < ELEMENTSOF(quotas); i++)
-                if (json_object_get(q->json, quotas[i]))
-                        given |= 1u << i;
-        return client_user_set_quotas(c, http_param(q, "user"), given, limits);
-}
-
-/* The role, the password and the quotas are a request to the brokers each, in an order in which only the first can
- * be denied. Quotas need the fewest rights, so they come last unless the caller changes itself: a new role can end its
- * rights, and a new password ends its connections. */
-static int change_user(struct http_request *q, drmq_client *c) {
-        const char *user = http_param(q, "user"), *password = NULL;
-        uint64_t limits[ELEMENTSOF(quotas)] = {};
-        enum drmq_role role = DRMQ_ROLE_USER;
+/* An older node needs a request for each part, in an order in which only the first can be denied. A caller that changes
+ * itself begins with the quotas, because a new role can end its rights, and a new password ends its connections. */
+static int alter_user(struct http_request *q, drmq_client *c, const struct user_change *u) {
+        const char *user = http_param(q, "user");
         const bool is_own = streq(user, backend_of(q)->name);
-        const struct drmq_caller_info *caller;
-        bool password_needs_admin, quotas_are_first = is_own;
-        int has_role, r = 0;
+        const bool has_password = backend_of(q)->credential.kind == CREDENTIAL_PASSWORD;
+        const bool may_need_no_admin =
+                is_own && has_password && !u->sets_role && u->sets_password && u->quotas;
+        const int r = client_user_alter(c, user, u);
 
-        if (http_query_allow(q, "") < 0 ||
-            http_json(q,
-                      "password role produce_bytes_per_second consume_bytes_per_second "
-                      "requests_per_second connections") < 0 ||
-            http_json_text(q, "password", &password) < 0)
-                return -EINVAL;
-        if (json_object_size(q->json) == 0)
-                return http_fail(q, 400, "The body must name a password, a role or a quota.");
-        has_role = read_role(q, &role);
-        if (has_role < 0)
-                return has_role;
-        for (size_t i = 0; i < ELEMENTSOF(quotas); i++)
-                if (http_json_uint(q, quotas[i], 1, QUOTA_MAX, limits + i) < 0)
-                        return -EINVAL;
-
-        if (password && strlen(password) > PASSWORD_BYTES_MAX)
-                return http_fail(q, 400, "A password has 1 to %u bytes.", PASSWORD_BYTES_MAX);
-        password_needs_admin = json_object_get(q->json, "password") &&
-                               backend_of(q)->credential.kind != CREDENTIAL_PASSWORD;
-        if (is_own && password_needs_admin && has_role && role != DRMQ_ROLE_ADMIN)
+        if (r != -EOPNOTSUPP && !(r == -EPERM && may_need_no_admin))
+                return http_reply_done(q, r);
+        if (is_own && !has_password && u->sets_password && u->sets_role &&
+            u->role != DRMQ_ROLE_ADMIN)
                 return http_fail(
                         q,
                         403,
                         "With a token, only an administrator may change a password. Change "
                         "your password first, and then your role.");
-        if (is_own && (has_role || password_needs_admin)) {
-                r = drmq_caller(c, &caller);
-                quotas_are_first = r >= 0 && caller->role == DRMQ_ROLE_ADMIN;
-        }
+        return http_reply_done(
+                q, client_user_alter_in_parts(c, user, u, /* quotas_are_first= */ is_own));
+}
 
-        if (quotas_are_first)
-                r = set_quotas(q, c, limits);
-        if (r >= 0 && has_role)
-                r = drmq_user_set_role(c, user, role);
-        if (r >= 0 && json_object_get(q->json, "password"))
-                r = drmq_user_set_password(c, user, password);
-        if (r >= 0 && !quotas_are_first)
-                r = set_quotas(q, c, limits);
-        return http_reply_done(q, r);
+static int change_user(struct http_request *q, drmq_client *c) {
+        uint64_t limits[ELEMENTSOF(quotas)] = {};
+        struct user_change u = { .limits = limits };
+
+        if (http_query_allow(q, "") < 0 ||
+            http_json(q,
+                      "password role produce_bytes_per_second consume_bytes_per_second "
+                      "requests_per_second connections") < 0 ||
+            http_json_text(q, "password", &u.password) < 0 || read_role(q, &u.role) < 0)
+                return -EINVAL;
+        if (json_object_size(q->json) == 0)
+                return http_fail(q, 400, "The body must name a password, a role or a quota.");
+        u.sets_role = json_object_get(q->json, "role");
+        u.sets_password = json_object_get(q->json, "password");
+        for (size_t i = 0; i < ELEMENTSOF(quotas); i++) {
+                if (http_json_uint(q, quotas[i], 1, QUOTA_MAX, limits + i) < 0)
+                        return -EINVAL;
+                if (json_object_get(q->json, quotas[i]))
+                        u.quotas |= 1u << i;
+        }
+        return alter_user(q, c, &u);
 }
 
 static int remove_user(struct http_request *q, drmq_client *c) {

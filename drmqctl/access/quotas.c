@@ -39,7 +39,8 @@ static int parse_quota(const struct options *o, int quota, const char *value) {
 }
 
 static int change(const struct view *v, const char *user, unsigned quotas, const uint64_t *values) {
-        const int r = client_user_set_quotas(v->client, user, quotas, values);
+        const int r = client_user_alter(
+                v->client, user, &(struct user_change){ .quotas = quotas, .limits = values });
 
         return r < 0 ? connect_error(v->client, r, "Cannot change the quota") : EXIT_DONE;
 }

@@ -85,6 +85,13 @@ static const char *find_danger(const struct plan *p, const struct change *c) {
         return d->choices || before == 0 || after < before ? "can delete messages" : NULL;
 }
 
+static bool is_demoted(const struct plan *p, const char *user) {
+        const struct item *role = outcome(p, KIND_USER, user, KEY_ROLE);
+
+        return items_number(&p->present, KIND_USER, user, KEY_ROLE) == DRMQ_ROLE_ADMIN &&
+               !(role && role->number == DRMQ_ROLE_ADMIN);
+}
+
 static unsigned find_phase(const struct plan *p, const struct change *c) {
         const struct item *i = c->item,
                           *rack = items_find(p->wanted, i->kind, i->name, KEY_RACK_AWARE);
@@ -98,8 +105,8 @@ static unsigned find_phase(const struct plan *p, const struct change *c) {
                        (rack ? 1 + (unsigned) rack->number : 0);
         if (i->key == KEY_SECTION && !c->wanted)
                 return i->kind == KIND_TOPIC ? PHASE_DELETE : PHASE_REMOVE;
-        if (i->key == KEY_ROLE && c->present && c->present->number == DRMQ_ROLE_ADMIN)
-                return PHASE_REMOVE;
+        if (is_user_attribute(i))
+                return is_demoted(p, i->name) ? PHASE_REMOVE : PHASE_ADD;
         return c->wanted || (i->kind != KIND_USER && i->kind != KIND_ACL) ? PHASE_ADD
                                                                           : PHASE_REMOVE;
 }

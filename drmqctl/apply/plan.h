@@ -16,6 +16,11 @@ enum phase {
         PHASE_REPLICAS, /* and above: one for each count and rack rule, because tied topics must change together */
 };
 
+/* The role, the password and the quotas of a user change in one request. */
+static inline bool is_user_attribute(const struct item *i) {
+        return i->key >= KEY_ROLE && i->key < KEY_RULE;
+}
+
 struct change {
         const struct item *item;             /* the wanted one, or else the present one */
         const struct item *wanted, *present; /* either may be NULL */

@@ -25,17 +25,32 @@ int client_for_password(drmq_client *c, const struct item *password, drmq_client
 }
 
 /* A caller who changes its own password continues with the new one. */
-static int send_password(const struct plan *p, const struct item *i) {
+static int send_user(const struct plan *p, const struct change *c, size_t n) {
         _cleanup_(drmq_client_freep) drmq_client *next = NULL;
+        uint64_t limits[KEY_RULE - KEY_QUOTA] = {};
+        struct user_change u = { .limits = limits };
+        const char *name = c->item->name;
+        const bool is_own = streq(name, p->caller);
         int r;
 
-        /* The rest of the trial could not use the new password. */
-        if (p->is_trial && streq(i->name, p->caller))
-                return 0;
-        r = drmq_user_set_password(p->view->client, i->name, i->data);
-        if (r < 0 || !streq(i->name, p->caller))
+        for (const struct change *x = c; x < c + n; x++)
+                if (x->item->key == KEY_ROLE) {
+                        u.sets_role = true;
+                        u.role = new_number(x);
+                } else if (x->item->key >= KEY_QUOTA) {
+                        u.quotas |= 1u << (x->item->key - KEY_QUOTA);
+                        limits[x->item->key - KEY_QUOTA] = new_number(x);
+                } else if (!(p->is_trial && is_own)) { /* a trial cannot use a new password */
+                        u.sets_password = true;
+                        u.password = x->item->data;
+                }
+        r = client_user_alter(p->view->client, name, &u);
+        if (r == -EOPNOTSUPP)
+                r = client_user_alter_in_parts(
+                        p->view->client, name, &u, /* quotas_are_first= */ is_own);
+        if (r < 0 || !is_own || !u.sets_password)
                 return r;
-        r = client_for_password(p->view->client, i, &next);
+        r = client_for_password(p->view->client, WANTED(p, c->item, KEY_PASSWORD), &next);
         if (r >= 0) {
                 drmq_client *old = p->view->client;
 
@@ -54,12 +69,6 @@ static int send_access(const struct plan *p, const struct change *c) {
                 return (c->wanted ? drmq_acl_add : drmq_acl_remove)(client, &i->acl, 1);
         if (i->key == KEY_RULE)
                 return (c->wanted ? drmq_acl_allow : drmq_acl_revoke)(client, i->name, &rule, 1);
-        if (i->key >= KEY_QUOTA)
-                return drmq_user_set_quota(client, i->name, i->key - KEY_QUOTA, new_number(c));
-        if (i->key == KEY_PASSWORD)
-                return send_password(p, i);
-        if (i->key == KEY_ROLE)
-                return drmq_user_set_role(client, i->name, new_number(c));
         return c->wanted
                        ? drmq_user_add(
                                  client, i->name, DATA(p, i, KEY_PASSWORD), NUMBER(p, i, KEY_ROLE))
@@ -186,7 +195,8 @@ static bool is_same_request(const struct change *first, const struct change *c) 
         if (c->phase != first->phase || c->phase >= PHASE_REPLICAS)
                 return c->phase == first->phase;
         return a->kind == b->kind && streq(a->name, b->name) &&
-               (a->kind >= KIND_TOPIC || (a->key == KEY_SECTION && b->key <= KEY_PASSWORD));
+               (a->kind >= KIND_TOPIC || (is_user_attribute(a) && is_user_attribute(b)) ||
+                (a->key == KEY_SECTION && b->key <= KEY_PASSWORD));
 }
 
 int plan_report(const struct plan *p, const struct item *i, int error) {
@@ -208,6 +218,8 @@ int plan_send(struct plan *p, const struct change *c, size_t *ret_n) {
         if (kind == KIND_CLUSTER)
                 return drmq_config_set(
                         p->view->client, c->item->header, c->wanted ? c->wanted->data : NULL);
+        if (is_user_attribute(c->item))
+                return send_user(p, c, n);
         if (kind == KIND_TOPIC)
                 return c->phase >= PHASE_REPLICAS ? send_replicas(p, c, n) : send_topic(p, c, n);
         return kind < KIND_TOPIC ? send_access(p, c)

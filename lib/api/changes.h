@@ -30,11 +30,22 @@ int client_schedule_update(drmq_client *c,
                                          void *userdata),
                            void *userdata);
 
-/* Sets several quotas in one change. @quotas has a bit for each enum drmq_quota, which is the index in @values. */
-int client_user_set_quotas(drmq_client *c,
-                           const char *user,
-                           unsigned quotas,
-                           const uint64_t *values);
+struct user_change {
+        bool sets_role, sets_password;
+        enum drmq_role role;
+        const char *password;   /* NULL removes it */
+        unsigned quotas;        /* a bit for each enum drmq_quota that is set */
+        const uint64_t *limits; /* by enum drmq_quota; 0 removes a quota */
+};
+
+/* Makes the whole change or none of it. If it has more than one of role, password and quotas, a node before version
+ * 0.8.0 changes nothing. The result is then -EOPNOTSUPP, or -EPERM if the caller is not an administrator. */
+int client_user_alter(drmq_client *c, const char *user, const struct user_change *u);
+/* For such a node: changes the role, the password and the quotas in turn. An error names the parts that were changed. */
+int client_user_alter_in_parts(drmq_client *c,
+                               const char *user,
+                               const struct user_change *u,
+                               bool quotas_are_first);
 
 /* Between these two calls, the cluster only validates the client's changes of topics, group settings, schedules, users
  * and cluster-wide settings. Each change sees the effects of those before it. Other requests fail.

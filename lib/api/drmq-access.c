@@ -2,6 +2,8 @@
 
 /* Users, permission rules and tokens. Verifiers and hashes are made here, so no secret reaches a node. */
 
+#include <stdio.h>
+
 #include "api/api.h"
 #include "api/changes.h"
 #include "auth/access-key.h"
@@ -33,62 +35,105 @@ static int change(drmq_client *c,
 static int change_user(drmq_client *c,
                        Drmq__Proto__AccessChange what,
                        const char *user,
-                       const char *password,
-                       enum drmq_role role) {
+                       const struct user_change *u) {
         Drmq__Proto__AccessChangeRequest q = DRMQ__PROTO__ACCESS_CHANGE_REQUEST__INIT;
+        Drmq__Proto__AccessQuota rows[DRMQ_QUOTA_CONNECTIONS + 1], *pointers[ELEMENTSOF(rows)];
         uint8_t salt[SCRAM_SALT_BYTES];
         struct scram_verifier verifier;
 
         assert_return(c && user, -EINVAL);
 
-        if (password && (!password[0] || strlen(password) > PASSWORD_BYTES_MAX)) {
+        if (u->password && (!u->password[0] || strlen(u->password) > PASSWORD_BYTES_MAX)) {
                 client_say(c, "a password has 1 to %u bytes", PASSWORD_BYTES_MAX);
                 return -EINVAL;
         }
-        if (password) {
+        if (u->password) {
                 io_random(c->io, salt, sizeof(salt));
-                if (scram_verifier_make(password, salt, SCRAM_ITERATIONS_MIN, &verifier) < 0)
+                if (scram_verifier_make(u->password, salt, SCRAM_ITERATIONS_MIN, &verifier) < 0)
                         return client_no_memory(c);
                 q.verifier = (ProtobufCBinaryData){ sizeof(verifier), (uint8_t *) &verifier };
         }
-        q.role = role;
+        q.role = u->role;
+        q.sets_role = u->sets_role;
+        q.sets_password = u->sets_password;
+        q.quota = pointers;
+        for (unsigned i = 0; i < ELEMENTSOF(rows); i++) {
+                if (!(u->quotas & 1u << i))
+                        continue;
+                drmq__proto__access_quota__init(rows + i);
+                rows[i].kind = i;
+                rows[i].value = u->limits[i];
+                pointers[q.n_quota++] = rows + i;
+        }
         return change(c, what, user, &q);
 }
 
 _public_ int
 drmq_user_add(drmq_client *c, const char *user, const char *password, enum drmq_role role) {
-        return change_user(c, CHANGE(USER_ADD), user, password, role);
+        return change_user(c,
+                           CHANGE(USER_ADD),
+                           user,
+                           &(struct user_change){ .password = password, .role = role });
 }
 
 _public_ int drmq_user_remove(drmq_client *c, const char *user) {
-        return change_user(c, CHANGE(USER_REMOVE), user, NULL, DRMQ_ROLE_USER);
+        return change_user(c, CHANGE(USER_REMOVE), user, &(struct user_change){});
 }
 
 _public_ int drmq_user_set_password(drmq_client *c, const char *user, const char *password) {
-        return change_user(c, CHANGE(PASSWORD), user, password, DRMQ_ROLE_USER);
+        return change_user(
+                c, CHANGE(PASSWORD), user, &(struct user_change){ .password = password });
 }
 
 _public_ int drmq_user_set_role(drmq_client *c, const char *user, enum drmq_role role) {
-        return change_user(c, CHANGE(ROLE), user, NULL, role);
+        return change_user(c, CHANGE(ROLE), user, &(struct user_change){ .role = role });
 }
 
-int client_user_set_quotas(drmq_client *c,
-                           const char *user,
-                           unsigned quotas,
-                           const uint64_t *values) {
-        Drmq__Proto__AccessChangeRequest q = DRMQ__PROTO__ACCESS_CHANGE_REQUEST__INIT;
-        Drmq__Proto__AccessQuota rows[DRMQ_QUOTA_CONNECTIONS + 1], *pointers[ELEMENTSOF(rows)];
+int client_user_alter_in_parts(drmq_client *c,
+                               const char *user,
+                               const struct user_change *u,
+                               bool quotas_are_first) {
+        const struct {
+                bool is_given;
+                Drmq__Proto__AccessChange what;
+                const char *name;
+        } parts[] = {
+                { u->quotas && quotas_are_first, CHANGE(QUOTA), "quotas" },
+                { u->sets_role, CHANGE(ROLE), "role" },
+                { u->sets_password, CHANGE(PASSWORD), "password" },
+                { u->quotas && !quotas_are_first, CHANGE(QUOTA), "quotas" },
+        };
+        char changed[64], cause[sizeof(c->text)];
+        size_t n = 0;
+        int r = 0;
 
-        q.quota = pointers;
-        for (unsigned i = 0; i < ELEMENTSOF(rows); i++) {
-                if (!(quotas & 1u << i))
+        for (size_t i = 0; r >= 0 && i < ELEMENTSOF(parts); i++) {
+                if (!parts[i].is_given)
                         continue;
-                drmq__proto__access_quota__init(rows + i);
-                rows[i].kind = i;
-                rows[i].value = values[i];
-                pointers[q.n_quota++] = rows + i;
+                r = change_user(c, parts[i].what, user, u);
+                if (r >= 0)
+                        n += (size_t) snprintf(changed + n,
+                                               sizeof(changed) - n,
+                                               "%s%s",
+                                               n > 0 ? " and " : "",
+                                               parts[i].name);
         }
-        return q.n_quota > 0 ? change(c, CHANGE(QUOTA), user, &q) : 0;
+        if (r < 0 && n > 0) {
+                memcpy(cause, c->text, sizeof(cause));
+                client_say(
+                        c,
+                        "the node is older than version 0.8.0, and had already changed the %s when the rest failed: %s",
+                        changed,
+                        cause);
+        }
+        return r;
+}
+
+int client_user_alter(drmq_client *c, const char *user, const struct user_change *u) {
+        /* Nodes of all versions can change a single part. */
+        if (u->sets_role + u->sets_password + (u->quotas != 0) <= 1)
+                return client_user_alter_in_parts(c, user, u, /* quotas_are_first= */ false);
+        return change_user(c, CHANGE(USER_ALTER), user, u);
 }
 
 _public_ int

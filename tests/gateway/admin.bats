@@ -58,7 +58,7 @@ teardown_file() { stop_gateway && stop_drmqd; }
                 produce_bytes_per_second: null, consume_bytes_per_second: null, requests_per_second: null}]'
 }
 
-@test "a change with several steps is denied before its first step" {
+@test "a change of which one part is denied changes nothing" {
         local -A tokens
         local before
 
@@ -79,12 +79,30 @@ quotas /users/boss {"connections":5,"role":"user"}
 quotas /users/boss {"connections":5,"password":"a new secret"}
 quotas /users/quotas {"connections":5,"role":"admin"}
 quotas /users/quotas {"connections":5,"password":"a new secret"}
-boss /users/boss {"connections":5,"role":"user","password":"a new secret"}
 quotas /consumer-groups/workers/settings {"concurrency":5}
 END
-        http PATCH /users/boss -H "Authorization: Bearer ${tokens[boss]}" -d '{"connections":50,"role":"user"}'
+        http PATCH /users/boss -H "Authorization: Bearer ${tokens[boss]}" -d '{"connections":50,"role":"user","password":"a new secret"}'
         replies 204
+        http PATCH /users/boss -u 'boss:a new secret' -d '{"connections":60,"password":"the third secret"}'
+        problem 403
+        drmqctl acl add boss allow alter-configs --cluster
+        http PATCH /users/boss -u 'boss:a new secret' -d '{"connections":60,"password":"the third secret"}'
+        replies 204
+        drmqctl users role boss admin
+        http PATCH /users/boss -u 'boss:the third secret' -d '{"role":"monitor","password":"the last secret"}'
+        replies 204
+        http GET /users -u 'boss:the last secret'
+        replies 200 '.users[0] | .role == "monitor" and .connections == 60'
         for user in quotas boss; do drmqctl users remove "$user" --yes; done
+}
+
+@test "a change of which the node rejects one part changes nothing" {
+        drmqctl users add oidc:carl
+        http PATCH /users/oidc:carl -d '{"role":"admin","password":"a new secret","connections":5}'
+        problem 400 'identity provider'
+        http GET /users
+        replies 200 'any(.users[]; .user == "oidc:carl" and .role == "user" and .connections == null)'
+        drmqctl users remove oidc:carl --yes
 }
 
 @test "a reset does what its preview says, for each kind of group" {

@@ -161,6 +161,8 @@ ROWS = {
                 apply("[schedule @]", "topic = @", "every = 3h")),
     "quota": ([USER], ctl("quota set @ --produce 1M --consume 1M"), ctl("quota set @ --produce 2M --consume 2M")),
     "http-quota": ([USER], patch("/users/@", requests_per_second=10, connections=10), ctl("users role @ monitor")),
+    "http-user": ([USER], patch("/users/@", role="admin", connections=10),
+                  patch("/users/@", role="monitor", connections=20)),
     "kafka-quota": ([USER], quota("producer_byte_rate"), quota("consumer_byte_rate")),
     "scram": ([USER], scram(1, 32), scram(2, 64)),
     "acl": ([USER, acl("acl_add", READ)], acl("acl_add", WRITE), acl("acl_delete", ANY)),

@@ -27,7 +27,7 @@ setup_file() {
 }
 
 teardown_file() {
-        for name in old new mixed current; do stop_gateway "$name-gateway"; done
+        for name in old new mixed current users; do stop_gateway "$name-gateway"; done
         stop_drmqd old
         stop_drmqd new
 }
@@ -156,4 +156,21 @@ verb_options() {
         done
         [ "$(all_of jobs | tail -n 1)" = poison ]
         [[ $(drmqctl topics list) != *fresh* ]]
+}
+
+@test "the current gateway and drmqctl apply change all parts of a user of the released daemon" {
+        use_node old
+        start_gateway_as users-gateway
+        drmqctl users add carl --admin --no-password
+        drmqctl users add dora --admin --no-password
+        http PATCH /users/carl -H "Authorization: Bearer $(drmqctl tokens create dora)" \
+                -d '{"role":"monitor","password":"a new secret","connections":50}'
+        replies 204
+        http GET /users -u 'carl:a new secret'
+        replies 200 '.users[0] | .role == "monitor" and .connections == 50'
+
+        printf '[user carl]\nrole = admin\nconnections = 60\n' >carl.conf
+        drmqctl apply carl.conf
+        drmqctl users list carl --json | jq -e '.role == "admin"'
+        drmqctl quota list carl --json | jq -e '.connections == 60'
 }

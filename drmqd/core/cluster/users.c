@@ -67,6 +67,7 @@ bool users_set_password(struct access_user *u, const Drmq__Proto__AccessChangeRe
 
 bool users_is_password_change(const Drmq__Proto__AccessChangeRequest *q) {
         return q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_PASSWORD ||
+               (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ALTER && q->sets_password) ||
                q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_CREDENTIAL;
 }
 
@@ -85,6 +86,8 @@ static void revoke_sessions(const struct change *c) {
 static enum drmq_error change_user(const struct change *c) {
         const Drmq__Proto__AccessChangeRequest *q = c->q;
         const bool is_new = q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ADD;
+        const bool alters = q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ALTER;
+        const bool sets_quotas = alters || q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_QUOTA;
         struct access_user next = c->user ? *c->user : (struct access_user){ .name = q->user };
 
         if (is_new && c->user)
@@ -100,12 +103,12 @@ static enum drmq_error change_user(const struct change *c) {
         if (q->role >= _ROLE_MAX)
                 return reject(c, DRMQ_ERROR_INVALID_ARGUMENT, "Unknown role");
 
-        if (is_new || q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ROLE)
+        if (is_new || q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ROLE ||
+            (alters && q->sets_role))
                 next.role = (enum access_role) q->role;
         if ((is_new || users_is_password_change(q)) && !users_set_password(&next, q))
                 return reject(c, DRMQ_ERROR_INVALID_ARGUMENT, "The password verifier is malformed");
-        for (size_t i = 0; q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_QUOTA && i < q->n_quota;
-             i++) {
+        for (size_t i = 0; sets_quotas && i < q->n_quota; i++) {
                 if (q->quota[i]->kind >= _QUOTA_MAX || q->quota[i]->value > ACCESS_QUOTA_MAX)
                         return reject(c, DRMQ_ERROR_INVALID_ARGUMENT, "A quota is out of range");
                 next.quotas[q->quota[i]->kind] = q->quota[i]->value;
@@ -351,6 +354,7 @@ enum drmq_error users_validate_change(struct broker *b,
 
         switch (q->change) {
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ADD:
+        case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ALTER:
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_CREDENTIAL:
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_PASSWORD:
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ROLE:

@@ -325,7 +325,7 @@ END
         changes ''
         says '2 further setting'
         apply 0 "$kept" --prune --yes
-        changes 'remove group g tries 2|remove user u connections 5|remove user u allow write topic t|remove user v|remove schedule s|remove acl User:u deny read topic t|remove topic gone deletes the topic and its messages'
+        changes 'remove user u connections 5|remove group g tries 2|remove user u allow write topic t|remove user v|remove schedule s|remove acl User:u deny read topic t|remove topic gone deletes the topic and its messages'
         [ "$(all_of dlq.w.t)" = poison ]
         [ "$(drmqctl topics list | wc -l)" -eq 4 ]
         drmqctl topics describe dlq.w.t --json | jq -e .retention_forever
@@ -404,6 +404,17 @@ END
         [ "$(grep -c secret all.conf)" -eq 0 ]
         prints_nothing as boss drmqctl apply --prune all.conf
         as boss drmqctl whoami
+}
+
+@test "the role, the password and the quotas of a user change in one entry" {
+        entries() { drmqctl log dump "$(drmqd_dir "d$BATS_TEST_NUMBER")/data" --shard 0 | grep -c carla; }
+        (umask 077 && echo 'a new secret' >pw)
+        apply 0 '[user root]|role = admin|[user carla]|role = admin|connections = 5'
+        before=$(entries)
+        apply 0 '[user root]|role = admin|[user carla]|role = monitor|password-file = pw|requests = 900' --prune
+        [ "$(entries)" -eq $((before + 1)) ]
+        [ "$(DRMQ_USER=carla DRMQ_PASSWORD_FILE=pw drmqctl -b "$TCP" whoami | cut -f2)" = monitor ]
+        drmqctl quota list carla --json | jq -e '.connections == null and .requests_per_second == 900'
 }
 
 @test "the password of a user who has used up its connections can be compared" {
