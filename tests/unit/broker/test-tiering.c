@@ -456,6 +456,23 @@ TEST(a_failed_flush_is_reported_until_it_has_been_completed) {
         end(&n);
 }
 
+TEST(a_flush_is_not_logged_below_its_feature_level) {
+        struct node n;
+        uint64_t id;
+
+        prepare(&n);
+        n.f.config.feature_level = FEATURE_LEVEL_FLUSHES - 1;
+        start(&n);
+        id = tiered(&n, "t", 1, HOUR_MS);
+        produce(&n, id, 'A', 10);
+        request_flush(&n);
+        ASSERT_TRUE(status_of(&n).is_flushing);
+        ASSERT_EQ(shard_of(&n)->state->cold.n_flushes, 0);
+        run(&n, 10);
+        ASSERT_EQ(partition_of(&n, id)->cold.local_offset, 10);
+        end(&n);
+}
+
 TEST(an_object_that_vanishes_before_eviction_is_uploaded_again) {
         struct io_bucket_error error;
         char key[COLD_KEY_MAX];
@@ -1084,6 +1101,26 @@ TEST(a_full_disk_recovers_by_evicting) {
         sim_disk_set_capacity(n.f.disk, 12 << 20);
         start(&n);
         pass_through(&n);
+}
+
+TEST(a_flush_is_logged_on_a_full_disk) {
+        struct node n;
+        uint64_t id;
+
+        prepare(&n);
+        n.f.config.reserve_bytes = 2 << 20;
+        n.f.config.checkpoint_bytes = SEGMENT_BYTES_MIN;
+        sim_disk_set_capacity(n.f.disk, 12 << 20);
+        start(&n);
+        id = tiered(&n, "t", 1, HOUR_MS);
+        set_owner(&n, 1);
+        for (unsigned i = 0; try_produce(&n, id, 'A') == DRMQ_ERROR_NONE; i++)
+                ASSERT_LT(i, 10000);
+        request_flush(&n);
+        set_owner(&n, 0);
+        run(&n, 60);
+        ASSERT_EQ(status_of(&n).local_bytes, 0);
+        end(&n);
 }
 
 /* ---- Splits ---- */
