@@ -169,6 +169,7 @@ verb_options() {
         http GET /users -u 'carl:a new secret'
         replies 200 '.users[0] | .role == "monitor" and .connections == 50'
 
+        [ "$release_level" -ge 8 ] || return 0 # apply needs that level
         printf '[user carl]\nrole = admin\nconnections = 60\n' >carl.conf
         drmqctl apply carl.conf
         drmqctl users list carl --json | jq -e '.role == "admin"'
