@@ -59,26 +59,31 @@ has_problem() { # CODE NODE
         cluster_check_numbers numbers 100
 }
 
-@test "a node that was rolled back does not elect a leader that lacks acknowledged messages" {
+# A leader that loses only its last second cannot be told from one that crashed before its own write, so the victim is the
+# follower. tests/unit/cluster/test-clones.c rolls back a leader.
+@test "a follower that was rolled back does not elect a leader that lacks acknowledged messages" {
+        cluster_copy 1
         cluster_copy 3
         cluster_kill 2
         seq 101 200 | drmq-send numbers
-        cluster_kill 3
-        cluster_roll_back 3
-        # Node 3 could catch up at once from a leader that has not stepped down yet.
-        cluster_until 20 eval "! cluster_leader 1 1"
-        cluster_node_start 3
-        cluster_until 20 has_problem replica-rolled-back 3
+        cluster_until 20 eval 'cluster_leader 1 >leader'
+        leader=$(<leader) victim=$((4 - leader))
+        cluster_kill "$victim"
+        cluster_roll_back "$victim"
+        # It could catch up at once from a leader that has not stepped down yet.
+        cluster_until 20 eval "! cluster_leader 1 $leader"
+        cluster_node_start "$victim"
+        cluster_until 20 has_problem replica-rolled-back "$victim"
 
-        cluster_kill 1
-        cluster_kill 3 TERM
-        : >"$cluster/3/log"
+        cluster_kill "$leader"
+        cluster_kill "$victim" TERM
+        : >"$cluster/$victim/log"
         cluster_node_start 2
-        cluster_node_start 3
-        cluster_until 20 grep 'Node 2 .* is connected' "$cluster/3/log"
+        cluster_node_start "$victim"
+        cluster_until 20 grep 'Node 2 .* is connected' "$cluster/$victim/log"
         run ! drmq-send numbers --timeout 3s lost
 
-        cluster_node_start 1
+        cluster_node_start "$leader"
         cluster_wait_healthy
         cluster_check_numbers numbers 200
 }

@@ -397,6 +397,7 @@ overwrite() {
 
 @test "a node that is cloned, and then rolled back" {
         cluster_start 3
+        cluster_copy 1
         cluster_copy 3
         run ! cluster_run_copy 3
         in_tools node-cloned 'a second copy of node 3'
@@ -407,11 +408,14 @@ overwrite() {
 
         cluster_kill 2
         drmq-send orders forgotten
-        cluster_kill 3
-        cluster_roll_back 3
-        cluster_until 20 eval '! cluster_leader 1 1'
-        cluster_node_start 3
-        in_node replica-rolled-back 'was rolled back' 3 .
+        # clones.bats explains why the victim is the follower.
+        cluster_until 20 eval 'cluster_leader 1 >leader'
+        leader=$(<leader) victim=$((4 - leader))
+        cluster_kill "$victim"
+        cluster_roll_back "$victim"
+        cluster_until 20 eval "! cluster_leader 1 $leader"
+        cluster_node_start "$victim"
+        in_node replica-rolled-back 'was rolled back' "$victim" .
 }
 
 @test "a cleaner that cannot delete files" {

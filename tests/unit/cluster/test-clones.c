@@ -324,6 +324,33 @@ TEST(a_replica_that_was_rolled_back_does_not_vote_until_it_has_caught_up, .timeo
         }
 }
 
+/* A follower learns from the leader's pings what the leader has on disk. */
+TEST(a_leader_that_was_rolled_back_does_not_vote_either) {
+        _cleanup_(sim_disk_freep) struct sim_disk *snapshot = NULL;
+        struct sim_server *leader, *witness, *third;
+        struct trial t;
+
+        begin(&t, 1, N_NODES);
+        cluster_fixture_run(&t.f, SECONDS(20));
+        leader = leader_of(&t, SHARD_FIRST);
+        witness = neighbor(&t, leader, 1);
+        third = neighbor(&t, leader, 2);
+        snapshot = snapshot_of(leader);
+        stop(third);
+        produce(&t);
+        cluster_fixture_run(&t.f, PEER_PING_USEC + 100 * USEC_PER_MSEC);
+        ASSERT_TRUE(leader_of(&t, SHARD_FIRST) == leader);
+        sim_server_roll_back(leader, snapshot, SECONDS(5));
+        AWAIT(&t, SECONDS(10), reports(leader, PROBLEM_REPLICA_ROLLED_BACK));
+
+        stop(witness);
+        start(&t, third);
+        cluster_fixture_run(&t.f, SECONDS(10));
+        ASSERT_NULL(cluster_fixture_leader(&t.f, SHARD_FIRST));
+        start(&t, witness);
+        end(&t);
+}
+
 /* The other node has every committed entry, and cannot be elected without this vote. */
 TEST(a_cluster_of_two_recovers_from_a_rollback) {
         _cleanup_(sim_disk_freep) struct sim_disk *snapshot = NULL;
