@@ -40,7 +40,6 @@ $(F)/fuzz-oidc: private libs += $(PKG_LIBS_drmqd)
 $(F)/fuzz-sqs-query: $(F)/obj/drmq-gateway/sqs/query.o $(F)/obj/drmq-gateway/sqs/request.o
 $(F)/fuzz-sqs-attributes: $(F)/obj/drmq-gateway/sqs/attributes.o $(F)/obj/drmq-gateway/sqs/request.o
 $(F)/fuzz-sqs-request: $(F)/obj/drmq-gateway/sqs/request.o $(F)/obj/drmq-gateway/sqs/message.o
-$(F)/fuzz-live-meter: $(F)/obj/drmq-gateway/live/live-meter.o
 $(F)/fuzz-apply: $(apply_parser:%=$(F)/%)
 $(F)/fuzz-mirror-file: $(F)/obj/drmq-mirror/config.o
 $(F)/fuzz-worker-file: $(F)/obj/drmq-recv/worker-file.o

@@ -19,7 +19,7 @@
 #define HISTORY_MS (INT64_C(15) * 60 * 1000)
 #define HISTORY_MAX 900u
 /* Counts stopped probes too, until their threads have ended. */
-#define SOURCES_MAX 128u
+#define SOURCES_MAX LIVE_REPORTS_MAX
 
 struct source {
         struct list link;
@@ -39,6 +39,7 @@ struct live_collector {
         int wake_fd;
         sd_event_source *wake, *tick;
         bool is_running;
+        usec_t settling_usec;
         struct list sources;
         size_t n_sources;
         json_t *cluster; /* the last "cluster", "connecting" or "unreachable" message; may be NULL */
@@ -275,7 +276,8 @@ static void update(struct live_collector *c, bool is_tick) {
         if (is_starting(c, cluster))
                 json_decref(cluster);
         else {
-                live_add_health(cluster, &reports);
+                live_add_health(
+                        cluster, &reports, c->cluster, now_monotonic_usec(), &c->settling_usec);
                 publish_cluster(c, cluster, is_tick);
         }
         if (is_tick)

@@ -17,7 +17,7 @@
 #define POINTS 361
 
 struct point {
-        struct live_meter rates;
+        struct meter rates;
         uint64_t log_bytes;
         uint32_t length_ms; /* 0: no node has figures */
         bool lacks_traffic;
@@ -35,10 +35,10 @@ static void point_add(struct point *point, const struct history_slot *slot) {
         point->length_ms = MAX(point->length_ms, slot->length_ms);
         point->log_bytes += slot->log_bytes;
         point->lacks_traffic |= !slot->has_traffic;
-        point->rates.counters[LIVE_DISK_WRITTEN] += (double) slot->written_bytes / seconds;
-        for (size_t i = 0; i < LIVE_TOPIC_COUNTERS; i++)
+        point->rates.counters[METER_DISK_WRITTEN] += (double) slot->written_bytes / seconds;
+        for (size_t i = 0; i < METER_TOPIC_COUNTERS; i++)
                 point->rates.counters[i] += (double) slot->traffic[i] / seconds;
-        for (size_t i = 0; i < _LIVE_LATENCY_MAX; i++) {
+        for (size_t i = 0; i < _METER_LATENCY_MAX; i++) {
                 double n = 0;
 
                 for (size_t k = 0; k <= HISTOGRAM_BOUNDS; k++) {
@@ -87,15 +87,15 @@ static json_t *point_json(const struct point *s, int64_t start_ms) {
                                   "time_ms", (json_int_t) start_ms + s->length_ms,
                                   "span_ms", (json_int_t) s->length_ms,
                                   "log_bytes", (json_int_t) s->log_bytes,
-                                  "disk_bytes_written", s->rates.counters[LIVE_DISK_WRITTEN],
-                                  "produce_ms", live_percentiles(&s->rates, LIVE_PRODUCE),
-                                  "fetch_ms", live_percentiles(&s->rates, LIVE_FETCH),
-                                  "sync_ms", live_percentiles(&s->rates, LIVE_SYNC));
+                                  "disk_bytes_written", s->rates.counters[METER_DISK_WRITTEN],
+                                  "produce_ms", live_percentiles(&s->rates, METER_PRODUCE),
+                                  "fetch_ms", live_percentiles(&s->rates, METER_FETCH),
+                                  "sync_ms", live_percentiles(&s->rates, METER_SYNC));
         /* clang-format on */
 
-        for (size_t i = 0; i < LIVE_TOPIC_COUNTERS; i++)
+        for (size_t i = 0; i < METER_TOPIC_COUNTERS; i++)
                 (void) json_object_set_new(point,
-                                           live_counter_names[i],
+                                           meter_counter_names[i],
                                            s->lacks_traffic ? json_null()
                                                             : json_real(s->rates.counters[i]));
         return point;

@@ -5,8 +5,6 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
-#include "base/text/job-result.h"
-#include "base/map.h"
 
 /* A sample names only the busiest topics, so its size does not depend on the number of topics. */
 #define SAMPLE_TOPICS_MAX 100u
@@ -211,58 +209,35 @@ json_t *live_merge_cluster(const struct live_reports *reports) {
 
 /* ---- Rates ---- */
 
-struct topic_rates {
-        const char *name;
-        const json_t *rates;
-};
+static json_t *busiest_topics(const struct meter *sum) {
+        _cleanup_(mem_freep) struct meter_topic *all = NULL;
+        const ssize_t n = meter_topics(sum, /* by_name= */ false, &all);
+        json_t *topics = n < 0 ? NULL : json_array();
 
-static double activity(const struct topic_rates *t) {
-        return json_real_value(json_array_get(t->rates, LIVE_MESSAGES_IN)) +
-               json_real_value(json_array_get(t->rates, LIVE_MESSAGES_OUT));
-}
+        for (ssize_t i = 0; i < n && json_array_size(topics) < SAMPLE_TOPICS_MAX; i++) {
+                const double *rates = all[i].rates;
+                json_t *topic;
 
-static int compare_topics(const void *a, const void *b) {
-        const struct topic_rates *x = a, *y = b;
-
-        return CMP(activity(y), activity(x)) ?: strcmp(x->name, y->name);
-}
-
-static json_t *busiest_topics(const struct live_meter *sum) {
-        _cleanup_(mem_freep) struct topic_rates *all =
-                new (struct topic_rates, json_object_size(sum->topics) + 1);
-        const char *name;
-        json_t *rates, *topics;
-        size_t n = 0;
-
-        if (!all)
-                return NULL;
-        json_object_foreach(sum->topics, name, rates) {
-                if (!name_is_internal(name))
-                        all[n++] = (struct topic_rates){ name, rates };
-        }
-        qsort(all, n, sizeof(*all), compare_topics);
-
-        topics = json_array();
-        for (size_t i = 0; i < MIN(n, SAMPLE_TOPICS_MAX); i++) {
-                json_t *topic = json_pack("{ss}", "name", all[i].name);
-
-                for (size_t k = 0; k < LIVE_TOPIC_COUNTERS; k++)
-                        (void) json_object_set(
-                                topic, live_counter_names[k], json_array_get(all[i].rates, k));
+                if (!all[i].name[0] || rates[METER_MESSAGES_IN] + rates[METER_MESSAGES_OUT] <= 0)
+                        continue;
+                topic = json_pack("{ss}", "name", all[i].name);
+                for (size_t k = 0; k < METER_TOPIC_COUNTERS; k++)
+                        (void) json_object_set_new(
+                                topic, meter_counter_names[k], json_real(rates[k]));
                 (void) json_array_append_new(topics, topic);
         }
         return topics;
 }
 
-static json_t *with_rates(json_t *object, const struct live_meter *m) {
-        for (size_t i = 0; i < _LIVE_COUNTER_MAX; i++)
+static json_t *with_rates(json_t *object, const struct meter *m) {
+        for (size_t i = 0; i < _METER_COUNTER_MAX; i++)
                 (void) json_object_set_new(
-                        object, live_counter_names[i], json_real(m->counters[i]));
+                        object, meter_counter_names[i], json_real(m->counters[i]));
         return object;
 }
 
-json_t *live_percentiles(const struct live_meter *m, enum live_latency which) {
-        const double median = live_meter_quantile(m, which, 0.5);
+json_t *live_percentiles(const struct meter *m, enum meter_latency which) {
+        const double median = meter_quantile(m, which, 0.5);
 
         if (median < 0)
                 return json_null();
@@ -270,13 +245,13 @@ json_t *live_percentiles(const struct live_meter *m, enum live_latency which) {
                          "p50",
                          median,
                          "p95",
-                         live_meter_quantile(m, which, 0.95),
+                         meter_quantile(m, which, 0.95),
                          "p99",
-                         live_meter_quantile(m, which, 0.99));
+                         meter_quantile(m, which, 0.99));
 }
 
 /* Only the leader of a shard reports its groups, so the sum is known only if every leader has reported. */
-static json_t *group_lag(const struct live_reports *reports, const struct live_meter *sum) {
+static json_t *group_lag(const struct live_reports *reports, const struct meter *sum) {
         const json_t *shards = json_object_get(best_informed(reports)->view, "shards");
 
         for (size_t i = 0; i < json_array_size(shards); i++) {
@@ -293,7 +268,7 @@ static json_t *group_lag(const struct live_reports *reports, const struct live_m
 }
 
 json_t *live_merge_sample(const struct live_reports *reports, int64_t time_ms) {
-        _cleanup_(live_meter_done) struct live_meter sum = {};
+        _cleanup_(meter_done) struct meter sum = {};
         json_t *nodes = json_array(), *point;
         json_int_t log_bytes = 0;
 
@@ -301,7 +276,7 @@ json_t *live_merge_sample(const struct live_reports *reports, int64_t time_ms) {
                 const struct live_report *report = reports->all[i];
 
                 log_bytes += live_number(report->status, "log_bytes");
-                if (report->has_rates && live_meter_add(&sum, &report->rates) >= 0)
+                if (report->has_rates && meter_add(&sum, &report->rates) >= 0)
                         (void) json_array_append_new(
                                 nodes,
                                 with_rates(json_pack("{sI}", "id", id_of(report)), &report->rates));
@@ -315,9 +290,9 @@ json_t *live_merge_sample(const struct live_reports *reports, int64_t time_ms) {
                           "time_ms", (json_int_t) time_ms,
                           "log_bytes", log_bytes,
                           "group_lag", group_lag(reports, &sum),
-                          "produce_ms", live_percentiles(&sum, LIVE_PRODUCE),
-                          "fetch_ms", live_percentiles(&sum, LIVE_FETCH),
-                          "sync_ms", live_percentiles(&sum, LIVE_SYNC));
+                          "produce_ms", live_percentiles(&sum, METER_PRODUCE),
+                          "fetch_ms", live_percentiles(&sum, METER_FETCH),
+                          "sync_ms", live_percentiles(&sum, METER_SYNC));
         return json_pack("{ss so so so}",
                          "type", "sample",
                          "point", with_rates(point, &sum),

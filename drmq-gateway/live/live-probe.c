@@ -30,8 +30,8 @@ struct live_probe {
 
         /* Used only by the thread. */
         struct drmq_watch watch;
-        struct live_meter totals;
-        usec_t totals_usec, next_sample_usec;
+        struct meter totals;
+        usec_t next_sample_usec;
         bool is_electing;
 
         pthread_mutex_t lock;
@@ -55,8 +55,8 @@ void live_report_done(struct live_report *report) {
         json_decref(report->view);
         json_decref(report->status);
         json_decref(report->events);
-        problem_list_done(&report->problems);
-        live_meter_done(&report->rates);
+        inquiry_free(report->inquiry);
+        meter_done(&report->rates);
         *report = (struct live_report){};
 }
 
@@ -71,15 +71,14 @@ static void report_move(struct live_report *to, struct live_report *from) {
         to->is_denied = from->is_denied;
         memcpy(to->error, from->error, sizeof(to->error));
         replace(&to->view, &from->view);
-        problem_list_done(&to->problems);
-        to->problems = from->problems;
-        from->problems = (struct problem_list){};
+        inquiry_free(to->inquiry);
+        to->inquiry = TAKE_PTR(from->inquiry);
         if (from->status || from->time_usec == 0) {
                 replace(&to->status, &from->status);
-                live_meter_done(&to->rates);
+                meter_done(&to->rates);
                 to->rates = from->rates;
                 to->has_rates = from->has_rates;
-                from->rates = (struct live_meter){};
+                from->rates = (struct meter){};
         }
         if (!to->events)
                 to->events = TAKE_PTR(from->events);
@@ -276,7 +275,7 @@ static int read_shortfalls(struct live_probe *p, struct live_report *report) {
 }
 
 static int read_rates(struct live_probe *p, struct live_report *report) {
-        struct live_meter totals = {};
+        _cleanup_(meter_done) struct meter reading = {};
         const char *text;
         usec_t now;
         int r;
@@ -285,16 +284,8 @@ static int read_rates(struct live_probe *p, struct live_report *report) {
         if (r < 0)
                 return r;
         now = now_monotonic_usec();
-        r = live_meter_parse(&totals, text);
-        report->has_rates = r >= 0 && p->totals_usec > 0;
-        if (report->has_rates)
-                r = live_meter_rates(&report->rates,
-                                     &p->totals,
-                                     &totals,
-                                     (double) (now - p->totals_usec) / (double) USEC_PER_SEC);
-        live_meter_done(&p->totals);
-        p->totals = totals;
-        p->totals_usec = now;
+        r = meter_parse(&reading, text) ?: meter_advance(&p->totals, &reading, now, &report->rates);
+        report->has_rates = r > 0;
         p->next_sample_usec = (now / USEC_PER_SEC + 1) * USEC_PER_SEC;
         return r;
 }
@@ -320,7 +311,7 @@ static int read_report(struct live_probe *p, struct live_report *report) {
         if (r >= 0)
                 r = read_nodes(p, report);
         if (r >= 0)
-                r = client_node_problems(p->client, &report->problems);
+                r = inquiry_new(p->client, &report->inquiry);
         if (r >= 0)
                 report->time_usec = time_usec;
         return r;
@@ -367,7 +358,7 @@ static int try_report(struct live_probe *p, struct live_report *report) {
         json_decref(TAKE_PTR(report->events));
         set_client(p, NULL);
         p->watch = (struct drmq_watch){};
-        p->totals_usec = p->next_sample_usec = 0;
+        p->next_sample_usec = 0;
         return r;
 }
 
@@ -404,7 +395,7 @@ static void *run(void *userdata) {
 
 static void probe_release(struct live_probe *p) {
         live_report_done(&p->report);
-        live_meter_done(&p->totals);
+        meter_done(&p->totals);
         credential_forget(&p->credential);
         mem_free(p->brokers);
         mem_free(p);

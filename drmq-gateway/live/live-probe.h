@@ -11,8 +11,8 @@
  */
 
 #include "api/health/problems.h"
+#include "cli/meter.h"
 #include "drmq-gateway/backend/credential.h"
-#include "drmq-gateway/live/live-meter.h"
 
 /* What one node says about itself and the cluster. */
 struct live_report {
@@ -20,8 +20,8 @@ struct live_report {
         json_t *view;     /* {id, cluster_id, nodes, shards} */
         json_t *status;   /* the node's own figures; may be NULL */
         json_t *events;   /* new events; the caller empties the array */
-        struct problem_list problems;
-        struct live_meter rates;
+        struct inquiry *inquiry;
+        struct meter rates;
         bool has_rates;
         char error[256]; /* why the last attempt failed */
         bool is_denied;  /* the node rejected the credential */

@@ -13,17 +13,18 @@
 #include "api/traffic.h"
 #include "base/alloc.h"
 #include "base/logging.h"
+#include "base/map.h"
 #include "base/text/job-result.h"
 #include "base/text/job-step.h"
 #include "base/text/parse.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
+#include "cli/meter.h"
 #include "cli/survey.h"
 #include "cli/writer.h"
 #include "drmqctl/gather.h"
 #include "drmqctl/members.h"
-#include "drmqctl/cluster/meter.h"
 #include "drmqctl/cluster/problems.h"
 #include "drmqctl/cluster/top-screen.h"
 #include "drmqctl/view.h"
@@ -35,7 +36,6 @@
 #define OTHER_USEC (500 * USEC_PER_MSEC)
 #define OUTPUT_BYTES_MAX ((size_t) 64 << 10)
 #define SHORTEST_USEC (200 * USEC_PER_MSEC)
-#define N_RATES 4u /* the first of enum meter_kind */
 #define KEYS "q: quit   s: sort by name or by activity   any other key: refresh"
 
 /* A node that is asked for what it counts. */
@@ -43,14 +43,9 @@ struct source {
         uint64_t node_id;
         char *address, *state;
         drmq_client *client; /* NULL: the view's, or not made yet */
-        struct meters traffic;
+        struct meter totals, rates;
         unsigned n_leads;
-        bool is_listed, is_up, is_fresh;
-};
-
-struct topic_traffic {
-        const char *name;
-        double rates[N_RATES];
+        bool is_listed, is_up, is_fresh, has_rates;
 };
 
 /* A group in all partitions of a topic. */
@@ -60,7 +55,7 @@ struct group_sum {
         uint64_t n_members, n_left, n_leased, n_delayed, n_acked, n_redelivered, n_dead;
         uint64_t n_committed; /* standalone: the sum of its committed offsets */
         double acked;         /* a second */
-        double activity;      /* METER_HANDLED per second */
+        double activity; /* messages acknowledged, committed, retried or dead-lettered per second */
         bool is_paused;
         bool is_known; /* all shards of the topic have responded */
 };
@@ -79,11 +74,13 @@ struct top {
         const struct view *view;
         struct source *sources;
         size_t n_sources, n_sources_allocated;
-        struct meters groups;
+        struct meter traffic; /* the sum of the fresh sources' rates */
+        json_t *group_counts; /* name -> [acknowledged, handled], at groups_usec */
+        usec_t groups_usec;
         struct user_traffic_list users;
         bool lacks_monitor_role; /* so it may not list the users */
         usec_t timeout_usec;     /* of the view's client */
-        bool has_quorum, has_all_groups, by_name;
+        bool has_quorum, has_all_groups, has_group_rates, by_name;
         char state[STATE_MAX];
         char trouble[STATE_MAX]; /* what was logged last */
         char footer[FOOTER_MAX];
@@ -101,13 +98,13 @@ static struct source *source_get(struct top *t, uint64_t node_id) {
                 return NULL;
         s = &t->sources[t->n_sources++];
         *s = (struct source){ .node_id = node_id };
-        meters_init(&s->traffic);
         return s;
 }
 
 static void source_done(struct source *s) {
         drmq_client_free(s->client);
-        meters_done(&s->traffic);
+        meter_done(&s->totals);
+        meter_done(&s->rates);
         mem_free(s->address);
         mem_free(s->state);
 }
@@ -158,18 +155,24 @@ static int look_at_cluster(struct top *t, struct output **ret) {
 
 /* Return: 0; -ENOMEM, logged. A node that does not answer is left out. */
 static int read_node(struct top *t, drmq_client *c) {
+        _cleanup_(meter_done) struct meter reading = {};
         struct source *s;
         const char *text;
-        uint64_t id;
+        usec_t now;
+        int r;
 
         if (drmq_metrics(c, &text) < 0)
                 return 0;
-        id = metrics_node_id(text);
-        s = id > 0 ? source_get(t, id) : NULL;
+        now = now_monotonic_usec();
+        if (meter_parse(&reading, text) < 0)
+                return log_oom();
+        s = reading.node_id > 0 ? source_get(t, reading.node_id) : NULL;
         if (!s || s->is_fresh) /* a client may have gone to another node */
                 return 0;
         s->is_fresh = true;
-        if (meters_read(&s->traffic, text, now_monotonic_usec()) < 0)
+        r = meter_advance(&s->totals, &reading, now, &s->rates);
+        s->has_rates = r > 0;
+        if (r < 0 || meter_add(&t->traffic, &s->rates) < 0)
                 return log_oom();
         if (!t->lacks_monitor_role)
                 t->lacks_monitor_role =
@@ -181,6 +184,7 @@ static int look_at_traffic(struct top *t) {
         int r;
 
         user_traffic_list_done(&t->users);
+        meter_done(&t->traffic);
         r = read_node(t, t->view->client);
         for (size_t i = 0; i < t->n_sources && r >= 0; i++) {
                 struct source *s = &t->sources[i];
@@ -203,7 +207,7 @@ static void put_rate(struct output *o, double rate, bool is_known) {
 }
 
 static bool is_known(const struct source *s) {
-        return s->is_fresh && s->traffic.passed_usec > 0;
+        return s->is_fresh && s->has_rates;
 }
 
 static int compare_nodes(const void *a, const void *b) {
@@ -244,81 +248,13 @@ static struct output *node_rows(struct top *t, size_t n_max) {
                 output_text(o, s->state[0] ? s->state : NULL);
                 output_number(o, s->is_up);
                 output_number(o, s->n_leads);
-                for (unsigned k = 0; k < N_RATES; k++) {
-                        double sum = 0;
-
-                        MAP_FOREACH(&s->traffic.by_name, m)
-                                sum += meter_rate(&s->traffic,
-                                                  CONTAINER_OF(m, struct meter, by_name),
-                                                  (enum meter_kind) k);
-                        put_rate(o, sum, is_known(s));
-                }
+                for (unsigned k = 0; k < METER_TOPIC_COUNTERS; k++)
+                        put_rate(o, s->rates.counters[k], is_known(s));
         }
         return o;
 }
 
-static int compare_topic_names(const void *a, const void *b) {
-        const struct topic_traffic *x = a, *y = b;
-
-        return strcmp(x->name, y->name);
-}
-
-static int compare_topics(const void *a, const void *b) {
-        const struct topic_traffic *x = a, *y = b;
-        double in_x = x->rates[METER_MESSAGES_IN] + x->rates[METER_MESSAGES_OUT];
-        double in_y = y->rates[METER_MESSAGES_IN] + y->rates[METER_MESSAGES_OUT];
-
-        return CMP(in_y, in_x) ?: compare_topic_names(a, b);
-}
-
-/* Of all nodes. Return: how many, in @ret, which is new; -ENOMEM. */
-static ssize_t sum_topics(const struct top *t, struct topic_traffic **ret) {
-        struct topic_traffic *all;
-        size_t n = 0, n_topics = 0;
-
-        for (size_t i = 0; i < t->n_sources; i++)
-                n += t->sources[i].traffic.by_name.n_nodes;
-        all = new0(struct topic_traffic, n + 1);
-        if (!all)
-                return -ENOMEM;
-
-        n = 0;
-        for (size_t i = 0; i < t->n_sources; i++) {
-                const struct source *s = &t->sources[i];
-
-                if (!s->is_fresh)
-                        continue;
-                MAP_FOREACH(&s->traffic.by_name, node) {
-                        const struct meter *m = CONTAINER_OF(node, struct meter, by_name);
-
-                        /* What has no name is of topics past those that are counted apart. */
-                        if (!m->name[0] && m->counts[METER_MESSAGES_IN] == 0 &&
-                            m->counts[METER_MESSAGES_OUT] == 0)
-                                continue;
-                        all[n].name = m->name;
-                        for (unsigned k = 0; k < N_RATES; k++)
-                                all[n].rates[k] = meter_rate(&s->traffic, m, (enum meter_kind) k);
-                        n++;
-                }
-        }
-        qsort(all, n, sizeof(all[0]), compare_topic_names);
-        for (size_t i = 0; i < n; i++) {
-                if (name_is_internal(all[i].name))
-                        continue;
-                if (n_topics > 0 && streq(all[n_topics - 1].name, all[i].name))
-                        for (unsigned k = 0; k < N_RATES; k++)
-                                all[n_topics - 1].rates[k] += all[i].rates[k];
-                else
-                        all[n_topics++] = all[i];
-        }
-        if (!t->by_name)
-                qsort(all, n_topics, sizeof(all[0]), compare_topics);
-        *ret = all;
-        return (ssize_t) n_topics;
-}
-
-static struct output *
-topic_rows(const struct top *t, const struct topic_traffic *topics, size_t n) {
+static struct output *topic_rows(const struct top *t, const struct meter_topic *topics, size_t n) {
         static const struct output_column columns[] = {
                 { "TOPIC", "topic", OUTPUT_TEXT },
                 { "IN/S", "messages_in_rate", OUTPUT_NUMBER },
@@ -336,7 +272,7 @@ topic_rows(const struct top *t, const struct topic_traffic *topics, size_t n) {
 
         for (size_t i = 0; i < n; i++) {
                 output_text(o, topics[i].name[0] ? topics[i].name : NULL);
-                for (unsigned k = 0; k < N_RATES; k++)
+                for (unsigned k = 0; k < METER_TOPIC_COUNTERS; k++)
                         put_rate(o, topics[i].rates[k], has_rates);
         }
         return o;
@@ -445,32 +381,35 @@ static int sum_single(const struct drmq_groups_survey *survey, struct group_sums
 
 /* Computes the rates of all groups. Return: 0; -ENOMEM. */
 static int meter_groups(struct top *t, struct group_sums *sums) {
-        meters_begin(&t->groups, now_monotonic_usec());
+        json_auto_t *before = t->group_counts;
+        const usec_t now = now_monotonic_usec(), passed_usec = now - t->groups_usec;
+
+        t->has_group_rates = t->groups_usec > 0;
+        t->groups_usec = now;
+        t->group_counts = json_object();
         for (size_t i = 0; i < sums->n; i++) {
                 char name[2 * TOPIC_NAME_MAX + 2];
                 struct group_sum *s = &sums->all[i];
-                const struct meter *m;
+                const double acked = (double) s->n_acked;
+                const double handled =
+                        acked + (double) (s->n_redelivered + s->n_dead + s->n_committed);
+                double old_acked, old_handled;
 
                 if (!s->is_known)
                         continue;
                 /* A group can read a topic in both ways. */
                 (void) snprintf(
                         name, sizeof(name), "%s%c%s", s->group, s->is_single ? ':' : '/', s->topic);
-                m = meters_count(&t->groups, name, strlen(name), METER_ACKED, s->n_acked);
-                if (m)
-                        m = meters_count(&t->groups,
-                                         name,
-                                         strlen(name),
-                                         METER_HANDLED,
-                                         s->n_acked + s->n_redelivered + s->n_dead +
-                                                 s->n_committed);
-                if (!m)
+                if (json_object_set_new_nocheck(
+                            t->group_counts, name, json_pack("[ff]", acked, handled)) < 0)
                         return -ENOMEM;
                 /* Where it is seen for the first time, that may be of years. */
-                s->acked = m->is_new ? 0 : meter_rate(&t->groups, m, METER_ACKED);
-                s->activity = m->is_new ? 0 : meter_rate(&t->groups, m, METER_HANDLED);
+                if (json_unpack(json_object_get(before, name), "[ff]", &old_acked, &old_handled) <
+                    0)
+                        continue;
+                s->acked = meter_rate(old_acked, acked, passed_usec);
+                s->activity = meter_rate(old_handled, handled, passed_usec);
         }
-        meters_end(&t->groups);
         return 0;
 }
 
@@ -509,7 +448,7 @@ static struct output *group_rows(const struct top *t, const struct group_sum *su
                 output_number_if_known(o, s->is_known, s->n_left);
                 output_number_if_known(o, s->is_known, s->n_leased);
                 output_number_if_known(o, s->is_known, s->n_delayed);
-                put_rate(o, s->acked, s->is_known && t->groups.passed_usec > 0);
+                put_rate(o, s->acked, s->is_known && t->has_group_rates);
                 output_number_if_known(o, s->is_known, s->n_redelivered);
                 output_number_if_known(o, s->is_known, s->n_dead);
                 output_number(o, s->is_paused);
@@ -622,7 +561,7 @@ static int look(struct top *t, size_t n_lines, struct output **ret) {
                 { "Users", "users", OUTPUT_LIST },
         };
         _cleanup_(output_freep) struct output *replicas = NULL;
-        _cleanup_(mem_freep) struct topic_traffic *topics = NULL;
+        _cleanup_(mem_freep) struct meter_topic *topics = NULL;
         _cleanup_(group_sums_done) struct group_sums groups = {};
         _cleanup_(problem_list_done) struct problem_list problems = {};
         ssize_t n_topics;
@@ -646,7 +585,7 @@ static int look(struct top *t, size_t n_lines, struct output **ret) {
         r = look_at_traffic(t);
         if (r < 0)
                 return r;
-        n_topics = sum_topics(t, &topics);
+        n_topics = meter_topics(&t->traffic, t->by_name, &topics);
         if (n_topics < 0)
                 return log_oom();
         r = look_at_groups(t, &groups);
@@ -808,7 +747,6 @@ static int top_show(char **args, size_t n_args, void *userdata) {
         (void) args;
         (void) n_args;
 
-        meters_init(&t.groups);
         log_set_sink(on_log, &t);
         if (is_live)
                 r = show_live(&t, interval_usec);
@@ -822,7 +760,8 @@ static int top_show(char **args, size_t n_args, void *userdata) {
 
         for (size_t i = 0; i < t.n_sources; i++)
                 source_done(&t.sources[i]);
-        meters_done(&t.groups);
+        meter_done(&t.traffic);
+        json_decref(t.group_counts);
         user_traffic_list_done(&t.users);
         mem_free(t.sources);
         return r;

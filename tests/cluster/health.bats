@@ -31,6 +31,38 @@ watch_feed() {
 }
 feed_shows() { jq -eRn "[inputs | fromjson? | select(.type == \"$1\")] | last // {} | $2" feed >/dev/null; }
 
+# all_agree EXIT_STATUS STATE CODES: status, top and the dashboard have that state, and the same list of problems.
+all_agree() {
+        local status=0
+
+        drmqctl status --json >views || status=$?
+        drmqctl top --json --interval 100ms >>views
+        jq -Rn '[inputs | fromjson? | select(.type == "cluster")] | last | .state = .health.state' feed >>views
+        jq -es --arg state "^$2" --arg codes "$3" 'length == 3 and all(.state | test($state)) and
+                (map(.problems | map([.code, .severity, .node, .shard, .action])) | unique | debug |
+                        length == 1 and (.[0] | map(.[0]) | unique | join(" ")) == $codes)' views && [ "$status" = "$1" ]
+}
+
+@test "status, top and the dashboard agree" {
+        cluster_start 3
+        drmqctl balance pause
+        drmqctl config set limits.delayed 10
+        seq 8 | drmq-send later --delay 30d
+        drmqctl topics create single --replicas 1
+        read -r node _ < <(place_of single)
+        cluster_ask $((node % 3 + 1))
+        watch_feed
+        cluster_until 30 all_agree 0 healthy 'few-replicas limit-near'
+
+        cluster_kill "$node"
+        cluster_until 30 all_agree 5 no.quorum 'limit-near no-leader node-down'
+        # No write fails if the shard without a leader has no topics.
+        drmqctl topics delete single --yes
+        cluster_until 30 all_agree 1 degraded 'limit-near node-down voters-missing'
+        cluster_kill $(((node + 1) % 3 + 1))
+        cluster_until 30 all_agree 5 no.quorum 'no-leader node-down voters-missing'
+}
+
 @test "a topic that loses a replica for good makes the cluster degraded, but ready" {
         cluster_start 3
         drmqctl topics create orders --replicas 3

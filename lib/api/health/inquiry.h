@@ -13,9 +13,10 @@ struct report {
 };
 
 struct inquiry {
-        drmq_client *client;
+        drmq_client *client; /* NULL if no further request can be made */
         Drmq__Proto__ShardsResponse *first;
         Drmq__Proto__NodesResponse *nodes;
+        struct problem_list own; /* of the first node */
         struct census census;
         struct report *reports; /* of the other nodes, in the order of the census */
         bool lacks_quorum;      /* according to the first node */

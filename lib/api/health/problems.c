@@ -14,8 +14,6 @@
 #define LOAD_FACTOR 8u
 /* For a node that has refused a connection, and for all nodes if a lack of quorum is to be reported. */
 #define SHORT_USEC (500 * USEC_PER_MSEC)
-/* A cluster that is settling gets this long, so that a routine leader change does not show as a problem. */
-#define SETTLE_USEC USEC_PER_SEC
 #define PAUSE_USEC (50 * USEC_PER_MSEC)
 
 void inquiry_done(struct inquiry *x) {
@@ -23,6 +21,7 @@ void inquiry_done(struct inquiry *x) {
                 session_cancel(&x->reports[i].request);
                 message_free(x->reports[i].response);
         }
+        problem_list_done(&x->own);
         mem_free(x->reports);
         mem_free(x->census.nodes);
         message_free(x->nodes);
@@ -52,20 +51,11 @@ static bool has_replica(const Drmq__Proto__ShardView *view) {
         return view->role[0] && (view->shard == 0 || view->term > 0);
 }
 
-int inquiry_ask_first(struct inquiry *x) {
-        const Drmq__Proto__NodesRequest q = DRMQ__PROTO__NODES_REQUEST__INIT;
-        int r;
-
-        r = client_call(x->client, FRAME_SHARDS, &shards_request, inquiry_keep, (void *) &x->first);
-        if (r >= 0)
-                r = client_call(x->client, FRAME_NODES, &q, inquiry_keep, (void *) &x->nodes);
-        if (r < 0)
-                return r;
-
+static int take_census(struct inquiry *x) {
         x->census.nodes = new (struct census_node, x->nodes->n_node + 1);
         x->reports = new0(struct report, x->nodes->n_node + 1);
         if (!x->census.nodes || !x->reports)
-                return client_no_memory(x->client);
+                return -ENOMEM;
         for (; x->census.n < x->nodes->n_node; x->census.n++) {
                 const Drmq__Proto__ClusterNode *n = x->nodes->node[x->census.n];
 
@@ -94,6 +84,19 @@ int inquiry_ask_first(struct inquiry *x) {
                                            !streq(n->state, "removed");
         }
         return 0;
+}
+
+int inquiry_ask_first(struct inquiry *x) {
+        const Drmq__Proto__NodesRequest q = DRMQ__PROTO__NODES_REQUEST__INIT;
+        int r;
+
+        r = client_call(x->client, FRAME_SHARDS, &shards_request, inquiry_keep, (void *) &x->first);
+        if (r >= 0)
+                r = client_call(x->client, FRAME_NODES, &q, inquiry_keep, (void *) &x->nodes);
+        if (r < 0)
+                return r;
+
+        return take_census(x) < 0 ? client_no_memory(x->client) : 0;
 }
 
 /* After a broken connection, the request is sent again. After an error response, it is not. */
@@ -179,11 +182,8 @@ static int ask_others(struct inquiry *x, usec_t first_usec) {
         return 0;
 }
 
-int inquiry_ask_all(struct inquiry *x) {
-        const usec_t begin = now_monotonic_usec();
-        const int r = inquiry_ask_first(x) ?: ask_others(x, now_monotonic_usec() - begin);
-
-        for (size_t i = 0; r >= 0 && i < x->census.n; i++) {
+static void update_census(struct inquiry *x) {
+        for (size_t i = 0; i < x->census.n; i++) {
                 struct census_node *n = x->census.nodes + i;
                 struct report *p = x->reports + i;
                 const Drmq__Proto__ShardsResponse *m;
@@ -199,6 +199,14 @@ int inquiry_ask_all(struct inquiry *x) {
                         n->n_hears = m->n_hears;
                 }
         }
+}
+
+int inquiry_ask_all(struct inquiry *x) {
+        const usec_t begin = now_monotonic_usec();
+        const int r = inquiry_ask_first(x) ?: ask_others(x, now_monotonic_usec() - begin);
+
+        if (r >= 0)
+                update_census(x);
         return r;
 }
 
@@ -339,15 +347,6 @@ list_of(struct inquiry *x, const Drmq__Proto__ShardsResponse *m, struct problem_
         return m == x->first ? add_old_status(x, l) : 0;
 }
 
-static int
-merge_response(struct inquiry *x, const Drmq__Proto__ShardsResponse *m, struct problem_list *l) {
-        _cleanup_(problem_list_done) struct problem_list own = {};
-        const int r = list_of(x, m, &own);
-
-        problem_list_merge(l, &own, m == x->first, x->first->node_id);
-        return r;
-}
-
 static const Drmq__Proto__ShardView *view_in(const Drmq__Proto__ShardsResponse *m, uint64_t shard) {
         for (size_t i = 0; m && i < m->n_shard; i++)
                 if (m->shard[i]->shard == shard)
@@ -407,7 +406,7 @@ check_leader(struct inquiry *x, const Drmq__Proto__ShardView *first, struct prob
         if (has_replica(first) && first->leader_node_id == 0) {
                 const Drmq__Proto__ShardView *v = inquiry_leader_view(x, first->shard);
 
-                x->is_electing |= first->no_quorum_usec < SETTLE_USEC;
+                x->is_electing |= first->no_quorum_usec < HEALTH_SETTLE_USEC;
                 if (v && v->term >= first->term && v->no_quorum_usec == 0)
                         problem_add(l,
                                     PROBLEM_REPLICA_BEHIND,
@@ -459,7 +458,7 @@ static void check_census(struct inquiry *x, struct problem_list *l) {
 /* A remote client may be in a network of its own. But if a node's machine cannot use another node's address, clients
  * will fail as soon as that node leads. */
 static void add_unreachable(const struct inquiry *x, uint64_t node_id, struct problem_list *l) {
-        if (is_leader(x, node_id) || !roster_may_get_ticket(x->client->roster))
+        if (is_leader(x, node_id) || !x->client || !roster_may_get_ticket(x->client->roster))
                 problem_add_unreachable(l, node_id, is_leader(x, node_id));
         else
                 problem_add(l,
@@ -487,19 +486,20 @@ static void check_failover(struct inquiry *x, struct problem_list *l) {
         x->is_settling |= problem_list_count(l, PROBLEM_LINK_DOWN) > 0;
 }
 
-static int inquire(struct inquiry *x, struct problem_list *l) {
+/* Turns the nodes' responses into the cluster's problems, for all programs. Returns whether the cluster is settling. */
+static bool merge(struct inquiry *x, struct problem_list *l) {
         _cleanup_(problem_list_done) struct problem_list derived = {};
-        int r;
+        const uint64_t here = x->client ? x->first->node_id : 0;
 
-        r = inquiry_ask_all(x) ?: merge_response(x, x->first, l);
-        if (r < 0)
-                return r;
+        problem_list_merge(l, &x->own, /* is_first= */ true, here);
         for (size_t i = 0; i < x->census.n; i++) {
+                _cleanup_(problem_list_done) struct problem_list other = {};
                 struct report *p = x->reports + i;
 
-                if (p->response)
-                        (void) merge_response(x, p->response, l);
-                else if (p->is_awaited && x->census.nodes[i].is_up && !x->lacks_quorum) {
+                if (p->response) {
+                        (void) list_of(x, p->response, &other);
+                        problem_list_merge(l, &other, /* is_first= */ false, here);
+                } else if (p->is_awaited && x->census.nodes[i].is_up && !x->lacks_quorum) {
                         add_unreachable(x, x->census.nodes[i].id, l);
                         x->has_unreachable_node = true;
                 }
@@ -507,22 +507,23 @@ static int inquire(struct inquiry *x, struct problem_list *l) {
         for (size_t i = 0; i < x->first->n_shard; i++)
                 check_leader(x, x->first->shard[i], &derived);
         check_census(x, &derived);
-        if (x->has_old_node && problem_list_is_healthy(l) && derived.n == 0)
+        if (x->client && x->has_old_node && problem_list_is_healthy(l) && derived.n == 0)
                 add_old_listings(x->client, &derived);
-        problem_list_merge(l, &derived, /* is_first= */ true, x->first->node_id);
+        problem_list_merge(l, &derived, /* is_first= */ true, here);
         check_failover(x, l);
-        return 0;
+        return x->lacks_quorum ? x->is_electing : x->is_settling;
 }
 
 int client_cluster_problems(drmq_client *c, struct problem_list *l) {
-        const usec_t until = now_monotonic_usec() + SETTLE_USEC;
+        const usec_t until = now_monotonic_usec() + HEALTH_SETTLE_USEC;
 
         for (;;) {
                 _cleanup_(inquiry_done) struct inquiry x = { .client = c };
-                int r = inquire(&x, l);
+                int r = inquiry_ask_all(&x) ?: list_of(&x, x.first, &x.own);
+                const bool is_settling = r >= 0 && merge(&x, l);
                 const usec_t now = now_monotonic_usec();
 
-                if (r < 0 || !(x.lacks_quorum ? x.is_electing : x.is_settling) || now >= until)
+                if (!is_settling || now >= until)
                         return r;
                 problem_list_done(l);
                 while (r >= 0)
@@ -536,4 +537,55 @@ int client_node_problems(drmq_client *c, struct problem_list *l) {
         _cleanup_(inquiry_done) struct inquiry x = { .client = c };
 
         return inquiry_ask_first(&x) ?: list_of(&x, x.first, l);
+}
+
+struct inquiry *inquiry_free(struct inquiry *x) {
+        if (x)
+                inquiry_done(x);
+        return mem_free(x);
+}
+
+int inquiry_new(drmq_client *c, struct inquiry **ret) {
+        struct inquiry *x = new0(struct inquiry, 1);
+        int r;
+
+        if (!x)
+                return client_no_memory(c);
+        x->client = c;
+        r = inquiry_ask_first(x) ?: list_of(x, x->first, &x->own);
+        x->client = NULL;
+        *ret = r < 0 ? inquiry_free(x) : x;
+        return r;
+}
+
+static size_t count_links(const struct inquiry *x) {
+        size_t n = 0;
+
+        for (size_t i = 0; i < x->nodes->n_node; i++)
+                n += x->nodes->node[i]->is_up;
+        return n;
+}
+
+bool inquiries_merge(const struct inquiry *const *all, size_t n, struct problem_list *l) {
+        struct inquiry x = *all[0]; /* borrows the responses and the list */
+        bool is_settling = false;
+
+        /* A node that is cut off reports all others as down. */
+        for (size_t i = 1; i < n; i++)
+                if (count_links(all[i]) > count_links(&x))
+                        x = *all[i];
+        x.census.n = 0;
+        if (take_census(&x) < 0)
+                problem_list_omit(l, 1);
+        else {
+                for (size_t i = 0; i < x.census.n; i++)
+                        for (size_t k = 0; k < n && x.reports[i].is_awaited; k++)
+                                if (all[k]->first->node_id == x.census.nodes[i].id)
+                                        x.reports[i].response = all[k]->first;
+                update_census(&x);
+                is_settling = merge(&x, l);
+        }
+        mem_free(x.reports);
+        mem_free(x.census.nodes);
+        return is_settling;
 }

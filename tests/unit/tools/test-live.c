@@ -1,15 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* The arithmetic of the gateway's live feed, and how it combines reports that disagree. */
+/* The rates and the health that drmqctl and the live feed share, and how the feed combines reports that disagree. */
 
 #include <stdio.h>
 
+#include "api/health/inquiry.h"
+#include "base/alloc.h"
 #include "base/random.h"
 #include "drmq-gateway/live/live-merge.h"
 #include "tests/lib/test.h"
 
-static double topic_rate(const struct live_meter *m, const char *topic) {
-        return json_real_value(json_array_get(json_object_get(m->topics, topic), LIVE_MESSAGES_IN));
+static double topic_rate(const struct meter *m, const char *topic) {
+        return json_real_value(
+                json_array_get(json_object_get(m->topics, topic), METER_MESSAGES_IN));
 }
 
 TEST(random_counters_are_summed_by_topic) {
@@ -18,7 +21,7 @@ TEST(random_counters_are_summed_by_topic) {
 
         random_init(&rng, 1);
         for (unsigned run = 0; run < 300; run++) {
-                _cleanup_(live_meter_done) struct live_meter m = {};
+                _cleanup_(meter_done) struct meter m = {};
                 uint64_t sums[3] = {};
                 char text[4096];
                 int n = snprintf(text, sizeof(text), "drmq_messages_produced_total_x 9\n");
@@ -36,37 +39,67 @@ TEST(random_counters_are_summed_by_topic) {
                                 i,
                                 (unsigned long long) value);
                 }
-                ASSERT_OK(live_meter_parse(&m, text));
-                ASSERT_EQ((uint64_t) m.counters[LIVE_MESSAGES_IN], sums[0] + sums[1] + sums[2]);
+                ASSERT_OK(meter_parse(&m, text));
+                ASSERT_EQ((uint64_t) m.counters[METER_MESSAGES_IN], sums[0] + sums[1] + sums[2]);
                 for (size_t i = 0; i < 3; i++)
                         ASSERT_EQ((uint64_t) topic_rate(&m, topics[i]), sums[i]);
         }
 }
 
 TEST(rates_and_percentiles_cover_only_the_interval) {
-        _cleanup_(live_meter_done) struct live_meter before = {}, after = {}, rates = {};
+        _cleanup_(meter_done) struct meter before = { .time_usec = USEC_PER_SEC }, after = {},
+                                           rates = {};
 
-        ASSERT_OK(live_meter_parse(&before,
-                                   "drmq_messages_produced_total{topic=\"busy\"} 100\n"
-                                   "drmq_messages_produced_total{topic=\"idle\"} 5\n"
-                                   "drmq_bytes_produced_total 900\n"
-                                   "drmq_produce_seconds_bucket{le=\"0.005\"} 1000\n"
-                                   "drmq_produce_seconds_bucket{le=\"0.01\"} 1000\n"
-                                   "drmq_produce_seconds_bucket{le=\"+Inf\"} 1000\n"));
-        ASSERT_OK(live_meter_parse(&after,
-                                   "drmq_messages_produced_total{topic=\"busy\"} 300\n"
-                                   "drmq_messages_produced_total{topic=\"idle\"} 5\n"
-                                   "drmq_bytes_produced_total 1\n"
-                                   "drmq_produce_seconds_bucket{le=\"0.005\"} 1000\n"
-                                   "drmq_produce_seconds_bucket{le=\"0.01\"} 1090\n"
-                                   "drmq_produce_seconds_bucket{le=\"+Inf\"} 1100\n"));
-        ASSERT_OK(live_meter_rates(&rates, &before, &after, 2));
+        ASSERT_OK(meter_parse(&before,
+                              "drmq_messages_produced_total{topic=\"busy\"} 100\n"
+                              "drmq_messages_produced_total{topic=\"idle\"} 5\n"
+                              "drmq_bytes_produced_total 900\n"
+                              "drmq_produce_seconds_bucket{le=\"0.005\"} 1000\n"
+                              "drmq_produce_seconds_bucket{le=\"0.01\"} 1000\n"
+                              "drmq_produce_seconds_bucket{le=\"+Inf\"} 1000\n"));
+        ASSERT_OK(meter_parse(&after,
+                              "drmq_messages_produced_total{topic=\"busy\"} 300\n"
+                              "drmq_messages_produced_total{topic=\"idle\"} 5\n"
+                              "drmq_bytes_produced_total 1\n"
+                              "drmq_produce_seconds_bucket{le=\"0.005\"} 1000\n"
+                              "drmq_produce_seconds_bucket{le=\"0.01\"} 1090\n"
+                              "drmq_produce_seconds_bucket{le=\"+Inf\"} 1100\n"));
+        ASSERT_EQ(meter_advance(&before, &after, 3 * USEC_PER_SEC, &rates), 1);
         ASSERT_EQ((int) topic_rate(&rates, "busy"), 100);
-        ASSERT_EQ(json_object_size(rates.topics), 1);
-        ASSERT_TRUE(rates.counters[LIVE_BYTES_IN] == 0);
-        ASSERT_EQ((int) (live_meter_quantile(&rates, LIVE_PRODUCE, 0.45) * 10 + 0.5), 75);
-        ASSERT_EQ((int) live_meter_quantile(&rates, LIVE_PRODUCE, 0.99), 10000);
-        ASSERT_TRUE(live_meter_quantile(&rates, LIVE_FETCH, 0.5) < 0);
+        ASSERT_EQ((int) topic_rate(&rates, "idle"), 0);
+        ASSERT_TRUE(rates.counters[METER_BYTES_IN] == 0);
+        ASSERT_EQ((int) (meter_quantile(&rates, METER_PRODUCE, 0.45) * 10 + 0.5), 75);
+        ASSERT_EQ((int) meter_quantile(&rates, METER_PRODUCE, 0.99), 10000);
+        ASSERT_TRUE(meter_quantile(&rates, METER_FETCH, 0.5) < 0);
+}
+
+TEST(a_deleted_topic_counts_for_its_node_and_a_restart_has_no_rates) {
+        static const struct {
+                const char *labels;
+                int cpu, total, is_known, rate;
+        } readings[] = {
+                { "{topic=\"t\"}", 5, 100, false, 0 },
+                { "{deleted=\"yes\"}", 6, 130, true, 30 },
+                { "", 1, 500, false, 0 },
+                { "", 1, 507, true, 7 },
+        };
+        _cleanup_(meter_done) struct meter last = {}, reading = {}, rates = {};
+        char text[128];
+
+        for (size_t i = 0; i < ELEMENTSOF(readings); i++) {
+                (void) snprintf(
+                        text,
+                        sizeof(text),
+                        "drmq_process_cpu_seconds_total %d\ndrmq_messages_produced_total%s %d\n",
+                        readings[i].cpu,
+                        readings[i].labels,
+                        readings[i].total);
+                ASSERT_OK(meter_parse(&reading, text));
+                ASSERT_EQ(meter_advance(&last, &reading, (i + 1) * USEC_PER_SEC, &rates),
+                          readings[i].is_known);
+                ASSERT_EQ((int) rates.counters[METER_MESSAGES_IN], readings[i].rate);
+        }
+        ASSERT_EQ((int) topic_rate(&rates, ""), 7);
 }
 
 TEST(a_sample_names_only_the_busiest_topics) {
@@ -82,7 +115,7 @@ TEST(a_sample_names_only_the_busiest_topics) {
                                 "drmq_messages_produced_total{topic=\"t%u\"} %u\n",
                                 i,
                                 i);
-                ASSERT_OK(live_meter_parse(&report.rates, line));
+                ASSERT_OK(meter_parse(&report.rates, line));
         }
         sample = live_merge_sample(&(struct live_reports){ all, 1 }, 0);
         topics = json_object_get(sample, "topics");
@@ -100,11 +133,20 @@ struct view {
 
 static struct live_report report_of(int id, const struct view *v) {
         json_t *nodes = json_array(), *replicas = json_array();
-        struct problem_list problems = {};
+        Drmq__Proto__ShardsResponse first = DRMQ__PROTO__SHARDS_RESPONSE__INIT;
+        Drmq__Proto__NodesResponse members = DRMQ__PROTO__NODES_RESPONSE__INIT;
+        Drmq__Proto__ShardView shard = DRMQ__PROTO__SHARD_VIEW__INIT, *shards = &shard;
+        Drmq__Proto__ProblemList none = DRMQ__PROTO__PROBLEM_LIST__INIT;
+        Drmq__Proto__ClusterNode rows[3], *pointers[] = { rows, rows + 1, rows + 2 };
+        struct inquiry *x = new0(struct inquiry, 1);
 
         for (int i = 1; i <= 3; i++) {
-                if (i != id && !strchr(v->links, '0' + i))
-                        problem_add(&problems,
+                drmq__proto__cluster_node__init(rows + i - 1);
+                rows[i - 1].id = (uint64_t) i;
+                rows[i - 1].state = "active";
+                rows[i - 1].is_up = i == id || strchr(v->links, '0' + i);
+                if (!rows[i - 1].is_up)
+                        problem_add(&x->own,
                                     PROBLEM_NODE_DOWN,
                                     (uint64_t) i,
                                     PROBLEM_NO_SHARD,
@@ -116,10 +158,21 @@ static struct live_report report_of(int id, const struct view *v) {
                 json_array_append_new(replicas,
                                       json_pack("{sisbsb}", "id", i, "voter", 1, "active", 1));
         }
+        shard.role = (char *) v->role;
+        shard.leader_node_id = (uint64_t) v->leader;
+        shard.term = (uint64_t) v->term;
+        first.node_id = (uint64_t) id;
+        first.problems = &none;
+        first.shard = &shards;
+        first.n_shard = 1;
+        members.node = pointers;
+        members.n_node = 3;
+        ASSERT_OK(inquiry_keep(0, &first.base, (void *) &x->first));
+        ASSERT_OK(inquiry_keep(0, &members.base, (void *) &x->nodes));
         return (struct live_report){
                 .time_usec = v->time_usec,
                 .status = json_object(),
-                .problems = problems,
+                .inquiry = x,
                 .view = json_pack("{sisos[{sisssisiso}]}",
                                   "id",
                                   id,
@@ -165,7 +218,9 @@ TEST(reports_that_disagree_are_merged) {
                 struct live_report storage[3] = {};
                 const struct live_report *all[3];
                 struct live_reports reports = { .all = all };
+                json_auto_t *previous = json_pack("{sb}", "health", true);
                 json_t *cluster, *health;
+                usec_t since = 0;
 
                 for (int k = 0; k < 3; k++)
                         if (cases[i].views[k].time_usec > 0) {
@@ -174,7 +229,10 @@ TEST(reports_that_disagree_are_merged) {
                         }
                 live_reports_prune(&reports);
                 cluster = live_merge_cluster(&reports);
-                live_add_health(cluster, &reports);
+                /* An election shows only if it lasts. */
+                live_add_health(cluster, &reports, previous, 1, &since);
+                ASSERT_EQ(live_flag(cluster, "health"), cases[i].leader == 0);
+                live_add_health(cluster, &reports, previous, 1 + HEALTH_SETTLE_USEC, &since);
                 health = json_object_get(cluster, "health");
                 ASSERT_STREQ(live_string(health, "text"), cases[i].text);
                 ASSERT_STREQ(live_string(health, "state"), cases[i].state);
