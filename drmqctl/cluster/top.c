@@ -462,16 +462,17 @@ static int look_at_groups(struct top *t, struct group_sums *sums) {
         drmq_client *c = t->view->client;
         int r;
 
-        if (!t->has_quorum)
-                (void) drmq_client_set_timeout(c, OTHER_USEC);
+        /* The quorum may have been lost since the health was read. */
+        (void) drmq_client_set_timeout(
+                c, t->has_quorum ? MIN(t->timeout_usec, SURVEY_WAIT_USEC) : OTHER_USEC);
         r = drmq_groups_survey(c, /* group= */ NULL, SURVEY_WAIT_USEC, &survey);
         t->has_all_groups = r >= 0 && survey->n_unavailable_shards == 0;
         if (r >= 0) {
                 r = sum_shared(survey, sums);
                 if (r >= 0)
                         r = sum_single(survey, sums);
-        } else if (!t->has_quorum && r != -ECANCELED)
-                r = 0; /* the state names the cause */
+        } else if (error_is_unavailable(r) || (!t->has_quorum && r != -ECANCELED))
+                r = 0; /* the groups are shown as incomplete */
         else
                 r = connect_error(c, r, "Cannot list groups");
         (void) drmq_client_set_timeout(c, t->timeout_usec);
