@@ -41,8 +41,9 @@ def inputs_of(name: str) -> Iterator[str]:
     elif name.startswith(".git/"):
         yield FILE_NAMES
     else:
-        # Python does not open a source file that it has compiled before.
+        # Python does not open a source file that it has compiled before, beside it or below PYTHONPYCACHEPREFIX.
         name = re.sub(r"__pycache__/([^./]+)\..*", r"\1.py", name)
+        name = re.sub(rf"^build/.*?{re.escape(os.getcwd())}/(.*)\.cpython-[^/]*$", r"\1.py", name)
         yield name
         # Looking for a file that does not exist leaves no record, so the names of the neighbors count too.
         if not name.startswith("build/"):

@@ -84,6 +84,17 @@ only_runs() {
         ROUNDS=1 only_runs container guide list program python
 }
 
+@test "a Python module counts as read if its compiled form is in another directory" {
+        enter_tree
+        echo 'x = 1' >library.py
+        PYTHONPYCACHEPREFIX=$PWD/build/cache /usr/bin/python3 -m compileall -q library.py
+        logged python 'PYTHONPYCACHEPREFIX=$PWD/build/cache /usr/bin/python3 -c "import library"'
+        only_runs python
+        only_runs
+        echo 'x = 22' >library.py
+        only_runs python
+}
+
 @test "a pass is not stored if an input changes while the test runs, and a test's writes are discarded" {
         enter_tree
         echo one >docs/guide.md
