@@ -92,7 +92,7 @@ locate(const struct packed_map *m, const struct packed_key *key, size_t *ret_ind
 
         i += b && i < b->n && is_below(item_at(m, b, i), key);
         if (!b || i == 0 || i > b->n ||
-            !(is_below(item_at(m, b, i - 1), key) &
+            !((int) is_below(item_at(m, b, i - 1), key) &
               (i < b->n ? !is_below(item_at(m, b, i), key) : !b->next)))
                 b = descend(m, key, &i);
         *ret_index = hints->recent_index = i;
