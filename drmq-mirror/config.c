@@ -6,7 +6,7 @@
 
 #include "base/alloc.h"
 #include "base/fs.h"
-#include "base/invisible.h"
+#include "cli/invisible.h"
 #include "base/text/ini.h"
 #include "base/logging.h"
 #include "state/cluster/access.h"

@@ -11,7 +11,7 @@
 
 #include "base/alloc.h"
 #include "base/fs.h"
-#include "base/invisible.h"
+#include "cli/invisible.h"
 #include "base/text/ini.h"
 #include "base/logging.h"
 #include "base/text/parse.h"

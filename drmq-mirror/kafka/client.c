@@ -4,7 +4,7 @@
 
 #include "base/alloc.h"
 #include "base/fs.h"
-#include "base/invisible.h"
+#include "cli/invisible.h"
 #include "base/logging.h"
 #include "drmq-mirror/kafka/keystore.h"
 

@@ -8,7 +8,7 @@
 #include "auth/password.h"
 #include "base/alloc.h"
 #include "base/fs.h"
-#include "base/invisible.h"
+#include "cli/invisible.h"
 #include "base/logging.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"

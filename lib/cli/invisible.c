@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "base/invisible.h"
+#include "cli/invisible.h"
 
 #include <inttypes.h>
 
