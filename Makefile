@@ -301,8 +301,11 @@ $(foreach t,$(tools),$(eval $(call tool,$(t))))
 $(addprefix $(B)/bin/,$(tools)): $(if $(CRASH_LOG)$(SANITIZE),$(B)/obj/tests/runner/crash-log.o)
 
 # A profile fits only the code that recorded it, so any change to the plain daemon starts the whole process again.
+# A daemon that was only linked again does not.
 profiled := $(B)/optimized/work
-$(optimized_daemon): $(B)/bin/drmqd debian/train.sh | $(B)/bin/drmq-bench
+$(B)/optimized/plain: $(B)/bin/drmqd
+	$(quiet)mkdir -p $(@D) && { cmp -s $< $@ || cp $< $@; }
+$(optimized_daemon): $(B)/optimized/plain debian/train.sh | $(B)/bin/drmq-bench
 	$(quiet)rm -rf $(profiled)
 	$(quiet)$(MAKE) --no-print-directory B=$(profiled) PROFILE=make $(profiled)/bin/drmqd
 	$(call say,TRAIN)debian/train.sh $(profiled)/bin/drmqd $(B)/bin
