@@ -468,6 +468,7 @@ def check_cluster(name: str, rows: dict[str, list[str]]) -> Iterator[str]:
     used |= {62, 66}  # these exist only while partitions move
     used |= {87, 88}  # these need an hour, or over a thousand ranges; see the fixture old-queue
     used |= {110, 111}  # these exist only while a step is held or a group waits for room; see the fixture step-marks
+    used |= {140}  # this exists only while a flush is unfinished; see the fixture cold-flush
     yield from (f"{k}: section {tag} is not used" for k in rows for tag in rows[k][5].split() if int(tag) not in used)
 
     sh(f"drmq-snapshot restore {name}.tar.zst --bucket {url} --data-dir {name}-backup")
