@@ -112,3 +112,14 @@ teardown() {
         drmqctl cold accept-loss "$key" --yes
         flush
 }
+
+@test "a flush that nobody waits for continues in both shards after a split" {
+        for topic in moves stays; do send_lines "$topic" 1001 2000; done
+        bucket_down
+        drmqctl cold flush >/dev/null
+        split_off moves
+        bucket_up
+        wait_until status_is '[.topics[] | select(.topic == "moves" or .topic == "stays") | .local_bytes] == [0, 0]'
+        holds moves 1 2000
+        holds stays 1 2000
+}
