@@ -16,7 +16,7 @@ threads               cores  CPPFLAGS= check-threads
 simulator             idle   DRMQ_LONG=1 check-sim
 sanitized-simulator   idle   check-seeds check-sim
 sanitized-suites      fill   check-gateway check-kafka check-security
-sanitized-bystanders  cores  check-bystanders
+sanitized-bystanders  half   check-bystanders
 model                 cores  check-model check-matrix
 fuzz                  cores  FUZZ_SECONDS=5 fuzz
 suites                fill   DRMQ_LONG=1 $(echo check-{crash,storage,volumes,cluster,systemd,clients,mirror,cold,package,optimized,sqs,upgrade,tools,runner})

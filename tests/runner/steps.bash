@@ -4,6 +4,7 @@
 # Runs a table of steps, for the release check and the soak. Each row is a step, its pace, and the goals and variables
 # of make whose files share its queue. A step whose name begins with "sanitized" uses the sanitizers. The paces are:
 #   idle   at the lowest priority, beside the steps that follow; for work that has no deadlines
+#   half   one file for every two cores
 #   cores  one file for each core
 #   fill   the same, and more files while the cores are idle
 
@@ -83,6 +84,7 @@ run_steps() {
                 runner=(env "${variables[@]}" tests/runner/run.py --queue "$records/$step.queue" --results "$records/$step.tsv"
                         --times "$records/times" ${2:+--passes "$records/passes/$step"})
                 [ "$pace" != fill ] || runner+=(--extra-jobs $((2 * cores)))
+                [ "$pace" != half ] || runner+=(--jobs $(((cores + 1) / 2)))
                 if [ "$pace" = idle ]; then
                         nice -n 19 "${runner[@]}" 8>&- > >(tee "$records/$step.log" | sed -un "s/^FAIL /&in the step $step: /p") 2>&1 &
                         background[$step]=$!
