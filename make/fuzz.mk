@@ -47,5 +47,7 @@ $(F)/fuzz-mirror-properties $(F)/fuzz-mirror-response: $(mirror_parsers:%=$(F)/%
 
 .PHONY: fuzz fuzzers
 fuzzers: $(addprefix $(F)/fuzz-,$(FUZZ_TARGETS))
+# Earlier crashes become inputs, so that a second run cannot pass by chance.
 fuzz: deps-more fuzzers
+	$(quiet)for d in $(wildcard build/fuzz/found/*.crash); do cp -r $$d/. $${d%.crash} || exit; done
 	$(call run_tests,$(addprefix $(F)/fuzz-,$(FUZZ_TARGETS)) $(if $(FUZZ_RUNS),,tests/fuzz/planted.sh),FUZZ_FOLDER='$(F)' FUZZ_SECONDS='$(FUZZ_SECONDS)' FUZZ_RUNS='$(FUZZ_RUNS)')

@@ -44,7 +44,7 @@ static void read_store(struct io *io, const struct store *s, uint64_t id, uint64
                 const int r = store_read(io, s, &q, &result);
                 uint64_t next = key;
 
-                assert(r >= 0 || r == -EBADMSG);
+                assert(r >= 0 || r == -EBADMSG || (r == -EREMOTE && store_query_is_evicted(s, &q)));
                 for (size_t i = 0; i < result.n_slices; i++) {
                         const struct slice *batch = &result.slices[i].batch;
                         struct batch_view v;
