@@ -45,6 +45,7 @@ begin() { # [OPTION]...
 asking_start() { # NODE
         rm -f "$cluster/ask"
         mkfifo "$cluster/ask"
+        : >"$cluster/asked"
         timeout 60 nsenter --net="/run/netns/$CLUSTER_NET" "$BATS_TEST_DIRNAME/../lib/hostile.pl" "$(cluster_address "$1")" \
                 ask 20 "$partition" <"$cluster/ask" >"$cluster/asked" 3>&- &
         asking=$!
