@@ -20,6 +20,9 @@ runtime_setup() {
         rm -rf "$work"/deploy/*/secrets
         unset DRMQ_BROKERS {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
         mount -t tmpfs tmpfs /run
+        # runc creates mount points in the image, which the next suite would take for empty secrets.
+        mkdir /run/{upper,work}
+        mount -t overlay -o "lowerdir=$DRMQ_CONTAINERS/bundle/rootfs,upperdir=/run/upper,workdir=/run/work" overlay "$DRMQ_CONTAINERS/bundle/rootfs"
         echo '127.0.0.1 localhost' >"$work/hosts"
         mount --bind "$work/hosts" /etc/hosts
         ip link set lo up
