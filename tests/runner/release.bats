@@ -132,11 +132,11 @@ release() { : >"$runs" && TESTS=a STEPS=a TEST_FLAGS=--repeat tests/runner/relea
         mock_make
 
         run -2 release no-such-step
-        touch build/check-interop.broken
+        touch build/check-runner.broken
         run -1 release
         [[ $output == *'The build has failed'* ]]
         run ! grep ^ran "$runs"
-        rm build/check-interop.broken
+        rm build/check-runner.broken
 
         run -0 release fuzz
         [[ $output == *'No pass is recorded, because only some steps'* ]]

@@ -8,19 +8,19 @@ file_timeout=10800
 # shellcheck source=tests/runner/steps.bash
 . tests/runner/steps.bash
 
-# The cheap steps come first, and then those that are most likely to find a fault of the product.
+# The cheap steps come first, beside two that leave most of the CPU time to them.
 select_steps "\
-lint                  cores  DRMQ_LONG=1 lint-interop lint
-sanitized-unit        fill   check-unit
 threads               cores  CPPFLAGS= check-threads
+lint                  idle   DRMQ_LONG=1 lint-interop lint
+sanitized-unit        idle   check-unit
+model                 cores  check-model check-matrix
+interop               cores  check-interop
+fuzz                  cores  FUZZ_SECONDS=5 fuzz
 simulator             idle   DRMQ_LONG=1 check-sim
 sanitized-simulator   idle   check-seeds check-sim
 sanitized-suites      fill   check-gateway check-kafka check-security
 sanitized-bystanders  half   check-bystanders
-model                 cores  check-model check-matrix
-fuzz                  cores  FUZZ_SECONDS=5 fuzz
-suites                fill   DRMQ_LONG=1 $(echo check-{crash,storage,volumes,cluster,systemd,clients,mirror,cold,package,optimized,sqs,upgrade,tools,runner})
-interop               cores  check-interop" "$@"
+suites                fill   DRMQ_LONG=1 $(echo check-{crash,storage,volumes,cluster,systemd,clients,mirror,cold,package,optimized,sqs,upgrade,tools,runner})" "$@"
 
 commit=$(git rev-parse HEAD)
 is_unchanged() { [ "$(git rev-parse HEAD && git status --porcelain --untracked-files=normal || echo unknown)" = "$commit" ]; }
