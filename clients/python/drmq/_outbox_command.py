@@ -15,6 +15,7 @@ from ._errors import Error
 from ._forwarder import CLAIM_MS, LATE_MS, Forwarder, Summary
 from ._log import log, log_to_stderr
 from ._outbox_table import VERSION, Connector, Database, lenient
+from ._signals import join
 from ._values import encode
 
 LISTED_ROWS = 100
@@ -73,7 +74,7 @@ def forward(app: App, connect: Connector, is_child: bool) -> int:
     log.info("Forwarding the outbox")
     if is_child:
         threading.Thread(target=watch_parent, daemon=True).start()
-    thread.join()
+    join(thread)
     return int(not stop.is_set())
 
 

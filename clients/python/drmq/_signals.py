@@ -72,6 +72,15 @@ def handle(number: int, handler: Any) -> None:
     signal.signal(number, handler)
 
 
+def join(thread: threading.Thread) -> None:
+    """Waits for a thread in short steps.
+
+    Python runs handlers only in the main thread, and does not wake it when the kernel gives a signal to another one.
+    """
+    while thread.is_alive():
+        thread.join(0.1)
+
+
 def block() -> None:
     forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, tuple(replaced))
 

@@ -16,6 +16,7 @@ from ._errors import Error
 from ._job import RELEASE, Job, Outcome, Policy, current
 from ._keeper import RUNNING, Board
 from ._leases import LeaseHolder, Source
+from ._signals import join
 from ._values import Duration
 
 STALL_SECONDS = 1800.0  # how long a handler without a time limit may hold the GIL
@@ -49,7 +50,7 @@ class Worker(LeaseHolder):
                 asyncio.run(self.run_async())
             else:
                 self._supervisor.start()
-                self._supervisor.join()
+                join(self._supervisor)
         self._raise()
 
     async def run_async(self) -> None:
@@ -71,7 +72,7 @@ class Worker(LeaseHolder):
 
     def __exit__(self, *_: object) -> None:
         self.stop()
-        self._background.join()
+        join(self._background)
         self._raise()
 
     def _raise(self) -> None:

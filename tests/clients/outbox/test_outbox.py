@@ -747,6 +747,15 @@ def test_one_forwarder_leads_and_another_takes_the_queue_that_it_is_denied(forwa
 
 
 @anywhere
+def test_a_signal_that_reaches_another_thread_stops_the_forwarder(forwarder, sql):
+    process = forwarder()
+    insert(sql, "a", "job")
+    drained(sql)
+    os.kill(int(os.listdir(f"/proc/{process.pid}/task")[1]), signal.SIGTERM)  # Linux prefers this thread
+    assert process.wait(WAIT) == 0
+
+
+@anywhere
 def test_forwarders_with_different_logins_share_ids_but_other_users_do_not(forwarder, sql):
     tool("drmqctl topics create q --partitions 1 --cleanup acked")
     tokens = {user: writer_of("q", user=user) for user in ("ann", "bob", "eve")}

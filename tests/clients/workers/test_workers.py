@@ -166,6 +166,15 @@ def test_a_signal_to_the_worker_lets_its_job_finish(w):
     job.result(60)
 
 
+@case(LIBRARIES)
+def test_a_signal_that_reaches_another_thread_stops_the_worker(w):
+    w.start()
+    w.still_works()
+    # Linux prefers the thread whose id is given. It also chooses another thread if the main one has a pending signal.
+    os.kill(int(os.listdir(f"/proc/{w.process.pid}/task")[1]), signal.SIGTERM)
+    assert w.status() == 0
+
+
 @case(ALL)
 @pytest.mark.parametrize("is_worker_last", [False, True])
 def test_sigterm_to_all_processes_costs_no_attempt(w, is_worker_last):
