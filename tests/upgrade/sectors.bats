@@ -107,7 +107,8 @@ opens_with_release() {
         done
         drmqctl topics create numbers
         for i in {1..20}; do drmq-send numbers "$i"; done
-        seq 21 300000 | drmq-send numbers
+        # Files are sent only from a log with four closed segments. One command could make batches larger than a segment.
+        seq 21 300000 | split -l 15000 --filter 'drmq-send numbers'
         drmq-send marked before
         drmq-send marked needle
         drmq-send marked after
@@ -125,6 +126,7 @@ opens_with_release() {
         cluster_wipe 3
         old cluster_node_start 3
         cluster_until 60 has_everything 3
+        cluster_until 60 grep -qi 'shard 1\b.*installed' "$(cluster_node_dir 3)/log"
         [ "/proc/$(cluster_pid 3)/exe" -ef "$DRMQ_RELEASE/build/bin/drmqd" ]
         cluster_kill 3 TERM
         old drmqctl log verify "$(cluster_data 3)"
