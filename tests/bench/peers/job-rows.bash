@@ -7,6 +7,8 @@ mkdir -p "$work/jobs/node_modules"
 cp "$root"/tests/bench/clients/jobs.* "$work/jobs"
 ln -s "$root/build/bullmq/node_modules/bullmq" "$work/jobs/node_modules/bullmq"
 ln -s "$root/build/clients/node" "$work/jobs/node_modules/drmq"
+# Otherwise Node would resolve "drmq" through the package.json at the top of the tree.
+echo '{}' >"$work/jobs/package.json"
 mkfifo "$work/jobs/starts"
 
 launch_gateway() {
