@@ -25,6 +25,7 @@ setup() {
 @test "tasks, retries, chains, batches and traces" { run_node_test tasks.test.mjs; }
 @test "captures, expiry and stored errors" { run_node_test unit.test.mjs; }
 @test "the supervised worker" { run_node_test supervisor.test.mjs; }
+@test "a worker fetches only what it can finish" { run_node_test pace.test.cjs; }
 
 @test "node:test ends with the status of a missed deadline only if every failure is one" {
         cat >late.mjs <<'END'

@@ -11,6 +11,7 @@ import { type Address, Gateway, backoff } from "./gateway.js";
 import { type Message, type Outcome, type Policy, RELEASE, RESULT_BYTES_MAX, failure } from "./job.js";
 import { keeperInThread } from "./lease-thread.js";
 import { CONNECTING, type Keeper, type KeeperEvent, LEASES_MAX, LeaseKeeper, type Received } from "./leases.js";
+import { Pace } from "./pace.js";
 import { watchPrograms } from "./programs.js";
 import { endOf, nameOf, runsField } from "./runs.js";
 import { type Duration, type Limits, milliseconds, rejectOptions, takeBatch, printable } from "./values.js";
@@ -154,6 +155,7 @@ export class Worker {
   #ranAlone = 0;
   #lastCrash = -Infinity;
   #aheadMs = AHEAD_MS;
+  readonly #pace = new Pace();
   #nextWarning = 0;
   #error: unknown;
 
@@ -245,7 +247,10 @@ export class Worker {
     this.hasRoom.notify();
     if (ms === undefined) return;
     this.jobMs += this.jobMs ? (ms - this.jobMs) / 16 : ms;
-    this.ahead = Math.min(this.options.prefetch, this.ahead + 3, Math.floor(((this.runner.capacity || 1) * this.#aheadMs) / this.jobMs));
+    const fitting = ((this.runner.capacity || 1) * this.#aheadMs) / this.jobMs;
+    // The doubled window leaves room for a pace that still rises.
+    const finishing = this.#pace.record(job.received, performance.now(), 2 * this.#aheadMs);
+    this.ahead = Math.floor(Math.min(this.options.prefetch, this.ahead + 3, fitting, finishing));
   }
 
   progress(job: HeldJob, text: string): void {

@@ -25,6 +25,7 @@ from ._health import CONNECTING
 from ._job import RELEASE, Job, Outcome, Policy, TaskJob
 from ._keeper import EXTENDED_UNTIL, HEARTBEAT, LEASES_MAX, Board, Keeper, now_ms, tick_seconds
 from ._log import log
+from ._pace import Pace
 from ._runs import runs_field
 from ._signals import handle
 from ._values import Duration, Limits, encode, milliseconds
@@ -102,6 +103,7 @@ class LeaseHolder:
         self._job_seconds = self._next_warning = self._stall_end = 0.0
         self._ahead_seconds, self._stop_deadline = AHEAD_SECONDS, math.inf
         self._requested = self._report_failures = 0  # the first counts the jobs that further receives have asked for
+        self._pace = Pace()
         self._give_up = 0.0
         self._sends_progress = True
         self._sends_runs = self._has_lost_runs = self._logs_jobs = self._is_watched = False
@@ -448,7 +450,9 @@ class LeaseHolder:
         weight = min(1, count / 16) if self._job_seconds else 1
         self._job_seconds += (max(seconds / count, 1e-9) - self._job_seconds) * weight
         fitting = int(self._concurrency * self._ahead_seconds / self._job_seconds)
-        self._ahead = min(self._prefetch, self._ahead + 3 * count, fitting)
+        # The doubled window leaves room for a pace that still rises.
+        finishing = int(self._pace.record(count, seconds, time.monotonic(), 2 * self._ahead_seconds))
+        self._ahead = min(self._prefetch, self._ahead + 3 * count, fitting, finishing)
 
     def _is_overdue(self, job: Job, now: float) -> bool:
         seconds, limit_ms = now - job._since, self._policy_of(job).timeout_ms
