@@ -33,7 +33,7 @@ fill() {
                 lines kept $((i * 500)) $((i * 500 + 499)) | drmq-send kept
                 seq 30 | sed 's/.*/key&:value &/' | drmq-send wide -K : -z zstd
         done
-        lines kept 1500 11999 | drmq-send kept
+        lines kept 1500 11999 | drmq-send kept --batch 256K
         seq 0 99 | drmq-send cut
         drmq-send jobs later --delay 1h
         seq 1 200 | drmq-send jobs

@@ -126,7 +126,7 @@ nothing_left() {
 
         # And the directory itself goes on. A file of the log is a descriptor, and more are allowed than a shell has.
         start_drmqd_as off --set log.segment_size=1M
-        yes "$(printf '%01000d' 0)" | head -n 30000 | drmq-send -b "unix:$dir/socket" long
+        yes "$(printf '%01000d' 0)" | head -n 30000 | drmq-send -b "unix:$dir/socket" long --batch 256K
         stop_drmqd off
         [ "$(find "$dir/data/shard-1" -name '*.log' | wc -l)" -gt 25 ]
         (ulimit -Sn 25 && drmq-snapshot create --dir "$dir/data" --to many)
