@@ -67,7 +67,7 @@ static void fuzz_addresses(const char *text) {
                 _cleanup_(address_done) struct address again = {};
 
                 if (list[i].host && streq(list[i].host, "unix"))
-                        continue; /* with its port, "unix:9092", it reads as a path */
+                        memcpy(list[i].host, "UNIX", sizeof("UNIX")); /* as it is printed */
                 assert(printed);
                 if (list[i].is_tls) {
                         check_printed_tls(list + i, printed);

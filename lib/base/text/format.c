@@ -172,8 +172,9 @@ char *format_address(const struct address *a) {
 
         if (a->path)
                 return mem_asprintf("unix:%s", a->path);
+        /* "unix:9092" would be read as the path of a socket. Host names ignore case. */
         return mem_asprintf(strchr(a->host, ':') ? "%s[%s]:%u" : "%s%s:%u",
                             a->is_tls ? TLS_SCHEME : "",
-                            a->host,
+                            streq(a->host, "unix") ? "UNIX" : a->host,
                             a->port);
 }
