@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // How many jobs a worker fetches ahead, on a simulated clock.
+/* global require */
+/* eslint-disable @typescript-eslint/no-require-imports */
 const assert = require("node:assert/strict");
 const { join } = require("node:path");
 const { performance } = require("node:perf_hooks");
