@@ -11,11 +11,11 @@ file_timeout=10800
 # The cheap steps come first, beside two that leave most of the CPU time to them.
 select_steps "\
 threads               cores  CPPFLAGS= check-threads
+fuzz                  cores  FUZZ_SECONDS=5 fuzz
 lint                  idle   DRMQ_LONG=1 lint-interop lint
 sanitized-unit        idle   check-unit
 model                 cores  check-model check-matrix
 interop               cores  check-interop
-fuzz                  cores  FUZZ_SECONDS=5 fuzz
 simulator             idle   DRMQ_LONG=1 check-sim
 sanitized-simulator   idle   check-seeds check-sim
 sanitized-suites      fill   check-gateway check-kafka check-security
