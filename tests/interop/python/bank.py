@@ -2,13 +2,18 @@
 """A worker of bank.bats on librdkafka. The argument is its transactional id. It exits after a fatal error."""
 import itertools
 import os
+import re
 import sys
 from collections.abc import Callable
+from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPartition
 
 config = {"bootstrap.servers": os.environ["KAFKA"], "enable.metrics.push": False}
-producer = Producer(config | {"transactional.id": sys.argv[1]})
+guide = (Path(__file__).parents[3] / "docs/kafka.md").read_text()
+advice = dict(re.findall(r"Set\s+`([\w.]+)=(\w+)`\s+in\s+a\s+transactional\s+producer", guide))
+assert advice, "docs/kafka.md no longer names the setting for a transactional producer"
+producer = Producer(config | advice | {"transactional.id": sys.argv[1]})
 consumer = Consumer(config | {"group.id": "bank", "enable.auto.commit": False, "auto.offset.reset": "earliest",
                               "session.timeout.ms": 10000, "heartbeat.interval.ms": 1000})
 transfers: list[Message] = []
