@@ -187,6 +187,9 @@ int setup_change_address(struct machine *m,
                 r = await_cluster(m, v->client, /* has_moved_too= */ peers != NULL);
         if (r >= 0)
                 r = setup_check_name(m, v, /* is_listening= */ true);
+        /* While the whole cluster moves, the gateway may have no quorum to serve. */
+        if (r >= 0 && !peers)
+                setup_await_gateway(v->client);
         if (r >= 0)
                 (void) printf("%s\n%s", m->advertise.host, names_join(&m->names, "", "\n"));
         return r;

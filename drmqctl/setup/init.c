@@ -136,6 +136,7 @@ int setup_init(struct machine *m, struct view *v, usec_t lifetime_usec) {
         r = setup_check_name(m, v, /* is_listening= */ true);
         if (r < 0)
                 return r;
+        setup_await_gateway(v->client);
 
         log_info("The cluster serves clients at tls://%s, and the dashboard at https://%s",
                  setup_address(m->advertise.host, m->tls_port),

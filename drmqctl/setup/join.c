@@ -260,5 +260,9 @@ int setup_join(struct machine *m,
                 r = machine_connect(m, v);
         if (r >= 0)
                 r = await_replicas(m, v->client, p.id);
-        return r < 0 ? r : setup_check_name(m, v, /* is_listening= */ true);
+        if (r >= 0)
+                r = setup_check_name(m, v, /* is_listening= */ true);
+        if (r >= 0)
+                setup_await_gateway(v->client);
+        return r;
 }

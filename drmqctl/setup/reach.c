@@ -7,6 +7,7 @@
 #include <netdb.h>
 #include <unistd.h>
 
+#include "api/health/problems.h"
 #include "api/join.h"
 #include "auth/authority.h"
 #include "base/alloc.h"
@@ -16,6 +17,8 @@
 #include "drmqctl/setup/setup.h"
 
 #define ASKED_MAX 8u
+/* One check of drmqd/gateway-watch.c can time out within this, and another succeed. */
+#define GATEWAY_USEC (10 * USEC_PER_SEC)
 
 /* Returns the name of @ip if it resolves back to it, or else NULL. */
 static const char *reverse_name(const char *ip, usec_t deadline_usec) {
@@ -156,4 +159,23 @@ int setup_check_name(const struct machine *m, struct view *v, bool is_listening)
         }
         connect_set_identity(NULL);
         return r;
+}
+
+void setup_await_gateway(drmq_client *node) {
+        const usec_t deadline = usec_add(now_monotonic_usec(), GATEWAY_USEC);
+        _cleanup_(problem_list_done) struct problem_list l = {};
+
+        do {
+                problem_list_done(&l);
+                if (client_node_problems(node, &l) < 0) {
+                        log_warning("Cannot check the gateway: %s", drmq_client_error(node));
+                        return;
+                }
+        } while (problem_list_count(&l, PROBLEM_GATEWAY_DOWN) > 0 && setup_pause(deadline));
+
+        for (size_t i = 0; i < l.n; i++)
+                if (streq(l.all[i].type.code, problem_types[PROBLEM_GATEWAY_DOWN].code))
+                        log_warning("The node is running, but %s. %s",
+                                    l.all[i].text,
+                                    l.all[i].type.action);
 }

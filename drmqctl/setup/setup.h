@@ -77,6 +77,8 @@ int setup_check_reach(const struct machine *m,
                       bool is_listening);
 /* Runs the checks of the name on this machine and on the other nodes. The view is connected to the local node. */
 int setup_check_name(const struct machine *m, struct view *v, bool is_listening);
+/* Waits until the local node has found its gateway ready, because it is degraded until then. Warns if it does not. */
+void setup_await_gateway(drmq_client *node);
 
 /* settings.c. An unset key is "none", and an unset path is NULL. */
 int setup_get(struct view *v, const char *name, const char **ret);

@@ -358,3 +358,23 @@ serves_new_login() { # N
         echo $! >1/drmq-gateway.pid
         wait_until serves_new_login 1
 }
+
+@test "init and join return only once the node has seen its gateway, so that status succeeds" {
+        # drmqctl prefers the programs in its own directory. The node checks a late gateway only once a second.
+        mkdir bin
+        cp "$(command -v drmqctl)" bin
+        printf '#!/bin/sh\nsleep 1.7\nexec %s "$@"\n' "$(command -v drmq-gateway)" >bin/drmq-gateway
+        chmod +x bin/drmq-gateway
+
+        PATH=$top/bin:$PATH init
+        on 1 status
+        PATH=$top/bin:$PATH join 2
+        on 2 status --json | jq -en 'input.problems | all(.code != "gateway-down")'
+}
+
+@test "init warns of a gateway that the node cannot reach" {
+        mkdir -p 1/node1.conf.d
+        printf '[node]\ngateway=https://%s\n' "$(plain 4)" >1/node1.conf.d/local.conf
+        init 2>warnings
+        grep 'the gateway does not respond' warnings
+}
