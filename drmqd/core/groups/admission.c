@@ -45,6 +45,7 @@ struct flight {
         struct group_ask ask;
         uint64_t group_id;
         bool has_failed;
+        bool awaits_change; /* it logs only a tick, which follows the change (I4) */
 };
 
 struct admission {
@@ -94,6 +95,8 @@ static void retry_later(struct admission *a) {
 }
 
 static void flight_fail(struct flight *f) {
+        if (f->awaits_change)
+                admission_on_change(flight_group(f));
         f->has_failed = true;
         retry_later(f->admission);
 }
@@ -232,7 +235,7 @@ static size_t span_admit(struct admission *a, const struct group *g, const struc
 }
 
 static void admit(struct admission *a, struct flight *f) {
-        const struct group *g = flight_group(f);
+        struct group *g = flight_group(f);
         bool has_error = false;
         size_t n_ops = 0;
 
@@ -242,6 +245,12 @@ static void admit(struct admission *a, struct flight *f) {
         }
 
         coordinator_ask(a->coordinator, &f->ask, flight_on_done);
+        if (g->may_lose_keys) {
+                g->may_lose_keys = false;
+                f->awaits_change = true;
+                group_write_tick(coordinator_write(a->coordinator));
+                return;
+        }
         for (struct span *s = a->spans; s < a->spans + a->n_spans; s++) {
                 if (s->error == -EBADMSG)
                         span_on_damage(a, g, s);
@@ -351,6 +360,11 @@ void admission_continue(struct admission *a) {
                         return;
                 }
         }
+}
+
+void admission_on_change(struct group *g) {
+        if (g && g->keys)
+                g->may_lose_keys = true;
 }
 
 void admission_on_leader(struct admission *a) {

@@ -8,11 +8,14 @@
  *  I1  Within a priority level, messages are admitted in the order of their offsets.
  *  I2  A group is not read again until its last admission has been applied, or has failed a while ago.
  *  I3  A message is admitted without a key only if it has none, or if no member could read it either.
+ *  I4  Some changes make all messages of a group unread again, so a read that was planned before one would break I1. The first
+ *      read to end after such a change was written is discarded, and the next one starts when the change has been applied.
  */
 
 struct admission;
 struct broker;
 struct coordinator;
+struct group;
 struct shard;
 
 /* Returns 0 or -ENOMEM. */
@@ -21,5 +24,7 @@ int admission_new(struct broker *b, struct shard *s, struct coordinator *c, stru
 struct admission *admission_free(struct admission *a);
 /* Call it after an entry has been applied. */
 void admission_continue(struct admission *a);
+/* Call it when writing a change that may rebuild the keys of @g without counting as a reset (I4). @g may be NULL. */
+void admission_on_change(struct group *g);
 /* Call it when this node has become the leader. */
 void admission_on_leader(struct admission *a);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/groups/queue-sync.h"
 
+#include "drmqd/core/groups/admission.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/pauses.h"
 #include "drmqd/core/node/route.h"
@@ -19,7 +20,7 @@ bool queue_group_is_taken(const struct broker *b, const struct shard *s, uint64_
 }
 
 static bool log_partition(struct broker *b, struct shard *s, const struct topic_partition *tp) {
-        const struct group *g = groups_find(&s->state->groups, tp->id, QUEUE_GROUP);
+        struct group *g = groups_find(&s->state->groups, tp->id, QUEUE_GROUP);
         const size_t n_groups = s->state->groups.by_id.n_nodes + s->state->positions.n_nodes;
         struct queue_rules rules;
 
@@ -39,6 +40,7 @@ static bool log_partition(struct broker *b, struct shard *s, const struct topic_
         rules = queue_rules_of(broker_metadata_state(b), tp->topic);
         if (g && queue_rules_equal(&g->queue, &rules))
                 return false;
+        admission_on_change(g);
         queue_write_rules(coordinator_write(s->coordinator), tp->id, &rules);
         (void) pauses_log(b, s, QUEUE_GROUP, &tp->id, 1);
         return true;

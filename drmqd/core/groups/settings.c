@@ -7,6 +7,7 @@
 #include "base/alloc.h"
 #include "base/messages.h"
 #include "drmqd/core/conn/node-call.h"
+#include "drmqd/core/groups/admission.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/pauses.h"
 #include "drmqd/core/groups/queue-sync.h"
@@ -144,6 +145,28 @@ static bool rules_have_limit(const struct group_rules *r) {
         return r->rate > 0 || r->concurrency > 0;
 }
 
+static void announce_key_change(const struct broker *b, struct shard *s, const char *scope) {
+        const struct topic *t = state_topic(broker_metadata_state(b), scope_topic(scope) ?: "");
+        struct groups *gs = &s->state->groups;
+        char name[SCOPE_SIZE];
+
+        for (uint32_t i = 0; t && i < t->n_partitions; i++)
+                admission_on_change(
+                        groups_find(gs, t->partitions[i]->id, scope_group(scope, name)));
+        for (struct group *g = group_next_named(gs, scope, 0); g;
+             g = group_next_named(gs, scope, g->id + 1))
+                admission_on_change(g);
+}
+
+static void log_bind(struct shard *s, const char *scope, uint64_t partition_id) {
+        char name[SCOPE_SIZE];
+        struct group *g = groups_find(&s->state->groups, partition_id, scope_group(scope, name));
+
+        if (g && !g->limits.places[POOL_OF_TOPIC].pool)
+                admission_on_change(g);
+        group_write_bind(coordinator_write(s->coordinator), scope, partition_id);
+}
+
 /* Logs the rules of a scope, unless @only_if_changed is set and the shard has them. Returns the number of operations. */
 static size_t log_rules(struct broker *b,
                         struct shard *s,
@@ -186,6 +209,8 @@ static size_t log_rules(struct broker *b,
                       group,
                       concurrency,
                       n_shards);
+        if (!p || rules.per_key != p->rules.per_key || rules.fair != p->rules.fair)
+                announce_key_change(b, s, group);
         group_write_limits(coordinator_write(s->coordinator), group, &rules);
         /* A new pool has no slots until shard 0 grants them. */
         for (enum slot_kind k = 0; has_slots && k < _SLOT_KIND_MAX; k++)
@@ -226,7 +251,7 @@ size_t settings_log_queues(
                 if (tp->topic != previous)
                         n_ops += log_rules(b, s, scope, NULL, 0, /* only_if_changed= */ true);
                 previous = tp->topic;
-                group_write_bind(coordinator_write(s->coordinator), scope, ids[i]);
+                log_bind(s, scope, ids[i]);
                 n_ops++;
         }
         return n_ops;
@@ -240,8 +265,7 @@ void settings_log(
                 return;
         for (uint32_t i = 0; t && i < t->n_partitions; i++)
                 if (broker_shard_of(b, t->partitions[i]) == s->number)
-                        group_write_bind(
-                                coordinator_write(s->coordinator), group, t->partitions[i]->id);
+                        log_bind(s, group, t->partitions[i]->id);
 }
 
 /* Returns whether it has logged anything. */

@@ -357,6 +357,7 @@ struct group {
         uint64_t charged_user_id;
         bool has_charged_user;
         usec_t absent_usec; /* the leader's: since when another group's results have found it without workers */
+        bool may_lose_keys;      /* the leader's: I4 of groups/admission.h */
         bool has_dropped_result; /* the leader's: that has been logged */
         bool lacks_topic; /* the leader's: what is dying waits for a topic that there is no room for */
 };

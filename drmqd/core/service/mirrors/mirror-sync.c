@@ -3,6 +3,7 @@
  * the status of schedules. The fence, which ends these writes and its appends, is here too. */
 #include "base/alloc.h"
 #include "base/text/parse.h"
+#include "drmqd/core/groups/admission.h"
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/mirrors/mirrors.h"
@@ -229,6 +230,7 @@ sync_group(struct sync *x, struct byte_writer *w, uint64_t id, const Drmq__Proto
         if (verdict == MIRROR_GROUP_CHANGES) {
                 if (!reserve_room(x, id, &g))
                         return RESULT(FULL);
+                admission_on_change(groups_find(&x->shard->state->groups, id, m->name));
                 mirror_write_group(w, id, &g);
         }
         /* A deletion above would remove the start, so it is written with every change. */
