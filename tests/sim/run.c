@@ -792,7 +792,7 @@ static bool has_suffered_enough(const struct run *run, const struct sim_run_opti
                 return now >= o->fault_usec;
         if (run->clients.may_find_damage && run->nemesis.n_acts[SIM_ACT_FLIP_LOG] < FLIPS_LEAST)
                 return false;
-        return now >= o->fault_usec && run->clients.n_requests >= o->n_requests / 3 * 2 &&
+        return now >= o->fault_usec && run->clients.n_requests >= o->n_requests / 4 * 3 &&
                2 * run->nemesis.faulty_usec >= MAX(now + CALM_USEC, o->least_usec);
 }
 

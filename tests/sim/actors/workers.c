@@ -392,6 +392,9 @@ static void pause_or_go_on(struct sim_worker *w) {
         } else if (w->paused_id == 0 && !w->is_honest && w->last_id > 0 &&
                    random_chance(&w->random, 1, PAUSE_ONE_IN) &&
                    sharer_place(w->sharer, w->last_id, &number, &w->paused_shard) >= 0) {
+                /* That pause would extend to partitions joined later, and only this one is resumed. */
+                if (number == 0 && sharer_is_subscribing(w->sharer))
+                        return;
                 w->paused_id = w->last_id;
                 w->paused_until_usec = now + random_between(&w->random, 1, PAUSED_USEC_MAX);
                 w->goes_on = w->has_gone_on = false;
