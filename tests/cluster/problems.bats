@@ -391,8 +391,7 @@ overwrite() {
         cluster_start 2 --set log.checkpoint_size=1M
         CLUSTER_DRMQD=$DRMQ_BUILD/planted/bin/drmqd restart 2 --set log.checkpoint_size=1M --plant forget-producers
         cluster_wait_healthy
-        # This causes one checkpoint. The follower would skip a second one that came due while it wrote the first.
-        seq -f '%01000g' 1500 | drmq-send orders
+        seq -f '%01000g' 3000 | drmq-send orders
         everywhere replicas-differ 'shard 1 differs from another replica'
 }
 

@@ -117,6 +117,7 @@ void shard_on_checkpoint(void *userdata, const struct checkpoint_outcome *o) {
                         (void) shard_on_unreadable(s, o->base_index + 1, io_now(s->io));
         }
 
+        shard_checkpoint_marked(s);
         s->events->on_checkpoint(s->userdata, s, o->error);
         s->events->on_event_done(s->userdata);
 }
@@ -166,7 +167,8 @@ void shard_checkpoint_marked(struct shard *s) {
         const uint64_t index = s->mark_index;
         int r;
 
-        if (index == 0 || s->has_failed)
+        /* A mark waits for the running job, because replicas compare only checkpoints of the same entry. */
+        if (index == 0 || s->has_failed || s->checkpoint_job)
                 return;
         if (shard_log_durable_index(s->log) < index) {
                 (void) shard_log_sync(s->log); /* on_log_durable(); or the log has failed */
@@ -176,7 +178,7 @@ void shard_checkpoint_marked(struct shard *s) {
         s->mark_index = 0;
         s->mark_in_flight = false;
         /* Of what is being replaced there is none to be: it would lie beside what comes. */
-        r = s->checkpoint_job || s->install ? 0 : shard_begin_checkpoint(s, index);
+        r = s->install || index <= s->checkpoint_index ? 0 : shard_begin_checkpoint(s, index);
         if (r < 0) {
                 retention_on_checkpoint_failed(s->retention);
                 s->events->on_checkpoint(s->userdata, s, r);

@@ -311,7 +311,7 @@ struct shard {
         uint64_t n_checkpoint_mismatches;
         uint64_t marked_bytes; /* shard_log_stats.bytes_since_open at the last mark */
         bool mark_in_flight;
-        uint64_t mark_index; /* applied, waits to be synced; 0: none does */
+        uint64_t mark_index; /* applied, and waiting for a sync or another checkpoint; 0: none */
         struct checkpoint_job *checkpoint_job;
         struct histogram checkpoint_usec; /* of those that were written */
         uint64_t n_checkpoint_failures;
