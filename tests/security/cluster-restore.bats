@@ -18,6 +18,7 @@ setup() {
 
 teardown() {
         [ -n "${BATS_TEST_COMPLETED-}" ] || tail -n 12 ./*/drmqd.log || true
+        [ -n "${BATS_TEST_COMPLETED-}" ] || [ ! -e status.json ] || jq -c .problems status.json || true
         lose 1 2 3 4
         cd / && rm -rf "$top"
 }
@@ -183,7 +184,7 @@ add_app() {
 }
 
 @test "keys from before a rotation restore the cluster with a warning, until they are rotated" {
-        retired() { on 1 drmqctl status --json | jq -r '.problems[] | select(.code == "key-retired") | .text'; }
+        retired() { on 1 drmqctl status --json | tee status.json | jq -r '.problems[] | select(.code == "key-retired") | .text'; }
         rotate() { drmqctl cluster rotate secret --dir 1 && drmqctl cluster rotate secret --finish --dir 1; }
 
         first 1 init
