@@ -63,7 +63,7 @@ static int await_mirror(struct engine *m) {
                 if (r < 0)
                         return r;
                 TOPICS_FOREACH(m, t) {
-                        is_running = is_running || t->has_mirror;
+                        is_running = is_running || t->may_have_mirror;
                         PAIRS_FOREACH(t, p)
                         n_missing += (uint64_t) MAX(p->goal - p->target->end_offset, INT64_C(0));
                 }
@@ -161,7 +161,7 @@ static int compare_state(struct engine *m) {
                 PAIRS_FOREACH(t, p) {
                         _cleanup_(mem_freep) char *difference = TAKE_PTR(p->difference);
 
-                        if (difference && !p->has_agreed && t->has_mirror &&
+                        if (difference && !p->has_agreed && t->may_have_mirror &&
                             now_monotonic_usec() < deadline_usec) {
                                 is_waiting = true;
                                 continue;

@@ -106,8 +106,8 @@ struct mirrored {
         uint64_t check;      /* unless 0, a promotion waits for reports with this number */
         uint64_t seen_check; /* .check when the round began */
         bool is_same_cluster, is_same_topic, lacks_id;
-        bool has_mirror; /* a drmq-mirror has reported on it lately, and has not exited */
-        char *origin;    /* the source's label */
+        bool may_have_mirror; /* its drmq-mirror is not known to have exited or fallen silent */
+        char *origin;         /* the source's label */
 
         char name[];
 };

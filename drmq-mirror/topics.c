@@ -123,8 +123,10 @@ static void take_state(struct mirrored *t, const Drmq__Proto__Mirror *record) {
         t->state = record->state;
         t->epoch = record->epoch;
         t->check = record->check;
-        t->has_mirror = t->state == STATE(MIRRORING) && record->report &&
-                        !record->report->is_last && record->report_age_ms < REPORT_AGE_MS_MAX;
+        /* A new leader has no reports yet, so a missing one does not show that the mirror has stopped. */
+        t->may_have_mirror = t->state == STATE(MIRRORING) &&
+                             (!record->report || (!record->report->is_last &&
+                                                  record->report_age_ms < REPORT_AGE_MS_MAX));
         t->is_same_cluster =
                 source && streq(source->cluster_id, id_text(t->mirror->source->cluster_id));
         t->lacks_id = source && streq(source->topic_id, id_text(""));

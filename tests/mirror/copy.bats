@@ -353,3 +353,16 @@ fail_job() { # PARTITION VALUE
         [ "$(b drmq-recv "$topic" -g workers -n 1 -f '%p %o %k %v %h')" = '1 3 key redriven own=1' ]
         b drmqctl dlq list workers "$topic" --json | jq -e '.messages == 0'
 }
+
+@test "--check waits for a mirror that has not reported to the target's new leader yet" {
+        a drmq-send "$topic" 1
+        follow
+        wait_until is_copied
+        kill -STOP "$follower"
+        stop_drmqd b
+        start_drmqd_as b
+        a drmq-send "$topic" 2
+        (let_time_pass 0.5 'the check must begin before the mirror reports' && kill -CONT "$follower") 3>&- &
+        mirror --check
+        prints 'No differences in 2 messages of 1 topic'
+}
