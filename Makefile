@@ -3,7 +3,7 @@
 # Builds the whole tree without recursion. The files in make/ test, install and package it. `make help` lists the goals.
 # Sources are found by wildcard: a new file needs no line here, a new folder of lib/ needs one in lib/layers.
 
-VERSION := 0.8.0
+VERSION := 0.9.0
 
 # ---- Paths ----
 
@@ -42,7 +42,7 @@ OBJCOPY ?= objcopy
 CLANG ?= clang
 FUZZ_SECONDS ?= 10
 # The commits that later builds stay compatible with.
-RELEASES := f0783d1 14f2cf83 f55be4d1 d81e1626 c129406b a4424656
+RELEASES := f0783d1 14f2cf83 f55be4d1 d81e1626 c129406b a4424656 9354c140
 TEST_JOBS ?= $(shell nproc)
 
 our_cppflags = -D_GNU_SOURCE -DDRMQ_VERSION='"$(VERSION)"' -Ilib -I$(B)/gen -I. $(PKG_CFLAGS)

@@ -13,7 +13,7 @@ setup() {
         cd "$app" || return
 }
 
-# bats test_tags=not:c129406b,not:a4424656
+# bats test_tags=not:c129406b,not:a4424656,not:9354c140
 @test "the current Python library works with the released gateway, and loses no job that needs a newer one" {
         install_python "$built"/drmq-*.whl
         cat >test_old.py <<'END'
@@ -59,7 +59,7 @@ END
         run_pytest test_group.py
 }
 
-# bats test_tags=not:c129406b,not:a4424656
+# bats test_tags=not:c129406b,not:a4424656,not:9354c140
 @test "the current Node library works with the released gateway, and loses no job that needs a newer one" {
         install_node
         cat >old.mjs <<'END'
