@@ -121,6 +121,11 @@ static int posix_open(struct io *io, const char *path, unsigned flags, struct io
         if (r < 0)
                 return r;
 
+        if (flags & IO_OPEN_RANDOM) {
+                _cleanup_(fd_loan_done) struct fd_loan loan = cached_fd_borrow(f->fd, FD_USE_READ);
+
+                (void) posix_fadvise(loan.fd, 0, 0, POSIX_FADV_RANDOM);
+        }
         if (f->is_direct && (flags & IO_OPEN_READ)) {
                 r = cached_fd_open(b->fds,
                                    b->root_fd,

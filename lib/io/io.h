@@ -60,6 +60,7 @@ enum io_open_flags {
         /* Writes bypass the page cache. They must be whole sectors from aligned memory, and still need a
          * sync. Opening or writing returns -EINVAL if that is not possible. */
         IO_OPEN_UNCACHED = 1 << 4,
+        IO_OPEN_RANDOM = 1 << 5, /* a hint: the kernel should not read more than is asked for */
 };
 
 enum io_read_flags {

@@ -11,7 +11,11 @@
 #include "base/alloc.h"
 #include "log/segments/cursor.h"
 #include "log/segments/segment.h"
+#include "log/store/pack-gather.h"
 #include "state/state.h"
+
+/* With 1,000 partitions in a sorted pack, each read still has several pages. */
+#define GATHER_BYTES ((size_t) 16 << 20)
 
 /* ---- Opening ---- */
 
@@ -210,6 +214,8 @@ struct store_walk {
         struct pack_row *rows;
         size_t n_rows, n_rows_allocated, next_row;
         bool has_lost_range;
+        struct pack_gather gather;
+        size_t n_gathered; /* rows */
 
         struct pack_row last; /* that was returned */
 };
@@ -231,6 +237,7 @@ int store_walk_new(struct io *io, const struct store_walk_config *config, struct
                 return -ENOMEM;
         w->io = io;
         w->config = *config;
+        w->gather.max_bytes = GATHER_BYTES;
         r = walk_open(w);
         if (r < 0)
                 return r;
@@ -244,6 +251,7 @@ struct store_walk *store_walk_free(struct store_walk *w) {
                 return NULL;
 
         pack_cursor_done(&w->cursor);
+        pack_gather_reset(&w->gather);
         store_unref(w->store);
         mem_free(w->rows);
         return mem_free(w);
@@ -374,7 +382,7 @@ static int load_rows(struct store_walk *w, const struct pack *p) {
 
         pack_cursor_done(&w->cursor);
         w->cursor = (struct pack_cursor){ .io = w->io, .pack = p };
-        w->n_rows = w->next_row = 0;
+        w->n_rows = w->next_row = w->n_gathered = 0;
         w->has_lost_range = false;
         if (p->info.last_index < MAX(w->config.from_index, w->last.index) ||
             p->info.first_index > w->config.to_index)
@@ -415,12 +423,24 @@ static int restart_if_replaced(struct store_walk *w) {
 static int next_pack(struct store_walk *w) {
         int r;
 
+        pack_gather_reset(&w->gather);
         if (w->next_pack == w->store->n_packs)
                 return 0;
         r = load_rows(w, w->store->packs[w->next_pack++]);
         if (r >= 0 && w->has_lost_range)
                 r = restart_if_replaced(w);
         return r < 0 ? r : 1;
+}
+
+/* Loads the batches of the rows from position @at on, as far as they fit. */
+static void gather_rows(struct store_walk *w, size_t at) {
+        pack_gather_reset(&w->gather);
+        while (at < w->n_rows && w->rows[at].index <= w->config.to_index &&
+               pack_gather_add(&w->gather, w->rows + at))
+                at++;
+        w->n_gathered = at;
+        while (pack_gather_load(&w->gather, &w->cursor))
+                ;
 }
 
 int store_walk_next(struct store_walk *w, struct store_item *ret) {
@@ -441,7 +461,9 @@ int store_walk_next(struct store_walk *w, struct store_item *ret) {
                     compare_rows(row, &w->last) <= 0)
                         continue;
 
-                r = pack_cursor_batch(&w->cursor, row, &batch);
+                if (w->next_row > w->n_gathered)
+                        gather_rows(w, w->next_row - 1);
+                r = pack_gather_batch(&w->gather, &w->cursor, row, &batch);
                 if (r == -EBADMSG)
                         r = restart_if_replaced(w);
                 if (r < 0)

@@ -204,6 +204,34 @@ def old_age(run):
     cluster.ctl("topics", "delete", "abandoned", "--yes")
 
 
+@event("docs/storage-internals.md")
+def sort(run):
+    """A backlog of small batches shares the bystanders' files, and the nodes sort those by partition."""
+    cluster = run.cluster
+
+    def total(name):
+        metrics = "".join(machine.ctl("metrics").stdout for machine in cluster.machines)
+        return sum(map(int, re.findall(rf"^drmq_sort_{name}\S*\s+(\d+)", metrics, re.M)))
+
+    def send_more():
+        for topic, text in ("brief", "x" * 1000), ("scattered", "x" * 16000):
+            cluster.run("drmq-send", "-b", cluster.running()[0].socket, topic, "--partitioner", "round-robin", "--batch", "1K",
+                        input=(text + "\n") * 500)
+        run.settle()
+        # The expired messages make the cleaners close the segments, which would take much longer to fill.
+        cluster.ctl("clean", "--wait")
+        until(lambda: not total("pending_bytes"), "the end of sorting", 1)
+        return total("written_bytes_total")
+
+    before = total("written_bytes_total")
+    cluster.ctl("topics", "create", "scattered", "--partitions", 100)
+    cluster.ctl("topics", "create", "brief", "--partitions", 20, "--retention", "1s")
+    until(lambda: send_more() > before, "a sorted pack")
+    run.settle()
+    for topic in "scattered", "brief":
+        cluster.ctl("topics", "delete", topic, "--yes")
+
+
 def start(run, *machines):
     for machine, server in itertools.product(machines, reversed(SERVERS)):
         if server in machine.stopped:

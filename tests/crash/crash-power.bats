@@ -6,6 +6,7 @@
 
 load ../lib/crash
 load ../lib/disk
+load ../lib/sort
 load ../lib/volume
 
 setup_file() {
@@ -110,6 +111,30 @@ takes_bulk_paths() {
                 check_prefix "$n_acked"
         done
         load_stop
+}
+
+@test "a power cut while the cleaner sorts loses nothing" {
+        # At this rate, sorting is still under way at each cut.
+        daemon_options=(--set log.segment_size=2M --set log.checkpoint_size=1M --set log.clean_rate=4M)
+        daemon_start
+        drmqctl topics create "$topic" --partitions 100
+        for ((i = 0; i < (CUTS + 3) / 4; i++)); do
+                drmqctl config set log.sort no
+                send_scattered "$topic" $((i * 30000 + 1)) $((i * 30000 + 30000))
+                n_old=$(metric_sum drmq_sort_written_bytes_total)
+                drmqctl config unset log.sort
+                deadline=$((SECONDS + 60))
+                until (($(metric_sum drmq_sort_written_bytes_total) > n_old)); do
+                        ((SECONDS < deadline)) || missed_deadline 'a sorted pack'
+                done
+                disk_cut "$mnt"
+                daemon_kill
+                disk_again "$dir/disk.img" "$mnt"
+                compgen -G "$data/shard-1/*.seg"
+
+                daemon_start
+                holds_scattered "$topic" 1 $((i * 30000 + 30000))
+        done
 }
 
 # Microseconds since 1970.

@@ -159,6 +159,16 @@ static const struct sim_focus focuses[] = {
                 .value_bytes_max = 500,
         },
         {
+                .name = "sorting",
+                .fault_usec = 20 * USEC_PER_SEC,
+                .n_servers = 3,
+                .parts = SIM_PART_CLEANER | SIM_PART_SCRUBBER,
+                .acts = CRASHES | ACT(ISOLATE) | ACT(WIPE) | ACT(DISK_FULL) | ACT(SLOW_DISK),
+                .pause_max_usec = 2 * USEC_PER_SEC,
+                .n_partitions = 8,
+                .value_bytes_max = 12000,
+        },
+        {
                 .name = "compaction",
                 .fault_usec = 20 * USEC_PER_SEC,
                 .n_servers = 3,
@@ -376,7 +386,9 @@ unsigned sim_focus_parts(const struct sim_focus *f, uint64_t seed) {
 }
 
 void sim_focus_configure(const struct sim_focus *f, struct broker_config *c) {
-        c->default_partitions = f->parts & (SIM_PART_OWNERS | SIM_PART_MOVER) ? 4 : 1;
+        c->default_partitions = f->n_partitions
+                                        ?: f->parts & (SIM_PART_OWNERS | SIM_PART_MOVER) ? 4
+                                                                                         : 1;
         c->segment_bytes = 1U << 20U;
         c->checkpoint_bytes = f->log_max_bytes > 0 ? 4U << 20U : 64U << 10U;
         c->log_max_bytes = f->log_max_bytes;

@@ -47,6 +47,7 @@ struct sim_focus {
         bool stays_slow;        /* see struct sim_nemesis */
         usec_t sync_usec;       /* log.sync */
         uint64_t log_max_bytes;
+        unsigned n_partitions;  /* of each topic; 0: as few as the parts need */
         size_t value_bytes_max; /* 0: large values imitate the log's own headers */
 };
 

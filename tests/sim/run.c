@@ -178,8 +178,11 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                 /* With every fifth seed, senders run into these limits. */
                 if (seed % 5 == 0)
                         s->config.delayed_max = s->config.failed_max = 50;
-                /* The key map is so small that most compactions take several passes. */
-                s->config.compact_memory_bytes = 200;
+                /* The key map is so small that most compactions take several passes. Sorting needs more to gather batches. */
+                s->config.compact_memory_bytes =
+                        has(run, SIM_PART_UPDATER) || has(run, SIM_PART_TRANSACTIONS)
+                                ? 200
+                                : (1 + seed % 8) << 17;
                 s->config.scrub_interval_usec = has(run, SIM_PART_SCRUBBER) ? 8 * USEC_PER_SEC : 0;
                 if (has(run, SIM_PART_BALANCER))
                         s->config.replace_after_usec = (1 + seed % 2) * USEC_PER_SEC;

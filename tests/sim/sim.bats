@@ -97,6 +97,10 @@ exercised() {
         [[ $output =~ \ [1-9][0-9]*\ gone\ by\ retention$ ]]
 }
 
+@test "scattered data is sorted under faults" {
+        exercised sorting 'bytes sorted by the cleaner' 'power cut'
+}
+
 @test "time retention, purges and the cleaner run under faults" {
         exercised policies 'messages deleted by time retention' 'messages purged' 'messages deleted by cleanup=acked' \
                 'bytes written by the cleaner' 'bytes freed by the cleaner' 'power cut'

@@ -148,7 +148,8 @@ struct broker_config {
         usec_t scrub_interval_usec;      /* 0: no scheduled passes */
         uint64_t cold_cache_bytes;       /* 0: the default */
         uint64_t scrub_bytes_per_second; /* of a requested pass; 0: no limit */
-        usec_t clean_within_usec;        /* this and the next three: struct cleaner_config */
+        usec_t clean_within_usec;        /* this and the next four: struct cleaner_config */
+        bool sorts_log;
         uint64_t compact_memory_bytes;
         uint64_t clean_bytes_per_second;
         uint64_t log_lag_bytes;

@@ -452,6 +452,28 @@ static void report_store(struct report *r) {
                   COUNTER,
                   "Failed attempts of the cleaner.",
                   cleaner_of(s).n_failures);
+        exposition_family(&r->e,
+                          "drmq_cleaner_cpu_seconds_total",
+                          COUNTER,
+                          "CPU time used by the cleaner, including sorting and compaction.");
+        for (size_t i = 0; i < r->n_shards; i++)
+                exposition_seconds(
+                        &r->e, r->shard + i, 1, cleaner_of(r->broker->shards[i]).cpu_usec);
+        PER_SHARD(r,
+                  "drmq_sort_pending_bytes",
+                  GAUGE,
+                  "Size of the scattered files that are due to be sorted by partition.",
+                  cleaner_sort_backlog(s->cleaner).pending_bytes);
+        PER_SHARD(r,
+                  "drmq_sort_deferred_bytes",
+                  GAUGE,
+                  "Size of the scattered packs that are left unsorted for now.",
+                  cleaner_sort_backlog(s->cleaner).deferred_bytes);
+        PER_SHARD(r,
+                  "drmq_sort_written_bytes_total",
+                  COUNTER,
+                  "Bytes of packs written only to sort them.",
+                  cleaner_of(s).sorted_bytes);
 }
 
 static void report_scrubber(struct report *r) {

@@ -49,6 +49,7 @@ struct enforcer {
         uint64_t n_synced_changes; /* shard 0's policies.n_changes, as far as it is logged here */
         bool must_sync_all;
         uint64_t open_index; /* the first index of the open segment at the last check for padding */
+        bool sorts;          /* log.sort at that check */
         bool must_enable_cleaner;
         bool is_frozen;
         bool limits_wait, limits_may_act; /* enforcer_defers_limits() */
@@ -508,11 +509,12 @@ static void notice_padding(struct enforcer *e) {
         if (s->state->policies.is_enabled || !has_level(e))
                 return;
         shard_log_segment(s->log, shard_log_n_segments(s->log) - 1, &open);
-        if (open.first_index == e->open_index)
+        if (open.first_index == e->open_index && e->sorts == e->broker->shard_config.cleaner.sorts)
                 return;
+        e->sorts = e->broker->shard_config.cleaner.sorts;
         e->open_index = open.first_index;
-        e->must_enable_cleaner =
-                cleaner_finds_padding(s->cleaner, PADDING_BYTES_ENABLING) || needs_rows_early(e);
+        e->must_enable_cleaner = cleaner_finds_padding(s->cleaner, PADDING_BYTES_ENABLING) ||
+                                 cleaner_finds_scatter(s->cleaner) || needs_rows_early(e);
 }
 
 void enforcer_settle(struct enforcer *e) {

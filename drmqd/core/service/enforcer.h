@@ -6,7 +6,7 @@
  * shard's log, and logs what they delete (state/topics/policy.h). It also enforces log.max_age to the message,
  * which works on a quiet log; shard/cleaner/retention.h handles the limits that go by whole files.
  *
- * It also enables the cleaner if the log is mostly padding.
+ * It also enables the cleaner if the log is mostly padding, or needs sorting.
  *
  * It works in rounds. A round waits until shard 0 is current here, logs the settings that differ, examines
  * the partitions that are due, and logs its decisions as one entry.

@@ -15,6 +15,12 @@ void key_map_done(struct key_map *m) {
         *m = (struct key_map){ .max_bytes = m->max_bytes, .seed = m->seed };
 }
 
+size_t key_map_spare_bytes(const struct key_map *m) {
+        const size_t n_bytes = m->allocated_bytes + m->n_slots * sizeof(*m->slots);
+
+        return m->max_bytes - MIN(m->max_bytes, n_bytes);
+}
+
 struct key_scope key_map_scope(const struct key_map *m) {
         return (struct key_scope){ m->entries_bytes, m->entries_bytes };
 }

@@ -27,6 +27,8 @@ struct key_scope {
 };
 
 void key_map_done(struct key_map *m);
+/* The part of max_bytes that is not allocated. */
+size_t key_map_spare_bytes(const struct key_map *m);
 /* Begins a scope. No key may be added to an earlier one afterwards. */
 struct key_scope key_map_scope(const struct key_map *m);
 /* Sets the value of a key. The map accepts its first key whatever its size.

@@ -362,8 +362,10 @@ static int read_at(struct pack_cursor *c, bool is_data, void *p, size_t n, uint6
         ssize_t k;
 
         if (!*file) {
-                k = io_open(
-                        c->io, is_data ? c->pack->data_path : c->pack->path, IO_OPEN_READ, file);
+                k = io_open(c->io,
+                            is_data ? c->pack->data_path : c->pack->path,
+                            IO_OPEN_READ | (c->is_random ? IO_OPEN_RANDOM : 0),
+                            file);
                 if (k < 0)
                         return as_corruption((int) k);
         }

@@ -88,6 +88,7 @@ struct pack_usage {
         bool has_sparse_batches; /* a rewrite would remove messages from some of its batches */
         bool keeps_batches;      /* that has failed, so all batches count in full */
         bool is_padded;          /* its segment is much larger than its batches */
+        bool is_scattered;       /* its segment interleaves small batches of many partitions */
         usec_t dying_usec;       /* since when it has been half dead or padded; 0: it is not */
 };
 
@@ -100,6 +101,7 @@ struct pack {
         struct pack_extent *extents; /* by partition id */
         size_t n_extents;
         struct pack_usage usage;
+        usec_t sort_usec; /* the cleaner has deferred sorting it until then; 0: it never has */
         unsigned
                 n_sharers; /* the node's other shards that list it, when its cleaner last counted */
 };
@@ -162,6 +164,7 @@ struct pack_cursor {
         size_t ahead_bytes;    /* how far pack_cursor_batch() may read ahead; 0: not at all */
         uint64_t n_bytes_read; /* so far */
         bool is_strict;        /* corruption is the error -EILSEQ instead of a lost range (I3) */
+        bool is_random;        /* open the files with IO_OPEN_RANDOM */
 
         struct io_file *file, *data_file;
         const struct pack_extent *extent;

@@ -8,6 +8,8 @@
 #define BUF_BYTES_MAX ((size_t) 256 << 10)
 #define SHARED_BYTES_MIN ((size_t) 8 << 10)
 #define AHEAD_BYTES_MAX ((size_t) 1 << 20)
+/* After a shorter extent, the kernel's read-ahead would mostly bring other partitions from the disk. */
+#define SHORT_EXTENT_BYTES (UINT32_C(2) << 20)
 
 struct reading {
         struct io *io;
@@ -215,6 +217,7 @@ static int read_extent(struct reading *g, struct pack *p, const struct pack_exte
         if (pack_row_is_before(&summary, q->what, key))
                 return 0;
 
+        c.is_random = !p->info.has_segment && e->n_bytes < SHORT_EXTENT_BYTES;
         r = pack_cursor_seek(&c, e, q->what, key);
         while (r >= 0 && !g->is_full && (r = pack_cursor_next(&c, &row)) > 0)
                 if (!pack_row_is_before(&row, q->what, key))

@@ -3,12 +3,14 @@
 
 #include "base/alloc.h"
 #include "batch/filter.h"
+#include "log/store/pack-gather.h"
 
 #define AHEAD_BYTES ((size_t) 256 << 10)
 
 struct input {
         struct pack *pack;
         struct pack_cursor cursor;
+        struct pack_gather gather;
         size_t next_extent;
 };
 
@@ -22,6 +24,16 @@ struct store_rewrite {
         struct pack_row bad_row;
         bool keeps_batches; /* for pack_usage */
 };
+
+/* Divides the memory among the packs by their live bytes. */
+static size_t gather_share(const struct store_rewrite_order *order, const struct pack *p) {
+        uint64_t all_bytes = 0;
+
+        for (size_t i = 0; i < order->n_packs; i++)
+                all_bytes += order->packs[i]->usage.live_bytes;
+        return all_bytes == 0 ? order->gather_bytes / order->n_packs
+                              : order->gather_bytes * p->usage.live_bytes / all_bytes;
+}
 
 int store_rewrite_new(struct io *io,
                       const struct store_rewrite_order *order,
@@ -41,6 +53,7 @@ int store_rewrite_new(struct io *io,
                 w->inputs[i] = (struct input){
                         .pack = pack_ref(order->packs[i]),
                         .cursor = { .io = io, .pack = order->packs[i], .ahead_bytes = AHEAD_BYTES },
+                        .gather = { .max_bytes = gather_share(order, order->packs[i]) },
                 };
         }
         r = pack_writer_new(io, order->dir, order->shard, NULL, 0, &w->writer);
@@ -57,6 +70,7 @@ struct store_rewrite *store_rewrite_free(struct store_rewrite *w) {
 
         for (size_t i = 0; i < w->order.n_packs; i++) {
                 pack_cursor_done(&w->inputs[i].cursor);
+                pack_gather_reset(&w->inputs[i].gather);
                 pack_unref(w->inputs[i].pack);
         }
         pack_writer_free(w->writer);
@@ -131,7 +145,7 @@ static int copy_row(struct store_rewrite *w, struct pack_row *row) {
             (row->n_bytes > 0 && row->index > 0 && row->index <= order->after_index))
                 return 0;
 
-        r = pack_cursor_batch(c, row, &batch);
+        r = pack_gather_batch(&w->current->gather, c, row, &batch);
         if (r < 0 && r != -EBADMSG)
                 return r;
         r = order->edit ? order->edit(order->userdata, row, batch, w->writer) : 0;
@@ -151,32 +165,46 @@ static int copy_row(struct store_rewrite *w, struct pack_row *row) {
         return pack_writer_add(w->writer, row, batch);
 }
 
+static int advance(struct store_rewrite *w, struct input *in) {
+        struct pack_row row;
+        int r;
+
+        if (pack_gather_ahead(&in->gather, &in->cursor, w->order.rules))
+                return 0;
+
+        r = pack_cursor_next(&in->cursor, &row);
+        if (r == 0)
+                w->current = NULL;
+        return r > 0 ? copy_row(w, &row) : r;
+}
+
+static uint64_t bytes_read(const struct input *in) {
+        return in->cursor.n_bytes_read + in->gather.n_counted_bytes;
+}
+
 int store_rewrite_step(struct store_rewrite *w, uint64_t *io_bytes) {
         const uint64_t end_bytes = *io_bytes + STORE_STEP_BYTES;
         int r;
 
         while (w->current || begin_next_extent(w)) {
-                struct pack_cursor *c = &w->current->cursor;
-                const uint64_t n_before = c->n_bytes_read;
-                struct pack_row row;
+                struct input *in = w->current;
+                const uint64_t n_before = bytes_read(in);
 
-                r = pack_cursor_next(c, &row);
-                if (r > 0)
-                        r = copy_row(w, &row);
-                else if (r == 0)
-                        w->current = NULL;
+                r = advance(w, in);
                 if (r < 0)
                         return r;
 
-                *io_bytes += c->n_bytes_read - n_before;
+                *io_bytes += bytes_read(in) - n_before;
                 if (*io_bytes >= end_bytes) {
                         r = pack_writer_sync(w->writer);
                         return r < 0 ? r : 1;
                 }
         }
 
-        for (size_t i = 0; i < w->order.n_packs; i++)
+        for (size_t i = 0; i < w->order.n_packs; i++) {
                 pack_cursor_done(&w->inputs[i].cursor);
+                pack_gather_reset(&w->inputs[i].gather);
+        }
         r = pack_writer_finish(w->writer,
                                MAX(w->inputs[0].pack->info.first_index, w->order.after_index + 1),
                                w->inputs[w->order.n_packs - 1].pack->info.last_index,

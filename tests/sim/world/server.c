@@ -254,6 +254,7 @@ static void count_background_work(const struct broker *b, struct sim_trace *t) {
                 compactor_status(cleaner_compactor(c), &compactor);
                 t->counts[SIM_COUNT_CLEANER_WRITTEN_BYTES] += cleaner.written_bytes;
                 t->counts[SIM_COUNT_CLEANER_FREED_BYTES] += cleaner.freed_bytes;
+                t->counts[SIM_COUNT_SORTED_BYTES] += cleaner.sorted_bytes;
                 t->counts[SIM_COUNT_SUPERSEDED] += compactor.sums.n_superseded;
                 t->counts[SIM_COUNT_TOMBSTONES_DROPPED] += compactor.sums.n_tombstones;
         }

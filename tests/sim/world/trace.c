@@ -51,6 +51,7 @@ static const char *const count_names[_SIM_COUNT_MAX] = {
         [SIM_COUNT_GONE_BY_ACK] = "messages deleted by cleanup=acked",
         [SIM_COUNT_CLEANER_WRITTEN_BYTES] = "bytes written by the cleaner",
         [SIM_COUNT_CLEANER_FREED_BYTES] = "bytes freed by the cleaner",
+        [SIM_COUNT_SORTED_BYTES] = "bytes sorted by the cleaner",
         [SIM_COUNT_SUPERSEDED] = "messages removed by compaction",
         [SIM_COUNT_TOMBSTONES_DROPPED] = "tombstones dropped",
         [SIM_COUNT_SCRUB_REPAIRS] = "files repaired by the scrubber",

@@ -127,6 +127,7 @@ static int rewrite(struct fixture *x, size_t at, size_t n, bool may_lose) {
                                             .n_packs = n,
                                             .rules = &x->rules,
                                             .may_lose = may_lose,
+                                            .gather_bytes = 1000, /* several loads per pack */
                                     },
                                     &w));
         do

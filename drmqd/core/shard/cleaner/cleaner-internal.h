@@ -31,7 +31,7 @@ struct cleaner {
         struct io_timer timer;
         usec_t wake_usec; /* when the timer fires; USEC_INFINITY: it is not set */
 
-        /* The current task. Its jobs use only task, next, rules, kept and step_bytes. */
+        /* The current task. Its jobs use only task, next, rules, kept, step_bytes and job_cpu_usec. */
         enum cleaner_phase phase;
         struct io_job job;
         struct cleaner_task *task;
@@ -40,6 +40,8 @@ struct cleaner {
         uint64_t rules_index; /* the state had applied this entry */
         bool has_evicted;     /* next has higher evicted offsets than the store */
         uint64_t step_bytes;
+        usec_t step_usec; /* when it was submitted */
+        usec_t job_cpu_usec;
         uint64_t *kept; /* ids of the retired packs that a sweep leaves */
         size_t n_kept;
         usec_t pace_usec;       /* the next step does not start earlier */
@@ -90,6 +92,14 @@ struct cleaner {
         uint64_t probed_bytes;     /* the size of the segments that it reads */
         uint64_t found_live_bytes; /* what packs would need of that */
         bool probes_erasures, found_dead, found_purged;
+
+        /* Sorting. */
+        bool is_sorting;                          /* the current rewrite has no other reason */
+        bool has_memory, compactor_awaits_memory; /* I10 */
+        uint64_t shortened_index; /* sort_shorten_log() has considered the log up to here */
+        bool is_log_scattered;    /* at that time */
+        uint64_t logged_bytes;    /* by all shards of the node, at logged_usec */
+        usec_t logged_usec;
 };
 
 /* cleaner.c */
@@ -109,7 +119,24 @@ bool cleaner_awaits_drop(const struct cleaner *c);
 /* I8. Return: 0 the planned rewrite may start; -EAGAIN old packs are about to go; -EMLINK a backup holds its files. */
 int cleaner_check_space(const struct cleaner *c);
 
+/* cleaner-sort.c */
+/* For pack.usage.is_scattered. It may run in a job. */
+bool sort_finds_scattered(const struct cleaner *c, const struct pack *p);
+/* On the leader: starts a flush of the old segments of a scattered log. */
+void sort_shorten_log(struct cleaner *c);
+/* Puts the next pack to sort into the plan. Otherwise it returns false, and sets the timer if one will be due. */
+bool sort_choose(struct cleaner *c);
+void sort_defer(const struct cleaner *c, struct pack *p);
+/* I9 */
+bool sort_must_stop(const struct cleaner *c);
+/* Returns how long to pause after the step that has just ended, so that clients go first. */
+usec_t sort_pause_usec(struct cleaner *c);
+
 /* cleaner-work.c */
+/* The size of the closed segments that end at or before @to_index and are not in the store yet. */
+uint64_t cleaner_unadopted_bytes(const struct cleaner *c, uint64_t to_index);
+/* I10. Whether the memory is free, and no compaction waits for it. */
+bool cleaner_has_spare_memory(const struct cleaner *c);
 /* Starts the next task, or sets the timer for when one will be due. */
 void cleaner_choose(struct cleaner *c);
 /* Whether the bytes that the last step has read are exempt from log.clean_rate. */

@@ -166,8 +166,7 @@ static uint64_t adoptable_index(const struct cleaner *c) {
                         : shard_log_commit_index(c->shard->log));
 }
 
-/* The size of the segments that end at or before @to_index and are not in the store yet. */
-static uint64_t unadopted_bytes(const struct cleaner *c, uint64_t to_index) {
+uint64_t cleaner_unadopted_bytes(const struct cleaner *c, uint64_t to_index) {
         const struct shard_log *log = c->shard->log;
         uint64_t n_bytes = 0;
 
@@ -254,8 +253,8 @@ static void adopt_done(struct cleaner_task *t, int error) {
 static bool try_adopt(struct cleaner *c) {
         struct shard *s = c->shard;
 
-        if (unadopted_bytes(c, adoptable_index(c)) == 0) {
-                if (unadopted_bytes(c, checkpointed_index(c)) > 0)
+        if (cleaner_unadopted_bytes(c, adoptable_index(c)) == 0) {
+                if (cleaner_unadopted_bytes(c, checkpointed_index(c)) > 0)
                         poll_soon(c); /* until a member has caught up */
                 return false;
         }
@@ -326,6 +325,7 @@ static int survey_step(struct cleaner_task *t, uint64_t *io_bytes) {
                 r = pack_count_usage(&cursor, &c->rules, c->usages + c->n_surveyed);
                 if (r < 0)
                         return r;
+                c->usages[c->n_surveyed].is_scattered = sort_finds_scattered(c, p);
                 *io_bytes += cursor.n_bytes_read;
                 n_extents += p->n_extents;
         }
@@ -392,6 +392,14 @@ static bool try_survey(struct cleaner *c) {
 
 /* ---- Rewriting ---- */
 
+bool cleaner_has_spare_memory(const struct cleaner *c) {
+        if (c->config.cleaners)
+                LIST_FOREACH(c->config.cleaners, other, struct cleaner, link)
+                        if (other->compactor_awaits_memory)
+                                return false;
+        return !*c->config.has_key_map;
+}
+
 static int
 rewrite_begin(struct cleaner_task *t, struct store *next, const struct store_rules *rules) {
         struct cleaner *c = cleaner_of(t);
@@ -402,16 +410,20 @@ rewrite_begin(struct cleaner_task *t, struct store *next, const struct store_rul
                 may_lose = may_lose || next->packs[c->plan.at + i]->usage.is_corrupt;
 
         c->has_checked_space = false;
-        return store_rewrite_new(c->shard->io,
-                                 &(struct store_rewrite_order){
-                                         .dir = c->shard->dir,
-                                         .shard = c->shard->number,
-                                         .packs = next->packs + c->plan.at,
-                                         .n_packs = c->plan.n_packs,
-                                         .rules = rules,
-                                         .may_lose = may_lose,
-                                 },
-                                 &c->rewrite);
+        c->has_memory = cleaner_has_spare_memory(c);
+        *c->config.has_key_map |= c->has_memory;
+        return store_rewrite_new(
+                c->shard->io,
+                &(struct store_rewrite_order){
+                        .dir = c->shard->dir,
+                        .shard = c->shard->number,
+                        .packs = next->packs + c->plan.at,
+                        .n_packs = c->plan.n_packs,
+                        .rules = rules,
+                        .may_lose = may_lose,
+                        .gather_bytes = c->has_memory ? c->config.key_map_bytes : 0,
+                },
+                &c->rewrite);
 }
 
 static int rewrite_step(struct cleaner_task *t, uint64_t *io_bytes) {
@@ -454,6 +466,9 @@ static void rewrite_done(struct cleaner_task *t, int error) {
                       c->shard->number);
         }
         c->rewrite = store_rewrite_free(c->rewrite);
+        if (c->has_memory)
+                *c->config.has_key_map = false;
+        c->has_memory = false;
         c->rewrite_usec = note_result(c, error);
 }
 
@@ -484,6 +499,29 @@ static bool try_rewrite(struct cleaner *c) {
                                              .step = rewrite_step,
                                              .commit = rewrite_commit,
                                              .done = rewrite_done });
+}
+
+/* ---- Sorting ---- */
+
+static void sort_done(struct cleaner_task *t, int error) {
+        struct cleaner *c = cleaner_of(t);
+
+        if (error < 0 && error != -ECANCELED)
+                sort_defer(c, shard_log_store(c->shard->log)->packs[c->plan.at]);
+        if (error >= 0 && store_rewrite_result(c->rewrite))
+                c->status.sorted_bytes += pack_file_bytes(&store_rewrite_result(c->rewrite)->info);
+        c->is_sorting = false;
+        /* No deletion depends on sorting, so a full disk only defers it. */
+        rewrite_done(t, error == -ENOSPC || error == -EDQUOT ? -ECANCELED : error);
+}
+
+static bool try_sort(struct cleaner *c) {
+        c->is_sorting = sort_choose(c);
+        return c->is_sorting && start(c,
+                                      &(struct cleaner_task){ .begin = rewrite_begin,
+                                                              .step = rewrite_step,
+                                                              .commit = rewrite_commit,
+                                                              .done = sort_done });
 }
 
 /* ---- Probe: are there deleted messages in the Raft log, or is it padded? ---- */
@@ -577,7 +615,7 @@ static bool try_probe(struct cleaner *c) {
 
         /* A flush ends, and segments that can be adopted go, before the next probe. */
         if (c->deleted_usec == 0 || c->flush_index > 0 ||
-            unadopted_bytes(c, adoptable_index(c)) > ADOPT_SEGMENTS_MAX * c->segment_bytes)
+            cleaner_unadopted_bytes(c, adoptable_index(c)) > ADOPT_SEGMENTS_MAX * c->segment_bytes)
                 return false;
         if (is_short(c))
                 due_usec = 0;
@@ -674,7 +712,7 @@ static void note_progress(struct cleaner *c, bool is_dropped) {
         const bool is_unlinked = is_dropped && c->n_retired == 0;
 
         c->status.dead_bytes = c->plan.dead_bytes;
-        c->status.pending_bytes = c->plan.pending_bytes + unadopted_bytes(c, adoptable);
+        c->status.pending_bytes = c->plan.pending_bytes + cleaner_unadopted_bytes(c, adoptable);
 
         if (c->erase_usec > 0 && is_unlinked && !c->plan.has_purged &&
             shard_log_first_index(s->log) > c->erase_index) {
@@ -696,7 +734,7 @@ static void note_progress(struct cleaner *c, bool is_dropped) {
         if (!is_probe_requested(c) && c->flush_index == 0 && is_unlinked && !c->plan.is_requested &&
             !c->plan.has_purged && c->surveyed_index >= c->request_index &&
             list_is_empty(&c->tasks) && !compactor_has_request(c->compactor) &&
-            (store->last_index >= c->probed_index || unadopted_bytes(c, adoptable) == 0))
+            (store->last_index >= c->probed_index || cleaner_unadopted_bytes(c, adoptable) == 0))
                 c->status.is_cleaning = false;
 }
 
@@ -724,6 +762,7 @@ void cleaner_choose(struct cleaner *c) {
         };
 
         cleaner_on_applied(c);
+        sort_shorten_log(c);
         if (c->flush_index > 0)
                 continue_flush(c);
         if (c->shard->has_failed)
@@ -736,6 +775,8 @@ void cleaner_choose(struct cleaner *c) {
         for (size_t i = 0; i < ELEMENTSOF(tries); i++)
                 if (tries[c->turn++ % ELEMENTSOF(tries)](c))
                         return;
+        if (try_sort(c)) /* I9 */
+                return;
 
         /* Nothing tells the cleaner that the disk has filled up while it waits. */
         if (c->deleted_usec > 0 || c->plan.due_usec != USEC_INFINITY)

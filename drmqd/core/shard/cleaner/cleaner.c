@@ -105,6 +105,7 @@ static int copy_rules(const struct state *state, bool may_evict, struct store_ru
 static void submit(struct cleaner *c, enum cleaner_phase phase) {
         c->phase = phase;
         c->step_bytes = 0;
+        c->step_usec = io_now(c->shard->io);
         io_submit(c->shard->io, IO_LANE_LOG, &c->job);
 }
 
@@ -159,12 +160,14 @@ static void save_when_synced(struct cleaner *c) {
 }
 
 static void on_step_done(struct cleaner *c, int r) {
-        const usec_t now = io_now(c->shard->io);
+        const usec_t now = io_now(c->shard->io), pause_usec = sort_pause_usec(c);
 
         c->status.read_bytes += c->step_bytes;
         if (c->config.bytes_per_second > 0 && !cleaner_may_hurry(c, c->step_bytes))
                 c->pace_usec = usec_add(MAX(c->pace_usec, usec_sub(now, 100 * USEC_PER_MSEC)),
                                         c->step_bytes * USEC_PER_SEC / c->config.bytes_per_second);
+        if (pause_usec > 0)
+                c->pace_usec = MAX(c->pace_usec, usec_add(now, pause_usec));
         if (r > 0) {
                 cleaner_wake(c, c->pace_usec);
                 return;
@@ -212,15 +215,22 @@ static void publish(struct cleaner *c) {
         compactor_check(c->compactor);
 }
 
-static int job_run(struct io_job *job) {
-        struct cleaner *c = CONTAINER_OF(job, struct cleaner, job);
-
+static int run_phase(struct cleaner *c) {
         if (c->phase == CLEANER_STEPPING)
                 return c->task->step(c->task, &c->step_bytes);
         if (c->phase == CLEANER_SAVING)
-                return store_save(job->io, c->shard->dir, c->next);
+                return store_save(c->job.io, c->shard->dir, c->next);
 
-        return store_sweep(job->io, c->shard->dir, c->next, c->kept, c->n_kept);
+        return store_sweep(c->job.io, c->shard->dir, c->next, c->kept, c->n_kept);
+}
+
+static int job_run(struct io_job *job) {
+        struct cleaner *c = CONTAINER_OF(job, struct cleaner, job);
+        const usec_t before_usec = io_cpu_usec(job->io);
+        const int r = run_phase(c);
+
+        c->job_cpu_usec = io_cpu_usec(job->io) - before_usec;
+        return r;
 }
 
 static void job_done(struct io_job *job, int r) {
@@ -230,6 +240,7 @@ static void job_done(struct io_job *job, int r) {
         if (s->has_failed)
                 return;
 
+        c->status.cpu_usec += c->job_cpu_usec;
         if (c->phase == CLEANER_STEPPING)
                 on_step_done(c, r);
         else if (c->phase == CLEANER_SAVING) {
@@ -312,7 +323,9 @@ static void look(struct cleaner *c) {
         else if (now < c->pace_usec)
                 cleaner_wake(c, c->pace_usec);
         else if (c->phase == CLEANER_STEPPING) {
-                if (!c->task->is_ready || c->task->is_ready(c->task))
+                if (sort_must_stop(c))
+                        end_task(c, -ECANCELED);
+                else if (!c->task->is_ready || c->task->is_ready(c->task))
                         submit(c, CLEANER_STEPPING);
         } else if (!s->state->policies.is_enabled)
                 c->status.is_cleaning = false;

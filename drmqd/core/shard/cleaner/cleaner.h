@@ -4,11 +4,12 @@
 /*
  * The cleaner frees the bytes of deleted messages, and the padding of a quiet log. Every replica runs its own,
  * and acts only on decisions that its shard has logged (state/topics/policy.h). It sleeps until the shard has logged
- * the first of them. The leader logs one that changes nothing if cleaner_finds_padding().
+ * the first of them. The leader logs one that changes nothing if cleaner_finds_padding() or cleaner_finds_scatter().
  *
  *     adopt     move closed segments below the older checkpoint from the Raft log to the store
  *     survey    count what is live in each pack, and remove the packs in which nothing is
  *     rewrite   copy what is live in the packs that cleaner-plan.h selects
+ *     sort      rewrite a former segment in which small batches of many partitions are interleaved
  *     flush     if deleted messages have waited in the Raft log for half of log.clean_within, close the
  *               segment and take checkpoints, so that it can be adopted
  *
@@ -27,6 +28,9 @@
  *  I7  After a split, a pack is freed only when both shards have rewritten it. They take turns, so that only
  *      one such pack at a time takes its space twice.
  *  I8  A rewrite that frees nothing, because a backup or a reader holds the old file, leaves twice the reserve.
+ *  I9  Sorting starts only if no other task is due, and stops if space becomes short.
+ *  I10 Only one compaction or rewrite of a node uses log.compact_memory at a time. Sorting waits for it; other
+ *      rewrites do without it, and then read small batches one by one.
  */
 
 #include "base/list.h"
@@ -46,7 +50,8 @@ struct cleaner_config {
         uint64_t bytes_per_second; /* log.clean_rate; 0: no limit */
         uint64_t lag_bytes;        /* log.lag_bytes */
         uint64_t key_map_bytes;    /* log.compact_memory; 0: the default */
-        bool *has_key_map; /* shared by the node's shards: one of them is compacting; may be NULL */
+        bool sorts;                /* log.sort */
+        bool *has_key_map; /* shared by the node's shards: one of them uses that memory (I10); may be NULL */
         struct list *cleaners; /* of the node's shards; may be NULL */
 };
 
@@ -80,7 +85,15 @@ struct cleaner_status {
         uint64_t pending_bytes; /* that are due to be adopted or copied */
         /* Since the start. */
         uint64_t read_bytes, written_bytes, freed_bytes;
+        uint64_t sorted_bytes; /* the part of written_bytes that sorting has caused */
+        usec_t cpu_usec;       /* of all jobs */
         uint64_t n_failures;
+};
+
+/* The size of the scattered files, without the newest part of the log. */
+struct sort_backlog {
+        uint64_t pending_bytes;  /* that are due to be sorted */
+        uint64_t deferred_bytes; /* that are left as they are for now */
 };
 
 /* @s: borrows; outlives it. Return: 0; -ENOMEM. */
@@ -100,6 +113,10 @@ void cleaner_request(struct cleaner *c);
 /* Whether cleaning a shard that has no store yet would free at least @min_bytes of padding. It is an estimate,
  * and takes time in proportion to the number of partitions and segments. */
 bool cleaner_finds_padding(const struct cleaner *c, uint64_t min_bytes);
+/* Whether the log has old segments that should move to the store to be sorted. It is an estimate, and takes time in
+ * proportion to the number of partitions and segments, as does cleaner_sort_backlog(). */
+bool cleaner_finds_scatter(const struct cleaner *c);
+struct sort_backlog cleaner_sort_backlog(const struct cleaner *c);
 /* The space that the rows of the messages in the Raft log will take once they are adopted. It is an estimate, and takes
  * time in proportion to the number of partitions and segments. */
 uint64_t cleaner_row_bytes(const struct cleaner *c);

@@ -221,8 +221,10 @@ static void work(struct compactor *k) {
                         end_pass(k, -ECANCELED);
                 return;
         }
-        if (k->pass || awaits_flush(k) || !k->has_work || *k->cleaner->config.has_key_map ||
-            io_now(k->shard->io) < k->retry_usec)
+        if (k->pass || awaits_flush(k) || !k->has_work || io_now(k->shard->io) < k->retry_usec)
+                return;
+        k->cleaner->compactor_awaits_memory = *k->cleaner->config.has_key_map;
+        if (k->cleaner->compactor_awaits_memory)
                 return;
 
         r = begin_pass(k);
@@ -234,6 +236,7 @@ static void look(struct compactor *k) {
         const struct shard *s = k->shard;
         bool awaits_log;
 
+        k->cleaner->compactor_awaits_memory = false;
         if (s->has_failed || s->is_stopping)
                 return;
         if (s->install) {

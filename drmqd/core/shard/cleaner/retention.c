@@ -469,6 +469,10 @@ void retention_set_limits(struct retention *r, const struct retention_limits *li
         retention_check(r);
 }
 
+const struct retention_limits *retention_get_limits(const struct retention *r) {
+        return &r->limits;
+}
+
 /* ---- Life ---- */
 
 int retention_new(struct shard *s, const struct retention_limits *limits, struct retention **ret) {

@@ -79,6 +79,7 @@ struct retention *retention_free(struct retention *r);
 
 /* From now on; looks at once. */
 void retention_set_limits(struct retention *r, const struct retention_limits *limits);
+const struct retention_limits *retention_get_limits(const struct retention *r);
 /* Something has changed: a segment was closed, a checkpoint was written, the shard leads. */
 void retention_check(struct retention *r);
 /* Whether max_bytes is reached although only messages that are exempt from it are left (state/topics/policy.h).

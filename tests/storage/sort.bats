@@ -1,0 +1,82 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# The cleaner sorts scattered data by partition. tests/unit/broker/test-broker-sort.c covers what it leaves alone.
+
+load ../lib/drmq
+load ../lib/cluster
+load ../lib/sort
+
+small=(--set log.segment_size=1M --set log.checkpoint_size=1M)
+
+setup() {
+        cluster_setup
+}
+
+teardown() {
+        cluster_teardown
+}
+
+io_count() { awk -v name="$2:" '$1 == name { print $2 }' "/proc/$1/io"; } # PID FIELD
+
+has_deferred() { (($(metric_sum drmq_sort_deferred_bytes) > 5000000)); }
+
+@test "an idle node sorts its log, and one partition then costs few bytes from the disk" {
+        cluster_start 1 --set log.segment_size=8M --set log.checkpoint_size=1M
+        drmqctl config set log.sort no
+        drmqctl topics create t --partitions 100
+        send_scattered t 1 40000
+        [ "$(metric_sum drmq_store_packs)" -eq 0 ]
+        drmqctl config unset log.sort
+        cluster_until 60 has_sorted_all
+
+        for file in "$(cluster_data 1)"/shard-1/*.pack; do
+                dd if="$file" iflag=nocache count=0 status=none
+        done
+        before=$(io_count "$(cluster_pid 1)" read_bytes)
+        n_bytes=$(drmq-recv t -p 0 -n 200 | wc -c)
+        n_read=$(($(io_count "$(cluster_pid 1)" read_bytes) - before))
+        echo "$n_read bytes from the disk for $n_bytes"
+        ((n_read < 4 * n_bytes))
+        holds_scattered t 1 40000
+}
+
+@test "--dir reads sorted packs in the same order and in large pieces, and an earlier backup stays intact" {
+        local read=(drmq-recv t -e --dir "$(cluster_data 1)" -n 8000 -f '%p %o %v\n')
+
+        cluster_start 1 "${small[@]}"
+        drmqctl config set log.sort no
+        drmqctl topics create t --partitions 100 --retention 30d
+        for ((i = 0; i < 20000; i += 2000)); do send_scattered t $((i + 1)) $((i + 2000)); done
+        cluster_until 60 has_deferred
+        "${read[@]}" >"$cluster/before"
+        drmq-snapshot create before
+
+        drmqctl config unset log.sort
+        cluster_until 60 has_sorted_all
+        shell=$BASHPID # its counters include those of its finished children
+        before=$(io_count "$shell" syscr)
+        "${read[@]}" >"$cluster/after"
+        (($(io_count "$shell" syscr) - before < 1000))
+        cmp "$cluster/before" "$cluster/after"
+        holds_scattered t 1 20000 --dir "$(cluster_data 1)/snapshots/before"
+}
+
+@test "a follower catches up while the others sort, and sorted packs survive a split" {
+        cluster_start 3 "${small[@]}" --set log.lag_bytes=2M
+        drmqctl topics create t --partitions 40
+        away=$(cluster_follower 1)
+        cluster_kill "$away"
+        send_scattered t 1 20000
+        cluster_until 60 has_sorted_some -b "$(cluster_address "$(cluster_leader 1)")"
+        cluster_node_start "$away" "${small[@]}"
+        cluster_wait_healthy 60
+
+        drmqctl shards split 1 t:{0..19} --wait
+        send_scattered t 20001 40000
+        for node in 1 2 3; do
+                cluster_until 60 has_sorted_all -b "$(cluster_address "$node")"
+        done
+        holds_scattered t 1 40000
+        cluster_until 60 holds_scattered t 1 40000 --dir "$(cluster_data "$away")"
+}
