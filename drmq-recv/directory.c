@@ -596,7 +596,8 @@ static int take_item(struct directory *d,
 
         if (!s) /* I7 */
                 return 1;
-        pass_to(d, l, s, store, item->row.base_offset);
+        if (item->row.base_offset != s->next_offset)
+                pass_to(d, l, s, store, item->row.base_offset);
         if (!item->batch) {
                 tell_stored_loss(d,
                                  l,

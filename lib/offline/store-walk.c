@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "base/radix.h"
 #include "log/segments/cursor.h"
 #include "log/segments/segment.h"
 #include "log/store/pack-gather.h"
@@ -271,6 +272,10 @@ static int compare_rows(const void *a, const void *b) {
         return CMP(x->base_offset, y->base_offset);
 }
 
+static uint64_t row_index(const void *row) {
+        return ((const struct pack_row *) row)->index;
+}
+
 static bool wants(const struct store_walk *w, const struct pack_row *row) {
         return row->partition_id != PARTITION_OUTCOMES &&
                (!w->config.wants || w->config.wants(w->config.userdata, row));
@@ -404,6 +409,9 @@ static int load_rows(struct store_walk *w, const struct pack *p) {
                                              ? row[1].index
                                              : p->info.last_index;
         }
+        /* Only rescued rows may be out of the order of partitions and offsets. */
+        if (p->health != PACK_UNREADABLE)
+                return radix_sort(w->rows, w->n_rows, sizeof(*w->rows), row_index);
         qsort(w->rows, w->n_rows, sizeof(*w->rows), compare_rows);
         return 0;
 }

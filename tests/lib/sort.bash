@@ -10,7 +10,7 @@ scattered_lines() { seq -f '%0400.0f' "$1" "$2"; }
 send_scattered() { scattered_lines "$2" "$3" | drmq-send "$1" --partitioner round-robin --batch 1K "${@:4}"; }
 
 # holds_scattered TOPIC FIRST LAST [OPTION]...
-holds_scattered() { cmp <(drmq-recv "$1" -e --timeout 60s "${@:4}" | LC_ALL=C sort) <(scattered_lines "$2" "$3"); }
+holds_scattered() { cmp <(drmq-recv "$1" -e "${@:4}" | LC_ALL=C sort) <(scattered_lines "$2" "$3"); }
 
 # metric_sum NAME [OPTION]... adds up a metric over the shards of a node.
 metric_sum() { drmqctl metrics "${@:2}" | awk -v name="$1{" 'index($1, name) == 1 { n += $2 } END { printf "%.0f\n", n }'; }

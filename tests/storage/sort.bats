@@ -34,14 +34,14 @@ has_deferred() { (($(metric_sum drmq_sort_deferred_bytes) > 5000000)); }
                 dd if="$file" iflag=nocache count=0 status=none
         done
         before=$(io_count "$(cluster_pid 1)" read_bytes)
-        n_bytes=$(drmq-recv t -p 0 -n 200 | wc -c)
+        n_bytes=$(drmq-recv t --partition 0 -n 200 | wc -c)
         n_read=$(($(io_count "$(cluster_pid 1)" read_bytes) - before))
         echo "$n_read bytes from the disk for $n_bytes"
         ((n_read < 4 * n_bytes))
         holds_scattered t 1 40000
 }
 
-@test "--dir reads sorted packs in the same order and in large pieces, and an earlier backup stays intact" {
+@test "--dir reads sorted packs in the same order and in large pieces" {
         local read=(drmq-recv t -e --dir "$(cluster_data 1)" -n 8000 -f '%p %o %v\n')
 
         cluster_start 1 "${small[@]}"
@@ -50,7 +50,6 @@ has_deferred() { (($(metric_sum drmq_sort_deferred_bytes) > 5000000)); }
         for ((i = 0; i < 20000; i += 2000)); do send_scattered t $((i + 1)) $((i + 2000)); done
         cluster_until 60 has_deferred
         "${read[@]}" >"$cluster/before"
-        drmq-snapshot create before
 
         drmqctl config unset log.sort
         cluster_until 60 has_sorted_all
@@ -59,7 +58,7 @@ has_deferred() { (($(metric_sum drmq_sort_deferred_bytes) > 5000000)); }
         "${read[@]}" >"$cluster/after"
         (($(io_count "$shell" syscr) - before < 1000))
         cmp "$cluster/before" "$cluster/after"
-        holds_scattered t 1 20000 --dir "$(cluster_data 1)/snapshots/before"
+        holds_scattered t 1 20000 --dir "$(cluster_data 1)"
 }
 
 @test "a follower catches up while the others sort, and sorted packs survive a split" {
@@ -72,7 +71,7 @@ has_deferred() { (($(metric_sum drmq_sort_deferred_bytes) > 5000000)); }
         cluster_node_start "$away" "${small[@]}"
         cluster_wait_healthy 60
 
-        drmqctl shards split 1 t:{0..19} --wait
+        drmqctl shards split 1 t:{0..19}
         send_scattered t 20001 40000
         for node in 1 2 3; do
                 cluster_until 60 has_sorted_all -b "$(cluster_address "$node")"

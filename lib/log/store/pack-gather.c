@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "log/store/pack-gather.h"
 
-#include <stdlib.h>
-
 #include "base/alloc.h"
-#include "base/map.h"
+#include "base/radix.h"
 
 /* A larger batch is worth a read of its own. */
 #define ITEM_BYTES_MAX (UINT32_C(32) << 10)
@@ -21,8 +19,8 @@ struct gather_item {
         uint32_t at; /* in pack_gather.data */
 };
 
-/* Two lists, the spare capacity of one, and the scratch space of qsort(). */
-#define ITEM_COST_BYTES (4 * sizeof(struct gather_item))
+/* Each item is in two lists. */
+#define ITEM_COST_BYTES (2 * sizeof(struct gather_item))
 
 void pack_gather_reset(struct pack_gather *g) {
         mem_free(g->items);
@@ -55,8 +53,8 @@ bool pack_gather_add(struct pack_gather *g, const struct pack_row *row) {
         return true;
 }
 
-static int item_compare(const void *a, const void *b) {
-        return CMP(((const struct gather_item *) a)->pos, ((const struct gather_item *) b)->pos);
+static uint64_t item_pos(const void *item) {
+        return ((const struct gather_item *) item)->pos;
 }
 
 static int begin_loading(struct pack_gather *g) {
@@ -66,8 +64,7 @@ static int begin_loading(struct pack_gather *g) {
                 return -ENOMEM;
 
         memcpy(g->by_pos, g->items, g->n_items * sizeof(*g->items));
-        qsort(g->by_pos, g->n_items, sizeof(*g->by_pos), item_compare);
-        return 0;
+        return radix_sort(g->by_pos, g->n_items, sizeof(*g->by_pos), item_pos);
 }
 
 /* Loads the next batches that are close enough together for one read. Return: 0; -EIO. */

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Moves closed segments into the store: log/store/store-rewrite.h. */
-#include <stdlib.h>
-
 #include "base/alloc.h"
-#include "base/map.h"
+#include "base/radix.h"
 #include "log/segments/cursor.h"
 #include "log/shard-log-internal.h"
 #include "log/store/store-rewrite.h"
@@ -187,11 +185,8 @@ static int read_entry(struct store_adoption *a) {
         return r < 0 ? r : 1;
 }
 
-static int row_compare(const void *a, const void *b) {
-        const struct pack_row *x = a, *y = b;
-        const int r = CMP(x->partition_id, y->partition_id);
-
-        return r != 0 ? r : CMP(x->base_offset, y->base_offset);
+static uint64_t row_partition(const void *row) {
+        return ((const struct pack_row *) row)->partition_id;
 }
 
 /* Offsets that are missing before a row become a lost range, unless they are deleted anyway. Dead rows
@@ -228,9 +223,15 @@ static int write_pack(struct store_adoption *a, const struct segment *s, struct 
         if (a->n_rows == 0)
                 return 0;
 
-        qsort(a->rows, a->n_rows, sizeof(*a->rows), row_compare);
-        r = pack_writer_new(
-                a->io, a->dir, a->next->shard, s->path, s->end_pos + SEGMENT_FOOTER_BYTES, &w);
+        /* The offsets of each partition already ascend. */
+        r = radix_sort(a->rows, a->n_rows, sizeof(*a->rows), row_partition);
+        if (r >= 0)
+                r = pack_writer_new(a->io,
+                                    a->dir,
+                                    a->next->shard,
+                                    s->path,
+                                    s->end_pos + SEGMENT_FOOTER_BYTES,
+                                    &w);
         if (r >= 0)
                 r = write_rows(a, w);
         if (r <= 0)
@@ -249,7 +250,8 @@ static int end_segment(struct store_adoption *a, const struct segment *s, struct
         if (pack)
                 r = store_replace(next, next->n_packs, 0, pack);
         for (size_t i = 0; i < a->n_rows && r >= 0; i++)
-                r = raise_next_offset(a, a->rows[i].partition_id, a->rows[i].next_offset);
+                if (i + 1 == a->n_rows || a->rows[i + 1].partition_id != a->rows[i].partition_id)
+                        r = raise_next_offset(a, a->rows[i].partition_id, a->rows[i].next_offset);
         if (r < 0)
                 return r;
 
