@@ -13,10 +13,13 @@
 /* If the file takes more passes than this, reading all gaps in each of them would multiply the bytes read. */
 #define PASSES_MAX 4u
 #define NARROW_GAP_BYTES 256u
+#define PREFETCH_BYTES 1024u
+#define CACHE_LINE_BYTES 64u
 
 struct gather_item {
         uint32_t pos, n_bytes;
-        uint32_t at; /* in pack_gather.data */
+        uint32_t
+                at; /* its position in pack_gather.items, and once it is loaded, in pack_gather.data */
 };
 
 /* Each item is in two lists. */
@@ -47,8 +50,9 @@ bool pack_gather_add(struct pack_gather *g, const struct pack_row *row) {
                 return !g->is_full;
         }
 
-        g->items[g->n_items++] =
-                (struct gather_item){ row->pos, row->n_bytes, (uint32_t) g->data_bytes };
+        g->items[g->n_items] =
+                (struct gather_item){ row->pos, row->n_bytes, (uint32_t) g->n_items };
+        g->n_items++;
         g->data_bytes += row->n_bytes;
         return true;
 }
@@ -71,6 +75,7 @@ static int begin_loading(struct pack_gather *g) {
 static int
 load_run(struct pack_gather *g, struct io_file *file, size_t gap_bytes, uint8_t *buffer) {
         const struct gather_item *first = g->by_pos + g->n_loaded, *end = first;
+        bool has_gaps = false;
         size_t n = 0;
 
         for (; end < g->by_pos + g->n_items; end++) {
@@ -80,14 +85,24 @@ load_run(struct pack_gather *g, struct io_file *file, size_t gap_bytes, uint8_t 
                         break;
                 if (from < n)
                         return -EIO; /* the rows overlap */
+                has_gaps |= from > n;
                 n = from + end->n_bytes;
         }
-        if (io_pread(file, buffer, n, first->pos, /* flags= */ 0) != (ssize_t) n)
+        if (io_pread(file,
+                     has_gaps ? buffer : g->data + g->loaded_bytes,
+                     n,
+                     first->pos,
+                     /* flags= */ 0) != (ssize_t) n)
                 return -EIO;
 
         g->n_counted_bytes += n;
         for (const struct gather_item *item = first; item < end; item++) {
-                memcpy(g->data + item->at, buffer + (item->pos - first->pos), item->n_bytes);
+                if (has_gaps)
+                        memcpy(g->data + g->loaded_bytes,
+                               buffer + (item->pos - first->pos),
+                               item->n_bytes);
+                g->items[item->at].at = (uint32_t) g->loaded_bytes;
+                g->loaded_bytes += item->n_bytes;
                 g->n_counted_bytes -= item->n_bytes / 2;
                 g->n_loaded++;
         }
@@ -143,6 +158,12 @@ bool pack_gather_ahead(struct pack_gather *g,
         return g->n_loaded < g->n_items && pack_gather_load(g, c);
 }
 
+/* The reader jumps around in the data, which the processor cannot foresee. */
+static void prefetch(const struct pack_gather *g, const struct gather_item *item) {
+        for (size_t i = 0; i < MIN(item->n_bytes, PREFETCH_BYTES); i += CACHE_LINE_BYTES)
+                __builtin_prefetch(g->data + item->at + i);
+}
+
 int pack_gather_batch(struct pack_gather *g,
                       struct pack_cursor *c,
                       const struct pack_row *row,
@@ -155,6 +176,8 @@ int pack_gather_batch(struct pack_gather *g,
                 g->n_counted_bytes += item->n_bytes / 2;
                 if (item->pos != row->pos)
                         continue;
+                if (g->next_item < g->n_items)
+                        prefetch(g, item + 1);
                 if (item->n_bytes != row->n_bytes || !pack_row_matches(row, g->data + item->at))
                         break;
                 *ret = g->data + item->at;

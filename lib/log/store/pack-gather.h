@@ -23,8 +23,8 @@ struct pack_gather {
         struct gather_item *items; /* in the reader's order */
         struct gather_item *by_pos;
         size_t n_items, n_items_allocated, n_loaded, next_item;
-        uint8_t *data;
-        size_t data_bytes;
+        uint8_t *data; /* the batches, in the order of the file */
+        size_t data_bytes, loaded_bytes;
         bool is_full;
         uint32_t end_row; /* pack_gather_ahead() has listed the rows before this one */
 };
