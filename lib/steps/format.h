@@ -6,7 +6,8 @@
  * HTTP API. ID is random, and the idempotency keys of everything that the step sends are made from it.
  *
  *   {"id":ID, "sends":{TOPIC:[JOB..]..}, "batches":[BATCH..]}  sends follow-ups, and appends a step for each batch.
- *                                           With "callback":true, its only job is the callback of a batch
+ *                                           With "callback":true, its only job is the callback of a batch. With
+ *                                           "abandoned":true, the deletion of its queue has made that batch fail
  *   =TEXT                                   stores TEXT as its result; the texts of a part add up to [JOB..]
  *   {"id":ID, "batch":BATCH}                sends the jobs, appends the next step, and has PLAN as its result
  *   {"id":ID, "plan":PLAN, "then":JOB, "on_failure":JOB}  waits for the jobs, and has the summary as its result

@@ -152,6 +152,30 @@ is_listed() { drmqctl topics list --table | grep -qF "$1 "; }
         [ "$(topics | sort | xargs)" = 'calls next' ]
 }
 
+@test "the failure callback that a deletion causes brings no deleted topic back, but other work does" {
+        begin
+        drmqctl topics delete calls jobs next --yes
+        wait_until has_no_orphans
+        [ "$(topics)" = next ]
+        holds next one
+
+        # Here the callbacks are stored before their topic is deleted. A purge fails the last batch before its queue's deletion.
+        for verb in describe 'purge --yes'; do
+                drmqctl topics create jobs --partitions 1
+                block calls
+                half_batch
+                # shellcheck disable=SC2086 # words
+                drmqctl topics $verb jobs
+                [ "$verb" = describe ] || wait_until has_batch '.state == "stuck"'
+                drmqctl topics delete jobs --yes
+                wait_until has_batch '.state == "stuck"'
+                drmqctl topics delete calls --yes
+                wait_until has_no_orphans
+                if [ "$verb" = describe ]; then [ "$(topics)" = next ]; else holds calls failure; fi
+        done
+        [ "$(grep -c 'queue jobs was deleted.*dropped.*topic calls' "$(drmqd_dir d)/log")" = 2 ]
+}
+
 @test "a queue that is created again at once inherits no work, and a purge loses none" {
         start_drmqd
         start_gateway

@@ -17,7 +17,8 @@
  *      steps, and within a step in the order of its list (order.c).
  *  I8  Steps that wait count towards their queue's size limit, and stall the group that adds to them (backlog.c).
  *  I9  The steps of a deleted queue still run, but send nothing to that name and store no result. Their batches end at
- *      once, and the jobs that have not succeeded count as failed (orphans.c).
+ *      once, and the jobs that have not succeeded count as failed (orphans.c). The callback for such a failure creates
+ *      no topic.
  */
 
 #include "drmqd/core/conn/request.h"

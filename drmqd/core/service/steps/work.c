@@ -7,6 +7,7 @@
 #include "auth/access-key.h"
 #include "base/alloc.h"
 #include "base/bug.h"
+#include "base/messages.h"
 #include "base/text/job-step.h"
 #include "batch/partitioner.h"
 #include "drmqd/core/conn/quota.h"
@@ -217,11 +218,29 @@ static void forward_batch(struct run *x, json_t *batch) {
         send_step(x, tp, key, text_of(batch, "group"), step);
 }
 
+/* I9. Whether the step has no more work for @topic, because of the deletion of its queue. */
+static bool drop_after_deletion(const struct run *x, const char *topic) {
+        const char *deleted = run_deleted_queue(x);
+
+        if (!deleted || streq(topic, deleted))
+                return deleted != NULL;
+        if (!json_is_true(json_object_get(x->json, "abandoned")) || !topic_name_is_valid(topic) ||
+            state_topic(run_metadata(x), topic))
+                return false;
+        trace(x->runner->broker->tracer,
+              LOG_NOTICE,
+              DRMQ_MESSAGE_CALLBACK_DROPPED,
+              FIELDS(FIELD_SHARD(x->runner->shard->number), FIELD_TOPIC(deleted)),
+              "A batch has failed because queue %s was deleted. Its callback is dropped, because topic %s was deleted too",
+              deleted,
+              topic);
+        return true;
+}
+
 /* The units are independent, so that a queue that fails holds up no other. A step is charged like one request. */
 static void work_follow_ups(struct run *x, json_t *sends, bool is_first) {
         json_t *batches = json_object_get(x->json, "batches");
         const size_t n_sends = json_object_size(sends), n = n_sends + json_array_size(batches);
-        const char *deleted = run_deleted_queue(x);
         void *at = json_object_iter(sends);
         size_t n_done = 0;
 
@@ -237,7 +256,7 @@ static void work_follow_ups(struct run *x, json_t *sends, bool is_first) {
                 const char *topic = at ? json_object_iter_key(at)
                                        : text_of(json_array_get(batches, i - n_sends), "topic");
 
-                if (deleted && streq(topic ?: "", deleted)) /* I9 */
+                if (!(*done >> i & 1) && !u->is_started && drop_after_deletion(x, topic ?: ""))
                         u->is_started = true;
                 if (!(*done >> i & 1) && !u->is_started && may_call(x)) {
                         if (at)
@@ -526,14 +545,16 @@ static void end_batch(struct run *x, const json_t *plan, uint64_t n_succeeded) {
 
         if (text && json_object_set_new(headers, BATCH_HEADER_SUMMARY, json_string(text)) >= 0 &&
             json_object_set(job, "headers", headers) >= 0 && json_object_del(job, "topic") >= 0)
-                next = json_pack("{sO s{s[O]} sb}",
+                next = json_pack("{sO s{s[O]} sb so*}",
                                  "id",
                                  id,
                                  "sends",
                                  text_of(callback, "topic"),
                                  job,
                                  "callback",
-                                 true);
+                                 true,
+                                 "abandoned",
+                                 deleted && has_failed ? json_true() : NULL);
         if (!text || strlen(text) > RESULT_BYTES_MAX || (json_is_object(callback) && !next))
                 fail_malformed(x, "its plan or its callback is incomplete");
         else
