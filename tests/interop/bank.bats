@@ -43,3 +43,12 @@ run_bank() { # COMMAND...
 @test "a bank on franz-go keeps its total while nodes and a worker are killed" {
         run_bank "$installed/bin/bank"
 }
+
+# One request that fails in this way can end a transactional session.
+@test "franz-go does not dial a node that is known to be lost" {
+        lists_two() { kcat -L -J -b "$(cluster_address "$1")" | jq -e '.brokers | length == 2'; }
+        drmqctl topics create transfers
+        cluster_kill 3
+        for node in 1 2; do eventually lists_two "$node"; done
+        KAFKA=$(cluster_address 1) timeout "$limit" "$installed/bin/lost" transfers
+}

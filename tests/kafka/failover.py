@@ -122,9 +122,11 @@ def longest_pause(topic):
             longest = 0
 
 
-def count_brokers(topic=""):
+def count_brokers(topic="", software="librdkafka"):
     """Prints the number of brokers in the response to Metadata version 13, which kafka-python cannot encode."""
     topics = b"\2" + bytes(16) + bytes([len(topic) + 1]) + topic.encode() + b"\0" if topic else b"\1"
     c = Connection()
+    c.socket.sendall(c.frame(18, 3, bytes([0, len(software) + 1]) + software.encode() + b"\x021\0"))
+    c.input.read(int.from_bytes(c.input.read(4), "big"))
     c.socket.sendall(c.frame(3, 13, b"\0" + topics + b"\0\0\0"))
     print(c.input.read(14)[13] - 1)  # after the size, the header and the throttle time

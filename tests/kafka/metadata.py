@@ -16,7 +16,7 @@ def versions():
         assert c.receive(ApiVersionResponse[request.API_VERSION], c.correlation).error_code == 0
     c.socket.sendall(c.frame(18, 99, b"from the future"))
     response = c.receive(ApiVersionResponse[0], c.correlation)
-    assert response.error_code == 35 and (18, 0, 4) in response.api_versions, response
+    assert response.error_code == 35 and response.api_versions == [(18, 0, 4)], response
 
 
 def documented(path):

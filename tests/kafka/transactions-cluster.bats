@@ -27,9 +27,11 @@ teardown() { cluster_teardown; }
 }
 
 # librdkafka's send_offsets_to_transaction() hangs if the group coordinator disappears from Metadata.
-@test "a lost node stays in the Metadata of a current producer, but not in that of an administration tool" {
+@test "a lost node stays in the Metadata of a current producer, but not in that of franz-go or an administration tool" {
         lists() { [ "$(py_case failover count_brokers "${@:2}")" = "$1" ]; }
         cluster_kill 3
         cluster_until 30 lists 2
+        lists 2 t kgo
         lists 3 t
+        lists 3 t confluent-kafka-go
 }

@@ -2,6 +2,7 @@
 /* ApiVersions. It lists the same tables that select the handlers, so it cannot offer what is not served. */
 #include "drmqd/core/kafka/apis.h"
 
+#include "drmqd/core/kafka/conn.h"
 #include "drmqd/core/node/route.h"
 
 struct versions_request {
@@ -41,6 +42,7 @@ KAFKA_SCHEMA(versions_response,
              KAFKA_STRUCTS(finalized, feature, .since = 3, .is_tagged = true, .tag = 2))
 
 static int handle_versions(struct kafka_call *call) {
+        const struct versions_request *q = call->body;
         struct version_range ranges[METRICS_KAFKA_KEYS];
         const struct broker *b = call->broker;
         const int16_t level =
@@ -66,15 +68,17 @@ static int handle_versions(struct kafka_call *call) {
                 .epoch = level ?: -1,
         };
 
-        /* The request was not decoded because its version is unknown. Every client reads version 0. */
-        if (!call->body) {
+        /* The request was not decoded because its version is unknown. Every client reads version 0. As in Kafka, the
+         * response lists only this API, so that the client asks again, names itself and learns the features. */
+        if (!q) {
                 call->header.version = 0;
                 response.error = KAFKA_UNSUPPORTED_VERSION;
-        }
+        } else if (q->software_name && q->software_name[0])
+                kafka_conn_set_software(call->conn, q->software_name);
         for (int16_t key = 0; key < METRICS_KAFKA_KEYS; key++) {
                 const struct kafka_api *api = kafka_find_api(key);
 
-                if (api)
+                if (api && (q || api == call->api))
                         ranges[response.n_apis++] = (struct version_range){
                                 .key = key,
                                 .min = api->wire.min_version,

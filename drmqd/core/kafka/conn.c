@@ -28,7 +28,16 @@ struct kafka_conn {
         struct share_conn *share;
         struct kafka_sasl sasl;
         struct kafka_cut cut; /* what remains to be discarded of the request that is arriving */
+        bool is_franz_go;
 };
+
+void kafka_conn_set_software(struct conn *c, const char *name) {
+        ((struct kafka_conn *) c->front)->is_franz_go = streq(name, "kgo");
+}
+
+bool kafka_conn_is_franz_go(const struct conn *c) {
+        return ((const struct kafka_conn *) c->front)->is_franz_go;
+}
 
 struct kafka_sasl *kafka_conn_sasl(struct conn *c) {
         return &((struct kafka_conn *) c->front)->sasl;

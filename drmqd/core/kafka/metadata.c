@@ -8,6 +8,7 @@
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/kafka/admin/acl.h"
 #include "drmqd/core/kafka/apis.h"
+#include "drmqd/core/kafka/conn.h"
 #include "drmqd/core/kafka/leaders.h"
 #include "drmqd/core/node/route.h"
 
@@ -157,10 +158,12 @@ static bool is_recently_lost(const struct broker *b, uint64_t node_id) {
 /* Since 2.10, librdkafka discards a node that is no longer listed. If that node was the group coordinator,
  * send_offsets_to_transaction() then hangs instead of finding the new one. So a lost node stays listed for a
  * while, as a crashed Kafka broker does. Older clients do not need that, and administration tools, which name
- * no topic, would wait for the node. */
+ * no topic, would wait for the node. franz-go fails a request if it picks that node twice in a row. It is the
+ * exception, because each binding of librdkafka reports a name of its own. */
 static int list_nodes(struct kafka_call *call, struct metadata_response *response) {
         const struct metadata_request *q = call->body;
-        const bool with_down = call->header.version >= LOST_NODE_VERSION && q->n_topics > 0;
+        const bool with_down = call->header.version >= LOST_NODE_VERSION && q->n_topics > 0 &&
+                               !kafka_conn_is_franz_go(call->conn);
         size_t n;
 
         if (kafka_list_nodes(call, with_down, &response->nodes, &n) < 0)
