@@ -16,8 +16,10 @@
 #include "cli/connect.h"
 #include "drmqctl/setup/setup.h"
 
-/* A Kafka client notices that a machine has vanished only when a request times out, by default after 30 or 60 s. */
-#define LIBRDKAFKA_TIMEOUTS "socket.timeout.ms=5000\nsocket.connection.setup.timeout.ms=5000\n"
+/* A Kafka client notices that a machine has vanished only when a request times out, by default after 30 or 60 s.
+ * A producer then sends the request again, so it must be idempotent, as the Java client is by default. */
+#define LIBRDKAFKA_TIMEOUTS                                                                        \
+        "socket.timeout.ms=5000\nsocket.connection.setup.timeout.ms=5000\nenable.idempotence=true\n"
 #define JAVA_TIMEOUTS "request.timeout.ms=5000\nsocket.connection.setup.timeout.ms=2000\n"
 
 /* KafkaJS has no such setting. After a timeout it tries the same connection again, and a consumer looks for another

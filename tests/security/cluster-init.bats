@@ -247,6 +247,7 @@ expires_soon() { ! serves_for_days "$1" 10 && serves_for_days "$1" 1; }
         sh -ac '. app/drmq.env && drmq-send orders hello'
         [ "$(timeout 60 kcat -F app/librdkafka.conf -C -t orders -c 1)" = hello ]
         grep -F "username=\"app\" password=\"$(<app/password)\";" app/client.properties
+        echo once | timeout 60 kcat -F app/librdkafka.conf -P -t orders -d eos 2>&1 | grep 'Acquired PID'
         grep -x socket.timeout.ms=5000 app/librdkafka.conf
         grep -x request.timeout.ms=5000 app/client.properties
         grep -F "username: \"app\", password: \"$(<app/password)\"" app/kafkajs.cjs
