@@ -8,7 +8,7 @@ import { type Address, type Call, Gateway } from "./gateway.js";
 import type { RunningJob } from "./job.js";
 import type { Sent } from "./results.js";
 import { type Headers, traceHeaders } from "./trace.js";
-import { DELAY_MS_MAX, type Duration, GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, asText, encode, epochMs, isDate, milliseconds, rejectOptions, takeBatch } from "./values.js";
+import { DELAY_MS_MAX, type Duration, GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, asId, asText, encode, epochMs, isDate, milliseconds, rejectOptions, takeBatch } from "./values.js";
 
 export const REQUEST_BYTES = 1 << 20;
 export const SOCKETS_MAX = 128;
@@ -140,7 +140,7 @@ export class Client {
     const deliver_at_ms = startAt === undefined ? undefined : epochMs("startAt", startAt);
     const expiry = expires === undefined ? {} : isDate(expires) ? { expires_at_ms: epochMs("expires", expires) } : { ttl_ms: milliseconds("expires", expires, 1) };
     if ((expiry.expires_at_ms ?? Infinity) <= (deliver_at_ms ?? 0)) throw new RangeError("expires must be later than startAt");
-    return { value: encode(data), dedup_id: asText(id), ...replacing, key: asText(key), priority, delay_ms, deliver_at_ms, ...expiry, headers: Object.keys(headers).length > 0 ? headers : undefined };
+    return { value: encode(data), dedup_id: asId(id), ...replacing, key: asText(key), priority, delay_ms, deliver_at_ms, ...expiry, headers: Object.keys(headers).length > 0 ? headers : undefined };
   }
 
   async send(topic: string, jobs: readonly NewJob<unknown>[]): Promise<Sent[]> {

@@ -8,7 +8,7 @@ import { isFromStop, signalsAreKnown } from "./programs.js";
 import type { Queue } from "./queue.js";
 import { describe } from "./reason.js";
 import type { Headers } from "./trace.js";
-import { BATCH_HEADER, DELAY_MS_MAX, type Duration, KEEP_HEADER, KEEP_MS_MAX, PARENT_HEADER, UNSTORED, encode, milliseconds } from "./values.js";
+import { BATCH_HEADER, DELAY_MS_MAX, type Duration, KEEP_HEADER, KEEP_MS_MAX, PARENT_HEADER, SCHEDULE_HEADER, UNSTORED, encode, milliseconds } from "./values.js";
 
 export const RESULT_BYTES_MAX = 200_000;
 const PROGRESS_BYTES_MAX = 1024;
@@ -253,7 +253,8 @@ export class RunningJob implements Job<unknown> {
     }
     if (problem) {
       // A batch stores a result for each job. The field "keep" says that the sender has also asked for it.
-      if (!(BATCH_HEADER in this.headers) || Object(this.data).keep === true) throw new PermanentFailure(problem);
+      // No sender waits for the result of a scheduled run.
+      if (BATCH_HEADER in this.headers ? Object(this.data).keep === true : !(SCHEDULE_HEADER in this.headers)) throw new PermanentFailure(problem);
       value = encode({ $type: UNSTORED, value: problem.slice(0, 1000) });
     }
     return encode({ value, keep_ms: Math.min(Number(keep), KEEP_MS_MAX) });

@@ -92,8 +92,9 @@ export async function insertRows(connection: Connection, pool: OutboxPool, queue
   // Each query of a pool may use another connection, and so would not be in the caller's transaction.
   if (typeof connection?.query !== "function" || "idleCount" in connection) throw new TypeError("connection must be a client of pg, such as that of pool.connect()");
   wakeAfter(connection, pool, queue);
+  const [column, version] = messages[0]?.replace ? ["version, ", `${VERSION}, `] : ["", ""]; // a role may have INSERT on only the other columns
   await connection.query(
-    `INSERT INTO drmq_outbox (version, queue, id, data, options) SELECT ${messages[0]?.replace ? VERSION : 1}, $1, * FROM unnest($2::text[], $3::text[], $4::json[])`,
+    `INSERT INTO drmq_outbox (${column}queue, id, data, options) SELECT ${version}$1, * FROM unnest($2::text[], $3::text[], $4::json[])`,
     [queue, ids, messages.map((message) => message.value), options],
   );
   return ids;

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, SOCKETS_MAX, topicPath } from "./client.js";
 import { DrmqError, GatewayError, JobExpired, JobFailed, JobNotFound, NoResult, ResultTimeout, isRetriable } from "./errors.js";
 import { type Call, POLL_MS, RESPONSE_MS, backoff } from "./gateway.js";
-import { type Bytes, type Duration, asText, decodeResult, decodeText, encode, milliseconds, rejectOptions, unstored } from "./values.js";
+import { type Bytes, type Duration, asText, decodeResult, decodeText, encode, milliseconds, ownText, rejectOptions, unstored } from "./values.js";
 
 // Further callers poll without waiting, so that connections stay free.
 const LONG_POLLS_MAX = SOCKETS_MAX / 2;
@@ -120,7 +120,7 @@ export function checkId(kind: string, id: string): string {
 
 /** Returns the `SentJob.id` for a position or an id. */
 export function jobName(given: string | number, prefix = ""): string {
-  const id = typeof given === "object" ? undefined : asText(given);
+  const id = given && typeof given === "object" ? ownText(given) : asText(given);
   if (!id) throw new RangeError("The id of a job must be a number, or a string that is not empty");
   return isPosition(id) || id.startsWith("id:") ? id : `id:${prefix}${id}`;
 }

@@ -4,11 +4,12 @@ import { randomUUID } from "node:crypto";
 import { type BatchSummary, STARTER, type SentBatch, outboxBatch, postBatch, prepareBatch, sentBatch } from "./batch.js";
 import { type Client, type NewJob, type NewMessage, type ScheduleOptions, type SendOptions, capturing } from "./client.js";
 import type { Codec } from "./codec.js";
+import { GatewayError } from "./errors.js";
 import type { RunningJob } from "./job.js";
 import { type Connection, type OutboxPool, hasRow, insertRows } from "./outbox.js";
 import { type SentJob, checkId, isPosition, jobName, otherTask, sentJob } from "./results.js";
 import { type Headers, traceHeaders, traced } from "./trace.js";
-import { type Duration, KEEP_MS_MAX, asText, encode, milliseconds, rejectOptions } from "./values.js";
+import { type Duration, KEEP_MS_MAX, asId, encode, milliseconds, rejectOptions } from "./values.js";
 
 const BATCH_KEEP_MS = 7 * 86_400_000;
 const NO_CONNECTION = "Chains, callbacks and schedules take no connection. Send a task that starts them";
@@ -140,7 +141,12 @@ export class Task<Args extends unknown[], Result> {
     const { key, priority, expires, keepResult, headers, ...others } = this.#options as ScheduleOptions;
     const ignored = Object.entries(others).flatMap(([option, value]) => (value ? [option] : []));
     if (ignored.length > 0) process.emitWarning(`Schedule ${name} ignores these options of task ${this.name}: ${ignored.join(", ")}`);
-    await this.#owner.client.schedule(this.queue, name, this.#data(args), { key, priority, expires, keepResult, headers, ...options });
+    const declare = (more: ScheduleOptions) => this.#owner.client.schedule(this.queue, name, this.#data(args), { key, priority, expires, ...more, ...options });
+    await declare({ keepResult, headers }).catch(async (error: unknown) => {
+      if (!(error instanceof GatewayError) || error.status !== 403 || !(keepResult || headers)) throw error;
+      await declare({}); // another user may have declared the same schedule with version 0.7, which left these out
+      process.emitWarning(`Schedule ${name} gets the keepResult and headers of task ${this.name} only when its owner declares it. ${error.message}`);
+    });
   }
 
   unschedule(name: string): Promise<void> {
@@ -154,7 +160,7 @@ export class Task<Args extends unknown[], Result> {
   }
 
   get #id(): string | undefined {
-    const id = asText(this.#options.id);
+    const id = asId(this.#options.id);
     return this.#prefix && id ? this.#prefix + id : id;
   }
 

@@ -12,6 +12,7 @@ export const UNSTORED = "drmq.unstored";
 export const GROUP_HEADER = "drmq-result-group";
 export const KEEP_HEADER = "drmq-keep-result-ms";
 export const PARENT_HEADER = "x-drmq-parent";
+export const SCHEDULE_HEADER = "drmq-schedule";
 export const KEEP_MS_MAX = 30 * 86_400_000;
 export const DELAY_MS_MAX = 30 * 86_400_000;
 
@@ -60,10 +61,29 @@ export function encode(value: unknown): string {
   return text;
 }
 
+/** Returns the string that an object such as a Date or an ObjectId gives for itself. */
+export function ownText(value: object): string | undefined {
+  const { toJSON, toString } = value as Record<string, unknown>;
+  if (Array.isArray(value) || ArrayBuffer.isView(value)) return undefined; // different ones can have the same toString()
+  const method = typeof toJSON === "function" ? toJSON : toString;
+  const text: unknown = typeof method === "function" ? method.call(value) : undefined;
+  // This compares the texts, because an object of another realm inherits another toString().
+  return typeof text === "string" && text !== Object.prototype.toString.call(value) ? text : undefined;
+}
+
 /** Returns an id or a key as the gateway stores it. */
 export function asText(value: unknown): string | undefined {
   if (value === undefined || value === null) return undefined;
+  if (typeof value === "object") return ownText(value) ?? encode(value);
   return typeof value === "string" || typeof value === "bigint" ? String(value) : encode(value);
+}
+
+/** Rejects a value whose content JSON omits, such as a Map or a Promise. All jobs but the first would be dropped as duplicates. */
+export function asId(value: unknown): string | undefined {
+  const text = asText(value);
+  if (typeof value === "string" || (text !== "{}" && text !== "null")) return text;
+  if (text === "{}" && (Object(value).constructor?.name ?? "Object") === "Object") return text;
+  throw new TypeError(`${String(value)} cannot be an id, because its JSON is ${text}. Pass a string`);
 }
 
 /** Returns the reason if a job has succeeded, but its result could not be stored. */

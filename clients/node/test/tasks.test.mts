@@ -192,6 +192,15 @@ describe("tasks", { concurrency: 4 }, () => {
     assert.doesNotMatch(await tool("drmqctl", "schedules list"), /ticks/);
   });
 
+  it("succeed on a schedule although their result is not JSON", async (t) => {
+    const app = new App();
+    const task = app.task("map", { ...keep, queue: "maps" }, () => new Map());
+    await task.schedule("map", { every: "100d" });
+    await tool("drmqctl", "schedules run map");
+    work(t, app);
+    await assert.rejects(task.job("0:0").result(wait), /has succeeded.*not JSON/);
+  });
+
   it("carry headers, and run between hooks", async (t) => {
     const app = new App();
     const seen: string[] = [];

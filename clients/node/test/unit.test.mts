@@ -2,9 +2,10 @@
 // Unit tests with a capture, expiry, and the text of stored errors.
 import assert from "node:assert/strict";
 import { it } from "node:test";
+import { runInNewContext } from "node:vm";
 import { App, type BatchSummary, JobExpired, NoResult, Queue, Snooze, currentJob } from "drmq";
 import { startCapture } from "drmq/testing";
-import { keep, range, until, wait } from "./support.mjs";
+import { keep, range, tool, until, wait } from "./support.mjs";
 
 const app = new App();
 const noon = new Date("2100-01-01T12:00Z");
@@ -41,6 +42,41 @@ it("a capture records what a called task sends", async (t) => {
   for (const value of [new Set(), "map"]) await assert.rejects(echo.call(value), /cannot be written as JSON/);
   await assert.rejects(echo.options({ startAt: new Date(NaN) }).send(1), /valid Date/);
   await assert.rejects(sent.result(), /runs no jobs/);
+});
+
+it("an object that is an id or a key gives its own string, or else its JSON", async (t) => {
+  const capture = startCapture();
+  t.after(() => capture.close());
+  class Hidden {
+    readonly #text = "a1";
+    toString() { return this.#text; }
+  }
+  const queue = new Queue("plain");
+  const perTask = new App({ idsPerTask: true }).declare("t");
+  const plain = [7, {}, { a: 1 }, { toString: 1 }, ["a,b"], Buffer.of(255), Object.create(null), runInNewContext("({ a: 1 })"), { toJSON: () => [1], toString: () => "x" }];
+  const own = [[new Hidden(), "a1"], [{ toJSON: () => "b2", toString: () => "x" }, "b2"], [noon, noon.toISOString()], [7n, "7"], ["{}", "{}"]];
+  for (const [id, text] of [...own, ...plain.map((value) => [value, JSON.stringify(value)])]) {
+    await queue.send(1, { id, key: id });
+    await perTask.options({ id, key: id }).send();
+    assert.deepEqual(capture.jobs.slice(-2).flatMap(({ options }) => [options.dedup_id, options.key]), [text, text, `t:${text}`, text]);
+  }
+  assert.equal(queue.job(new Hidden() as never).id, "id:a1");
+  for (const id of [new Set([1]), Promise.resolve(1), new Date(NaN), NaN] as never[]) {
+    await assert.rejects(queue.send(1, { id }), /cannot be an id/);
+    await assert.rejects(perTask.options({ id }).send(), /cannot be an id/);
+  }
+});
+
+it("another user declares a schedule that was stored without keepResult", async (t) => {
+  const [url, warn] = [process.env.DRMQ_TEST_URL, t.mock.method(process, "emitWarning", () => {})];
+  await new App().declare<[number]>("daily", { queue: "daily" }).schedule("daily", { every: "100d" }, 1);
+  await tool("drmqctl", "users add other --no-password");
+  await tool("drmqctl", "acl allow other read,write --topic daily");
+  const token = (await tool("drmqctl", "tokens create other")).trim();
+  const task = new App({ url, token }).declare<[number]>("daily", { ...keep, queue: "daily" });
+  await task.schedule("daily", { every: "100d" }, 1);
+  assert.match(String(warn.mock.calls[0].arguments[0]), /only when its owner declares it/);
+  await assert.rejects(task.schedule("daily", { every: "100d" }, 2), { status: 403 });
 });
 
 it("an expired job says so, and its batch ends", async () => {

@@ -276,8 +276,20 @@ class Task(Generic[P, R]):
         if ignored := [option for option, value in given.items() if value and option not in SCHEDULE_OPTIONS]:
             log.warning("Schedule %s ignores these options of task %s: %s", name, self.name, ", ".join(ignored))
         options = {option: given[option] for option in SCHEDULE_OPTIONS & given.keys()}
-        add = functools.partial(Queue.schedule, cron=cron, zone=zone, every=every, **options)
-        self._follow_commit(add, self.app.queue(self.queue), name, self._data(args, {}))
+        times = {"cron": cron, "zone": zone, "every": every}
+        self._follow_commit(self._declare, name, self._data(args, {}), options | times)
+
+    def _declare(self, name: str, data: dict[str, Any], options: dict[str, Any]) -> None:
+        declare = functools.partial(Queue.schedule, self.app.queue(self.queue), name, data, **options)
+        try:
+            declare()
+        except GatewayError as error:
+            if error.status != 403 or not (options.get("keep_result") or options.get("headers")):
+                raise
+            # Another user may have declared the same schedule with version 0.7, which left these out.
+            declare(keep_result=None, headers=None)
+            text = "Schedule %s gets the keep_result and headers of task %s only when its owner declares it. %s"
+            log.warning(text, name, self.name, error)
 
     def _own_id(self, id: Id | None) -> str | None:
         if id is None:

@@ -20,7 +20,17 @@ from ._errors import Error, PermanentFailure, Retry, Snooze
 from ._log import log
 from ._reason import describe, headline
 from ._signals import is_from_stop
-from ._values import BATCH_HEADER, DELAY_MS_MAX, KEEP_HEADER, KEEP_MS_MAX, UNSTORED, Duration, encode, milliseconds
+from ._values import (
+    BATCH_HEADER,
+    DELAY_MS_MAX,
+    KEEP_HEADER,
+    KEEP_MS_MAX,
+    SCHEDULE_HEADER,
+    UNSTORED,
+    Duration,
+    encode,
+    milliseconds,
+)
 
 if TYPE_CHECKING:
     from ._queue import Queue
@@ -212,7 +222,9 @@ class Job:
             problem = f"The result is not JSON: {error}"
         if problem:
             # A batch stores a result for each job. The field "keep" says that the sender has also asked for it.
-            if BATCH_HEADER not in self.headers or (isinstance(self.data, dict) and self.data.get("keep") is True):
+            # No sender waits for the result of a scheduled run.
+            has_keep = isinstance(self.data, dict) and self.data.get("keep") is True
+            if has_keep if BATCH_HEADER in self.headers else SCHEDULE_HEADER not in self.headers:
                 raise PermanentFailure(problem)  # the handler has finished, so it must not run again
             text = encode({"$type": UNSTORED, "value": problem[:REASON_BYTES_MAX]})
         self._result = encode({"value": text, "keep_ms": min(int(keep), KEEP_MS_MAX)})

@@ -27,7 +27,7 @@ from ._keeper import EXTENDED_UNTIL, HEARTBEAT, LEASES_MAX, Board, Keeper, now_m
 from ._log import log
 from ._pace import Pace
 from ._runs import runs_field
-from ._signals import handle
+from ._signals import BLAME_SECONDS, handle
 from ._values import Duration, Limits, encode, milliseconds
 
 REPORT_SIZE_MAX = 400_000  # characters of results and follow-ups in a request for several jobs
@@ -64,10 +64,16 @@ class Source(NamedTuple):
 
 
 class Workers:
-    """Those of this process. Only the one in the main thread can handle signals, and it does so for all."""
+    """Those of this process. Only the one in the main thread can handle signals, and it does so for all.
+
+    A helper is a worker that its caller stops, such as one in a `with` block. Running jobs may wait for its results, so
+    it stops only after the other workers, and after the helpers that began later.
+    """
 
     running: ClassVar[set["LeaseHolder"]] = set()
     has_signals = is_signalled = False
+    signal_time = -math.inf
+    helper_numbers = itertools.count(1)
 
     @classmethod
     def forget(cls) -> None:
@@ -110,6 +116,7 @@ class LeaseHolder:
         self._outage: str | None = CONNECTING  # according to the last request
         self._ends: Counter[str] = Counter()
         self._is_signalled = False
+        self._helper_number = 0  # 0 if it is no helper
         self._doubtful: list[tuple[Job, Outcome]] = []  # failures that wait for a signal until _doubt_end
         self._doubt_end = -math.inf
         self._error: BaseException | None = None
@@ -157,11 +164,12 @@ class LeaseHolder:
             if next(count):  # a second signal has interrupted the handler of the first
                 restore(second)
                 return signal.raise_signal(number)
-            Workers.is_signalled = True
+            Workers.signal_time, Workers.is_signalled = time.monotonic(), True
             restore(second)
             for worker in {self, *Workers.running.copy()}:
                 worker._is_signalled = True
-                worker._spawn(worker.stop)  # this thread may be inside the lock
+                if not worker._helper_number:
+                    worker._spawn(worker.stop)  # this thread may be inside the lock
 
         if threading.current_thread() is not threading.main_thread():
             yield
@@ -172,7 +180,9 @@ class LeaseHolder:
             handle(number, on_signal)
         try:
             yield
-            while Workers.is_signalled and Workers.running:
+            while Workers.is_signalled and (running := Workers.running.copy()):
+                if all(worker._helper_number for worker in running):
+                    max(running, key=lambda worker: worker._helper_number).stop()
                 time.sleep(0.01)
         finally:
             restore()
@@ -182,7 +192,7 @@ class LeaseHolder:
     def _registered(self) -> Iterator[None]:
         Workers.running.add(self)
         try:
-            if Workers.is_signalled:
+            if Workers.is_signalled and not self._helper_number:
                 self.stop()
             yield
         finally:
@@ -220,6 +230,8 @@ class LeaseHolder:
         while reporter.is_alive():
             if not self._stopping.is_set():
                 self._stopping.wait(0.1)
+                if self._helper_number and self._is_signalled:  # later failures are its handler's own
+                    self._is_signalled = time.monotonic() < Workers.signal_time + BLAME_SECONDS
             elif receiver := next((thread for thread in receivers if thread.is_alive()), None):
                 polls.end_polls()
                 receiver.join(0.05)

@@ -71,8 +71,11 @@ def prepare(queue: Queue, name: str, jobs: list[NewJob], id: str | None = None) 
     def statements() -> Iterator[Statement]:
         for first in range(0, len(rows), INSERT_ROWS):
             some = slice(first, first + INSERT_ROWS)
-            values = ",".join(f"({VERSION if job.replace else 1},%s,%s,%s,%s)" for job in jobs[some])
-            text = f"INSERT INTO drmq_outbox (version, id, queue, data, options) VALUES {values}"
+            if any(job.replace for job in jobs[some]):
+                column, values = "version, ", [f"({VERSION if job.replace else 1},%s,%s,%s,%s)" for job in jobs[some]]
+            else:  # a role may have INSERT on only the other columns
+                column, values = "", ["(%s,%s,%s,%s)"] * len(rows[some])
+            text = f"INSERT INTO drmq_outbox ({column}id, queue, data, options) VALUES {','.join(values)}"
             yield text, [value for row in rows[some] for value in row]
 
     return ids, list(statements())

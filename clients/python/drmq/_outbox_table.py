@@ -103,9 +103,13 @@ class Database:
     def execute(self, text: str) -> list[list[Any]]:
         """Returns the rows of the last statement."""
         with self._connection.cursor() as cursor:
-            cursor.execute(text)
-            while hasattr(cursor, "pgresult") and cursor.nextset():  # psycopg2 has only the last result
-                pass
+            if hasattr(cursor, "pgresult"):  # psycopg 3
+                # Several statements cannot be prepared together. Django's wrapper would not pass the option on.
+                getattr(cursor, "cursor", cursor).execute(text, prepare=False)
+                while cursor.nextset():
+                    pass
+            else:
+                cursor.execute(text)
             rows = cursor.fetchall() if cursor.description else []
         return [[bytes(value) if isinstance(value, memoryview) else value for value in row] for row in rows]
 

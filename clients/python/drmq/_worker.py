@@ -15,7 +15,7 @@ from . import _orm
 from ._errors import Error
 from ._job import RELEASE, Job, Outcome, Policy, current
 from ._keeper import RUNNING, Board
-from ._leases import LeaseHolder, Source
+from ._leases import LeaseHolder, Source, Workers
 from ._signals import join
 from ._values import Duration
 
@@ -47,7 +47,7 @@ class Worker(LeaseHolder):
         """Returns after `stop`, or in the main thread after SIGTERM or SIGINT, once the running jobs are finished."""
         with self._signals():
             if self._is_async:
-                asyncio.run(self.run_async())
+                asyncio.run(self._run_on_loop())
             else:
                 self._supervisor.start()
                 join(self._supervisor)
@@ -55,6 +55,10 @@ class Worker(LeaseHolder):
 
     async def run_async(self) -> None:
         """Like `run` on the current event loop, but leaves signals alone. Cancelling it is the same as `stop`."""
+        self._helper_number = next(Workers.helper_numbers)
+        await self._run_on_loop()
+
+    async def _run_on_loop(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._supervisor.start()
         try:
@@ -67,6 +71,7 @@ class Worker(LeaseHolder):
         self._raise()
 
     def __enter__(self) -> "Worker":
+        self._helper_number = next(Workers.helper_numbers)
         self._background = self._spawn(self.run)
         return self
 

@@ -104,6 +104,41 @@ def test_a_schedule_runs_a_task(app: drmq.App) -> None:
         until(lambda: seen == [date(2026, 1, 2)])
 
 
+def test_a_scheduled_run_succeeds_although_its_result_is_not_json(app: drmq.App) -> None:
+    task = app.task(name="daily", keep_result="1h")(lambda: object())
+    task.schedule("s", every="100d")
+    ctl("schedules run s")
+    with app.worker():
+        with pytest.raises(drmq.NoResult, match="not JSON"):
+            task.job("0:0").result(WAIT)
+        with pytest.raises(drmq.JobFailed, match="not JSON"):
+            task.send().result(WAIT)
+
+
+def test_another_user_declares_a_schedule_that_differs_only_in_its_result(
+    drmq_node: TemporaryNode, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    def declare(user: str, keep: str | None, argument: int = 1) -> bool:
+        app = drmq.App(url=drmq_node.url, token=tokens[user])
+        app.task(name="daily", keep_result=keep)(lambda _: None).schedule("s", argument, every="100d")
+        return "drmq-keep-result-ms" in ctl("export")
+
+    monkeypatch.delenv("DRMQ_TEST_URL")
+    ctl("topics create tasks")
+    tokens = {}
+    for user in "owner", "other":
+        ctl(f"users add {user} --no-password")
+        ctl(f"acl allow {user} read,write --topic tasks")
+        tokens[user] = ctl(f"tokens create {user}").strip()
+    assert not declare("owner", None) and not declare("other", "1h")
+    assert "only when its owner declares it" in caplog.text
+    assert declare("owner", "1h") and declare("other", None)
+    for keep in None, "1h":
+        with pytest.raises(drmq.GatewayError, match="belongs to owner"):
+            declare("other", keep, 2)
+    assert not declare("owner", None)
+
+
 def test_tasks_retry_for_about_a_day() -> None:
     policy = drmq.App().task(lambda: None)._policy
     assert 21 < sum(policy.delay_ms(n, OSError()) or 0 for n in range(1, policy.attempts or 0)) / 3_600_000 < 27

@@ -25,7 +25,7 @@ from waiting import until
 def site(postgres, tmp_path_factory):
     os.environ.update(DJANGO_SETTINGS_MODULE="site_settings", SQLITE_FILE=str(tmp_path_factory.mktemp("site") / "db"))
     django.setup()
-    for database in connections:
+    for database in "default", "prepared":  # the latter is also the database "postgres"
         call_command("migrate", database=database, verbosity=0)
     yield importlib.import_module("site_tasks")
     connections.close_all()
@@ -41,9 +41,9 @@ def finished(result):
     return result
 
 
-@pytest.mark.parametrize("alias", ["default", "sqlite", "postgres"])
+@pytest.mark.parametrize("alias", ["default", "sqlite", "postgres", "prepared"])
 def test_a_task_runs_once_if_its_transaction_commits_and_any_process_finds_it(site, work, drmq_node, alias):
-    task, database = site.double.using(backend=alias), "postgres" if alias == "postgres" else "default"
+    task, database = site.double.using(backend=alias), "default" if alias == "sqlite" else alias
     if alias != "default":
         drmq_node.kill()
     with contextlib.suppress(ZeroDivisionError), transaction.atomic(database):

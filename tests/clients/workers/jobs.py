@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Handlers that run the shell script in a job's header, as in jobs.mjs. As a program, it is a plain worker."""
 import asyncio
+import contextlib
 import json
 import multiprocessing
 import os
@@ -92,4 +93,7 @@ for function in stubborn, polite, blocking, printing, failing, forking, snoozing
 if __name__ == "__main__":
     if "SECOND" in os.environ:
         threading.Thread(target=work, args=[os.environ["SECOND"]], daemon=True).start()
-    work(queue)
+    with contextlib.ExitStack() as helpers:
+        for name in os.environ.get("HELPERS", "").split():
+            helpers.enter_context(drmq.Queue(name).worker(lambda job: stubborn()))
+        work(queue)

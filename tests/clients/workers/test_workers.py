@@ -228,6 +228,24 @@ def test_a_signal_stops_every_queue_of_the_process(w):
     assert w.status() == 0 and keeps_its_attempt(waiting)
 
 
+@case(["python_plain"])
+def test_a_helper_serves_until_the_workers_that_may_need_it_have_ended(w):
+    outer, inner = Worker(w.name, w.node), Worker(w.name, w.node)
+    report = w.run(WAIT, HELPERS=f"{outer.queue.name} {inner.queue.name}")
+    waiting = w.send("true")
+    w.process.terminate()
+    let_time_pass(1, "the worker would have handled the signal")
+    page = inner.send(WAIT.replace("-e go", "-e go2"))
+    until(lambda: len(lines("pids")) == 2)
+    Path("go").touch()
+    report.result(60)
+    let_time_pass(1, "the outer helper would have stopped too")
+    outer.still_works()
+    Path("go2").touch()
+    page.result(60)
+    assert w.status() == 0 and keeps_its_attempt(waiting)
+
+
 @case(ALL)
 def test_the_stop_timeout_costs_no_attempt(w):
     job = w.run(FAMILY, 3, STOP="100ms")

@@ -578,7 +578,7 @@ static void store(struct request *r,
         }
 }
 
-/* Lets @x continue @old as far as they agree. Returns whether they have the same definition. */
+/* Lets @x continue @old as far as they agree. Returns whether they differ in their messages at most. */
 static bool inherit(struct schedule *x, const struct schedule *old) {
         x->is_paused = old->is_paused;
         x->epoch = old->epoch + 1;
@@ -592,8 +592,32 @@ static bool inherit(struct schedule *x, const struct schedule *old) {
         x->epoch = old->epoch;
         x->started_ms = old->started_ms;
         x->first_ms = old->first_ms;
-        return x->priority == old->priority && x->message_bytes == old->message_bytes &&
-               memcmp(x->message, old->message, x->message_bytes) == 0;
+        return x->priority == old->priority;
+}
+
+static bool has_message(const struct schedule *x, const uint8_t *message, size_t size) {
+        return x->message_bytes == size && memcmp(x->message, message, size) == 0;
+}
+
+static bool is_named(const struct record_header *h, const char *name) {
+        return h->key_size == strlen(name) && memcmp(h->key, name, h->key_size) == 0;
+}
+
+/* The job libraries of 0.7 declare a task's schedule without the headers for its result. Such a worker must still start
+ * after the owner has declared the same schedule with a later library. */
+static bool omits_only_result(const struct schedule *x, const struct schedule *old) {
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+        struct schedule_message m;
+        size_t n = 0;
+
+        (void) schedule_message_decode(old->message, old->message_bytes, &m);
+        for (size_t i = 0; i < m.n_headers; i++)
+                if (!is_named(m.headers + i, RESULT_HEADER_KEEP) &&
+                    !is_named(m.headers + i, RESULT_HEADER_GROUP))
+                        m.headers[n++] = m.headers[i];
+        m.n_headers = n;
+        schedule_message_encode(&m, &w);
+        return !w.failed && has_message(x, w.data, w.size);
 }
 
 /* An outside user who declares its schedule again brings the stored groups up to date. */
@@ -649,6 +673,9 @@ define(struct request *r, const Drmq__Proto__ScheduleChangeRequest *q, const str
                 return;
         /* A caller who may not read the message must not learn it by guessing. */
         if (old && inherit(&x, old) && owns_or_may(r, old, RIGHT_READ) &&
+            (has_message(&x, old->message, old->message_bytes) ||
+             (q->action == ACTION(DECLARE) && !is_copy && !owns_or_may(r, old, RIGHT_MANAGE) &&
+              omits_only_result(&x, old))) &&
             !has_other_groups(r, old) && schedule_owner_may_write(r->broker, old))
                 respond(r, CHANGE_NEEDLESS, /* x= */ NULL, q->call);
         else if ((!old || check_caller(r, old)) && (is_copy || check_message(r, &x)) &&
