@@ -101,6 +101,8 @@ struct http_request {
         usec_t retry_usec; /* for Retry-After; 0: one second */
         const struct route *route;
         char *param_text, *own_path;
+        char *masked_path;   /* NULL, or the path with a '?' for each slash that was escaped */
+        bool has_query_name; /* a parameter of the path is in the query parameter "_name" */
         bool has_url_token, is_problem_event;
         bool has_bad_signature; /* incomplete with status 400, wrong with 401 */
         bool lacks_quorum;      /* according to the client of a job that has failed */

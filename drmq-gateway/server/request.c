@@ -57,7 +57,7 @@ static bool is_mistake(const char *list, const char *name, const char *value) {
 
 struct query_check {
         const char *allowed, *unknown;
-        bool has_url_token, is_tolerant;
+        bool has_url_token, has_query_name, is_tolerant;
 };
 
 static enum MHD_Result
@@ -65,7 +65,7 @@ check_query(void *userdata, _unused_ enum MHD_ValueKind kind, const char *name, 
         struct query_check *check = userdata;
 
         if (!*name || streq(name, "_") || (check->has_url_token && streq(name, "token")) ||
-            list_has(check->allowed, name) ||
+            (check->has_query_name && streq(name, "_name")) || list_has(check->allowed, name) ||
             (check->is_tolerant && !is_mistake(check->allowed, name, value)))
                 return MHD_YES;
         check->unknown = name;
@@ -75,6 +75,7 @@ check_query(void *userdata, _unused_ enum MHD_ValueKind kind, const char *name, 
 static int check_names(struct http_request *q, const char *names, bool is_tolerant) {
         struct query_check check = { .allowed = names,
                                      .has_url_token = q->has_url_token,
+                                     .has_query_name = q->has_query_name,
                                      .is_tolerant = is_tolerant };
 
         (void) MHD_get_connection_values(q->connection, MHD_GET_ARGUMENT_KIND, check_query, &check);

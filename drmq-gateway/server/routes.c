@@ -18,7 +18,11 @@ static const struct area *const areas[] = { AREAS(AREA_ADDRESS) };
         for (size_t area = 0; area < ELEMENTSOF(areas); area++)                                    \
                 for (const struct route *(route) = areas[area]->routes; (route)->path; (route)++)
 
-/* If @q is given, stores the parameters in it. They point into q->param_text, a copy of @path. */
+static const char *path_to_match(const struct http_request *q) {
+        return q->masked_path ?: q->path;
+}
+
+/* If @q is given, stores the parameters in it. They point into q->param_text, a copy of q->path. */
 static bool match(const char *pattern, const char *path, struct http_request *q) {
         size_t at = 0, n_params = 0;
 
@@ -60,6 +64,23 @@ const char *http_param(const struct http_request *q, const char *name) {
         return NULL;
 }
 
+/* Browsers resolve the segments "." and "..", and proxies decode slashes, so a name can be in the query instead. */
+static int take_query_name(struct http_request *q) {
+        const char *name = NULL;
+        size_t size = 0;
+
+        if (!q->params[0] || !streq(q->params[0], "*") ||
+            MHD_lookup_connection_value_n(
+                    q->connection, MHD_GET_ARGUMENT_KIND, "_name", strlen("_name"), &name, &size) !=
+                    MHD_YES)
+                return 0;
+        if (!name || size == 0 || strlen(name) != size)
+                return http_fail(q, 400, "The parameter \"_name\" is empty or contains a NUL.");
+        q->params[0] = name;
+        q->has_query_name = true;
+        return 0;
+}
+
 static int call(struct http_request *q, const struct route *route) {
         uint64_t number = DRMQ_PARTITION_ANY;
         const char *partition;
@@ -68,7 +89,9 @@ static int call(struct http_request *q, const struct route *route) {
         q->param_text = mem_strdup(q->path);
         if (!q->param_text)
                 return http_fail_errno(q, -ENOMEM, NULL);
-        (void) match(route->path, q->path, q);
+        (void) match(route->path, path_to_match(q), q);
+        if (take_query_name(q) < 0)
+                return -EINVAL;
 
         q->topic = http_param(q, "topic");
         if (q->topic && !topic_name_is_valid(q->topic))
@@ -106,7 +129,7 @@ static int reply_without_route(struct http_request *q) {
         size_t n = 0;
 
         FOREACH_ROUTE(route)
-        if (!strstr(allowed, route->method) && match(route->path, q->path, NULL))
+        if (!strstr(allowed, route->method) && match(route->path, path_to_match(q), NULL))
                 n += (size_t) snprintf(allowed + n,
                                        sizeof(allowed) - n,
                                        "%s%s%s",
@@ -140,8 +163,10 @@ void routes_claim(struct http_request *q) {
 static int drop_trailing_slash(struct http_request *q) {
         const size_t n = strlen(q->path);
 
-        if (n < 2 || q->path[n - 1] != '/')
+        if (n < 2 || path_to_match(q)[n - 1] != '/')
                 return 0;
+        if (q->masked_path)
+                q->masked_path[n - 1] = '\0';
         q->own_path = mem_strdup(q->path);
         if (!q->own_path)
                 return -ENOMEM;
@@ -155,12 +180,12 @@ int routes_dispatch(struct http_request *q) {
 
         if (q->route)
                 return q->route->is_open ? q->route->handle(q) : caller_identify(q);
-        if (q->has_bad_path)
-                return http_fail(q, 400, "The path contains an escaped slash or NUL.");
+        if (q->has_bad_path || (q->masked_path && strlen(q->masked_path) != strlen(q->path)))
+                return http_fail(q, 400, "The path contains an escaped NUL or an invalid escape.");
         if (drop_trailing_slash(q) < 0)
                 return http_fail_errno(q, -ENOMEM, NULL);
         FOREACH_ROUTE(route)
-        if (streq(route->method, method) && match(route->path, q->path, NULL))
+        if (streq(route->method, method) && match(route->path, path_to_match(q), NULL))
                 return call(q, route);
         return reply_without_route(q);
 }

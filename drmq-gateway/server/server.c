@@ -503,12 +503,23 @@ bool server_is_https(const struct http_request *q) {
         return q->peer->session != NULL;
 }
 
-/* An escaped NUL or slash would change the meaning of the decoded path. */
-static bool has_bad_escape(const char *uri) {
-        for (; *uri && *uri != '?'; uri++)
-                if (*uri == '%' && (strncmp(uri, "%00", 3) == 0 || strncasecmp(uri, "%2f", 3) == 0))
-                        return true;
-        return false;
+/* libmicrohttpd decodes the whole path, in which an escaped NUL or slash would then have another meaning.
+ * Return: 0; -ENOMEM. */
+static int note_escapes(struct http_request *q, const char *uri) {
+        const size_t n = strcspn(uri, "?");
+
+        for (const char *p = uri; (p = memchr(p, '%', n - (size_t) (p - uri))); p++) {
+                q->has_bad_path |= strncmp(p, "%00", 3) == 0;
+                if (strncasecmp(p, "%2f", 3) != 0)
+                        continue;
+                q->masked_path = q->masked_path ?: mem_asprintf("%.*s", (int) n, uri);
+                if (!q->masked_path)
+                        return -ENOMEM;
+                q->masked_path[p - uri + 1] = '3';
+        }
+        if (q->masked_path)
+                (void) MHD_http_unescape(q->masked_path);
+        return 0;
 }
 
 static void *on_request_line(void *userdata, const char *uri, struct MHD_Connection *connection) {
@@ -518,13 +529,15 @@ static void *on_request_line(void *userdata, const char *uri, struct MHD_Connect
                         ->socket_context;
         struct http_request *q = c ? new0(struct http_request, 1) : NULL;
 
-        if (!q)
+        if (!q || (uri && note_escapes(q, uri) < 0)) {
+                mem_free(q);
                 return NULL;
+        }
         q->gateway = s->gateway;
         q->connection = connection;
         q->peer = c;
         q->partition = DRMQ_PARTITION_ANY;
-        q->has_bad_path = !uri || has_bad_escape(uri);
+        q->has_bad_path |= !uri;
         list_init(&q->in_watched);
         c->uploader[0] = '\0';
         c->is_in_margin = false;
@@ -553,6 +566,7 @@ static void request_free(struct http_request *q) {
         mem_free(q->body);
         mem_free(q->param_text);
         mem_free(q->own_path);
+        mem_free(q->masked_path);
         mem_free(q);
 }
 

@@ -206,3 +206,28 @@ owns() { beat "$1" && replies 200 "(.assignment | length) == $2" 2>/dev/null; }
         commit 0 2 c1
         patience=30 wait_until has_messages "$topic" 1
 }
+
+@test "any name of a group can be used in the path or in the query" {
+        drmq-send "$topic" --partition 0 one
+        for name in shop/billing /a//b/ a/settings "../topics/$topic" 'a%2Fb' 'a?b/#c &d+é' . .. '*'; do
+                escaped=$(jq -rn --arg name "$name" '$name | @uri | gsub("[.]"; "%2E")')
+                for form in "$escaped " "* ?_name=$escaped"; do
+                        path=/consumer-groups/${form% *} query=${form#* }
+                        http POST "$path/topics/$topic/partitions/0/commit$query" --path-as-is -d '{"offset":1}'
+                        replies 200
+                        http GET "$path/$query" --path-as-is
+                        replies 200 ".group == \"$name\""
+                        http DELETE "$path$query" --path-as-is
+                        replies 204
+                        http GET "$path$query" --path-as-is
+                        problem 404
+                done
+        done
+        for path in '/consumer-groups/*?_name=a%00b' '/consumer-groups/*?_name' '/consumer-groups/a?_name=b' "/topics/$topic%2f"; do
+                http DELETE "$path"
+                problem 400
+        done
+        http DELETE "/topics%2F$topic"
+        problem 404
+        drmqctl topics describe "$topic"
+}

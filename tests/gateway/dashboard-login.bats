@@ -35,6 +35,12 @@ start_closed_node() { # NAME
 
         # shellcheck disable=SC2016 # Markdown
         start_nginx recipe < <(sed -n '/^```nginx$/,/^```$/{/```/!p}' "$BATS_TEST_DIRNAME/../../docs/gateway.md")
+        drmqctl acl allow reader read --group '*'
+        for group in shop%2Fbilling ..; do
+                url=$proxy http POST "/consumer-groups/*/topics/orders/partitions/0/commit?_name=$group" \
+                        -u 'reader:the secret of reader' -d '{"offset":0}'
+                replies 200
+        done
         url=$proxy scenario proxy
         url=$proxy http POST / -u 'reader:the secret of reader' -H 'X-Amz-Target: AmazonSQS.GetQueueUrl' \
                 -H 'X-Forwarded-Proto: https' -d '{"QueueName":"orders"}'

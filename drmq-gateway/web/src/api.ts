@@ -19,12 +19,18 @@ export const logins = new EventTarget();
 /** With this header, the gateway does not make the browser ask for a password. */
 const headers = { "X-Requested-With": "drmq-dashboard" };
 
+/** A browser or a proxy would take some names of groups and users for parts of the path, so those go into the query. */
+function protectName(path: string): string {
+  const name = /^[^/?]+\/([^/?]+)/.exec(path)?.[1] ?? "";
+  return /%2F|^\.\.?$/.test(name) ? `${path.replace(`/${name}`, "/*")}${path.includes("?") ? "&" : "?"}_name=${name}` : path;
+}
+
 /** Paths are relative, so the gateway can be behind a proxy at any prefix. */
 export async function request<T>(method: string, path: string, options: { body?: object; signal?: AbortSignal } = {}): Promise<T> {
   const signal = options.signal ?? AbortSignal.timeout(TIMEOUT_MS);
   let response;
   try {
-    response = await fetch(path, { method, signal, headers, body: options.body && JSON.stringify(options.body), cache: "no-store" });
+    response = await fetch(protectName(path), { method, signal, headers, body: options.body && JSON.stringify(options.body), cache: "no-store" });
   } catch {
     throw new Error(`The gateway did not respond.${method === "GET" ? "" : " The request may still have taken effect."}`);
   }

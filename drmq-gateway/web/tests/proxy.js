@@ -12,6 +12,13 @@ await scenario("topics", async (page) => {
   await eventually(() => assert.ok(frames > 2, "the live feed arrives"));
   assert.equal((await page.context().cookies())[0].path, "/drmq");
 
+  // The proxy or the browser would change these names in a path.
+  for (const group of ["shop/billing", ".."]) {
+    await page.goto(`${process.env.url}/#/groups/${encodeURIComponent(group)}`);
+    await page.reload();
+    await shows(page.getByRole("main"), /orders/);
+  }
+
   await button(page, "Log out").click();
   await shows(page.getByRole("main"), /Log in to DRMQ/);
 });
