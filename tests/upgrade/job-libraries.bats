@@ -100,7 +100,7 @@ END
         run_node_test jobs.test.mjs
 }
 
-# bats test_tags=not:d81e1626
+# bats test_tags=not:d81e1626,not:9354c140
 @test "the current libraries say that replace, Snooze and limits need a newer gateway" {
         install_python "$built"/drmq-*.whl
         install_node
@@ -139,4 +139,24 @@ END
         PATH=$DRMQ_RELEASE/build/bin:$PATH
         run_pytest test_old.py
         timeout 300 node old.mjs 3>&-
+}
+
+# bats test_tags=not:d81e1626
+@test "released and current libraries with different logins declare the same schedule" {
+        install_python "$built"/drmq-*.whl
+        cat >test_logins.py <<'END'
+import os, subprocess, sys
+DECLARE = 'import drmq; drmq.App().task(name="t", keep_result="1h")(lambda text: 1).schedule("s", "é", every="1d")'
+def test_logins(drmq_node):
+    def login(user):
+        return subprocess.check_output(f"drmqctl users add {user} --no-password >&2 && drmqctl acl allow {user} read,write "
+                                       f"--topic tasks >&2 && drmqctl tokens create {user}", shell=True, text=True).strip()
+    subprocess.run(["drmqctl", "topics", "create", "tasks"], check=True)
+    owner, other = login("owner"), login("other")
+    old, new = f"{os.environ['DRMQ_RELEASE']}/clients/python", os.environ["PYTHONPATH"]
+    for token, path in (owner, old), (other, new), (owner, new), (other, old):
+        subprocess.run([sys.executable, "-B", "-c", DECLARE], check=True,
+                       env={"DRMQ_URL": drmq_node.url, "DRMQ_TOKEN": token, "PYTHONPATH": path})
+END
+        run_pytest test_logins.py
 }

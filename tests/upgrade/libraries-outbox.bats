@@ -23,6 +23,7 @@ from waiting import until
 PYTHON = [sys.executable, "-m", "drmq", "shop", "--outbox"]
 RELEASED = [["env", f"PYTHONPATH={os.environ['DRMQ_RELEASE']}/clients/python", *PYTHON],
             ["node", "node_modules/drmq/dist/command.js", "shop.mjs", "--outbox"]]
+HAS_FORMAT_1 = not os.path.exists(f"{os.environ['DRMQ_RELEASE']}/tests/golden/outbox/v2.sql")
 
 def test_both(drmq_node):
     with Postgres("fsync=off") as postgres, contextlib.ExitStack() as stack:
@@ -44,12 +45,12 @@ def test_both(drmq_node):
         current.wait()
         postgres.psql("""INSERT INTO drmq_outbox (version, queue, data, options)
             VALUES (2, 'q', '0', '{"dedup_id":"a","replace":true}')""")
-        send(2001, left=1)  # that row waits for a current forwarder
+        send(2001, left=int(HAS_FORMAT_1))  # such forwarders leave that row alone
         start(PYTHON)
         until(lambda: postgres.psql("SELECT holder FROM drmq_outbox_leases WHERE name = 'leader'").strip(), 120)
         send(4001)
         subprocess.run([*RELEASED[1], "create"], check=True)
-        assert "restored" in subprocess.run([*PYTHON, "list"], capture_output=True, text=True).stderr
+        assert ("restored" in subprocess.run([*PYTHON, "list"], capture_output=True, text=True).stderr) == HAS_FORMAT_1
     assert sorted(map(int, subprocess.check_output(["drmq-recv", "q", "-e"]).split())) == list(range(6001))
 END
         run_pytest test_both.py
