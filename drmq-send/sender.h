@@ -47,6 +47,8 @@ struct sender {
         struct id_queue ids;
         struct drmq_producer_sums id_sums;
         uint64_t n_duplicates, n_different;
+        char *new_topic; /* the first one in which a replacing job has got offset 0 */
+        bool has_replaced, has_checked_new_topic;
         bool is_compressed, is_tuned; /* by options that do not apply to messages with an id */
 };
 

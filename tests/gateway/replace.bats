@@ -52,6 +52,20 @@ stream() { seq "$1" | awk -v n="$2" '{ printf "{\"dedup_id\":\"i%d\",\"value\":\
         runs fourth lagging
 }
 
+@test "a topic that keeps its replaced jobs gets a warning at its creation, and a notice at half the limit" {
+        has_no_notice() { [[ $(drmqctl status --table) != *replaced-jobs* ]]; }
+
+        prints_nothing eval 'put quiet 2>&1'
+        own_node
+        put first 2>&1 | grep "keeps its replaced jobs.*drmqctl topics alter $topic --cleanup acked"
+        prints_nothing eval 'put second 2>&1'
+        has_no_notice
+        stream 127000 2000 | drmq-send "$topic" --json --replace
+        drmqctl status --table | grep '50% of the limit of replaced-jobs'
+        drmqctl topics alter "$topic" --cleanup acked
+        wait_until has_no_notice
+}
+
 @test "a running job is followed by exactly one run, however it ends" {
         for route in ack nack release; do
                 put one

@@ -12,6 +12,7 @@
 #include "drmqd/core/service/step-backlog.h"
 #include "drmqd/core/service/topic-size.h"
 #include "drmqd/core/transactions/transactions.h"
+#include "state/groups/jobs/replacements.h"
 
 #define NOTICE_PERCENT 80u
 
@@ -34,6 +35,7 @@ struct limit {
         const char *remedy; /* shorter than PROBLEM_TEXT_MAX, and unlike that of any other row */
         uint64_t reserves;  /* the kinds of conn/reserve.h that keep a user from filling it */
         bool is_size;       /* it is seldom filled exactly, so 99% counts as reached */
+        unsigned notice_percent; /* 0: NOTICE_PERCENT */
         /* For a limit that had a problem code before this table: that problem, and what it rejects. */
         enum problem_id problem;
         const char *rejects;
@@ -88,6 +90,7 @@ MEASURE(offset_metadata, s->position_metadata_bytes, POSITION_METADATA_TOTAL_MAX
 MEASURE(delayed, groups_n_delayed(&s->groups), b->delayed_max)
 MEASURE(failed, s->groups.n_failed, b->failed_max)
 MEASURE(job_marks, s->groups.jobs.n_marks, JOB_MARKS_MAX)
+MEASURE(replaced, s->groups.jobs.n_marks > 0 && replacements_are_kept(s) ? s->groups.jobs.n_marks : 0, REPLACED_KEPT_MAX)
 MEASURE(job_ids, s->groups.ids.n_records + s->groups.ids.n_runs, job_ids_limit(s))
 MEASURE(transaction_ids, s->transactions.ids.n_nodes, b->transaction_limits.ids_max)
 MEASURE(aborted, s->transactions.aborted_ranges.n_nodes, b->transaction_limits.aborted_max)
@@ -146,6 +149,8 @@ static const struct limit limits[] = {
                 .remedy = "Find the failing group with \"drmqctl groups list\" and fix its workers, or raise limits.failed." },
         { "job-marks", SCOPE_SHARD, job_marks, .reserves = SHARE(JOB_MARKS),
                 .remedy = "A cancellation is stored until its message is deleted. Give the queues --cleanup acked or a retention, or purge them." },
+        { "replaced-jobs", SCOPE_SHARD, replaced, .notice_percent = 50,
+                .remedy = "Let the topics whose jobs are replaced delete them: \"drmqctl topics alter TOPIC --cleanup acked\", or set a retention." },
         { "job-ids", SCOPE_SHARD, job_ids, .reserves = SHARE(JOB_IDS),
                 .remedy = "Further jobs cannot be found by their ids. Delete groups that have no workers, or raise limits.dedup_ids." },
         { "steps", SCOPE_SHARD, steps, .reserves = SHARE(STEPS),
@@ -185,14 +190,15 @@ static void check(const struct broker *b,
                   struct problem_list *l) {
         const struct limit_use u = x->measure(b, s->state);
         const bool is_full = u.used >= u.max - (x->is_size ? u.max / 100 : 0);
+        const bool is_near = u.used * 100 >= u.max * (x->notice_percent ?: NOTICE_PERCENT);
         struct problem p = { .shard = PROBLEM_NO_SHARD };
         char owner[40] = "the cluster";
         bool is_reached;
 
-        if (u.max == 0 || u.used < reserve_start(u.max))
+        if (u.max == 0 || (u.used < reserve_start(u.max) && !(x->notice_percent > 0 && is_near)))
                 return;
         is_reached = is_full || rejects_a_user(b, x, s->number);
-        if (!is_reached && u.used * 100 < u.max * NOTICE_PERCENT)
+        if (!is_reached && !is_near)
                 return;
 
         if (x->scope == SCOPE_SHARD) {

@@ -11,7 +11,7 @@
 static bool has_marks(struct request *r, const struct shard *s, const struct topic *t) {
         const uint64_t n = s->state->groups.jobs.n_marks;
 
-        if (t->policy.policy.values[POLICY_CLEANUP] != CLEANUP_ACKED && n >= JOB_MARKS_MAX / 4)
+        if (t->policy.policy.values[POLICY_CLEANUP] != CLEANUP_ACKED && n >= REPLACED_KEPT_MAX)
                 request_fail(
                         r,
                         DRMQ_ERROR_TOO_MANY,

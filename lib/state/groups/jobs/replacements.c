@@ -112,6 +112,18 @@ bool partition_has_replacements(const struct job_ids *x, uint64_t partition_id) 
         return t && t->replacements.n_items > 0;
 }
 
+bool replacements_are_kept(const struct state *s) {
+        MAP_FOREACH(&s->groups.ids.tables, n) {
+                const struct job_table *t = CONTAINER_OF(n, struct job_table, by_id);
+                const struct partition *p =
+                        t->replacements.n_items > 0 ? state_partition(s, t->partition_id) : NULL;
+
+                if (p && p->policy.policy.values[POLICY_CLEANUP] != CLEANUP_ACKED)
+                        return true;
+        }
+        return false;
+}
+
 /* Returns the newest job of any sender below @end that has an item and has not been replaced, or NULL. */
 static const struct job_record *
 shared_before(const struct job_table *t, const struct job_key *key, uint64_t end) {

@@ -18,6 +18,8 @@
 
 #define FEATURE_LEVEL_REPLACE 12u
 #define GROUP_OP_REPLACE 122
+/* With this many marks on its shard, a topic that does not delete finished jobs accepts no replacement. */
+#define REPLACED_KEPT_MAX 250000u
 
 /* These numbers are stored. */
 enum replacement_flag {
@@ -41,6 +43,8 @@ struct replacement {
 struct job_table;
 
 bool partition_has_replacements(const struct job_ids *x, uint64_t partition_id);
+/* Whether a partition has replacements although it does not delete finished jobs. */
+bool replacements_are_kept(const struct state *s);
 /* Returns the newest record below @end that a job with @key may replace, or NULL. Its job may have finished. */
 const struct job_record *job_predecessor(const struct job_ids *x,
                                          uint64_t partition_id,
