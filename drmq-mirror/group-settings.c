@@ -17,7 +17,7 @@ struct lease_group {
         struct map_node by_name;
         struct mirrored *topic; /* one that it reads; NULL: it is left out of this round */
         struct stored copied[DRMQ_GROUP_KEYS];
-        bool is_copied, has_warning;
+        bool is_copied, has_warning, has_fair_warning;
         uint32_t configs_crc;
         char name[];
 };
@@ -214,6 +214,26 @@ static int target_has_settings(const struct lease_group *g) {
         return r < 0 ? r : response->n_setting + response->n_config > 0;
 }
 
+/* Fair turns only change the order, and an SQS send switches them on by itself, so they must not prevent a promotion.
+ * Returns whether anything is left to write. */
+static bool fit_to_target(struct lease_group *g, struct stored wanted[static DRMQ_GROUP_KEYS]) {
+        const uint32_t level = roster_feature_level(native_roster(g->topic->mirror->target));
+
+        if (level >= group_setting_defs[DRMQ_GROUP_FAIR].feature_level)
+                return true;
+        if (wanted[DRMQ_GROUP_FAIR].value == 1 && !g->has_fair_warning) {
+                log_warning(
+                        "The keys of group %s do not take turns on the target until all its nodes are upgraded",
+                        g->name);
+                g->has_fair_warning = true;
+        }
+        wanted[DRMQ_GROUP_FAIR] = (struct stored){};
+        for (enum drmq_group_key key = 0; key < DRMQ_GROUP_KEYS; key++)
+                if (wanted[key].value > 0)
+                        return true;
+        return !scope_topic(g->name);
+}
+
 static int take_settings(struct lease_group *g, const Drmq__Proto__GroupAlterResponse *response) {
         struct source *target = g->topic->mirror->target;
         struct stored wanted[DRMQ_GROUP_KEYS];
@@ -226,6 +246,8 @@ static int take_settings(struct lease_group *g, const Drmq__Proto__GroupAlterRes
                         g->name);
                 g->has_warning = true;
         }
+        if (!fit_to_target(g, wanted))
+                return 0;
         for (size_t i = 0; i < response->n_config; i++) {
                 crc = crc32c(crc, response->config[i]->key, strlen(response->config[i]->key) + 1);
                 crc = crc32c(

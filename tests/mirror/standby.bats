@@ -150,6 +150,28 @@ next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
         done
 }
 
+@test "fair turns do not keep an older standby from being promoted, but a queue's limit does" {
+        local B=unix:$BATS_FILE_TMPDIR/old/socket
+
+        rm -rf "$(drmqd_dir old)"
+        start_drmqd_as old --set cluster.feature_level=11
+        a drmq-send "$topic" 1 2
+        a drmq-recv "$topic" -g turns -n 1 --take 1 --fair
+        a drmqctl groups alter turns --tries 9
+        a drmqctl groups alter turns --queue "$topic" --fair --concurrency 2
+        mirror --promote
+        expect 7
+        says "settings of group turns/$topic cannot be copied"
+        a drmqctl groups alter turns --queue "$topic" --concurrency default
+        mirror --promote
+        expect 0
+        says "group turns/$topic do not take turns"
+        mirror --check
+        expect 0
+        b drmqctl groups describe turns --json | jq -e .settings | grep -w 9
+        [ "$(b drmq-recv "$topic" -g turns -e)" = 2 ]
+}
+
 @test "a running mirror follows splits of the source and of the target" {
         shard_of() { "$1" drmqctl topics describe "$topic" --json | jq ".partitions[$2].shard"; }
         has_moved() { [ "$(shard_of "$1" "$2")" != "$3" ]; }
