@@ -152,7 +152,7 @@ static int compare_state(struct engine *m) {
         const usec_t deadline_usec = now_monotonic_usec() + 2 * GRACE_USEC;
 
         for (bool is_waiting = true; is_waiting;) {
-                const int r = groups_sync(m);
+                const int r = groups_collect(m) ?: groups_send(m) ?: keys_sync(m);
 
                 if (r < 0)
                         return r;

@@ -16,9 +16,11 @@
 #include "drmq-mirror/mirror.h"
 #include "state/topics/policy.h"
 
-/* A comparison of more offsets than this is long. Only a few of those run at a time, which bounds the memory. */
+/* A comparison of more offsets than this is long. The long ones that run share a budget of offsets, which bounds the
+ * memory. Each holds only one fetch, so it is charged at most HELD_OFFSETS. */
 #define SHORT_OFFSETS 256
-#define LONG_MAX_RUNNING 16u
+#define HELD_OFFSETS INT64_C(32768)
+#define BUDGET_OFFSETS (64 * HELD_OFFSETS)
 /* Of all comparisons. Each takes 64 bytes. */
 #define KEYS_MAX 4000000u
 /* How far the clocks of the two sides may differ. */
@@ -39,8 +41,9 @@ struct lone_key {
 
 struct comparison {
         int64_t from, to;
-        int64_t span; /* how far back to look for the last message */
-        bool is_long, has_match;
+        int64_t span;   /* how far back to look for the last message */
+        int64_t charge; /* while it runs */
+        bool has_match;
         struct digest *held; /* of the target */
         size_t n_held, n_allocated, at;
         struct map keys;
@@ -219,8 +222,8 @@ static void release(struct pair *p) {
                 key_drop(p, n);
         c->held = mem_free(c->held);
         c->n_held = c->n_allocated = c->at = 0;
-        p->topic->mirror->n_long -= c->is_long;
-        c->is_long = false;
+        p->topic->mirror->compare_charge -= c->charge;
+        c->charge = 0;
         list_remove(&p->in_queue);
         p->source->is_wanted = p->target->is_wanted = false;
         mirror_kick(p->topic->mirror);
@@ -334,16 +337,23 @@ void compare_on_fetch(struct pair *p, bool is_source, const struct source_fetch 
                 advance(p);
 }
 
+/* Compacted partitions also share KEYS_MAX, so fewer of them run at a time. */
+static int64_t charge_of(const struct pair *p, int64_t n_offsets) {
+        if (n_offsets <= SHORT_OFFSETS)
+                return 0;
+        return MIN(n_offsets, HELD_OFFSETS * (has_cleanup(p, DRMQ_CLEANUP_COMPACT) ? 4 : 1));
+}
+
 void compare_dispatch(struct engine *m) {
         for (struct pair *p; (p = list_first(&m->compare_queue, struct pair, in_queue));) {
                 struct comparison *c = p->comparison;
-                const bool is_long = c->to - c->from > SHORT_OFFSETS;
+                const int64_t charge = charge_of(p, c->to - c->from);
 
-                if (is_long && m->n_long >= LONG_MAX_RUNNING)
+                if (m->compare_charge + charge > BUDGET_OFFSETS)
                         return;
                 list_remove(&p->in_queue);
-                c->is_long = is_long;
-                m->n_long += is_long;
+                c->charge = charge;
+                m->compare_charge += charge;
                 c->has_match = false;
                 p->source->offset = p->target->offset = c->from;
                 advance(p);

@@ -129,6 +129,9 @@ enqueue(struct pair *p, const struct source_batch *batch, int64_t offset, bool i
                 pair_halt(p, PAIR_UNVERIFIED);
                 return false;
         }
+        if (pair_is_queue(p) && (offset > p->source->offset ||
+                                 (batch && b->view.n_records <= b->view.last_offset_delta)))
+                hold_note_gap(p, p->source->offset);
         c->pairs[c->n] = p;
         c->rows[c->n++] = (struct mirror_slice){
                 .partition_id = le64_of(native_of(p->target)->id),
@@ -166,11 +169,38 @@ static void stop_too_large(struct pair *p, int64_t offset, size_t n_bytes) {
                    format_bytes(size, n_bytes));
 }
 
+static bool trim_to(struct pair *p, int64_t offset) {
+        if (offset <= p->trim || !enqueue(p, /* batch= */ NULL, offset, /* is_start= */ true))
+                return false;
+        p->trim = offset;
+        lane_update(p->lane);
+        return true;
+}
+
+/* Skips what the source has deleted. If the target has earlier messages, it keeps them until a snapshot ends them. */
+static void skip_to_start(struct pair *p) {
+        const int64_t start = p->source->start_offset;
+
+        p->needs_trim = true;
+        if (start > p->source->offset)
+                hold_note_gap(p, p->source->offset);
+        if (!hold_is_used(p->topic->mirror) || p->trim == p->source->offset)
+                (void) trim_to(p, start);
+        else if (start > p->source->offset &&
+                 enqueue(p, /* batch= */ NULL, start, /* is_start= */ false))
+                lane_update(p->lane);
+}
+
 void copy_on_fetch(struct pair *p, const struct source_fetch *f) {
         struct lane *l = p->lane;
 
         if (p->is_rewinding)
                 return;
+        /* No message is left that M1 could compare. */
+        if (f->error == -ERANGE && pair_is_queue(p) && p->source->start_offset > f->from) {
+                skip_to_start(p);
+                return;
+        }
         if (f->error == -ERANGE || f->error == -ESTALE || f->error == -ENOMEM ||
             (f->is_doubtful && !p->is_blank)) {
                 pair_halt(p, PAIR_UNVERIFIED); /* M1 */
@@ -225,7 +255,9 @@ static void take_result(struct pair *p,
                 return;
 
         if (error == DRMQ_ERROR_WRONG_OFFSET) {
-                /* An earlier attempt or another mirror was first (M2). */
+                /* An earlier attempt or another mirror was first (M2). It may have found a gap. */
+                if (pair_is_queue(p))
+                        hold_note_gap(p, (int64_t) le64_get(row->expected_offset));
                 p->is_rewinding = true;
                 p->source->is_wanted = false;
         } else if (error == DRMQ_ERROR_TOO_LARGE)
@@ -437,7 +469,7 @@ bool copy_is_overtaken(struct pair *p) {
         const int64_t start = p->source->start_offset;
 
         /* With cleanup=acked, every group has finished the messages that are gone. */
-        if (start <= p->copied || t->source->settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED)
+        if (start <= p->copied || pair_is_queue(p))
                 return false;
         if (p->is_blank && !t->is_created)
                 log_notice("Partition %" PRIu32 " of topic %s begins at offset %" PRId64
@@ -467,18 +499,12 @@ bool copy_is_overtaken(struct pair *p) {
         return true;
 }
 
-static void trim_to(struct pair *p, int64_t offset) {
-        if (offset > p->trim && enqueue(p, /* batch= */ NULL, offset, /* is_start= */ true)) {
-                p->trim = offset;
-                lane_update(p->lane);
-        }
-}
-
-void copy_trim(struct pair *p) {
+bool copy_trim(struct pair *p, int64_t offset) {
         /* copy_is_overtaken() handles a start beyond the copied messages. */
-        if (p->state == PAIR_COPYING && !p->is_rewinding &&
-            p->source->start_offset <= p->source->offset)
-                trim_to(p, p->source->start_offset);
+        if (p->state != PAIR_COPYING || p->is_rewinding || offset > p->source->offset)
+                return false;
+        p->needs_trim = false;
+        return trim_to(p, offset);
 }
 
 void copy_start(struct pair *p) {
@@ -495,11 +521,12 @@ void copy_start(struct pair *p) {
         p->state = PAIR_COPYING;
         p->last_key = (struct mirror_key){};
         p->copied_keys_mark = 0;
-        p->records = (struct records_pass){};
+        p->records = p->sent_records = (struct records_pass){};
+        p->written_cut = 0;
         p->source->offset = p->copied;
         p->trim = p->target->start_offset;
         mirror_want(m, p->source, !p->lane->is_paused);
-        trim_to(p, p->source->start_offset);
+        skip_to_start(p);
 }
 
 void copy_cancel(struct pair *p) {

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
 /*
- * The main loop. Messages flow through callbacks all the time. Once a second, a round copies the groups, then reads
- * the source's topics and end offsets, and then reports to the target. A promotion relies on that order: a report
- * repeats the number of a check only if the whole round began after the number was seen.
+ * The main loop. Messages flow through callbacks all the time. Once a second, a round takes a snapshot of the groups
+ * (hold.c), reads the source's topics and end offsets, writes the snapshot if it can, and reports to the target. A
+ * promotion relies on that order: a report confirms a check only if the snapshot was taken after the check was seen.
  */
 
 #include <inttypes.h>
@@ -30,6 +30,8 @@
 #define LAST_REPORT_USEC (2 * USEC_PER_SEC)
 /* How long a report waits for the appends in flight. */
 #define SETTLE_USEC (200 * USEC_PER_MSEC)
+/* After this time, a snapshot that cannot be written makes the topics unhealthy. */
+#define STUCK_USEC USEC_PER_MINUTE
 
 struct follower {
         struct engine *mirror;
@@ -37,8 +39,9 @@ struct follower {
         usec_t groups_usec, topics_usec, trim_usec; /* when each is due */
         int error, groups_error;                    /* of the last round */
         char problem[MIRROR_TEXT_MAX], groups_problem[MIRROR_TEXT_MAX];
+        char uncovered[MIRROR_TEXT_MAX]; /* a sentence that names the topics that are not copied */
         size_t n_missing; /* topics that were named, and that the source lacked at the start */
-        bool is_checked;  /* the last round has done all that a promotion requires */
+        bool is_checked; /* the last round has written a snapshot with all that a promotion requires */
         bool has_caught_up, has_promoted;
 };
 
@@ -72,19 +75,23 @@ static size_t count_topics(struct engine *m, enum topic_phase phase) {
         return n;
 }
 
+static const char *topic_problem(const struct mirrored *t) {
+        return t->source->problem ?: t->group_problem ?: t->earlier_problem;
+}
+
 /* The topics of which the target has no complete copy. */
 static size_t count_failed(struct engine *m) {
         size_t n = 0;
 
         TOPICS_FOREACH(m, t)
         n += t->phase == TOPIC_STOPPED ||
-             (t->phase != TOPIC_PROMOTED && t->source && (t->source->problem || t->group_problem));
+             (t->phase != TOPIC_PROMOTED && t->source && topic_problem(t));
         return n;
 }
 
 static bool is_behind(struct engine *m) {
         TOPICS_FOREACH(m, t)
-        if (t->phase == TOPIC_ACTIVE && t->is_behind && !t->source->problem && !t->group_problem)
+        if (t->phase == TOPIC_ACTIVE && t->is_behind && !topic_problem(t))
                 return true;
         return false;
 }
@@ -99,7 +106,7 @@ static bool is_promotion_waiting(struct engine *m) {
 /* ---- Reports ---- */
 
 static void describe(struct follower *f, struct mirrored *t, Drmq__Proto__MirrorReport *report) {
-        const char *problem = f->problem[0] ? f->problem : t->source->problem ?: t->group_problem;
+        const char *problem = f->problem[0] ? f->problem : topic_problem(t);
         const usec_t now = now_monotonic_usec();
         bool is_settled = !t->is_behind;
 
@@ -120,8 +127,11 @@ static void describe(struct follower *f, struct mirrored *t, Drmq__Proto__Mirror
         report->topic = t->name;
         report->epoch = t->epoch;
         report->lag_ms = (now - t->caught_up_usec) / USEC_PER_MSEC;
+        report->progress_lag_ms = (now - t->progress_usec) / USEC_PER_MSEC + 1;
         report->problem = (char *) (problem ?: "");
-        report->check = f->is_checked && (is_settled || report->lag > 0) ? t->seen_check : 0;
+        report->check = report->lag > 0               ? t->check
+                        : f->is_checked && is_settled ? t->held_check
+                                                      : 0;
         f->mirror->n_left += report->lag;
 }
 
@@ -178,6 +188,8 @@ static void verify(struct pair *p) {
         p->wants_all = p->wants_all || (t->state != DRMQ__PROTO__MIRROR_STATE__MIRROR_MIRRORING &&
                                         p->copied != end);
         p->is_blank = end == 0 || (p->is_blank && end == p->target->start_offset);
+        if (pair_is_queue(p) && end > MAX(p->copied, INT64_C(0)))
+                hold_note_gap(p, p->copied); /* another mirror may have found one */
         p->copied = end;
         if (p->goal < 0) {
                 p->goal = p->source->end_offset;
@@ -240,7 +252,8 @@ static int pause_until(struct follower *f, usec_t deadline_usec, bool is_settlin
                 const usec_t until = MIN(deadline_usec, now_monotonic_usec() + ROUND_MIN_USEC);
                 int r = 0;
 
-                if (is_settling && (m->is_due || is_caught_up(m, /* is_goal= */ false)))
+                if (is_settling && (m->is_due || (is_caught_up(m, /* is_goal= */ false) &&
+                                                  (!m->hold.is_pending || hold_is_due(m)))))
                         return 0;
                 while (r >= 0)
                         r = source_wait(until);
@@ -250,9 +263,10 @@ static int pause_until(struct follower *f, usec_t deadline_usec, bool is_settlin
                 if (until == deadline_usec)
                         return 0;
                 if (f->error == 0 &&
-                    (m->is_due || m->needs_refresh ||
+                    (m->is_due || m->needs_refresh || (!is_settling && hold_is_due(m)) ||
                      (f->promoter ? promoter_is_done(f->promoter)
-                                  : !f->has_caught_up && is_caught_up(m, /* is_goal= */ true))))
+                                  : !f->has_caught_up && !m->hold.is_pending &&
+                                            is_caught_up(m, /* is_goal= */ true))))
                         return 0;
         }
 }
@@ -265,18 +279,56 @@ static void set_problem(struct follower *f, const char *text) {
         (void) snprintf(f->problem, sizeof(f->problem), "%s", text);
 }
 
-static void sync_groups(struct follower *f) {
-        f->groups_error = groups_sync(f->mirror);
-        if (f->groups_error < 0)
+static void set_groups_error(struct follower *f, int r) {
+        f->groups_error = r;
+        if (r < 0)
                 (void) snprintf(f->groups_problem,
                                 sizeof(f->groups_problem),
                                 "Cannot copy the offsets of groups. %.900s",
-                                mirror_error(f->mirror, f->groups_error));
-        TOPICS_FOREACH(f->mirror, t) {
+                                mirror_error(f->mirror, r));
+}
+
+static void write_groups(struct follower *f) {
+        struct engine *m = f->mirror;
+        const int r = hold_write(m);
+        const int error = MIN(r, 0) ?: mirror_copies_all(m) ? keys_sync(m) : 0;
+
+        f->is_checked = r > 0 && m->hold.is_complete;
+        if (r != 0 || error < 0)
+                set_groups_error(f, error);
+        TOPICS_FOREACH(m, t) {
                 if (t->group_problem && !t->is_group_problem_logged)
                         log_error("Topic %s: %s", t->name, t->group_problem);
-                t->is_group_problem_logged = t->group_problem;
+                t->is_group_problem_logged = t->group_problem || t->earlier_problem;
         }
+}
+
+static void trim_all(struct engine *m) {
+        TOPICS_FOREACH(m, t)
+        PAIRS_FOREACH(t, p) {
+                p->needs_trim = true;
+                if (!hold_is_used(m))
+                        (void) copy_trim(p, p->source->start_offset);
+        }
+}
+
+static void name_uncovered(struct follower *f) {
+        char text[MIRROR_TEXT_MAX] = "", more[64] = "";
+        struct name_list names;
+
+        hold_list_uncovered(f->mirror, &names);
+        if (names.n_more > 0)
+                (void) snprintf(more, sizeof(more), " and %zu more", names.n_more);
+        if (names.text[0])
+                (void) snprintf(
+                        text,
+                        sizeof(text),
+                        "A failover loses the jobs that were sent on to topics that are not being copied: %s%s",
+                        names.text,
+                        more);
+        if (text[0] && !streq(text, f->uncovered))
+                log_notice("%s", text);
+        memcpy(f->uncovered, text, sizeof(text));
 }
 
 static int run_round(struct follower *f, bool is_complete) {
@@ -285,18 +337,20 @@ static int run_round(struct follower *f, bool is_complete) {
         const bool has_groups = f->error == 0 && (is_complete || now >= f->groups_usec);
         int r = 0;
 
-        m->is_due = false;
+        m->is_due = f->is_checked = false;
         if (is_complete)
                 m->schedules_usec = 0;
         if (is_promotion_waiting(m))
                 f->trim_usec = 0;
-        TOPICS_FOREACH(m, t)
-        t->seen_check = t->check;
         if (has_groups) {
+                const int error = hold_take(m, is_complete);
+
                 f->groups_usec = now + ROUND_USEC / 2;
-                sync_groups(f);
+                if (error < 0)
+                        set_groups_error(f, error);
         }
-        if (is_complete || m->needs_refresh || f->error < 0 || now >= f->topics_usec) {
+        if (hold_begin_cut(m) || is_complete || m->needs_refresh || f->error < 0 ||
+            now >= f->topics_usec) {
                 f->topics_usec = now + TOPICS_USEC;
                 r = topics_refresh(m) ?: topics_reconcile(m);
                 /* After an outage, the source may be another one (M1). */
@@ -308,24 +362,25 @@ static int run_round(struct follower *f, bool is_complete) {
         }
         if (r != -ENOTCONN && r != -ECANCELED && r != -ETIMEDOUT)
                 r = read_offsets(m) ?: r;
+        if (r >= 0)
+                hold_end_cut(m);
         if (r >= 0 && now >= f->trim_usec) {
                 f->trim_usec = now + TRIM_USEC;
-                TOPICS_FOREACH(m, t)
-                PAIRS_FOREACH(t, p)
-                copy_trim(p);
+                trim_all(m);
         }
         if (r == -ECANCELED)
                 return r;
 
         f->error = r;
-        f->is_checked = is_complete && has_groups;
-        if (r < 0 || f->groups_error < 0)
-                set_problem(f, r < 0 ? mirror_error(m, r) : f->groups_problem);
-        r = (r < 0 ? 0
-                   : pause_until(f, now_monotonic_usec() + SETTLE_USEC, /* is_settling= */ true))
-                    ?: topics_publish(m);
-        if (r >= 0 && f->error == 0 && f->groups_error == 0)
-                set_problem(f, "");
+        if (r < 0)
+                set_problem(f, mirror_error(m, r));
+        r = r < 0 ? 0 : pause_until(f, now_monotonic_usec() + SETTLE_USEC, /* is_settling= */ true);
+        if (r >= 0 && f->error == 0 && m->hold.is_pending)
+                write_groups(f);
+        r = r ?: topics_publish(m);
+        if (r >= 0 && f->error == 0)
+                set_problem(f, f->groups_error < 0 ? f->groups_problem : hold_problem(m, STUCK_USEC) ?: "");
+        name_uncovered(f);
         r = r ?: send_reports(f, /* is_last= */ false);
         if (r < 0 && r != -ECANCELED && f->error == 0) {
                 f->error = r;
@@ -375,6 +430,15 @@ static int finish_promotion(struct follower *f) {
         return count_topics(f->mirror, TOPIC_ACTIVE) + count_topics(f->mirror, TOPIC_NEW) > 0;
 }
 
+static int give_up(const struct engine *m, int error) {
+        const char *why = hold_problem(m, /* after_usec= */ 0);
+
+        return log_error_errno(error ?: -ETIMEDOUT,
+                               "Giving up before the target has caught up%s%s",
+                               why ? ". " : "",
+                               why ?: "");
+}
+
 /* Returns 0 when the work is done, or a negative errno. */
 static int run_loop(struct follower *f) {
         struct engine *m = f->mirror;
@@ -388,14 +452,16 @@ static int run_loop(struct follower *f) {
 
                 if (r < 0)
                         return r;
-                (void) notify_status("%zu mirrored, %zu failed, lag %" PRIu64 "%s%s",
+                (void) notify_status("%zu mirrored, %zu failed, lag %" PRIu64 "%s%s%s%s",
                                      count_topics(m, TOPIC_ACTIVE),
                                      count_failed(m),
                                      m->n_left,
                                      f->problem[0] ? ". " : "",
-                                     f->problem);
+                                     f->problem,
+                                     f->uncovered[0] ? ". " : "",
+                                     f->uncovered);
                 if (is_there && f->error == 0 && is_caught_up(m, /* is_goal= */ true) &&
-                    (!m->exits_at_end ||
+                    ((!m->exits_at_end && !m->hold.is_pending) ||
                      (f->is_checked && f->groups_error == 0 && !is_behind(m)))) {
                         announce(f);
                         if (m->exits_at_end && (!m->promotes || count_failed(m) + f->n_missing > 0))
@@ -420,9 +486,9 @@ static int run_loop(struct follower *f) {
                         const int error = f->error ?: f->groups_error;
 
                         if (error == -EPERM || error == -EACCES ||
-                            now - active_usec >= m->timeout_usec)
-                                return log_error_errno(error ?: -ETIMEDOUT,
-                                                       "Giving up before the target has caught up");
+                            now - active_usec >= m->timeout_usec ||
+                            (is_there && hold_problem(m, m->timeout_usec)))
+                                return give_up(m, error);
                 }
                 r = pause_until(f,
                                 now + (is_promotion_waiting(m) || f->promoter || is_there

@@ -82,6 +82,7 @@ static int collect(struct source_partition *p, Drmq__Proto__MirrorPartition *gro
                                 pair->topic->name);
         }
         if (p == pair->source) {
+                pair->held_start = MAX(pair->held_start, (int64_t) groups->first_offset);
                 pair->keys_mark = groups->keys_mark;
                 pair->records_mark = groups->records_mark;
         }
@@ -326,6 +327,7 @@ static int add_state(struct engine *m) {
                         p->groups.size > 0 ? crc32c(0, p->groups.data, p->groups.size) : 1;
 
                 p->has_agreed |= p->state_crc != 0 && p->state_crc != crc;
+                m->hold.has_news |= p->state_crc != crc;
                 p->state_crc = crc;
                 if (r >= 0 && pair_is_synced(p))
                         r = add_removals(p);
@@ -333,27 +335,8 @@ static int add_state(struct engine *m) {
         return r;
 }
 
-int groups_sync(struct engine *m) {
-        const bool copies_all = mirror_copies_all(m);
-        int r;
-
-        TOPICS_FOREACH(m, t) {
-                t->is_behind = false;
-                PAIRS_FOREACH(t, p)
-                t->is_behind = t->is_behind || p->state != PAIR_COPYING;
-        }
-        r = groups_read(m);
-        if (r < 0)
-                return r;
-        TOPICS_FOREACH(m, t)
-        t->group_problem = mem_free(t->group_problem);
-        r = copies_all ? add_state(m) : 0;
-        r = groups_send(m) ?: r;
-        if (r >= 0 && copies_all)
-                r = keys_sync(m);
-        if (r >= 0 && copies_all && !m->is_check)
-                r = job_records_sync(m);
-        return r < 0 || m->is_check ? r : group_settings_sync(m);
+int groups_collect(struct engine *m) {
+        return groups_read(m) ?: mirror_copies_all(m) ? add_state(m) : 0;
 }
 
 /* ---- Comparing ---- */

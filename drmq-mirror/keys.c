@@ -20,10 +20,18 @@ static struct pair *pair_of(const struct source *s, const struct mirror_key *row
         return p ? p->base.userdata : NULL;
 }
 
+/* The key of a deleted job rejects its repetition, so it must wait for what followed the job (hold.c). */
+static int64_t end_of(const struct pair *p) {
+        const struct engine *m = p->topic->mirror;
+
+        if (m->is_check)
+                return p->goal;
+        return hold_is_used(m) && pair_is_queue(p) ? MIN(p->written_cut, p->copied) : p->copied;
+}
+
 static bool has_message(const struct pair *p, const struct mirror_key *row) {
         return pair_is_synced(p) && pair_is_synced(topic_pair(p->topic, 0)) &&
-               (int64_t) le64_get(row->end_offset) <=
-                       (p->topic->mirror->is_check ? p->goal : p->copied);
+               (int64_t) le64_get(row->end_offset) <= end_of(p);
 }
 
 /* Returns the number of rows before the first key whose messages the target still lacks. */

@@ -13,6 +13,7 @@
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
 #include "cli/options.h"
+#include "cli/setting-option.h"
 #include "drmq-mirror/config.h"
 #include "drmq-mirror/mirror.h"
 #include "state/topics/mirrors.h"
@@ -31,6 +32,8 @@ enum {
         OPTION_ACCEPT_GAPS,
         OPTION_RESTORE,
         OPTION_REPLICAS,
+        OPTION_RETENTION,
+        OPTION_WITHOUT_SCHEDULES,
         OPTION_PROGRESS,
         OPTION_TIMEOUT,
         /* In the order of source_variables. */
@@ -85,6 +88,16 @@ static const struct option_spec options[] = {
           "replicas",
           "N",
           "with --restore: N replicas, or 0 for the source's",
+          NULL },
+        { OPTION_RETENTION,
+          "retention",
+          "TIME",
+          "with --restore: keep messages for TIME, or forever",
+          NULL },
+        { OPTION_WITHOUT_SCHEDULES,
+          "without-schedules",
+          NULL,
+          "with --restore: leave out the topic's schedules",
           NULL },
         { 'F', "properties", "FILE", "the TLS and SASL properties for a Kafka source", NULL },
         { OPTION_FROM_CA, "from-ca", "FILE", "like --ca, for a DRMQ source", NULL },
@@ -169,6 +182,12 @@ static int take_option(const struct options *o, int id, const char *value) {
                 return 0;
         case OPTION_REPLICAS:
                 return options_uint(o, value, 0, SHARD_REPLICAS_MAX, &mirror.n_replicas);
+        case OPTION_RETENTION:
+                mirror.has_retention = true;
+                return setting_parse_age(o,
+                                         topic_setting_def(DRMQ_SETTING_RETENTION_MS),
+                                         value,
+                                         &mirror.retention_ms);
         case 'F':
                 arg_properties = value;
                 return 0;
@@ -257,6 +276,7 @@ static int parse_argv(int argc, char **argv) {
         mirror.exits_at_end = mirror.promotes || options_has(&o, 'e');
         mirror.adopts = options_has(&o, OPTION_ADOPT);
         mirror.accepts_gaps = options_has(&o, OPTION_ACCEPT_GAPS);
+        mirror.skips_schedules = options_has(&o, OPTION_WITHOUT_SCHEDULES);
         arg_progress = options_has(&o, OPTION_PROGRESS);
         mirror.is_native = after_scheme(arg_from, DRMQ_SCHEME) || after_scheme(arg_from, "unix:") ||
                            (!arg_properties && after_scheme(arg_from, TLS_SCHEME)) ||
@@ -269,6 +289,8 @@ static int parse_argv(int argc, char **argv) {
                         " are for a DRMQ source");
         if (mirror.n_replicas > 0 && !mirror.restored)
                 return options_error(&o, "--replicas needs --restore");
+        if ((mirror.has_retention || mirror.skips_schedules) && !mirror.restored)
+                return options_error(&o, "--retention and --without-schedules need --restore");
         if (mirror.restored &&
             (!mirror.is_native || !mirror.promotes || mirror.adopts ||
              mirror.topics_wanted.n != 1 || !topic_name_is_valid(mirror.topics_wanted.all[0])))

@@ -108,6 +108,7 @@ void pair_set_difference(struct pair *p, const char *name) {
 void pair_halt(struct pair *p, enum pair_state state) {
         compare_cancel(p);
         copy_cancel(p);
+        hold_drop(p);
         p->source->is_wanted = p->target->is_wanted = false;
         p->state = state;
         if (state == PAIR_UNVERIFIED)
@@ -221,6 +222,7 @@ void mirror_done(struct engine *m) {
                 map_remove(&m->topics, n);
                 mem_free(t->error);
                 mem_free(t->group_problem);
+                mem_free(t->earlier_problem);
                 mem_free(t->origin);
                 mem_free(t);
         }

@@ -8,6 +8,7 @@
  *     topics.c          creates, adopts, alters and stops topics on the target
  *     compare.c         compares a partition on both sides
  *     copy.c            appends fetched batches to the target
+ *     hold.c            holds back the progress of jobs until the messages that followed them are copied
  *     groups.c          copies and compares the offsets of groups
  *     group-settings.c  copies and compares the settings of lease groups
  *     keys.c            copies de-duplication ids and idempotency keys
@@ -54,6 +55,15 @@ struct pair {
         bool is_blank;     /* the target has never had a message */
         bool is_rewinding; /* an append was rejected; resume at .copied when no row is left */
 
+        /* hold.c */
+        bool is_held;            /* it is part of the snapshot */
+        bool needs_trim;         /* with the next snapshot that is written */
+        struct byte_writer held; /* its .groups in the snapshot */
+        int64_t held_start;
+        int64_t cut,
+                written_cut; /* of the pending snapshot, and of the last one that was written */
+        int64_t gap;         /* the lowest offset that was skipped since the cut was read */
+
         /* compare.c */
         struct comparison *comparison;
         struct list in_queue;
@@ -71,7 +81,10 @@ struct pair {
         struct records_pass {
                 uint64_t offset, since_ms, next_since_ms;
                 uint64_t mark, copied_mark; /* when this pass and the last complete one began */
-        } records;
+        } records, sent_records;            /* with and without the pages of the snapshot */
+        struct byte_writer *pages;
+        unsigned n_pages;
+        bool has_last_page, has_replacements;
 
         /* --check */
         char *difference;   /* names something that a mirror would change */
@@ -91,20 +104,23 @@ struct mirrored {
         struct engine *mirror;
         struct source_topic *source, *target; /* NULL: the topic does not exist there */
         enum topic_phase phase;
-        char *error;         /* TOPIC_STOPPED */
-        char *group_problem; /* why a group's offsets or settings cannot be copied */
-        bool is_behind;      /* the last groups_sync() has left work for the next one */
+        char *error;           /* TOPIC_STOPPED */
+        char *group_problem;   /* why a group's offsets or settings cannot be copied */
+        char *earlier_problem; /* that of the previous snapshot, until this one is written */
+        bool is_behind;        /* the snapshot leaves work for the next one */
+        bool has_gaps;         /* since the snapshot was taken */
         bool needs_adoption, needs_stop, is_created, is_problem_logged, is_group_problem_logged;
         uint32_t warned[16]; /* checksums of the groups that have got a warning */
         size_t n_warned;
         uint32_t settings_crc; /* of the source's settings that were applied last */
         usec_t mark_usec, caught_up_usec;
+        usec_t progress_usec; /* when the last snapshot that was written had been taken */
 
         /* The target's record of the mirror. */
         Drmq__Proto__MirrorState state;
         uint32_t epoch;
         uint64_t check;      /* unless 0, a promotion waits for reports with this number */
-        uint64_t seen_check; /* .check when the round began */
+        uint64_t held_check; /* .check when the snapshot was taken */
         bool is_same_cluster, is_same_topic, lacks_id;
         bool may_have_mirror; /* its drmq-mirror is not known to have exited or fallen silent */
         char *origin;         /* the source's label */
@@ -112,11 +128,24 @@ struct mirrored {
         char name[];
 };
 
+/* The snapshot of hold.c. */
+struct hold {
+        bool is_pending, has_cut;
+        bool is_complete; /* it has all that a promotion requires */
+        bool has_news;    /* it differs from the last one that was written */
+        bool has_companion_gap, moves_all, is_postponing;
+        unsigned n_cuts;
+        size_t records_bytes;
+        usec_t taken_usec;
+};
+
 struct engine {
         /* From the command line. */
         const char *label, *brokers;
-        const char *restored; /* the source's topic with --restore; otherwise NULL */
-        uint64_t n_replicas;  /* of that topic in the target; 0: as in the source */
+        const char *restored;  /* the source's topic with --restore; otherwise NULL */
+        uint64_t n_replicas;   /* of that topic in the target; 0: as in the source */
+        uint64_t retention_ms; /* of that topic, if .has_retention */
+        bool has_retention, skips_schedules;
         struct patterns topics_wanted, groups_wanted;
         usec_t timeout_usec;
         bool is_native, is_check, exits_at_end, promotes, adopts, accepts_gaps;
@@ -140,6 +169,7 @@ struct engine {
         size_t queued_bytes;
         unsigned n_paused;
 
+        struct hold hold;
         usec_t schedules_usec; /* when they are due */
 
         /* group-settings.c */
@@ -147,7 +177,8 @@ struct engine {
 
         /* compare.c */
         struct list compare_queue;
-        unsigned n_comparing, n_long;
+        unsigned n_comparing;
+        int64_t compare_charge;
         size_t n_keys;
         uint64_t n_compared; /* offsets of either side */
 };
@@ -167,6 +198,10 @@ static inline struct mirrored *topic_of_node(struct map_node *n) {
 /* Returns NULL after the last partition that exists on both sides. */
 static inline struct pair *topic_pair(const struct mirrored *t, uint32_t i) {
         return t->source && i < t->source->n_partitions ? t->source->partitions[i]->userdata : NULL;
+}
+
+static inline bool pair_is_queue(const struct pair *p) {
+        return p->source->topic->settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED;
 }
 
 /* Functions that return an int may block. They return 0, or a negative errno with the reason in the .error of the
@@ -221,8 +256,8 @@ void compare_dispatch(struct engine *m);
 
 /* copy.c */
 void copy_start(struct pair *p);
-/* Deletes the messages on the target that the source has deleted. */
-void copy_trim(struct pair *p);
+/* Deletes the messages below @offset on the target. Returns whether it has queued a request. */
+bool copy_trim(struct pair *p, int64_t offset);
 void copy_cancel(struct pair *p);
 void copy_on_fetch(struct pair *p, const struct source_fetch *f);
 /* Whether the source has deleted messages that the target lacks, and the topic has stopped for that. */
@@ -233,12 +268,34 @@ void copy_dispatch(struct engine *m);
 const char *copy_problem(const struct pair *p);
 void copy_done(struct engine *m);
 
+/* hold.c */
+/* If this is false, a snapshot is written at once, and trims are not part of it. */
+bool hold_is_used(const struct engine *m);
+/* Takes a snapshot, unless one is pending. */
+int hold_take(struct engine *m, bool is_complete);
+/* Call these before and after reading the source's offsets, the second only on success. If the first returns true,
+ * the topics must be listed before the offsets. */
+bool hold_begin_cut(struct engine *m);
+void hold_end_cut(struct engine *m);
+/* The target may never get the job at @offset, because the source has deleted it. */
+void hold_note_gap(struct pair *p, int64_t offset);
+/* Whether the snapshot can be written, or needs a new cut. */
+bool hold_is_due(const struct engine *m);
+/* Returns 1 if it has written the snapshot, and 0 if that must wait. */
+int hold_write(struct engine *m);
+/* Takes a partition out of the snapshot. */
+void hold_drop(struct pair *p);
+/* Returns the reason if the snapshot is older than @after_usec, and waits for more than the lag. Otherwise NULL. */
+const char *hold_problem(const struct engine *m, usec_t after_usec);
+/* Lists the source's topics that jobs may lead to, and that are not being copied. */
+void hold_list_uncovered(const struct engine *m, struct name_list *ret);
+
 /* groups.c */
 /* Reads the source's groups into pair.groups. */
 int groups_read(struct engine *m);
-/* Copies everything but messages and topics. With --check, it sets pair.difference instead. */
-int groups_sync(struct engine *m);
-/* Sends pair.groups to the target, and empties it. */
+/* Like groups_read(), and adds the status of schedules and the groups to delete. */
+int groups_collect(struct engine *m);
+/* Sends pair.groups to the target, and empties it. With --check, it sets pair.difference instead. */
 int groups_send(struct engine *m);
 /* Counts the offsets from groups_read() that the target has not reached. Logs them if @is_final. */
 int groups_compare(struct engine *m, bool is_final, uint64_t *ret_n);
@@ -256,7 +313,10 @@ int group_settings_sync(struct engine *m);
 int keys_sync(struct engine *m);
 
 /* job-records.c */
-int job_records_sync(struct engine *m);
+int job_records_read(struct engine *m);
+int job_records_send(struct engine *m);
+/* Frees the pages. Those that were not sent will be read again. */
+void job_records_drop(struct pair *p);
 
 /* schedules.c. It copies the definitions, and adds the status of each to pair.groups. */
 int schedules_sync(struct engine *m);

@@ -6,6 +6,7 @@
 
 #include "api/api.h"
 #include "base/alloc.h"
+#include "base/companions.h"
 #include "base/logging.h"
 #include "base/queue-config.h"
 #include "drmq-mirror/restore.h"
@@ -465,8 +466,13 @@ static int take_topic(struct source *s, const Drmq__Proto__Topic *m) {
         const char *name = restore_rename(s, m->name, buffer);
         struct source_topic *t;
 
-        if (!name || !s->selects_topic(name, s->userdata))
+        if (!name || !s->selects_topic(name, s->userdata)) {
+                const char *origin = companion_origin(m->name);
+
+                if (!origin || s->selects_topic(origin, s->userdata))
+                        name_list_add(&s->unselected, m->name);
                 return 0;
+        }
         (void) snprintf(id, sizeof(id), "%" PRIu64, m->partition[0]->id);
         if (source_topic_update(s, name, id, (uint32_t) m->n_partition, &t) < 0)
                 return -ENOMEM;
@@ -559,6 +565,7 @@ static int refresh_topics(struct source *s) {
                         "%s",
                         roster_cluster_id(native_roster(s)) ?: "");
         native_from(s)->has_mirror_read = m->feature_level >= FEATURE_LEVEL_MIRRORS;
+        s->unselected = (struct name_list){};
         for (size_t i = 0; i < m->n_topic; i++)
                 if (m->topic[i]->n_partition > 0 && take_topic(s, m->topic[i]) < 0)
                         return no_memory(s);
@@ -611,8 +618,8 @@ static int read_offsets(struct source *s, struct native_partition **all, size_t 
                         continue;
                 }
                 p->start_offset = (int64_t) a[0]->offset;
-                p->end_offset = (int64_t) a[1]->offset;
-                p->high_watermark = (int64_t) a[2]->offset;
+                p->end_offset = all[i]->listed_stable = (int64_t) a[1]->offset;
+                p->high_watermark = all[i]->listed_end = (int64_t) a[2]->offset;
                 all[i]->last_append_ms = a[2]->append_time_ms;
         }
         return r;

@@ -11,6 +11,8 @@ struct native_partition {
         struct source_partition base;
         uint64_t id, shard;
         int64_t last_append_ms; /* set by refresh_offsets() */
+        int64_t listed_stable,
+                listed_end; /* likewise; the response to an earlier fetch cannot lower these */
 
         /* The rest is private to native.c. */
         struct map_node by_id;

@@ -4,7 +4,10 @@
 
 #include "drmq-mirror/restore.h"
 
+#include <stdio.h>
+
 #include "base/companions.h"
+#include "state/topics/topic-configs.h"
 
 const char *
 restore_rename(const struct source *s, const char *name, char dest[static DEAD_LETTER_NAME_SIZE]) {
@@ -28,6 +31,24 @@ int restore_placement(const struct mirrored *t, Drmq__Proto__NewTopic *topic) {
                 topic->is_rack_aware = response->topic[0]->is_rack_aware;
         }
         return r;
+}
+
+void restore_set_retention(const struct engine *m, struct source_topic *t) {
+        const struct companion *c =
+                companion_of(t->name, /* ret_origin= */ NULL, /* group= */ NULL);
+        uint64_t *ms = t->settings + DRMQ_SETTING_RETENTION_MS;
+        char configs[CONFIG_ALL_MAX + 1];
+
+        if (!m->has_retention || !t->configs)
+                return;
+        /* The retention of dead letters is only ever extended. */
+        if (!streq(t->name, m->source->new_name) &&
+            (c != companions + COMPANION_DEAD_LETTERS || *ms == 0 || *ms >= m->retention_ms))
+                return;
+        *ms = m->retention_ms;
+        (void) snprintf(configs, sizeof(configs), "%s", t->configs);
+        config_text_forget(configs, POLICY_RETENTION_MS);
+        (void) snprintf(t->configs, strlen(t->configs) + 1, "%s", configs);
 }
 
 uint64_t restore_schedule_id(const struct pair *p, uint64_t id) {

@@ -17,5 +17,7 @@ const char *
 restore_rename(const struct source *s, const char *name, char dest[static DEAD_LETTER_NAME_SIZE]);
 /* Asks for the replica count and rack rule that were requested for the restored topic, whatever it has in the source. */
 int restore_placement(const struct mirrored *t, Drmq__Proto__NewTopic *topic);
+/* Applies --retention to a topic that was just listed in the source. */
+void restore_set_retention(const struct engine *m, struct source_topic *t);
 /* Returns the id for the copy of a schedule, because the target may still have the original. */
 uint64_t restore_schedule_id(const struct pair *p, uint64_t id);

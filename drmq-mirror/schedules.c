@@ -198,6 +198,12 @@ translate(const struct engine *m, struct listing *wanted, const struct listing *
                                         x.owner,
                                         x.name);
                 }
+                if (!stored && !streq(m->source->old_name, m->source->new_name))
+                        log_warning(
+                                "The copy %s gets the schedule %s. To leave schedules out, restore with --without-schedules, or run: drmqctl schedules remove %s",
+                                x.topic,
+                                x.name,
+                                x.name);
                 if (native_copy(&x.base, &copy) < 0)
                         return -ENOMEM;
                 message_free(wanted->all[i]);
@@ -213,7 +219,7 @@ int schedules_sync(struct engine *m) {
         unsigned n_changes = 0;
         int r;
 
-        if (!m->is_check && now_monotonic_usec() < m->schedules_usec)
+        if (m->skips_schedules || (!m->is_check && now_monotonic_usec() < m->schedules_usec))
                 return 0;
         r = listing_read(m->target, ROSTER_SHARD_METADATA, &present)
                     ?: listing_read(m->source, ROSTER_SHARD_METADATA, &wanted);

@@ -11,6 +11,15 @@
 /* The source, and the target, which is read through the same interface. */
 static struct io_loop *loops[2];
 
+void name_list_add(struct name_list *l, const char *name) {
+        const size_t n = strlen(l->text);
+
+        if (n + strlen(", ") + strlen(name) >= sizeof(l->text))
+                l->n_more++;
+        else
+                (void) snprintf(l->text + n, sizeof(l->text) - n, "%s%s", n > 0 ? ", " : "", name);
+}
+
 static int topic_compare(const void *key, const struct map_node *n) {
         return strcmp(key, CONTAINER_OF(n, struct source_topic, by_name)->name);
 }

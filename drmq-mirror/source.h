@@ -33,6 +33,14 @@
 
 struct source;
 
+/* The first few of some names, for a message. */
+struct name_list {
+        char text[SOURCE_TEXT_MAX];
+        size_t n_more;
+};
+
+void name_list_add(struct name_list *l, const char *name);
+
 struct source_partition {
         struct source_topic *topic;
         uint32_t number;
@@ -130,7 +138,8 @@ struct source {
         struct list all_topics; /* with those that are gone */
         char cluster_id[SOURCE_ID_MAX];
         char error[SOURCE_TEXT_MAX];
-        bool is_drmq; /* a Kafka source sets it if the brokers are DRMQ nodes */
+        struct name_list unselected; /* the other topics of a DRMQ cluster */
+        bool is_drmq;                /* a Kafka source sets it if the brokers are DRMQ nodes */
 
         /* The reader sets the rest before the first operation. */
         usec_t timeout_usec;

@@ -98,7 +98,7 @@ static struct mirrored *topic_get(struct engine *m, const char *name) {
                 return NULL;
         memcpy(t->name, name, strlen(name));
         t->mirror = m;
-        t->caught_up_usec = now_monotonic_usec();
+        t->caught_up_usec = t->progress_usec = now_monotonic_usec();
         (void) map_insert(&m->topics, name, &t->by_name, /* ret_existing= */ NULL);
         return t;
 }
@@ -207,6 +207,8 @@ static int refresh_target(struct engine *m) {
                         t->epoch = 0;
                         t->is_same_cluster = t->is_same_topic = false;
                 }
+                if (source)
+                        restore_set_retention(m, source);
                 t->source = source;
                 t->target = target;
         }
@@ -417,19 +419,23 @@ static int alter(struct mirrored *t) {
 
 /* ---- Starting ---- */
 
+static int fence_shard(struct source *s, struct native_partition **all, size_t n, void *topic) {
+        Drmq__Proto__MirrorFenceRequest q = DRMQ__PROTO__MIRROR_FENCE_REQUEST__INIT;
+        _cleanup_(mem_freep) uint64_t *ids = new (uint64_t, n);
+
+        if (!ids)
+                return -ENOMEM;
+        q.partition_id = ids;
+        for (size_t i = 0; i < n; i++)
+                if (all[i]->base.topic == topic)
+                        ids[q.n_partition_id++] = all[i]->id;
+        return q.n_partition_id > 0 ? native_call(s, all[0]->shard, FRAME_MIRROR_FENCE, &q, NULL)
+                                    : 0;
+}
+
 /* Excludes the writers that an adopted topic had. */
 static int fence(struct mirrored *t) {
-        Drmq__Proto__MirrorFenceRequest q = DRMQ__PROTO__MIRROR_FENCE_REQUEST__INIT;
-        int r = 0;
-
-        q.n_partition_id = 1;
-        for (uint32_t i = 0; r >= 0 && i < t->target->n_partitions; i++) {
-                struct native_partition *p = native_of(t->target->partitions[i]);
-
-                q.partition_id = &p->id;
-                r = native_call(t->mirror->target, p->shard, FRAME_MIRROR_FENCE, &q, NULL);
-        }
-        return r;
+        return native_visit(t->mirror->target, /* selects= */ NULL, fence_shard, t->target);
 }
 
 /* Return: 1 if the source's topic is itself a mirror of the target's; 0; a negative errno. */

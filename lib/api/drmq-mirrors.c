@@ -254,6 +254,7 @@ describe_cause(const struct promotion *p, const Drmq__Proto__Mirror *m, const ch
 }
 
 static char *describe_loss(const Drmq__Proto__Mirror *m) {
+        const uint64_t lag_ms = m->report ? MAX(m->report->lag_ms, m->report->progress_lag_ms) : 0;
         char age[FORMAT_MAX];
 
         if (!m->report)
@@ -262,13 +263,13 @@ static char *describe_loss(const Drmq__Proto__Mirror *m) {
         if (m->report->lag == 0)
                 return mem_asprintf(
                         "the messages and offset commits that the source has received in the last %s; the topic had no lag before that",
-                        format_age(age, m->report_age_ms + m->report->lag_ms + 999));
+                        format_age(age, m->report_age_ms + lag_ms + 999));
         return mem_asprintf(
                 "at least %" PRIu64
                 " offset%s, and the messages and offset commits that the source has received in the last %s",
                 m->report->lag,
                 m->report->lag == 1 ? "" : "s",
-                format_age(age, m->report_age_ms + m->report->lag_ms + 999));
+                format_age(age, m->report_age_ms + lag_ms + 999));
 }
 
 static char *describe(const struct promotion *p, const Drmq__Proto__Mirror *m, bool is_forced) {

@@ -6,6 +6,12 @@
 #include "base/settings.h"
 #include "cli/options.h"
 
+/* Parses the value of a topic's duration into milliseconds; "default" is 0. Return: 0; -EINVAL, logged. */
+int setting_parse_age(const struct options *o,
+                      const struct setting_def *d,
+                      const char *value,
+                      uint64_t *ret);
+
 static inline const char *setting_argument(const struct setting_def *d) {
         static const char *const names[] = {
                 [SETTING_DURATION] = "TIME", [SETTING_SIZE] = "SIZE",

@@ -50,6 +50,21 @@ teardown() {
         prints_nothing listing b
 }
 
+@test "the requests of an adoption and of job ids do not grow with the partitions" {
+        requests() { b drmqctl metrics | awk -v type="\"$1\"" '/^drmq_requests_total/ && index($1, type) { n = $2 } END { print n + 0 }'; }
+        local fences syncs
+
+        a drmqctl topics create "$topic" --partitions 100
+        b drmqctl topics create "$topic" --partitions 100
+        seq 500 | sed 's/.*/{"dedup_id":"&","key":"&","value":"&"}/' | a drmq-send "$topic" --json --until-finished
+        fences=$(requests mirror_fence) syncs=$(requests mirror_sync)
+        mirror -e
+        expect 0
+        [ $(($(requests mirror_fence) - fences)) -eq 1 ]
+        [ $(($(requests mirror_sync) - syncs)) -lt 50 ]
+        b drmqctl jobs show "$topic" id:377
+}
+
 @test "only committed transactions are copied" {
         a drmq-send "$topic" first
         DRMQ_BROKERS=$A open_transaction "$topic"

@@ -33,4 +33,16 @@ void report_mirrors(struct exposition *e, const struct broker *b) {
                 if (status.has_report)
                         exposition_seconds(
                                 e, &(struct label){ "topic", t->name }, 1, status.lag_usec);
+
+        exposition_family(
+                e,
+                "drmq_mirror_progress_lag_seconds",
+                "gauge",
+                "The groups of a mirrored topic are as its source had them this long ago. A failover repeats later work.");
+        while ((t = mirror_next_status(b, t, &status)))
+                if (status.progress_lag_usec > 0)
+                        exposition_seconds(e,
+                                           &(struct label){ "topic", t->name },
+                                           1,
+                                           status.progress_lag_usec);
 }

@@ -9,6 +9,7 @@
 #include "base/heap.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/postponed.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/service/trim.h"
 #include "drmqd/core/shard/cleaner/compactor.h"
@@ -39,6 +40,7 @@ struct enforcer {
         usec_t round_usec; /* the earliest start of the next round */
         struct map candidates;
         struct heap due;
+        struct postponed postponed;
 
         /* A change of any of these starts a pass over all partitions. */
         uint64_t term; /* 0: this replica does not lead */
@@ -343,6 +345,7 @@ static void take_due(struct enforcer *e, int64_t now_ms) {
                         .age_ms = doubt_left_ms(e, age_ms) == 0 ? age_ms : 0,
                         .cutoff_ms = shard_age_cutoff_ms(e->shard, (int64_t) age_ms),
                         .end_offset = p->next_offset,
+                        .keeps_acked = postponed_keeps(&e->postponed, e->broker, e->shard, p),
                 };
         }
         for (size_t i = 0; i < e->n_tasks; i++)
@@ -564,6 +567,10 @@ bool enforcer_defers_limits(struct enforcer *e) {
         return true;
 }
 
+void enforcer_postpone(struct enforcer *e, uint64_t partition_id, usec_t duration_usec) {
+        postponed_set(&e->postponed, partition_id, io_now(e->broker->io), duration_usec);
+}
+
 int enforcer_new(struct broker *b, struct shard *s, struct enforcer **ret) {
         struct enforcer *e = new0(struct enforcer, 1);
 
@@ -578,6 +585,7 @@ int enforcer_new(struct broker *b, struct shard *s, struct enforcer **ret) {
         e->timer_usec = USEC_INFINITY;
         map_init(&e->candidates, candidate_compare);
         heap_init(&e->due);
+        postponed_init(&e->postponed);
         *ret = e;
         return 0;
 }
@@ -593,6 +601,7 @@ struct enforcer *enforcer_free(struct enforcer *e) {
         trim_free(e->trim);
         forget_candidates(e);
         heap_done(&e->due);
+        postponed_done(&e->postponed);
         byte_writer_done(&e->ops);
         return mem_free(e);
 }

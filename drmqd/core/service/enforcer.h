@@ -31,5 +31,7 @@ struct enforcer *enforcer_free(struct enforcer *e);
 void enforcer_settle(struct enforcer *e);
 /* From now on it runs no round, and so also defers the limits indefinitely. */
 void enforcer_freeze(struct enforcer *e);
+/* See postponed.h. */
+void enforcer_postpone(struct enforcer *e, uint64_t partition_id, usec_t duration_usec);
 /* Implements shard_events.awaits_policies. */
 bool enforcer_defers_limits(struct enforcer *e);

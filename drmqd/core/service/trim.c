@@ -393,6 +393,10 @@ static enum phase phase_acked(struct trim *t,
                 return PHASE_DONE;
         }
 
+        if (task->keeps_acked) {
+                task->retry_ms = task->now_ms + SEARCH_MS_MIN;
+                return PHASE_DONE;
+        }
         n = find_acked(t->shard->state, p, op, task, &offset, ranges);
         if (n > 0) {
                 const int r = BUG(FORGET_READER) ? 1 : readers_are_all_on(t->readers, p);

@@ -29,6 +29,7 @@ struct trim_task {
         int64_t cutoff_ms;   /* append times below this are older than age_ms */
         uint64_t end_offset; /* the partition's next offset, before any other shard was asked */
         size_t n_tasks;      /* in the round, which share its time */
+        bool keeps_acked;    /* for a mirror (postponed.h) */
 
         /* Results. */
         int64_t retry_ms; /* examine it again at this time, even if it does not change; 0: no need */

@@ -610,6 +610,41 @@ static Drmq__Proto__MirrorSyncResult sync_group(Drmq__Proto__MirrorGroup *g) {
         return sync_partition(PROTO(MirrorPartition, mirror_partition, ONE(group, MirrorGroup, g)));
 }
 
+/* Appends a message at @offset and finishes it. Then it asks every second to keep it, and returns when it was deleted. */
+static unsigned seconds_kept(uint64_t offset, unsigned n_requests) {
+        uint64_t id = 1;
+        unsigned n = 0;
+
+        append(offset, offset, plain(1), offset + 1);
+        for (; partition()->first_offset <= offset && n < 1000; n++) {
+                if (n < n_requests)
+                        message_free(call(FRAME_MIRROR_READ,
+                                          REQUEST(MirrorRead,
+                                                  mirror_read,
+                                                  .partition_id = &id,
+                                                  .n_partition_id = 1,
+                                                  .postpone_ms = 30000)));
+                if (n == 0)
+                        ASSERT_EQ(sync_group(GROUP(.offset = offset + 1, .has_leases = true)),
+                                  RESULT(SET));
+                broker_fixture_run(&node, USEC_PER_SEC);
+        }
+        return n;
+}
+
+TEST(a_mirror_postpones_deletions_only_for_a_while) {
+        set_up_with(
+                PROTO(TopicSetting, topic_setting, .tag = POLICY_CLEANUP, .value = CLEANUP_ACKED));
+        (void) seconds_kept(0, 0);
+        ASSERT_LE(seconds_kept(1, 0), 3);
+        ASSERT_EQ(seconds_kept(2, 1) / 10, 3);
+        ASSERT_EQ((seconds_kept(3, 1000) + 5) / 10, 12);
+        broker_find_shard(node.broker, 1)->state->groups.jobs.n_marks += JOB_MARKS_MAX / 2;
+        ASSERT_LE(seconds_kept(4, 1000), 3);
+        broker_find_shard(node.broker, 1)->state->groups.jobs.n_marks -= JOB_MARKS_MAX / 2;
+        tear_down();
+}
+
 static void
 expect_position(uint64_t asked, Drmq__Proto__MirrorSyncResult result, uint64_t expected) {
         uint64_t offset;

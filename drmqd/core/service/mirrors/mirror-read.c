@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "drmqd/core/conn/filter.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/enforcer.h"
 #include "drmqd/core/service/mirrors/mirrors.h"
 #include "proto/table.h"
 #include "state/groups/positions/group-progress.h"
@@ -330,6 +331,8 @@ void handle_mirror_read(struct request *r) {
         s = mirror_route(r, q->partition_id, q->n_partition_id, handle_mirror_read);
         if (!s)
                 return;
+        for (size_t i = 0; q->postpone_ms > 0 && s->enforcer && i < q->n_partition_id; i++)
+                enforcer_postpone(s->enforcer, q->partition_id[i], q->postpone_ms * USEC_PER_MSEC);
         if (q->records) {
                 answer_records(r, s->state, q);
                 return;

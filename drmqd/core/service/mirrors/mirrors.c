@@ -148,6 +148,7 @@ static void report_store(struct last_report *x, const Drmq__Proto__MirrorReport 
         x->report.source_end = m->source_end;
         x->report.lag = m->lag;
         x->report.lag_ms = MIN(m->lag_ms, OFFSET_MAX / USEC_PER_MSEC);
+        x->report.progress_lag_ms = MIN(m->progress_lag_ms, OFFSET_MAX / USEC_PER_MSEC);
         x->report.problem = copy_printable(x->problem, REPORT_PROBLEM_MAX, m->problem);
         x->report.check = m->check;
         x->report.is_last = m->is_last;
@@ -190,6 +191,10 @@ static void fill_status(const struct broker *b, const struct topic *t, struct mi
         ret->lag_usec = ret->has_report ? usec_add(x->report.lag_ms * USEC_PER_MSEC,
                                                    usec_sub(io_now(b->io), x->received_usec))
                                         : silence;
+        ret->progress_lag_usec = ret->has_report && x->report.progress_lag_ms > 0
+                                         ? usec_add(x->report.progress_lag_ms * USEC_PER_MSEC,
+                                                    usec_sub(io_now(b->io), x->received_usec))
+                                         : 0;
         ret->problem[0] = '\0';
 
         if (state == MIRROR_STOPPED)

@@ -14,6 +14,7 @@ struct mirror_status {
         bool has_report;
         uint64_t lag;
         usec_t lag_usec;                  /* grows while no report arrives */
+        usec_t progress_lag_usec;         /* likewise; 0: not reported */
         char problem[MIRROR_PROBLEM_MAX]; /* empty: it is healthy */
 };
 

@@ -1,0 +1,340 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/*
+ * Holds back everything that ends a job on the target until the target has the messages that followed the job. A
+ * *snapshot* consists of the source's groups, marks, job records and first offsets.
+ *
+ *  H1  A snapshot is written only when all topics that are being copied have reached their *cut*: the end offsets
+ *      that were read after the snapshot.
+ *  H2  A queue deletes finished jobs, so the copy may find a gap below the cut. What followed those jobs may lie
+ *      beyond the cut, or in a new topic, so the topics and the cut are read again.
+ *  H3  There is one snapshot at a time, and a newer one does not replace it. It would never be written under lag.
+ *  H4  Under lag, a busy queue has a gap below every new cut. The source is then asked to postpone its deletions.
+ */
+
+#include "base/alloc.h"
+#include "base/companions.h"
+#include "drmq-mirror/mirror.h"
+
+/* The numbers of cuts of one snapshot from which H4 applies, cut_moves() is selective, and it counts as stuck. */
+#define CUTS_POSTPONING 2u
+#define CUTS_SELECTIVE 6u
+#define CUTS_STUCK 10u
+#define POSTPONE_MS 30000u
+#define NO_GAP INT64_MAX
+
+/* Kafka has no jobs, and a restore is promoted only when it is complete. */
+bool hold_is_used(const struct engine *m) {
+        return m->is_native && !m->restored && !m->is_check;
+}
+
+static bool is_covered(const struct mirrored *t) {
+        return (t->phase == TOPIC_NEW || t->phase == TOPIC_ACTIVE) && t->source &&
+               !t->source->problem;
+}
+
+static bool copies_steps(const struct engine *m) {
+        TOPICS_FOREACH(m, t)
+        if (is_covered(t) && companion_is_for_work(t->name))
+                return true;
+        return false;
+}
+
+/* ---- Gaps ---- */
+
+void hold_note_gap(struct pair *p, int64_t offset) {
+        struct hold *h = &p->topic->mirror->hold;
+
+        if (!h->is_pending || !hold_is_used(p->topic->mirror))
+                return;
+        p->gap = MIN(p->gap, offset);
+        p->topic->has_gaps = true;
+        h->has_companion_gap |= companion_origin(p->topic->name) != NULL;
+}
+
+/* Whether a topic with gaps has yet to be read up to the cut, or has a gap below it (H2). */
+static void find_gaps(const struct engine *m, bool *ret_is_reading, bool *ret_has_gap) {
+        *ret_is_reading = *ret_has_gap = false;
+        TOPICS_FOREACH(m, t) {
+                if (!t->has_gaps || !is_covered(t))
+                        continue;
+                PAIRS_FOREACH(t, p) {
+                        *ret_is_reading |= MAX(p->source->offset, p->copied) < p->cut;
+                        *ret_has_gap |= p->gap < p->cut;
+                }
+        }
+}
+
+static bool is_postponed(struct source_partition *source) {
+        const struct pair *p = source->userdata;
+
+        return p && p->topic->has_gaps && is_covered(p->topic);
+}
+
+static int
+postpone_shard(struct source *s, struct native_partition **all, size_t n, void *userdata) {
+        Drmq__Proto__MirrorReadRequest q = DRMQ__PROTO__MIRROR_READ_REQUEST__INIT;
+        _cleanup_(mem_freep) uint64_t *ids = new (uint64_t, n);
+        const struct hold *h = userdata;
+
+        if (!ids)
+                return -ENOMEM;
+        for (q.partition_id = ids; q.n_partition_id < n; q.n_partition_id++)
+                ids[q.n_partition_id] = all[q.n_partition_id]->id;
+        q.ends_only = true;
+        q.postpone_ms = h->is_postponing ? POSTPONE_MS : 1;
+        return native_call(s, all[0]->shard, FRAME_MIRROR_READ, &q, /* ret_response= */ NULL);
+}
+
+/* H4. A failure only costs another cut. */
+static void postpone(struct engine *m, bool is_wanted) {
+        if ((!is_wanted && !m->hold.is_postponing) || !mirror_copies_all(m))
+                return;
+        m->hold.is_postponing = is_wanted;
+        (void) native_visit(m->source, is_postponed, postpone_shard, &m->hold);
+        m->source->error[0] = '\0';
+}
+
+/* ---- The cut ---- */
+
+static bool needs_cut(const struct engine *m) {
+        bool is_reading, has_gap;
+
+        if (!m->hold.is_pending || !hold_is_used(m))
+                return false;
+        find_gaps(m, &is_reading, &has_gap);
+        return !m->hold.has_cut || (has_gap && !is_reading);
+}
+
+bool hold_begin_cut(struct engine *m) {
+        struct hold *h = &m->hold;
+        bool is_reading, has_gap;
+
+        find_gaps(m, &is_reading, &has_gap);
+        postpone(m, h->is_pending && h->n_cuts >= CUTS_POSTPONING && (is_reading || has_gap));
+        if (!needs_cut(m))
+                return false;
+        h->has_cut = false;
+        h->moves_all |= h->has_companion_gap || h->n_cuts < CUTS_SELECTIVE;
+        h->has_companion_gap = false;
+        TOPICS_FOREACH(m, t)
+        PAIRS_FOREACH(t, p)
+        p->gap = NO_GAP;
+        return h->has_news || h->n_cuts > 0;
+}
+
+/* If the source does not postpone its deletions, the cut follows only what the broker itself sends after a job. That
+ * goes to a companion, or replaces the job in its partition. Only a companion's message can lead to another queue. */
+static bool cut_moves(const struct pair *p, bool has_steps) {
+        return p->topic->mirror->hold.moves_all || companion_origin(p->topic->name) ||
+               p->has_replacements || (has_steps && p->records_mark != 0);
+}
+
+void hold_end_cut(struct engine *m) {
+        struct hold *h = &m->hold;
+        bool has_steps;
+
+        if (!h->is_pending || !hold_is_used(m))
+                return;
+        has_steps = copies_steps(m);
+        TOPICS_FOREACH(m, t) {
+                if (!is_covered(t))
+                        continue;
+                /* The next round links the new topic or partition, and tries again. */
+                if (!h->has_cut &&
+                    (t->phase == TOPIC_NEW || !topic_pair(t, t->source->n_partitions - 1)))
+                        return;
+                PAIRS_FOREACH(t, p) {
+                        const struct native_partition *source = native_of(p->source);
+
+                        /* A follow-up or a retry may have been appended after an open transaction. */
+                        if (!h->has_cut && cut_moves(p, has_steps))
+                                p->cut = has_steps || p->records_mark != 0 ? source->listed_end
+                                                                           : source->listed_stable;
+                        /* The source may have been truncated. */
+                        p->cut = MIN(p->cut, source->listed_end);
+                }
+        }
+        h->n_cuts += !h->has_cut;
+        h->has_cut = true;
+        h->moves_all = false;
+}
+
+static bool has_reached_cut(const struct engine *m, bool only_checked) {
+        if (!m->hold.is_pending || !hold_is_used(m))
+                return m->hold.is_pending;
+        TOPICS_FOREACH(m, t) {
+                if (!is_covered(t) || (only_checked && t->held_check == 0))
+                        continue;
+                PAIRS_FOREACH(t, p)
+                if (MAX(p->copied, INT64_C(0)) < p->cut || p->gap < p->cut)
+                        return false;
+        }
+        return m->hold.has_cut;
+}
+
+/* Topics without steps can be promoted while others lag, because their jobs lead to no other queue. */
+static bool can_promote_alone(const struct engine *m) {
+        bool has_any = false;
+
+        TOPICS_FOREACH(m, t) {
+                const char *name = companion_origin(t->name);
+                const struct mirrored *origin =
+                        name ? topic_of_node(map_find(&m->topics, name)) : NULL;
+
+                if (!is_covered(t) || (t->check == 0 && (!origin || origin->check == 0)))
+                        continue;
+                if (companion_is_for_work(t->name) || t->phase == TOPIC_NEW)
+                        return false;
+                PAIRS_FOREACH(t, p)
+                if (pair_lag(p) > 0)
+                        return false;
+                has_any = true;
+        }
+        return has_any;
+}
+
+bool hold_is_due(const struct engine *m) {
+        return has_reached_cut(m, /* only_checked= */ false) || (m->hold.has_cut && needs_cut(m));
+}
+
+/* ---- The snapshot ---- */
+
+void hold_drop(struct pair *p) {
+        p->is_held = false;
+        byte_writer_done(&p->held);
+        job_records_drop(p);
+}
+
+static void drop_all(struct engine *m) {
+        postpone(m, /* is_wanted= */ false);
+        m->hold.is_pending = false;
+        TOPICS_FOREACH(m, t) {
+                t->has_gaps = false;
+                PAIRS_FOREACH(t, p)
+                hold_drop(p);
+        }
+}
+
+/* H3 */
+static bool must_keep(const struct engine *m) {
+        bool has_any = false, has_new_check = false;
+
+        TOPICS_FOREACH(m, t) {
+                has_new_check |= t->check != t->held_check;
+                PAIRS_FOREACH(t, p)
+                has_any |= p->is_held;
+        }
+        return has_any && !(has_new_check && can_promote_alone(m));
+}
+
+int hold_take(struct engine *m, bool is_complete) {
+        struct hold *h = &m->hold;
+        int r;
+
+        if (must_keep(m))
+                return 0;
+        drop_all(m);
+        *h = (struct hold){ .taken_usec = now_monotonic_usec(),
+                            .is_complete = is_complete,
+                            .has_news = h->has_news };
+        TOPICS_FOREACH(m, t) {
+                t->held_check = t->check;
+                t->is_behind = false;
+                if (t->group_problem) {
+                        mem_free(t->earlier_problem);
+                        t->earlier_problem = TAKE_PTR(t->group_problem);
+                }
+                PAIRS_FOREACH(t, p) {
+                        p->is_held = pair_is_synced(p);
+                        p->held_start = p->source->start_offset;
+                }
+        }
+        r = groups_collect(m);
+        TOPICS_FOREACH(m, t)
+        PAIRS_FOREACH(t, p) {
+                if (p->is_held)
+                        p->held = p->groups;
+                else
+                        byte_writer_done(&p->groups);
+                p->groups = (struct byte_writer){};
+        }
+        if (r >= 0 && mirror_copies_all(m))
+                r = job_records_read(m);
+        h->has_news |= !mirror_copies_all(m);
+        h->is_pending = true;
+        if (r < 0)
+                drop_all(m);
+        return r;
+}
+
+static int write_snapshot(struct engine *m) {
+        int r;
+
+        TOPICS_FOREACH(m, t)
+        PAIRS_FOREACH(t, p) {
+                p->groups = p->held;
+                p->held = (struct byte_writer){};
+        }
+        r = groups_send(m) ?: job_records_send(m);
+
+        /* A trim comes last, or the groups would count its messages as lost. */
+        TOPICS_FOREACH(m, t) {
+                bool is_whole = r >= 0 && is_covered(t);
+
+                PAIRS_FOREACH(t, p) {
+                        is_whole &= p->is_held;
+                        if (!p->is_held || !hold_is_used(m))
+                                continue;
+                        p->written_cut = p->cut;
+                        /* The next snapshot has the bytes of a purge erased. */
+                        t->is_behind |= p->needs_trim && copy_trim(p, p->held_start);
+                }
+                t->is_behind |= !is_whole;
+                if (is_whole) {
+                        t->progress_usec = m->hold.taken_usec;
+                        t->earlier_problem = mem_free(t->earlier_problem);
+                }
+        }
+        return r;
+}
+
+int hold_write(struct engine *m) {
+        const bool has_all = has_reached_cut(m, /* only_checked= */ false);
+        int r;
+
+        if (!has_all && !(can_promote_alone(m) && has_reached_cut(m, /* only_checked= */ true)))
+                return 0;
+        TOPICS_FOREACH(m, t)
+        PAIRS_FOREACH(t, p)
+        if (!has_all && t->held_check == 0)
+                hold_drop(p);
+        r = write_snapshot(m);
+        m->hold.has_news &= !has_all;
+        drop_all(m);
+        return r ?: group_settings_sync(m) ?: 1;
+}
+
+/* ---- Reports ---- */
+
+const char *hold_problem(const struct engine *m, usec_t after_usec) {
+        const struct hold *h = &m->hold;
+
+        if (!h->is_pending || now_monotonic_usec() - h->taken_usec < after_usec)
+                return NULL;
+        if (h->n_cuts >= CUTS_STUCK)
+                return "The progress of groups cannot be copied, because the source keeps deleting finished jobs before they are copied";
+        TOPICS_FOREACH(m, t)
+        PAIRS_FOREACH(t, p)
+        if (is_covered(t) && p->copied >= p->source->end_offset && p->copied < p->cut &&
+            p->source->end_offset < p->source->high_watermark)
+                return "The progress of groups waits for an open transaction in the source; see drmqctl transactions list there";
+        return NULL;
+}
+
+void hold_list_uncovered(const struct engine *m, struct name_list *ret) {
+        *ret = hold_is_used(m) && copies_steps(m) ? m->source->unselected : (struct name_list){};
+        TOPICS_FOREACH(m, t)
+        if (hold_is_used(m) && t->source && t->phase != TOPIC_PROMOTED && !is_covered(t))
+                name_list_add(ret, t->name);
+}
