@@ -8,6 +8,7 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
+#include "cli/setting-option.h"
 #include "cli/verbs.h"
 #include "drmq-snapshot/bucket.h"
 #include "drmq-snapshot/tool.h"
@@ -103,6 +104,13 @@ static const struct verb_option restore_options[] = {
         {},
 };
 
+static int parse_retention(const struct options *o, _unused_ int key, const char *value) {
+        uint64_t ms;
+
+        arg_tool.retention = value;
+        return setting_parse_age(o, topic_setting_def(DRMQ_SETTING_RETENTION_MS), value, &ms);
+}
+
 static const struct verb_option restore_topic_options[] = {
         { "as", "NAME", "give the topic another name", .text = &arg_tool.new_name },
         { "replicas",
@@ -111,6 +119,15 @@ static const struct verb_option restore_topic_options[] = {
           .u32 = &arg_tool.n_replicas,
           .min = 1,
           .max = SHARD_REPLICAS_MAX },
+        { "retention",
+          "TIME",
+          "give the topic another retention, or forever",
+          "forever|default",
+          .parse = parse_retention },
+        { "without-schedules",
+          NULL,
+          "leave out the topic's schedules",
+          .flag = &arg_tool.skips_schedules },
         OPTION_BUCKET,
         OPTION_ACCEPT_SPLIT,
         OPTION_PROGRESS,
@@ -183,7 +200,7 @@ static const struct verb verbs[] = {
           "TOPIC SOURCE...",
           "copy one topic from a backup into the running cluster",
           restore_topic_run,
-          .example = "restore-topic orders ./backups --as orders-old",
+          .example = "restore-topic orders ./backups --retention forever",
           .details =
                   "SOURCE is as for drill; a directory stands for its newest backup that has TOPIC. An existing topic is never changed.",
           .completes = "NAME FILE...",

@@ -9,17 +9,22 @@
  *  I3  The drill's node runs no steps, so those that were unfinished run in the cluster. Any that cannot are reported.
  */
 
+#include <stdio.h>
 #include <unistd.h>
 
 #include "api/jobs/batches.h"
 #include "base/alloc.h"
 #include "base/companions.h"
 #include "base/logging.h"
+#include "base/text/format.h"
 #include "base/text/parse.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/sibling.h"
 #include "drmq-snapshot/drill.h"
+
+/* A warning says if retention deletes restored messages within this time. */
+#define SOON_MS INT64_C(86400000)
 
 struct job {
         const struct tool *tool;
@@ -174,6 +179,95 @@ static int check_work(const struct job *j, const struct drill_node *node) {
         return w.is_complete ? 0 : EXIT_PARTLY;
 }
 
+/* ---- Retention ---- */
+
+/* The cluster's log.max_age, which only a user with the monitor role may read. 0: none. */
+static uint64_t default_retention_ms(drmq_client *c) {
+        const struct drmq_config_key *keys;
+        usec_t usec;
+        size_t n;
+
+        if (drmq_config_list(c, &keys, &n) < 0)
+                return 0;
+        for (size_t i = 0; i < n; i++)
+                if (streq(keys[i].name, "log.max_age") && parse_duration(keys[i].value, &usec) >= 0)
+                        return usec / USEC_PER_MSEC;
+        return 0;
+}
+
+/* Finds the append time of the oldest message, or INT64_MAX. */
+static int find_oldest(drmq_client *c, const char *topic, int64_t *ret_ms) {
+        const struct drmq_offset_info *all;
+        size_t n;
+        const int r = drmq_topic_offsets(c, topic, DRMQ_FROM_TIME, 1, &all, &n);
+
+        *ret_ms = INT64_MAX;
+        for (size_t i = 0; r >= 0 && i < n; i++)
+                if (all[i].append_time_ms > 0)
+                        *ret_ms = MIN(*ret_ms, all[i].append_time_ms);
+        return r;
+}
+
+/* Messages keep their append times, so they may be too old for the topic @name as soon as they are back. */
+static int
+warn_of_age(const struct job *j, drmq_client *backup, const char *old, const char *name) {
+        char retention[FORMAT_MAX], left[FORMAT_MAX];
+        uint64_t settings[DRMQ_SETTINGS_MAX], ms;
+        int64_t oldest_ms, left_ms;
+        int r = drmq_topic_settings(j->client, name, settings);
+
+        if (r < 0)
+                return r == -ENOENT ? 0 : r;
+        ms = settings[DRMQ_SETTING_RETENTION_MS];
+        if (ms == 0 && settings[DRMQ_SETTING_CLEANUP] == 0 &&
+            settings[DRMQ_SETTING_RETENTION_BYTES] == 0 &&
+            settings[DRMQ_SETTING_LOCAL_RETENTION_MS] == 0)
+                ms = default_retention_ms(j->client);
+        if (ms == 0 || ms >= USEC_INFINITY / USEC_PER_MSEC)
+                return 0;
+        r = find_oldest(backup, old, &oldest_ms);
+        if (r < 0 || oldest_ms == INT64_MAX)
+                return r;
+        left_ms = oldest_ms + (int64_t) ms - now_wall_ms();
+        (void) format_duration(retention, ms * USEC_PER_MSEC);
+        if (left_ms < 1000)
+                log_warning(
+                        "Topic %s has restored messages that are older than its retention of %s, so they are being deleted again. To keep them, delete the topic, and restore it with --retention forever",
+                        name,
+                        retention);
+        else if (left_ms < SOON_MS)
+                log_warning(
+                        "The retention of %s begins to delete the restored messages of topic %s in %s. To keep them, run: drmqctl topics alter %s --retention forever",
+                        retention,
+                        name,
+                        format_duration(left, (usec_t) left_ms / 1000 * USEC_PER_SEC),
+                        name);
+        return 0;
+}
+
+/* Checks the topic and its restored dead letters. The list is fetched again each time, because a call invalidates it. */
+static int warn_of_retention(const struct job *j, const struct drill_node *node) {
+        int r = warn_of_age(j, node->client, j->tool->topic, j->name);
+
+        for (size_t i = 0, n; r >= 0; i++) {
+                char name[DEAD_LETTER_NAME_SIZE], old[DEAD_LETTER_NAME_SIZE];
+                const struct drmq_mirror *all;
+
+                r = drmq_mirrors_list(j->client, &all, &n);
+                while (r >= 0 && i < n &&
+                       (!streq(all[i].source, node->address) || streq(all[i].topic, j->name) ||
+                        companion_of(all[i].topic, NULL, NULL) !=
+                                companions + COMPANION_DEAD_LETTERS))
+                        i++;
+                if (r < 0 || i >= n)
+                        break;
+                (void) snprintf(name, sizeof(name), "%s", all[i].topic);
+                if (companion_rename(name, j->name, j->tool->topic, old))
+                        r = warn_of_age(j, node->client, old, name);
+        }
+        return r;
+}
+
 /* ---- Copying ---- */
 
 static int copy(const struct drill_node *node, void *userdata) {
@@ -186,12 +280,26 @@ static int copy(const struct drill_node *node, void *userdata) {
                                        (unsigned long long) (t->timeout_usec / USEC_PER_MSEC));
         _cleanup_(mem_freep) char *replicas = mem_asprintf("--replicas=%u", t->n_replicas);
         /* clang-format off */
-        const char *const argv[] = {
+        const char *argv[20] = {
                 "drmq-mirror", "--from", node->address, "--restore", t->topic, "--topics", j->name, "--groups", "*",
-                "--promote", replicas, "--timeout", timeout, t->brokers ? "--brokers" : NULL, t->brokers, NULL
+                "--promote", replicas, "--timeout", timeout,
         };
         /* clang-format on */
+        size_t n = 0;
         int status, r;
+
+        while (argv[n])
+                n++;
+        if (t->brokers) {
+                argv[n++] = "--brokers";
+                argv[n++] = t->brokers;
+        }
+        if (t->retention) {
+                argv[n++] = "--retention";
+                argv[n++] = t->retention;
+        }
+        if (t->skips_schedules)
+                argv[n] = "--without-schedules";
 
         /* The unpacking may have taken long. */
         r = timeout && replicas ? check_cluster(j) : log_oom();
@@ -202,6 +310,11 @@ static int copy(const struct drill_node *node, void *userdata) {
         if (status == EXIT_DONE) {
                 log_info("Restored topic %s. Later messages and commits are not in the backup",
                          j->name);
+                r = warn_of_retention(j, node);
+                if (r < 0)
+                        log_warning(
+                                "Cannot check whether retention deletes the restored messages: %s",
+                                strerror(-r));
                 return check_work(j, node);
         }
         r = delete_unfinished(j, node->address);

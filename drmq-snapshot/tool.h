@@ -27,6 +27,8 @@ struct tool {
         const char *status_stem; /* --status */
         const char *topic;       /* of restore-topic */
         const char *new_name;    /* --as */
+        const char *retention;   /* --retention */
+        bool skips_schedules;    /* --without-schedules */
 };
 
 /* The verbs (cli/verbs.h): @userdata is the struct tool. Return: a status of cli/exit-code.h, or a

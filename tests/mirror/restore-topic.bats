@@ -121,6 +121,50 @@ has_its_state() { # TOPIC
         [ "$(timeout 60 drmq-recv ticks2 -n $(($(jq .messages <<<"$output") + 1)) | tail -n 1)" = fast ]
 }
 
+@test "retention that deletes restored messages gets a warning, and can be replaced" {
+        is_empty() { [ -z "$(drmq-recv "$1" -e)" ]; }
+        retention() { drmqctl topics describe "$1" --json | jq -r 'if .retention_forever then "forever" else .retention_ms end'; }
+
+        start_drmqd
+        fill
+        drmqctl topics alter jobs --retention 21d
+        drmqctl topics alter dlq.workers.jobs --retention 1h
+        drmq-send plain one
+        drmq-snapshot create --to backup.tar.zst
+        restore jobs backup.tar.zst --retention 7
+        expect 2
+        restore jobs backup.tar.zst --as same
+        expect 0
+        says 'retention of 1h begins to delete the restored messages of topic dlq.workers.same in'
+        [[ $stderr != *'messages of topic same'* ]]
+
+        restore jobs backup.tar.zst --as kept --retention forever
+        expect 0
+        [[ $stderr != *retention* ]]
+        [ "$(retention kept) $(retention dlq.workers.kept) $(retention jobs)" = 'forever forever 1814400000' ]
+
+        restore plain backup.tar.zst --as short --retention 1s
+        expect 0
+        says 'Topic short has restored messages that are older than its retention of 1s'
+        wait_until is_empty short
+        drmqctl config set log.max_age 1h
+        restore plain backup.tar.zst --as inherited
+        says 'retention of 1h begins to delete'
+}
+
+@test "a copy can leave the names of the schedules to the original" {
+        start_drmqd
+        fill
+        drmq-snapshot create --to backup.tar.zst
+        drmqctl topics delete jobs --yes
+        restore jobs backup.tar.zst --as copy --without-schedules
+        expect 0
+        prints_nothing drmqctl schedules list --json
+        has_its_state copy
+        restore jobs backup.tar.zst --as other
+        says 'The copy other gets the schedule tick\. .*--without-schedules'
+}
+
 @test "the schedule of a user who was removed after the backup comes back paused" {
         start_drmqd
         drmqctl topics create jobs
