@@ -288,6 +288,8 @@ static int copy(const struct drill_node *node, void *userdata) {
         size_t n = 0;
         int status, r;
 
+        assert(node->address);
+
         while (argv[n])
                 n++;
         if (t->brokers) {
