@@ -1,10 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
+import java.io.BufferedInputStream;
 import java.io.BufferedReader;
+import java.io.DataInputStream;
 import java.io.InputStreamReader;
+import java.net.Socket;
 import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -19,6 +23,10 @@ import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.LockSupport;
+import java.util.function.LongPredicate;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
+import java.util.zip.CRC32C;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
@@ -30,6 +38,7 @@ import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.Callback;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.Node;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.errors.RetriableException;
@@ -49,6 +58,12 @@ public final class PeerBench {
         if (error != null)
             fail(error);
     };
+
+    // Keyed traffic. A default producer that sends 1,250 messages per second collects seven in its linger time of 5 ms.
+    private static final int KEYED_PRODUCERS = 8;
+    private static final int KEYED_VALUE_BYTES = 500;
+    private static final int KEYED_PER_REQUEST = 7;
+    private static final int SCATTER_REQUESTS = 32;
 
     // The state of the thread that "watch" starts and "pause" ends.
     private static final Semaphore ACKNOWLEDGED = new Semaphore(0);
@@ -87,12 +102,22 @@ public final class PeerBench {
         return Double.parseDouble(arguments.get(name));
     }
 
+    /** With "topics", a command applies to that many: TOPIC, TOPIC-1 and so on. */
+    private List<String> topics() {
+        return IntStream.range(0, Integer.parseInt(arguments.getOrDefault("topics", "1")))
+                .mapToObj(i -> i == 0 ? topic : topic + "-" + i).toList();
+    }
+
+    private List<TopicPartition> partitions(int count) {
+        return topics().stream().flatMap(name -> IntStream.range(0, count).mapToObj(i -> new TopicPartition(name, i))).toList();
+    }
+
     private Map<String, Object> config(Map<String, String> more) {
         var config = new HashMap<String, Object>(more);
         config.put("bootstrap.servers", address);
         config.put("enable.metrics.push", false);
-        config.put("send.buffer.bytes", -1);
-        config.put("receive.buffer.bytes", -1);
+        config.putIfAbsent("send.buffer.bytes", -1);
+        config.putIfAbsent("receive.buffer.bytes", -1);
         return config;
     }
 
@@ -148,7 +173,8 @@ public final class PeerBench {
 
     private String create() throws Exception {
         var partitions = Optional.of((int) number("partitions"));
-        admin().createTopics(List.of(new NewTopic(topic, partitions, Optional.empty()).configs(settings))).all().get();
+        admin().createTopics(topics().stream().map(name -> new NewTopic(name, partitions, Optional.empty()).configs(settings)).toList())
+                .all().get();
         String port = leader();
 
         // Kafka names a leader before it has created the log. If a producer's first batch is rejected for that reason and
@@ -158,9 +184,11 @@ public final class PeerBench {
     }
 
     private long size(int partitions) throws Exception {
-        var ends = new HashMap<TopicPartition, OffsetSpec>();
-        for (int i = 0; i < partitions; i++)
-            ends.put(new TopicPartition(topic, i), OffsetSpec.latest());
+        return sumOfOffsets(partitions, OffsetSpec.latest());
+    }
+
+    private long sumOfOffsets(int partitions, OffsetSpec where) throws Exception {
+        var ends = partitions(partitions).stream().collect(Collectors.toMap(partition -> partition, partition -> where));
         return admin().listOffsets(ends, new ListOffsetsOptions().timeoutMs(180_000)).all().get().values().stream()
                 .mapToLong(end -> end.offset()).sum();
     }
@@ -331,8 +359,209 @@ public final class PeerBench {
             producer.send(new ProducerRecord<>(topic, ByteBuffer.allocate(100).putLong(due).array()), CHECK);
         }
         receiver.get();
+        return percentiles(latencies);
+    }
+
+    private static String percentiles(long[] latencies) {
         Arrays.sort(latencies);
         return latencies[latencies.length / 2] / 1e3 + " " + latencies[latencies.length * 99 / 100] / 1e3;
+    }
+
+    private static byte[] randomKey(Random random) {
+        return Integer.toString(1_000_000_000 + random.nextInt(1_000_000)).getBytes();
+    }
+
+    /** Sends keyed messages at a fixed "rate" while the condition holds for their number. Each has the time when it was due. */
+    private Callable<Void> keyedSender(LongPredicate condition) throws Exception {
+        var producers = new ArrayList<KafkaProducer<byte[], byte[]>>();
+        for (int i = 0; i < KEYED_PRODUCERS; i++) {
+            producers.add(producer(i));
+            producer(i).partitionsFor(topic);
+        }
+        return () -> {
+            var random = new Random(1);
+            var value = new byte[KEYED_VALUE_BYTES];
+            random.nextBytes(value);
+            long interval = (long) (1e9 / number("rate")), due = System.nanoTime();
+            for (int i = 0; condition.test(i); i++, due += interval) {
+                // Waking up for each message would take much of a core.
+                while (System.nanoTime() < due)
+                    LockSupport.parkNanos(5 * interval);
+                ByteBuffer.wrap(value).putLong(due);
+                producers.get(i % KEYED_PRODUCERS).send(new ProducerRecord<>(topic, randomKey(random), value), CHECK);
+            }
+            producers.forEach(KafkaProducer::flush);
+            return null;
+        };
+    }
+
+    /** Returns one of the "consumers" that divide the "partitions", positioned at their ends. */
+    private KafkaConsumer<byte[], byte[]> reader(int index) {
+        var reader = new KafkaConsumer<>(config(settings), new ByteArrayDeserializer(), new ByteArrayDeserializer());
+        var all = partitions((int) number("partitions"));
+
+        reader.assign(IntStream.range(0, all.size()).filter(i -> i % number("consumers") == index).mapToObj(all::get).toList());
+        reader.assignment().forEach(reader::position);
+        return reader;
+    }
+
+    /** Sends "count" keyed messages while "consumers" follow. Returns the median and the p99, as "latency" does. */
+    private String follow() throws Exception {
+        var latencies = new long[(int) number("count")];
+        var received = new AtomicLong();
+        var tasks = new ArrayList<Callable<Void>>();
+        double end = now() + latencies.length / number("rate") + PATIENCE.toSeconds();
+
+        for (int i : IntStream.range(0, (int) number("consumers")).toArray()) {
+            KafkaConsumer<byte[], byte[]> reader = client("reader " + i, () -> reader(i));
+            tasks.add(() -> {
+                while (received.get() < latencies.length && now() < end)
+                    for (var record : reader.poll(Duration.ofMillis(50)))
+                        latencies[(int) received.getAndIncrement()] = (System.nanoTime() - ByteBuffer.wrap(record.value()).getLong()) / 1000;
+                return null;
+            });
+        }
+        tasks.add(keyedSender(sent -> sent < latencies.length));
+        for (var result : THREADS.invokeAll(tasks))
+            result.get();
+        if (received.get() < latencies.length)
+            throw new IllegalStateException("Only " + received + " messages have arrived from " + topic);
+        return percentiles(latencies);
+    }
+
+    /**
+     * New "consumers" read the oldest "percent" of the "partitions", for at most "seconds". With a "rate", keyed messages are sent
+     * meanwhile. Returns the bytes of the values, and the seconds.
+     */
+    private String drain() throws Exception {
+        var readers = IntStream.range(0, (int) number("consumers")).mapToObj(this::reader).toList();
+        var tasks = readers.stream().<Callable<Long>>map(reader -> () -> drain(reader)).toList();
+        var bytes = new AtomicLong();
+        var sender = THREADS.submit(arguments.containsKey("rate") ? keyedSender(sent -> bytes.get() == 0) : () -> null);
+        double start = now();
+
+        for (var result : THREADS.invokeAll(tasks))
+            bytes.addAndGet(result.get());
+        double seconds = now() - start;
+        if (bytes.get() == 0)
+            throw new IllegalStateException("No message has arrived from " + topic);
+        sender.get();
+        readers.forEach(reader -> THREADS.execute(reader::close));
+        return bytes + " " + seconds;
+    }
+
+    private long drain(KafkaConsumer<byte[], byte[]> reader) {
+        var goals = new HashMap<TopicPartition, Long>();
+        var counts = new HashMap<TopicPartition, Long>();
+        long bytes = 0;
+
+        for (var partition : reader.assignment()) {
+            goals.put(partition, (long) (reader.position(partition) * number("percent") / 100));
+            reader.seek(partition, 0);
+        }
+        goals.values().removeIf(goal -> goal == 0);
+        for (double end = now() + number("seconds"); !goals.isEmpty() && now() < end; ) {
+            var records = reader.poll(Duration.ofMillis(100));
+            for (var partition : records.partitions()) {
+                long count = counts.getOrDefault(partition, 0L);
+                for (var record : records.records(partition)) {
+                    if (record.offset() != count++)
+                        throw new IllegalStateException("The offset " + record.offset() + " of " + partition + " is out of order");
+                    bytes += record.value().length;
+                }
+                counts.put(partition, count);
+                if (count >= goals.getOrDefault(partition, 0L))
+                    goals.remove(partition);
+            }
+        }
+        return bytes;
+    }
+
+    /** Returns the milliseconds that it takes to find the "time" in all "partitions". */
+    private String search() throws Exception {
+        double start = now();
+
+        if (sumOfOffsets((int) number("partitions"), OffsetSpec.forTimestamp((long) number("time"))) <= 0)
+            throw new IllegalStateException("The time is not within " + topic);
+        return Double.toString(Math.round((now() - start) * 1e6) / 1e3);
+    }
+
+    /**
+     * Fills the "partitions" up to at least "count" messages, with the requests of keyed traffic. It encodes them itself, because
+     * a producer that sends this fast makes large batches. Returns the number of messages.
+     */
+    private String scatter() throws Exception {
+        int partitions = (int) number("partitions");
+        var all = partitions(partitions);
+        var described = admin().describeTopics(topics()).allTopicNames().get();
+        double each = (number("count") - size(partitions)) / all.size();
+        var tasks = new ArrayList<Callable<Void>>();
+
+        all.stream().collect(Collectors.groupingBy(p -> described.get(p.topic()).partitions().get(p.partition()).leader()))
+                .forEach((leader, led) -> tasks.addAll(
+                        Collections.nCopies(KEYED_PRODUCERS, () -> scatter(leader, led, each * led.size() / KEYED_PRODUCERS))));
+        for (var result : THREADS.invokeAll(tasks))
+            result.get();
+        long size = size(partitions);
+        if (size < number("count"))
+            throw new IllegalStateException("The topic " + topic + " has accepted only " + size + " messages");
+        return Long.toString(size);
+    }
+
+    private static Void scatter(Node leader, List<TopicPartition> partitions, double count) throws Exception {
+        var random = new Random();
+        var value = new byte[KEYED_VALUE_BYTES];
+        var out = ByteBuffer.allocate(SCATTER_REQUESTS * KEYED_PER_REQUEST * 2 * KEYED_VALUE_BYTES);
+
+        random.nextBytes(value);
+        try (var socket = new Socket(leader.host(), leader.port())) {
+            var in = new DataInputStream(new BufferedInputStream(socket.getInputStream()));
+            socket.setTcpNoDelay(true);
+            for (long sent = 0; sent < count; sent += SCATTER_REQUESTS * KEYED_PER_REQUEST) {
+                out.clear();
+                for (int i = 0; i < SCATTER_REQUESTS; i++)
+                    putRequest(out, partitions, random, value);
+                socket.getOutputStream().write(out.array(), 0, out.position());
+                for (int i = 0; i < SCATTER_REQUESTS; i++)
+                    in.skipNBytes(in.readInt());
+            }
+        }
+        return null;
+    }
+
+    /** Appends a Produce request of version 7, whose messages go to random partitions. */
+    private static void putRequest(ByteBuffer out, List<TopicPartition> partitions, Random random, byte[] value) {
+        var counts = random.ints(KEYED_PER_REQUEST, 0, partitions.size()).mapToObj(partitions::get)
+                .collect(Collectors.groupingBy(TopicPartition::topic, Collectors.groupingBy(TopicPartition::partition, Collectors.counting())));
+        int start = out.position();
+
+        out.putInt(0).putShort((short) 0).putShort((short) 7).putInt(0).putShort((short) 0); // length, API, version, id, client
+        out.putShort((short) -1).putShort((short) -1).putInt((int) PATIENCE.toMillis()).putInt(counts.size()); // no transaction, acks=all
+        counts.forEach((name, batches) -> {
+            out.putShort((short) name.length()).put(name.getBytes()).putInt(batches.size());
+            batches.forEach((partition, count) -> putBatch(out.putInt(partition), count.intValue(), randomKey(random), value));
+        });
+        out.putInt(start, out.position() - start - 4);
+    }
+
+    private static void putBatch(ByteBuffer out, int count, byte[] key, byte[] value) {
+        int recordBytes = key.length + value.length + 7, checkedBytes = 40 + count * (2 + recordBytes);
+        long time = System.currentTimeMillis();
+        var checksum = new CRC32C();
+
+        out.putInt(21 + checkedBytes).putLong(0).putInt(9 + checkedBytes).putInt(-1).put((byte) 2).putInt(0); // up to the checksum
+        int start = out.position();
+        out.putShort((short) 0).putInt(count - 1).putLong(time).putLong(time).putLong(-1).putShort((short) -1).putInt(-1).putInt(count);
+        for (int i = 0; i < count; i++)
+            out.putShort(twoByteVarint(recordBytes)).putShort((short) 0).put((byte) (2 * i)).put((byte) (2 * key.length)).put(key)
+                    .putShort(twoByteVarint(value.length)).put(value).put((byte) 0);
+        checksum.update(out.array(), start, checkedBytes);
+        out.putInt(start - 4, (int) checksum.getValue());
+    }
+
+    /** For numbers from 64 to 8,191. */
+    private static short twoByteVarint(int n) {
+        return (short) ((2 * n & 0x7f | 0x80) << 8 | 2 * n >> 7);
     }
 
     /** Starts a thread that sends one message at a time. Returns the port of the leader. */
@@ -391,6 +620,10 @@ public final class PeerBench {
             case "commit" -> command.commit();
             case "share" -> command.share();
             case "latency" -> command.latency();
+            case "follow" -> command.follow();
+            case "drain" -> command.drain();
+            case "search" -> command.search();
+            case "scatter" -> command.scatter();
             case "watch" -> command.watch();
             case "pause" -> pause();
             default -> throw new IllegalArgumentException("Unknown command: " + words[0]);

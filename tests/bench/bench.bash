@@ -44,8 +44,8 @@ bench_begin() {
         BATS_FILE_TMPDIR=$work
         mkdir "$work/bin"
         cp "$bin"/{drmqd,drmq-send,drmq-recv,drmqctl} "$work/bin/"
-        # The load generator is the same, whichever build is measured.
-        cp "$root/build/bin/drmq-bench" "$work/bin/"
+        # The load generator is the same, whichever build is measured, unless the script chooses another.
+        cp "${generator_folder:-$root/build/bin}/drmq-bench" "$work/bin/"
         PATH=$work/bin:$PATH
         # Nobody finds the nodes of a benchmark by chance.
         export XDG_RUNTIME_DIR=$work
@@ -96,6 +96,11 @@ record_turn() { # ROW SIDE VALUE
 recorded_figure() {
         record_turn "$1" DRMQ "$4"
         figure "${@:2}"
+}
+
+# record_part done|failed PART ends one of the parts that a command of figures/ lists.
+record_part() {
+        [ -z "${BENCH_TURNS:-}" ] || printf '%s\t%s\n' "$@" >>"$BENCH_TURNS"
 }
 
 record_version() { # NAME VERSION

@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from statistics import median
 
+from machine import use_pages
 from results import record_turn
 
 BUILD = Path(__file__).resolve().parents[2] / "build"
@@ -46,6 +47,7 @@ def finish(process: subprocess.Popen[bytes]) -> bytes:
 @contextlib.contextmanager
 def turn(options: argparse.Namespace) -> Iterator[tuple[contextlib.ExitStack, str]]:
     with tempfile.TemporaryDirectory(dir=options.folder) as folder, contextlib.ExitStack() as stack:
+        use_pages(2 * options.mib)
         yield stack, folder
     os.sync()  # so that the next turn does not pay for the deletion
 
@@ -103,16 +105,22 @@ def measure_bare(options: argparse.Namespace, part: str) -> Figures:
     return figures | {"cpu": seconds / (options.mib << 20) * 1e9, "three": figures["write"] / 3}
 
 
+def measure_other(options: argparse.Namespace, part: str) -> Figures:
+    return measure_drmq(argparse.Namespace(**vars(options) | {"programs": options.other}), part)
+
+
 def compare(options: argparse.Namespace, part: str) -> None:
-    sides = [measure_drmq, measure_bare]
+    sides = [measure_drmq, measure_other if options.other else measure_bare]
     pairs = [{side: side(options, part) for side in sides[::(-1) ** i]} for i in range(options.rounds)]
     for row, reference in PARTS[part][1].items():
-        own, bare = [pair[measure_drmq][row] for pair in pairs], [pair[measure_bare][reference] for pair in pairs]
+        own = [pair[measure_drmq][row] for pair in pairs]
+        bare = [pair[sides[1]][row if options.other else reference] for pair in pairs]
         for side, values in ("DRMQ", own), ("bare server / 3" if part == "three" else "bare server", bare):
             for value in values:
                 record_turn(f"bulk-{row}", side, value)
         ratios = [a / b for a, b in zip(own, bare)]
-        print(f"{row:12} {median(own):8.2f} {'s/GB' if row == 'cpu' else 'MB/s'}   bare {median(bare):8.2f}   "
+        print(f"{row:12} {median(own):8.2f} {'s/GB' if row == 'cpu' else 'MB/s'}   "
+              f"{'other' if options.other else 'bare'} {median(bare):8.2f}   "
               f"ratio {median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})", flush=True)
 
 
@@ -120,6 +128,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("parts", nargs="*", default=list(PARTS), help="what to measure")
     parser.add_argument("-b", dest="programs", type=Path, default=BUILD / "bin", help="the programs to measure")
+    parser.add_argument("-B", dest="other", type=Path, help="other programs, to use instead of the bare server")
     parser.add_argument("-d", dest="folder", type=Path, default=BUILD / "bench-data", help="a folder on the disk")
     parser.add_argument("-r", dest="rounds", type=int, default=9, help="the number of pairs of turns")
     parser.add_argument("-m", dest="mib", type=int, default=600, help="the MiB of a transfer")
@@ -127,7 +136,7 @@ def main() -> None:
     options = parser.parse_args()
     if not set(options.parts) <= set(PARTS):
         parser.error(f"The parts are: {', '.join(PARTS)}")
-    if not BARE.exists():
+    if not options.other and not BARE.exists():
         subprocess.run(["make", "-s", "-C", BUILD.parent, BARE.relative_to(BUILD.parent)], check=True)
     options.folder.mkdir(parents=True, exist_ok=True)
     for part in options.parts:

@@ -27,6 +27,7 @@ from django.conf import settings
 from drmq.testing import TemporaryNode
 from outbox_load import measure_load, show
 from postgres import Postgres
+from machine import use_pages
 from results import record_turn, record_version
 from waiting import let_time_pass
 
@@ -61,10 +62,12 @@ def measure(commands, transaction, insert, table, has_backlog, jobs, report, sam
         rate_of(100)
         let_time_pass(1, "the other worker starts too")
         rate_of(jobs // 2)
+        use_pages(256)
         delays = []
         for _ in range(samples):
             let_time_pass(0.015 + random.uniform(0, pause), "the workers become idle")
             delays.append(delay_of([True]))
+        use_pages(256)
         return rate_of(jobs), 1000 * statistics.median(delays)
     finally:
         for worker in workers:

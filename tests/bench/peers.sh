@@ -14,14 +14,22 @@ comparisons=(
         {small,read,large,producers,queue,single}-1 {single,single-synced}-3
         {celery,bullmq}-{work,empty,start,synced}-1
 )
-all_rows=("${comparisons[@]}" failover-3 sustained-3)
+backlogs=(
+        backlog-{live,12,topics,100,librdkafka,sort,sixteen,single,shell-100,shell-1000,delayed,layouts}-1
+        backlog-nodes-3 backlog-{mirror,restore,search}-1
+)
+# In these rows, another build of DRMQ can take the place of the peer.
+build_rows=(kafka-{small,large,consume,share,commit}-1 {small,read,producers,queue,single}-1 backlog-{live,12,topics,100,librdkafka,sixteen,single}-1)
+all_rows=("${comparisons[@]}" "${backlogs[@]}" failover-3 sustained-3)
 peers=$root/build/peers
-rounds=7 duration=1 warmup=60 messages=3000000 long=600
+rounds=7 duration=1 warmup=90 messages=3000000 long=600 other_build='' generator_folder=$bin
 
 arguments=("$@")
 common=()
-while getopts b:d:l:n:r:st:w: option; do
+while getopts B:b:d:l:n:r:st:w: option; do
         case $option in
+        B) other_build=$(realpath -e "$OPTARG") ;;
+        b) generator_folder=$OPTARG ;;&
         b | d) common+=("-$option" "$OPTARG") ;;
         s) rounds=1 warmup=0 messages=100000 long=12 ;;
         l) long=$OPTARG ;;&
@@ -48,10 +56,16 @@ for pattern; do
         [ -n "$is_known" ] || die "there is no row '$pattern'; the rows are: ${all_rows[*]}"
 done
 
+for row in ${other_build:+"${!chosen[@]}"}; do
+        [[ " ${build_rows[*]} " == *" $row "* ]] || die "-B does not work with $row, but with: ${build_rows[*]}"
+done
+
 fetch() { # ROW
+        [[ -z $other_build || $1 == kafka-* || $1 == backlog-* ]] || return 0
         case $1 in
+        backlog-librdkafka-*) command -v kcat >/dev/null || "$root/make/deps.sh" bench ;;&
         kafka-mirror-*) "$root/tests/lib/fetch-jars.sh" "$root/tests/interop/jars/mirror.pom.xml" "$root/build/interop/mirror" ;;&
-        kafka-*)
+        kafka-* | backlog-*)
                 kafka_fetch
                 return
                 ;;
@@ -71,7 +85,6 @@ fetch() { # ROW
 # Everything runs in a network namespace that has only loopback, on a host that is named localhost. RabbitMQ cannot bind all its
 # ports to an address, and one row drops packets.
 if [ "${BENCH_IS_APART:-}" != "$$" ]; then
-        make -s -C "$root" build/bin/drmq-bench >&2
         for row in "${!chosen[@]}"; do fetch "$row" >&2; done
         unshare=(unshare --net --uts)
         [ "$EUID" -eq 0 ] || unshare+=(--map-current-user --keep-caps)
@@ -83,12 +96,13 @@ OPTIND=1
 bench_begin peers "${common[@]}"
 row_pid=
 trap '[ -z "$row_pid" ] || kill "$row_pid" || true; servers_keep; bench_end' EXIT
-cp "$bin"/drmq-{gateway,mirror} "$work/bin/"
+cp "$bin"/drmq-{gateway,mirror,snapshot} "$work/bin/"
 PATH=$PATH:$root/build/bench
 . "$root/tests/bench/peers/turns.bash"
 . "$root/tests/bench/peers/kafka-rows.bash"
 . "$root/tests/bench/peers/other-rows.bash"
 . "$root/tests/bench/peers/job-rows.bash"
+. "$root/tests/bench/peers/backlog-rows.bash"
 # Kafka keeps several files open for each partition.
 ulimit -n "$(ulimit -Hn)"
 
@@ -106,7 +120,11 @@ for row in "${all_rows[@]}"; do
                 echo "$0: the row $row has failed with status $status. The servers' logs end with:" >&2
                 tail -v -n 10 "$work"/servers/*/*/log >&2 || true
                 failures+=("$row")
-                servers_keep
+                record_part failed "$row"
+                # A warm Kafka takes minutes to replace, and the backlog rows can continue with its topics.
+                if [[ $row == backlog-* ]] && server_select kafka-1 && cluster_is_up 1; then servers_keep kafka-1; else servers_keep; fi
+        else
+                record_part "done" "$row"
         fi
 done
 note_load "after $SECONDS s"

@@ -3,6 +3,7 @@
 """Measures the published figures into results.json, and generates the tables and the chart from it."""
 
 import argparse
+import contextlib
 import datetime
 import json
 import os
@@ -13,11 +14,11 @@ import sys
 import tempfile
 import time
 import tomllib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from figures import chart, tables
-from figures.rows import Json, PublishError, Row, check_plan, read_rows
+from figures.rows import Json, PublishError, Row, check_plan, read_rows, run_names
 
 TOP = Path(__file__).resolve().parents[2]
 RESULTS = TOP / "tests/bench/results.json"
@@ -55,27 +56,44 @@ def describe_machine(data: Path) -> Json:
             "kernel": platform.release(), "file_system": output("df", "--output=fstype", data).split()[-1]}
 
 
-def measure(command: str, programs: Path, row_ids: set[str]) -> Json | None:
-    """Returns the turns of these rows that the command has recorded, or None if it has failed."""
-    run: Json = {"command": command, "commit": output("git", "log", "-1", "--format=%H", "--", ".", *NOT_PRODUCT),
-                 "date": str(datetime.date.today()), "seconds": 0, "versions": {}, "turns": {}}
-    began = time.monotonic()
+def records_of(command: str, programs: Path) -> Iterator[list[str]]:
+    """Runs the command, and yields each line as it is recorded. If the command succeeds, the last is ["done", ""]."""
     with tempfile.NamedTemporaryFile("r", encoding="utf-8") as records:
         environment = os.environ | {"BENCH_TURNS": records.name, "BIN": str(programs),
                                     "DRMQ_BUILD": str(programs.parent)}
-        if subprocess.run(["bash", "-ec", command], cwd=TOP, env=environment, stdin=subprocess.DEVNULL).returncode:
-            return None
-        for line in records:
-            match line.rstrip("\n").split("\t"):
-                case "turn", row, side, value:
-                    run["turns"].setdefault(row, {}).setdefault(side, []).append(float(f"{float(value):.6g}"))
-                case "version", name, version:
-                    run["versions"][name] = version
-                case _:
-                    raise PublishError(f"{command} has recorded a malformed line: {line!r}")
-    run["turns"] = {row: sides for row, sides in run["turns"].items() if row in row_ids}
-    run["seconds"] = round(time.monotonic() - began)
-    return run
+        with subprocess.Popen(["bash", "-ec", command], cwd=TOP, env=environment, stdin=subprocess.DEVNULL) as process:
+            rest = ""
+            while process.returncode is None:
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    process.wait(timeout=1)
+                *lines, rest = (rest + records.read()).split("\n")
+                yield from (line.split("\t") for line in lines)
+    if process.returncode == 0:
+        yield ["done", ""]
+
+
+def measure(command: str, parts: set[str], programs: Path, row_ids: set[str]) -> Iterator[tuple[str, Json]]:
+    """Yields each part of the command that succeeds, with the turns of these rows that it has recorded."""
+    commit = output("git", "log", "-1", "--format=%H", "--", ".", *NOT_PRODUCT)
+    versions: Json = {}
+    turns: Json = {}
+    began = time.monotonic()
+    for record in records_of(command, programs):
+        match record:
+            case "turn", row, side, value:
+                if row in row_ids:
+                    turns.setdefault(row, {}).setdefault(side, []).append(float(f"{float(value):.6g}"))
+            case "version", name, version:
+                versions[name] = version
+            case "done" | "failed" as outcome, part:
+                if part not in parts:
+                    continue
+                if outcome == "done":
+                    yield part, {"commit": commit, "date": str(datetime.date.today()),
+                                 "seconds": round(time.monotonic() - began), "versions": dict(versions), "turns": turns}
+                turns, began = {}, time.monotonic()
+            case _:
+                raise PublishError(f"{command} has recorded a malformed line: {record!r}")
 
 
 def save(results: Json) -> None:
@@ -84,12 +102,12 @@ def save(results: Json) -> None:
     RESULTS.write_text(text + "\n")
 
 
-def run_benchmarks(plan: Json, programs: Path, words: list[str]) -> None:
-    commands = [command["run"] for command in plan["command"]]
-    labels = {command["run"]: f'{command["run"]} {command.get("tag", "")}' for command in plan["command"]}
+def run_benchmarks(plan: Json, programs: Path, words: list[str], no_profile: bool) -> None:
+    labels = {name: f'{name} {command.get("tag", "")}'
+              for command in plan["command"] for name in run_names(command).values()}
     for word in words:
         if not any(word in label for label in labels.values()):
-            raise PublishError(f'No command contains "{word}". The commands are:\n' + "\n".join(commands))
+            raise PublishError(f'No command contains "{word}". The commands are:\n' + "\n".join(labels))
     if output("git", "status", "--porcelain", "--", ".", *NOT_PRODUCT):
         raise PublishError("The product has uncommitted changes, so the results could not name their commit.")
 
@@ -101,17 +119,28 @@ def run_benchmarks(plan: Json, programs: Path, words: list[str]) -> None:
     if any(run["version"] == version and (results | run)["machine"] != machine for run in earlier["runs"]):
         raise PublishError("The other results of this version are of another machine. Measure all of them.")
     conditions: Json = {"version": version} | ({} if machine == results["machine"] else {"machine": machine})
+    conditions |= {"no_profile": True} if no_profile else {}
 
     runs, failed = {run["command"]: run for run in earlier["runs"]}, []
-    for command in commands:
-        if not words or any(word in labels[command] for word in words):
-            print(f"==== {command}", flush=True)
-            runs.pop(command, None)
-            if run := measure(command, programs, {row["id"] for row in plan["row"]}):
-                runs[command] = conditions | run
-            else:
-                failed.append(command)
-            save(results | {"runs": [runs[name] for name in commands if name in runs]})
+
+    def save_runs() -> None:
+        save(results | {"runs": [runs[name] for name in labels if name in runs]})
+
+    for command in plan["command"]:
+        chosen = {part: name for part, name in run_names(command).items()
+                  if not words or any(word in labels[name] for word in words)}
+        if not chosen:
+            continue
+        line = " ".join([command["run"], *chosen]).rstrip()
+        print(f"==== {line}", flush=True)
+        for part, run in measure(line, set(chosen), programs, {row["id"] for row in plan["row"]}):
+            name = chosen.pop(part)
+            runs[name] = conditions | {"command": name} | run
+            save_runs()
+        for name in chosen.values():
+            runs.pop(name, None)
+            failed.append(name)
+        save_runs()
     if failed:
         raise PublishError("These commands have failed:\n" + "\n".join(failed))
 
@@ -141,13 +170,14 @@ def main() -> None:
     run = verbs.add_parser("run", help="measure, replace the results, and generate")
     run.add_argument("programs", type=Path, help="the folder of the programs to measure")
     run.add_argument("words", nargs="*", help="repeat only the commands that contain one of these, or have this tag")
+    run.add_argument("--no-profile", action="store_true", help="state that the daemon was built without PGO=yes")
     verbs.add_parser("generate", help="write the tables and the chart")
     verbs.add_parser("check", help="fail if they differ from the results")
     arguments = parser.parse_args()
 
     plan = read_plan()
     if arguments.verb == "run":
-        run_benchmarks(plan, arguments.programs.resolve(), arguments.words)
+        run_benchmarks(plan, arguments.programs.resolve(), arguments.words, arguments.no_profile)
     outdated = {name: text for name, text in generate(plan).items()
                 if not (TOP / name).exists() or (TOP / name).read_text() != text}
     if outdated and arguments.verb == "check":

@@ -10,6 +10,7 @@ if [ -n "${DRMQ_LONG-}" ]; then
         measured=$(jq -r '[.runs[].version] | unique | join(" and ")' tests/bench/results.json)
         { grep -qFx "VERSION := $measured" Makefile || echo "They are those of $measured. Run: make bench-publish"; } |
                 rule "the published figures are those of this version"
+        { grep -F '| not measured |' docs/performance.md || true; } | rule "every published row has been measured"
 fi
 
 finish

@@ -128,3 +128,27 @@ END
         publish run build/bin delay
         publish check
 }
+
+@test "the parts of a command are selected and saved one by one, and an optional row may lack its figure" {
+        cat >tests/bench/figures/parts.toml <<'END'
+command = [{ run = 'cd build; cat >>"$BENCH_TURNS"', parts = ["part-a", "part-b"], optional = true }]
+table = [{ name = "parts", kind = "baseline", heading = "Part", optional = true }]
+row = [{ table = "parts", id = "part-a", title = "A", unit = "" }, { table = "parts", id = "part-b", title = "B", unit = "" }]
+END
+        printf '<!-- figures: parts -->\n<!-- end of figures -->\n' >>docs/performance.md
+        pairs part-a 2:1
+        pairs part-b 3:1
+        printf 'failed\tpart-a\n' >>build/part-a
+        printf 'done\tpart-b\n' >>build/part-b
+        run -1 publish run build/bin
+        [[ ${lines[-1]} == *'" part-a' ]]
+        publish generate
+        grep -F '| A | not measured |' docs/performance.md
+
+        sed -i s/failed/done/ build/part-a
+        rm build/part-b
+        publish run --no-profile build/bin part-a
+        grep -F '| A | 2.0 |' docs/performance.md
+        grep -F '| B | 3.0 |' docs/performance.md
+        grep -F 'built without' docs/performance.md
+}

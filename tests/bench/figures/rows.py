@@ -52,6 +52,8 @@ class Row:
         return median(self.turns[side])
 
     def amount(self, side: str) -> str:
+        if not self.turns:
+            return "not measured"
         space = "" if self.unit[:1] in ("/", "%", "") else " "
         return number(self.value(side), 3 if self.value(side) >= 10 else 2) + space + self.unit
 
@@ -86,6 +88,11 @@ def check_plan(plan: Json) -> None:
             raise PublishError(f'The headline "{line["id"]}" is not a row with a peer.')
 
 
+def run_names(command: Json) -> dict[str, str]:
+    """Maps each part of the command to the name of its results. A command without parts has the one part ""."""
+    return {part: f'{command["run"]} {part}'.rstrip() for part in command.get("parts", [""])}
+
+
 def own_versions(results: Json) -> list[str]:
     """The versions of DRMQ that were measured, in the order of their first runs."""
     return list(dict.fromkeys(run["version"] for run in sorted(results["runs"], key=lambda run: run["date"])))
@@ -93,17 +100,19 @@ def own_versions(results: Json) -> list[str]:
 
 def read_rows(plan: Json, results: Json) -> list[Row]:
     commands = [run["command"] for run in results["runs"]]
-    if missing := [command["run"] for command in plan["command"] if command["run"] not in commands]:
+    if missing := [name for command in plan["command"] for name in run_names(command).values()
+                   if name not in commands and not command.get("optional")]:
         raise PublishError("These commands have no results:\n" + "\n".join(missing))
     turns = {row: sides for run in results["runs"] for row, sides in run["turns"].items()}
     kinds = {table["name"]: table["kind"] for table in plan["table"]}
+    optional = {table["name"] for table in plan["table"] if table.get("optional")}
     newer = {row for run in results["runs"] if run["version"] != own_versions(results)[0] for row in run["turns"]}
 
     rows = []
     for described in plan["row"]:
-        if described["id"] not in turns:
+        if described["id"] not in turns and described["table"] not in optional:
             raise PublishError(f'The row "{described["id"]}" has no results.')
-        sides = dict(sorted(turns[described["id"]].items(), key=lambda item: item[0] != "DRMQ"))
+        sides = dict(sorted(turns.get(described["id"], {}).items(), key=lambda item: item[0] != "DRMQ"))
         row = Row(**described, turns=sides, has_peer=kinds[described["table"]] == "peers",
                   is_newer=described["id"] in newer)
         counts = {len(values) for values in sides.values()}

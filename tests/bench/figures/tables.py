@@ -44,9 +44,10 @@ def baseline(table: Json, rows: list[Row]) -> str:
 
 def columns(table: Json, rows: list[Row]) -> str:
     """A column for each side."""
-    sides = list(dict.fromkeys(side for row in rows for side in row.turns))
+    sides = list(dict.fromkeys(side for row in rows for side in row.turns)) or ["DRMQ"]
     return markdown([table["heading"], *("Figure" if side == "DRMQ" else side for side in sides)],
-                    ([row.label, *(row.amount(side) if side in row.turns else "" for side in sides)] for row in rows))
+                    ([row.label, *(row.amount(side) if side in row.turns or not row.turns else "" for side in sides)]
+                     for row in rows))
 
 
 def conditions(results: Json, rows: list[Row]) -> str:
@@ -56,7 +57,9 @@ def conditions(results: Json, rows: list[Row]) -> str:
                           for key, n in (("commit", 8), ("date", 10)))
         marked = any(row.is_newer for row in rows for run in runs if row.id in run["turns"])
         machine = "{processor}, {cores} cores, {memory_gib} GiB, Linux {kernel}, {file_system}"
+        build = "Its daemon was built without the packages' profile-guided optimization. "
         return (f"Version {version} (commit {commits}) was measured on {dates}{', in the rows with †' * marked}. "
+                f"{build * any(run.get('no_profile') for run in runs)}"
                 f"All nodes and clients shared one machine: {machine.format(**(results | runs[0])['machine'])}.")
 
     versions = {name: version for run in results["runs"] for name, version in run["versions"].items()}

@@ -30,10 +30,10 @@ has_no_topics() { ! compgen -G "$server/*/data/kafka-*"; }
 
 # A JVM compiles a method after some thousands of calls, so new brokers first get many small requests.
 use_warm_kafka() {
+        use client-1 "drmq-$nodes" "kafka-$nodes"
+        [[ ! -e $server/warm && -z $other_build ]] || return 0
         local row=kafka-warm-up side=kafka
 
-        use client-1 "drmq-$nodes" "kafka-$nodes"
-        [ ! -e "$server/warm" ] || return 0
         touch "$server/warm"
         create 1 >/dev/null
         warmup=$((warmup * 2 / 3)) warm_up ask latency rate=5000 seconds=1 linger.ms=0
@@ -47,7 +47,7 @@ prepare() { # PARTITIONS
 
 compare_producers() { # PARTITIONS NAME=VALUE...
         prepare "$1"
-        compare kafka Kafka ask produce "seconds=$duration" "${@:2}"
+        used_mib=$bulk_mib compare kafka Kafka ask produce "seconds=$duration" "${@:2}"
 }
 
 row_kafka-small() { compare_producers 6 size=100 "${large_batches[@]}"; }
@@ -60,7 +60,7 @@ row_kafka-synced() {
         use_warm_kafka
         side=kafka create 6 flush.messages=1 >/dev/null
         side=drmq create 6 >/dev/null
-        compare kafka "Kafka, synced" ask produce producers=6 "seconds=$duration" size=1024 "${large_batches[@]}"
+        used_mib=$bulk_mib compare kafka "Kafka, synced" ask produce producers=6 "seconds=$duration" size=1024 "${large_batches[@]}"
 }
 
 fill() { ask produce size=100 "count=$1" "${large_batches[@]}" "${@:2}" >/dev/null; } # COUNT [NAME=VALUE]...
@@ -139,6 +139,7 @@ mirror_turn() {
         side=kafka fill "$count"
         goal=$(side=kafka ask reach count=0)
         sync -f "$work"
+        machine use-pages "$bulk_mib"
         kill -CONT "$pid"
         took=$(side=drmq seconds ask reach "count=$goal" | tail -n 1)
         per_second "$count" "$took"

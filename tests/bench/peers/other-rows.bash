@@ -10,7 +10,7 @@ rate=.messages_per_second
 generate() {
         local generator=(bench-peer "${side%-synced}")
 
-        [ "$side" != drmq ] || generator=(drmq-bench)
+        [[ $side != drmq && -z $other_build ]] || generator=("$(side_program drmq-bench)")
         "${generator[@]}" -b "$(server_address "$side-$nodes")" "$@" "$row" --json --no-progress
 }
 
@@ -28,7 +28,7 @@ compare_loads() {
         compare "$1" "$2" generator_turn "${@:3}"
 }
 
-row_small() { compare_loads rabbitmq "RabbitMQ streams" "$rate" send --size 100 --in-flight 40000 -n "$messages"; }
+row_small() { used_mib=$bulk_mib compare_loads rabbitmq "RabbitMQ streams" "$rate" send --size 100 --in-flight 40000 -n "$messages"; }
 row_producers() { compare_loads redis "Redis streams" "$rate" send --size 50 --producers 200 --in-flight 1 "${timed[@]}"; }
 
 row_read() {
@@ -58,7 +58,7 @@ large_turn() {
 row_large() {
         use drmq-1
         delete_later drmq-1 "$row"
-        compare disk "the disk" large_turn
+        used_mib=$bulk_mib compare disk "the disk" large_turn
 }
 
 # ---- Long runs without a peer, which print the result of drmq-bench ----

@@ -16,12 +16,19 @@ server_address() { cat "$work/servers/$1/address"; }
 # shellcheck disable=SC2086 # the name may be a pattern
 server_pids() { cat "$work"/servers/$1/*/pid; }
 
+# is_other_build KIND: whether the build of DRMQ in the folder $other_build takes the place of such servers.
+is_other_build() { [[ -n ${other_build:-} && $1 != drmq && $1 != client ]]; }
+
 # server_start NAME starts it, unless it is running.
 server_start() {
         server_select "$1"
         [ ! -d "$server" ] || return 0
         cluster_setup
-        "launch_${1%-*}" "${1##*-}"
+        if is_other_build "${1%-*}"; then
+                CLUSTER_DRMQD=$other_build/drmqd launch_drmq "${1##*-}"
+        else
+                "launch_${1%-*}" "${1##*-}"
+        fi
 }
 
 server_stop() { # NAME
@@ -135,7 +142,7 @@ END
 }
 
 # kafka_spawn NODE uses the heap and the collector of kafka-server-start.sh.
-kafka_spawn() { server_spawn "$1" "${java[@]}" -Xms1g -Xmx1g "${kafka_collector[@]}" kafka.Kafka "$server/$1/properties"; }
+kafka_spawn() { server_spawn "$1" "${java[@]}" -Xms1g -Xmx1g -XX:+AlwaysPreTouch "${kafka_collector[@]}" kafka.Kafka "$server/$1/properties"; }
 
 launch_kafka() {
         local i ids roles listeners controller
@@ -164,7 +171,7 @@ launch_client() {
         server_spawn 1 client_exec 5<>"$server/in" 6<>"$server/out"
 }
 client_exec() {
-        exec "${java[@]}" -Xms1g -Xmx1g -XX:+UseParallelGC -Dorg.slf4j.simpleLogger.defaultLogLevel=warn "$client_source" <&5 >&6
+        exec "${java[@]}" -Xms1g -Xmx1g -XX:+AlwaysPreTouch -XX:+UseParallelGC -Dorg.slf4j.simpleLogger.defaultLogLevel=warn "$client_source" <&5 >&6
 }
 
 # client COMMAND [ARGUMENT]... prints the client's result.
@@ -174,7 +181,7 @@ client() {
         # Opening a FIFO for both reading and writing keeps the other open from blocking if the client has ended.
         echo "$*" 1<>"$directory/in"
         # shellcheck disable=SC2094 # see above
-        read -r -t 180 result 7<>"$directory/out" <"$directory/out" 7>&- ||
+        read -r -t 300 result 7<>"$directory/out" <"$directory/out" 7>&- ||
                 die "the client has failed at '$*': $(tail -n 30 "$directory/1/log")"
         echo "$result"
 }

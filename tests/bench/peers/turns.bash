@@ -1,8 +1,18 @@
-# shellcheck shell=bash disable=SC2154 # set by peers.sh
+# shellcheck shell=bash disable=SC2034,SC2154 # set by peers.sh
 # SPDX-License-Identifier: Apache-2.0
 #
 # Warms up the two sides of a row, and takes turns between them. A turn is a command that measures $side, which is drmq or
-# the peer, and prints one figure. A second figure is recorded as the row $row-p99.
+# the peer, and prints its figures on one line.
+
+# Each figure of a turn is recorded under the name of the row with one of these endings.
+figure_names=('' -p99)
+# The memory that is used and freed before each turn. It must exceed what a turn adds to the page cache.
+used_mib=256
+bulk_mib=$((1400 * duration))
+
+machine() { "$root/tests/bench/machine.py" "$@"; }
+peer_name() { if [ -n "$other_build" ]; then echo "the other build"; else echo "$1"; fi; } # NAME
+side_program() { if is_other_build "$side"; then echo "$other_build/$1"; else echo "$1"; fi; } # PROGRAM
 
 # The CPU time that the JIT compilers of all JVMs have used.
 compiler_usec() {
@@ -17,20 +27,22 @@ compiler_usec() {
 measure() {
         local before begin figures percent
 
+        machine use-pages "$used_mib"
         before=$(compiler_usec) begin=${EPOCHREALTIME/./}
         figures=$("${@:2}")
         percent=$((100 * ($(compiler_usec) - before) / (${EPOCHREALTIME/./} - begin)))
-        [[ $figures =~ ^[0-9.]+(\ [0-9.]+)?$ && $figures =~ [1-9] ]] || die "$side has not printed a figure, but '$figures'"
+        [[ $figures =~ ^[0-9.]+(\ [0-9.]+)*$ && $figures =~ [1-9] ]] || die "$side has not printed a figure, but '$figures'"
         note "    $1, $side: $figures, JIT $percent%"
         echo "$percent $figures"
         # What a broker has left unwritten must not slow the next turn down. This is not part of the broker's time.
         sync -f "$work"
 }
 
-# Whether the last two turns are within 10% of the two before them, and the compilers have used under 10% of a core in these four.
+# Whether the last two turns are within 10% of the two before them, and the compilers have used under 5% of a core in these four.
+# Three nodes have five JVMs instead of two, and may use 10%.
 is_steady() {
-        tail -n 4 "$work/warm-up" | awk '{ jit += $1; sum[NR > 2] += $2 }
-                END { exit !(NR == 4 && jit / 4 < 10 && sum[1] < 1.1 * sum[0] && sum[0] < 1.1 * sum[1]) }'
+        tail -n 4 "$work/warm-up" | awk -v limit=$((5 * (nodes + 1) / 2)) '{ jit += $1; sum[NR > 2] += $2 }
+                END { exit !(NR == 4 && jit / 4 < limit && sum[1] < 1.1 * sum[0] && sum[0] < 1.1 * sum[1]) }'
 }
 
 # warm_up TURN... repeats the turn until it is steady, or until the time is up.
@@ -63,8 +75,14 @@ take_turns() {
                         side=${sides[i]} measure "pair $round" "${@:3}" >>"$work/turns-$i"
                 done
         done
-        report "$row" "$2" 2
-        [ "$(head -n 1 "$work/turns-0" | wc -w)" -lt 3 ] || report "$row-p99" "$2" 3
+        for ((i = 2; i <= $(head -n 1 "$work/turns-0" | wc -w); i++)); do
+                report "$row${figure_names[i - 2]}" "$(peer_name "$2")" "$i"
+        done
+}
+
+report_figure() { # ROW SIDE VALUE
+        record_turn "$@"
+        echo "$1: $2 $3"
 }
 
 report() { # ROW NAME COLUMN
@@ -81,12 +99,16 @@ report() { # ROW NAME COLUMN
         echo "$1: DRMQ $(median "${ours[@]}"), $2 $(median "${theirs[@]}"), ratio $(median "${ratios[@]}") (${ratios[0]} to ${ratios[-1]})"
 }
 
+close_clients() { [ ! -d "$work/servers/client-1" ] || client close >/dev/null; }
+
 # use SERVER... stops all other servers, and starts these or deletes the topics that earlier rows have left on them.
 use() {
         local name
 
-        [ ! -d "$work/servers/client-1" ] || client close >/dev/null
+        close_clients
         servers_keep "$@"
+        # Two builds are compared on new nodes, so that both have the same past.
+        if [[ -n $other_build && $row != backlog-* ]]; then servers_keep client-1; fi
         for name; do
                 server_start "$name"
                 [ ! -e "$server/topics" ] || "delete_topics_${name%-*}" "$name"
