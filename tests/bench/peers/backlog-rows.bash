@@ -108,21 +108,30 @@ live_turn() {
 
 # Kafka keeps running, and stays warm. DRMQ gets a new node for each topic, so that its log holds nothing else.
 use_backlog_servers() {
-        local side
+        local side drmq_config=$work/drmq.conf
 
+        : >"$drmq_config"
         close_clients
         for side in drmq ${other_build:+kafka}; do has_topic || server_stop "$side-1"; done
         use client-1 drmq-1 kafka-1
 }
 
-# use_backlog COUNT leaves that many messages on both sides. The rows that follow each other share them.
+reconfigure() { # [LINE]...
+        printf '%s\n' "$@" >"$work/drmq.conf"
+        kill -HUP "$(server_pids drmq-1)"
+}
+
+# use_backlog COUNT leaves that many messages on both sides. The rows that follow each other share them. Nothing is timed
+# meanwhile, so the cleaner need not pause.
 use_backlog() {
         local side
 
         use_backlog_servers
         use_warm_kafka
+        reconfigure '[log]' clean_rate=off
         for side in drmq kafka; do scatter "$1" >/dev/null; done
         for side in drmq ${other_build:+kafka}; do wait_sorted; done
+        reconfigure
         sync -f "$work"
         note "$SECONDS s: the backlog is ready"
 }
