@@ -124,6 +124,7 @@ struct zero_job {
         uint64_t wanted_bytes; /* of an entry that was refused */
         /* What run() found out. */
         bool is_refused;
+        bool cannot_allocate; /* on this file system; kept for later steps */
         uint64_t free_bytes;
         uint64_t total_bytes; /* 0: nothing */
 };

@@ -391,6 +391,8 @@ struct shard_log_stats {
         uint64_t n_grown_groups;    /* larger than GROUP_BYTES_AUTO permits at first */
         uint64_t n_unmoved_groups;  /* written directly from huge pages, without aligning them */
         uint64_t n_allocated_files; /* segments whose start was allocated instead of written */
+        uint64_t n_streaming_steps; /* allocated because of journal_is_streaming() */
+        uint64_t zeroed_bytes;      /* zeroes that were written ahead of the log */
         usec_t last_sync_usec;
         struct histogram sync_usec; /* of each group write: from its start until it is synced */
         size_t pending_bytes;

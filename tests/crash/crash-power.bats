@@ -28,6 +28,7 @@ setup() {
 
 teardown() {
         [ -z "${reader:-}" ] || kill -KILL "$reader" || true
+        [ "${#others[@]}" -eq 0 ] || kill -KILL "${others[@]}" || true
         crash_teardown
         if mountpoint -q "$mnt"; then umount -l "$mnt"; fi
 }
@@ -134,6 +135,44 @@ takes_bulk_paths() {
 
                 daemon_start
                 holds_scattered "$topic" 1 $((i * 30000 + 30000))
+        done
+}
+
+# Whether the log has grown beyond the zeroes that were written for it, and the commit journal is in use.
+streams_into_allocated_space() {
+        drmqctl metrics | awk '/^drmq_log_written_bytes_total.shard="1"/ { written = $2 } /^drmq_log_zeroed_bytes_total.shard="1"/ { zeroed = $2 }
+                /^drmq_journal_written_bytes_total/ { journal = $2 } END { exit !(written > zeroed + 2e6 && journal > 0) }'
+}
+
+@test "a power cut loses nothing that the commit journal has written to allocated space" {
+        daemon_options=(--set log.segment_size=4M)
+        for ((i = 0; i < (CUTS + 3) / 4; i++)); do
+                daemon_start
+                drmqctl topics create "$topic"
+                # A node uses the journal only while it is busy, for which one shard on a slow disk is not enough.
+                for k in 1 2 3; do drmqctl shards add; done
+                for k in 1 2 3; do
+                        drmqctl topics create "other-$k"
+                        drmq-bench send "other-$k" --in-flight 1 --duration 2min >/dev/null 2>&1 3>&- &
+                        others+=($!)
+                done
+                # Such small batches keep each group small enough for the journal, even on a busy machine.
+                perl -e '$x = "x" x 1000; print "$_ $x\n" for 1 .. 500000' 3>&- |
+                        drmq-send "$topic" --batch 8K --timeout 2min --offsets >"$dir/acked" 3>&- &
+                load_pid=$!
+                deadline=$((SECONDS + 60))
+                until streams_into_allocated_space; do
+                        ((SECONDS < deadline)) || missed_deadline 'journaled writes to allocated space'
+                done
+                power_cut
+                kill -KILL "$load_pid" "${others[@]}" || true
+                wait "$load_pid" "${others[@]}" || true
+                others=()
+
+                daemon_start
+                check_prefix "$(acked)"
+                daemon_kill
+                rm -rf "${mnt:?}"/data
         done
 }
 

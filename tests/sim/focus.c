@@ -15,6 +15,15 @@ static const struct sim_focus focuses[] = {
                 .value_bytes_max = 2000,
         },
         {
+                .name = "streaming",
+                .fault_usec = 30 * USEC_PER_SEC,
+                .n_servers = 1,
+                .acts = CRASHES,
+                .pause_max_usec = USEC_PER_SEC,
+                .value_bytes_max = 8000,
+                .journal_bytes = 2 << 20,
+        },
+        {
                 .name = "torn-writes",
                 .fault_usec = 15 * USEC_PER_SEC,
                 .n_servers = 1,

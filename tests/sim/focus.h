@@ -49,6 +49,7 @@ struct sim_focus {
         uint64_t log_max_bytes;
         unsigned n_partitions;  /* of each topic; 0: as few as the parts need */
         size_t value_bytes_max; /* 0: large values imitate the log's own headers */
+        uint64_t journal_bytes; /* 0: so small that only the smallest groups use it */
 };
 
 /* Returns NULL after the last one. */

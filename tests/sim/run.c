@@ -174,6 +174,8 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                 }
                 /* A small commit journal wraps often, and is used at the rates of a run. */
                 s->config.journal_bytes = (seed % 2 + 1) << 18;
+                if (run->focus && run->focus->journal_bytes > 0)
+                        s->config.journal_bytes = run->focus->journal_bytes;
                 s->config.journal_start_writes = 4 + seed % 7 * 4;
                 /* With every fifth seed, senders run into these limits. */
                 if (seed % 5 == 0)

@@ -128,6 +128,11 @@ exercised() {
         exercised crashes 'segments completed from the commit journal' 'power cut, and the commit journal is damaged'
 }
 
+@test "logs stream through the commit journal under faults" {
+        exercised streaming 'allocations ahead of journaled writes' 'write-backs of journaled writes' \
+                'segments completed from the commit journal'
+}
+
 @test "bulk writes and their readers run under faults" {
         local counts=('group commits that grew with the backlog' 'direct writes from huge pages'
                 'segments that began with allocated space' 'bytes read from the buffers of group commits' 'power cut')

@@ -601,7 +601,17 @@ static void report_logs(struct report *r) {
                "drmq_journal_syncs_total",
                COUNTER,
                "Syncs of the commit journal, each for any number of shards.",
-               journal_n_records(r->broker->journal));
+               journal_stats(r->broker->journal).n_records);
+        single(r,
+               "drmq_journal_written_bytes_total",
+               COUNTER,
+               "Bytes written to the commit journal.",
+               journal_stats(r->broker->journal).written_bytes);
+        PER_SHARD(r,
+                  "drmq_log_zeroed_bytes_total",
+                  COUNTER,
+                  "Bytes of zeroes written ahead of the log.",
+                  log->zeroed_bytes);
         PER_SHARD(r,
                   "drmq_log_direct_bytes_total",
                   COUNTER,

@@ -20,6 +20,15 @@
 /* Creating the file writes the whole ring. If the load returns within this time, the new file is kept
  * through pauses of that length. */
 #define PAUSE_USEC (30 * USEC_PER_SEC)
+/* A streaming run is handled in chunks of this fraction of the ring, but of at most CHUNK_BYTES_MAX. */
+#define CHUNK_PART 128u
+#define CHUNK_BYTES_MAX (UINT64_C(64) << 10)
+#define WRITE_BACK_CHUNKS 2u
+/* A member earns credit for the bytes that it writes through the journal, and pays for each sync of its
+ * segment. The limit lets it stream on through a large group and the SMALL_STREAK that follows. */
+#define CREDIT_CHUNKS_PER_SYNC 4u
+#define CREDIT_CHUNKS_STREAMING 8u
+#define CREDIT_CHUNKS_MAX 128u
 
 enum journal_state {
         STATE_CLOSED,
@@ -44,6 +53,13 @@ struct journal_member {
         uint64_t run_sequence; /* of the run's first record */
         uint32_t sector_bytes;
         struct io_job seal;
+
+        uint64_t credit_bytes;
+        uint64_t blank_pos; /* see plan_blank() */
+        size_t blank_bytes;
+        struct io_job write_back;
+        uint64_t write_back_from_pos, write_back_to_pos;
+        int write_back_error; /* belongs to the jobs of the shard's queue */
 };
 
 struct journal {
@@ -71,7 +87,7 @@ struct journal {
         bool is_gathering;
         size_t record_bytes;
         uint64_t sequence;
-        uint64_t n_records;
+        struct journal_stats stats;
 
         struct io_timer tick;
         usec_t tick_usec;
@@ -96,10 +112,78 @@ static void set_timer(struct journal *j, struct io_timer *t, usec_t deadline_use
                 fail(j, r, "setting a timer");
 }
 
+/* ---- Streaming ---- */
+
+static uint64_t chunk_bytes(const struct journal *j) {
+        const uint64_t n = MAX(j->config.ring_bytes, JOURNAL_BYTES_MIN) / CHUNK_PART;
+
+        return MIN(ALIGN_TO(n, (uint64_t) JOURNAL_BLOCK_BYTES), CHUNK_BYTES_MAX);
+}
+
+bool journal_is_streaming(const struct journal_member *m) {
+        return m && m->credit_bytes >= CREDIT_CHUNKS_STREAMING * chunk_bytes(m->journal);
+}
+
+/* A group of one sector earns nothing, because its zeroes are small beside the block of its record. */
+static void earn_credit(struct journal_member *m, size_t n_bytes) {
+        if (n_bytes > LOG_SECTOR_BYTES)
+                m->credit_bytes =
+                        MIN(m->credit_bytes + n_bytes, CREDIT_CHUNKS_MAX * chunk_bytes(m->journal));
+}
+
+static void pay_for_sync(struct journal_member *m) {
+        m->credit_bytes -= MIN(m->credit_bytes, CREDIT_CHUNKS_PER_SYNC * chunk_bytes(m->journal));
+}
+
+/* Allocated space is not in the page cache, and small writes would bring it there in small pages, which
+ * take longer to write back and to read. So the group that enters a chunk first fills it with zeroes,
+ * which later groups replace before they reach the disk. */
+static void plan_blank(struct journal_member *m, const struct segment *s) {
+        const uint64_t n = chunk_bytes(m->journal), pos = (journal_row_end(&m->row) - 1) / n * n;
+
+        m->blank_pos = pos;
+        m->blank_bytes = 0;
+        if (journal_is_streaming(m) && pos >= m->row.group_pos)
+                m->blank_bytes = (size_t) MIN(n, s->zeroed_pos - pos);
+}
+
+static int run_write_back(struct io_job *job) {
+        struct journal_member *m = CONTAINER_OF(job, struct journal_member, write_back);
+
+        m->write_back_error = io_write_back(m->file, m->write_back_from_pos, m->write_back_to_pos);
+        return m->write_back_error;
+}
+
+static void on_write_back_done(struct io_job *job, int r) {
+        struct journal *j = CONTAINER_OF(job, struct journal_member, write_back)->journal;
+
+        if (r < 0)
+                fail(j, r, "writing to the log");
+        else
+                j->stats.n_write_backs++;
+}
+
+/* The seal uses the same queue, so it follows this job. */
+static void start_write_back(struct journal_member *m) {
+        const uint64_t n = WRITE_BACK_CHUNKS * chunk_bytes(m->journal);
+        const uint64_t pos = journal_row_end(&m->row) / n * n;
+
+        if (!journal_is_streaming(m) || io_job_is_pending(&m->write_back) ||
+            pos <= m->write_back_to_pos)
+                return;
+
+        m->write_back_from_pos = m->write_back_to_pos;
+        m->write_back_to_pos = pos;
+        m->write_back.n_bytes = (size_t) (pos - m->write_back_from_pos);
+        m->write_back.queue = m->row.shard;
+        io_submit(m->journal->io, IO_LANE_LOG, &m->write_back);
+}
+
 /* ---- Runs ---- */
 
 static void member_free(struct journal_member *m) {
         io_cancel(m->journal->io, &m->seal);
+        io_cancel(m->journal->io, &m->write_back);
         io_file_unref(m->file);
         list_remove(&m->link);
         mem_free(m);
@@ -116,6 +200,9 @@ static int run_seal(struct io_job *job) {
         uint8_t padding[IO_SECTOR_BYTES_MAX];
         int r;
 
+        if (m->write_back_error < 0)
+                return m->write_back_error; /* N7; the sync would not report it again */
+
         journal_padding_encode(&m->row, padding, n);
         r = io_pwrite(m->file, padding, n, pos);
         return r < 0 || BUG(JOURNAL_SKIP_SEAL) ? r : io_fdatasync(m->file);
@@ -125,6 +212,7 @@ static void start_seal(struct journal_member *m) {
         if (io_job_is_pending(&m->seal) || !list_is_empty(&m->record_link))
                 return;
 
+        pay_for_sync(m);
         m->seal.queue = m->row.shard;
         io_submit(m->journal->io, IO_LANE_LOG, &m->seal);
 }
@@ -173,16 +261,20 @@ static void on_seal_done(struct io_job *job, int r) {
 /* ---- Records ---- */
 
 static int run_record(struct io_job *job) {
+        static const uint8_t zeroes[CHUNK_BYTES_MAX];
         struct journal *j = CONTAINER_OF(job, struct journal, record_job);
         int r;
 
         r = journal_file_write(&j->file, j->sequence, j->record_bytes); /* N1 */
-        LIST_FOREACH(&j->in_record, m, struct journal_member, record_link)
+        LIST_FOREACH(&j->in_record, m, struct journal_member, record_link) {
+                if (r >= 0 && m->blank_bytes > 0)
+                        r = io_pwrite(m->file, zeroes, m->blank_bytes, m->blank_pos);
                 if (r >= 0)
                         r = io_pwrite(m->file,
                                       j->file.record + m->row.data_pos,
                                       m->row.group_bytes,
                                       m->row.group_pos);
+        }
         return r;
 }
 
@@ -234,10 +326,12 @@ static void on_record_done(struct io_job *job, int r) {
         }
 
         j->sequence += journal_record_space(&j->file.header, j->record_bytes);
-        j->n_records++;
+        j->stats.n_records++;
+        j->stats.written_bytes += job->n_bytes;
         while (j->state != STATE_FAILED &&
                (m = list_pop(&j->in_record, struct journal_member, record_link))) {
                 m->row.data_pos = 0;
+                start_write_back(m);
                 if (m->events)
                         m->events->on_written(m->userdata);
         }
@@ -257,6 +351,7 @@ void journal_write(struct journal_member *m,
         if (!m->file) {
                 m->file = io_file_ref(s->file);
                 m->run_sequence = j->sequence;
+                m->write_back_to_pos = s->end_pos;
                 m->row = (struct journal_row){
                         .shard = s->header.shard,
                         .first_index = s->header.first_index,
@@ -275,6 +370,8 @@ void journal_write(struct journal_member *m,
         m->row.data_pos = (uint32_t) j->record_bytes;
         memcpy(j->file.record + j->record_bytes, data, header->length_bytes);
         j->record_bytes += header->length_bytes;
+        earn_credit(m, header->length_bytes);
+        plan_blank(m, s);
         list_append(&j->in_record, &m->record_link);
 }
 
@@ -333,6 +430,7 @@ static void on_file_done(struct io_job *job, int r) {
                 j->outlasts_pauses = j->created_usec < j->pause_end_usec;
                 j->pause_end_usec = usec_add(j->created_usec, PAUSE_USEC);
                 j->sequence = 0;
+                j->stats.written_bytes += journal_file_bytes(&j->file.header);
                 begin_tick(j);
                 release_ring(j);
                 return;
@@ -432,8 +530,10 @@ enum journal_route journal_route(struct journal_member *m, const struct journal_
                 count_small_write(j);
         if (m->n_until_small > 0)
                 m->n_until_small--;
-        if (!takes)
+        if (!takes) {
+                pay_for_sync(m);
                 return JOURNAL_BYPASS;
+        }
 
         m->sector_bytes = request->sector_bytes;
         j->record_job.off_loop |= request->off_loop;
@@ -453,6 +553,9 @@ int journal_join(struct journal *j,
         m->events = events;
         m->userdata = userdata;
         m->seal = (struct io_job){ .run = run_seal, .done = on_seal_done, .off_loop = true };
+        m->write_back = (struct io_job){ .run = run_write_back,
+                                         .done = on_write_back_done,
+                                         .off_loop = true };
         list_init(&m->waiting_link);
         list_init(&m->record_link);
         list_append(&j->members, &m->link);
@@ -521,6 +624,6 @@ void journal_configure(struct journal *j, const struct journal_config *config) {
         j->config = *config;
 }
 
-uint64_t journal_n_records(const struct journal *j) {
-        return j->n_records;
+struct journal_stats journal_stats(const struct journal *j) {
+        return j->stats;
 }

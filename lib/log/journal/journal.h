@@ -6,6 +6,9 @@
  * record in a ring file, and then go to their segments through the page cache, without sector padding.
  * To seal such a run of writes is to pad it to a sector boundary and sync the segment.
  *
+ * A member is streaming if it writes much between two syncs of its segment. Its log then allocates space
+ * instead of writing zeroes, and its run is passed to the disk in pieces, which keeps the seal short.
+ *
  * The file exists only while the node is busy with small writes. Otherwise each log syncs by itself.
  *
  *  N1  A run begins on a sector boundary, and a record is durable before its groups are written to their
@@ -62,8 +65,14 @@ void journal_configure(struct journal *j, const struct journal_config *config);
 /* Starts to seal all runs and remove the file. Returns true if there is no file, or if @j is NULL.
  * Otherwise on_closed() and each member's on_turn() follow. */
 bool journal_close(struct journal *j);
-/* The number of records written, each with one sync. */
-uint64_t journal_n_records(const struct journal *j);
+
+struct journal_stats {
+        uint64_t n_records;     /* each with one sync */
+        uint64_t written_bytes; /* of the records, and of creating the file */
+        uint64_t n_write_backs; /* pieces of runs that went to the disk before their seals */
+};
+
+struct journal_stats journal_stats(const struct journal *j);
 
 int journal_join(struct journal *j,
                  const struct journal_member_events *events,
@@ -71,6 +80,8 @@ int journal_join(struct journal *j,
                  struct journal_member **ret);
 /* No more events follow. The journal still seals the member's run. Takes NULL, returns NULL. */
 struct journal_member *journal_leave(struct journal_member *m);
+/* Takes NULL. */
+bool journal_is_streaming(const struct journal_member *m);
 
 enum journal_route {
         JOURNAL_BYPASS, /* write and sync the segment */

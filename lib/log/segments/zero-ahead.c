@@ -14,7 +14,8 @@
  *      there is room for a few steps, all but messages is taken again.
  *  Z5  While groups are large the disk is what is short, and zeroes that are written first halve what
  *      it takes: the space is allocated instead, as ranges that read as zeroes. While they are small
- *      it is the sync that takes its time, and an overwrite syncs fastest.
+ *      it is the sync that takes its time, and an overwrite syncs fastest. A log that streams through
+ *      the commit journal rarely syncs its segment, so its space is allocated too.
  *  Z6  A sync of the log waits for the zeroes that were written since the last one. So a step ahead of
  *      need is written in small pieces, which keep pace with the log, and pauses between them. Only
  *      its last piece syncs, and only then does the step count. An idle log leaves it paused.
@@ -98,8 +99,10 @@ static int run_zero(struct io_job *job) {
         if (r < 0)
                 return r;
         r = z->allocates ? io_allocate(file, z->from_pos, z->to_pos) : -EOPNOTSUPP;
-        if (r == -EOPNOTSUPP)
+        if (r == -EOPNOTSUPP) {
+                z->cannot_allocate |= z->allocates;
                 r = segment_zero(file, z->from_pos, z->piece_pos);
+        }
         if (r < 0)
                 return r;
         if (z->piece_pos < z->to_pos)
@@ -220,6 +223,10 @@ static void on_zero_done(struct io_job *job, int r) {
                 return;
         }
 
+        if (!z->allocates || z->cannot_allocate)
+                l->stats.zeroed_bytes += z->piece_pos - z->from_pos;
+        else if (!l->groups_are_large)
+                l->stats.n_streaming_steps++;
         if (z->piece_pos < z->to_pos) {
                 z->from_pos = z->piece_pos;
                 shard_log_try_start(l);
@@ -332,7 +339,8 @@ start_zeroing(struct shard_log *l, bool is_next, uint64_t need_pos, bool may_use
         }
         z->is_next = is_next;
         z->makes = is_next && !l->next_file;
-        z->allocates = l->groups_are_large;
+        z->allocates =
+                l->groups_are_large || (journal_is_streaming(l->member) && !z->cannot_allocate);
         z->from_pos = from_pos;
         z->to_pos = to_pos;
         z->need_pos = ALIGN_TO(need_pos, PAGE_BYTES);

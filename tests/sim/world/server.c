@@ -19,6 +19,7 @@
 #include "drmqd/core/repair/scrub.h"
 #include "drmqd/core/shard/cleaner/cleaner.h"
 #include "drmqd/core/shard/cleaner/compactor.h"
+#include "log/journal/journal.h"
 #include "log/journal/replay.h"
 #include "log/segments/buffers.h"
 #include "raft/rollback.h"
@@ -232,6 +233,8 @@ static void count_background_work(const struct broker *b, struct sim_trace *t) {
         t->counts[SIM_COUNT_DOWNLOADS] += cache.n_requests;
         if (b->log_buffers)
                 t->counts[SIM_COUNT_BUFFER_READ_BYTES] += b->log_buffers->read_bytes;
+        if (b->journal)
+                t->counts[SIM_COUNT_WRITE_BACKS] += journal_stats(b->journal).n_write_backs;
         if (b->scrubber)
                 t->counts[SIM_COUNT_SCRUB_REPAIRS] += scrubber_stats(b->scrubber).n_repaired;
         for (size_t i = 0; i < b->n_shards; i++) {
@@ -245,6 +248,7 @@ static void count_background_work(const struct broker *b, struct sim_trace *t) {
                 t->counts[SIM_COUNT_GROWN_GROUPS] += log.n_grown_groups;
                 t->counts[SIM_COUNT_UNMOVED_GROUPS] += log.n_unmoved_groups;
                 t->counts[SIM_COUNT_ALLOCATED_FILES] += log.n_allocated_files;
+                t->counts[SIM_COUNT_STREAMING_STEPS] += log.n_streaming_steps;
                 if (b->shards[i]->tiering)
                         tiering_status(b->shards[i]->tiering, &tiering);
                 t->counts[SIM_COUNT_UPLOADS] += tiering.n_uploads;

@@ -85,6 +85,8 @@ enum sim_count {
         SIM_COUNT_GROWN_GROUPS,
         SIM_COUNT_UNMOVED_GROUPS,
         SIM_COUNT_ALLOCATED_FILES,
+        SIM_COUNT_STREAMING_STEPS,
+        SIM_COUNT_WRITE_BACKS,
         SIM_COUNT_BUFFER_READ_BYTES,
         /* In cold storage. */
         SIM_COUNT_UPLOADS,

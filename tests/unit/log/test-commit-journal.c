@@ -68,6 +68,7 @@ static int node_open(struct node *n) {
                         .disk = n->disk,
                         .io = n->io,
                         .term = 1,
+                        .entry_bytes = n->logs[i].entry_bytes,
                         .config = { .dir = dirs[i],
                                     .shard = i + 1,
                                     .segment_bytes = 4 * SEGMENT_BYTES_MIN,
@@ -615,6 +616,96 @@ TEST(a_crash_at_any_step_loses_nothing) {
                 (void) node_open(&n);
                 ASSERT_TRUE(survives(&n));
         }
+}
+
+/* Writes entries of @entry_bytes, one at a time, until the first log has grown by @n_bytes. */
+static struct shard_log_stats stream(struct node *n, unsigned entry_bytes, uint64_t n_bytes) {
+        struct log_fixture *f = n->logs;
+        const uint64_t end = shard_log_bytes_since_open(f->log) + n_bytes;
+        struct shard_log_stats stats;
+
+        f->entry_bytes = entry_bytes;
+        while (shard_log_bytes_since_open(f->log) < end && f->error == 0 &&
+               !sim_disk_has_crashed(n->disk))
+                write_rounds(n, 1, 1);
+        shard_log_stats(f->log, &stats);
+        return stats;
+}
+
+TEST(zeroes_are_written_ahead_unless_the_log_streams) {
+        _cleanup_(node_done) struct node n;
+
+        node_init(&n, 1);
+        (void) stream(&n, 100, SEGMENT_BYTES_MIN);
+        ASSERT_EQ(sim_disk_n_allocated_bytes(n.disk), 0);
+        ASSERT_EQ(journal_stats(n.journal).n_write_backs, 0);
+        node_done(&n);
+
+        node_init(&n, 1);
+        ASSERT_LE(stream(&n, 3000, 6 * SEGMENT_BYTES_MIN).zeroed_bytes, SEGMENT_BYTES_MIN);
+        ASSERT_GE(sim_disk_n_allocated_bytes(n.disk), 5 * SEGMENT_BYTES_MIN);
+        ASSERT_GT(journal_stats(n.journal).n_write_backs, 500);
+        ASSERT_GT(journal_stats(n.journal).written_bytes, 6 * SEGMENT_BYTES_MIN);
+
+        n.is_forbidden = true;
+        (void) journal_close(n.journal);
+        ASSERT_GE(stream(&n, 3000, 7 * SEGMENT_BYTES_MIN).zeroed_bytes, 3 * SEGMENT_BYTES_MIN);
+}
+
+TEST(a_crash_while_a_log_streams_loses_nothing) {
+        for (uint64_t step = 1; step <= 24; step++) {
+                _cleanup_(node_done) struct node n;
+
+                node_init(&n, step);
+                ASSERT_GT(stream(&n, 3000, SEGMENT_BYTES_MIN).n_streaming_steps, 0);
+                sim_disk_crash_at(n.disk, step * 7);
+                (void) stream(&n, 3000, SEGMENT_BYTES_MIN);
+                ASSERT_TRUE(sim_disk_has_crashed(n.disk));
+                ASSERT_TRUE(survives(&n));
+        }
+}
+
+static int
+fail_write_back(_unused_ struct io_file *f, _unused_ uint64_t from_pos, _unused_ uint64_t to_pos) {
+        return -EIO;
+}
+
+TEST(a_failed_write_back_stops_the_logs_and_keeps_the_journal) {
+        _cleanup_(node_done) struct node n;
+        struct io_ops ops;
+
+        node_init(&n, 1);
+        (void) stream(&n, 3000, SEGMENT_BYTES_MIN);
+        disk_ops = n.io->ops;
+        ops = *disk_ops;
+        ops.write_back = fail_write_back;
+        n.io->ops = &ops;
+        (void) stream(&n, 3000, SEGMENT_BYTES_MIN);
+        n.io->ops = disk_ops;
+        ASSERT_EQ(n.logs[1].error, -EIO);
+        advance(&n, 2 * ERASE_USEC);
+        ASSERT_TRUE(has_file(&n));
+        ASSERT_TRUE(survives(&n));
+}
+
+static int reject_allocation(_unused_ struct io_file *f,
+                             _unused_ uint64_t from_pos,
+                             _unused_ uint64_t to_pos) {
+        return -EOPNOTSUPP;
+}
+
+TEST(a_log_streams_on_a_file_system_that_cannot_allocate) {
+        _cleanup_(node_done) struct node n;
+        struct io_ops ops;
+
+        node_init(&n, 1);
+        disk_ops = n.io->ops;
+        ops = *disk_ops;
+        ops.allocate = reject_allocation;
+        n.io->ops = &ops;
+        ASSERT_GE(stream(&n, 3000, 5 * SEGMENT_BYTES_MIN).zeroed_bytes, 4 * SEGMENT_BYTES_MIN);
+        n.io->ops = disk_ops;
+        ASSERT_TRUE(survives(&n));
 }
 
 TEST(a_full_disk_neither_stops_writes_nor_replay) {
