@@ -8,6 +8,8 @@
 #include "cli/interrupt.h"
 
 #define SHARDS_MAX 4096u
+#define STORED                                                                                     \
+        "Stored --%s=%s for all topics and workers of group %s, also after this command ends. "
 
 /* Returns the number of shards that have the worker's topics, or 0 if they cannot be listed. */
 static uint32_t count_shards(drmq_client *c, const struct subscription_config *config) {
@@ -63,6 +65,32 @@ static bool would_change(const struct drmq_group_setting *wanted,
         return wanted->value != stored->value || wanted->second != stored->second;
 }
 
+/* The option looks as if it concerned only this command. */
+static void report_change(const char *group,
+                          const struct drmq_group_setting *wanted,
+                          const struct drmq_group_setting *before) {
+        const char *name = group_setting_defs[wanted->key].name;
+        char now[GROUP_SETTING_TEXT_MAX], old[GROUP_SETTING_TEXT_MAX];
+
+        if (!would_change(wanted, before))
+                return;
+        (void) group_setting_format(now, wanted);
+        if (before->source == DRMQ_GROUP_NOT_SET)
+                log_warning(STORED "To undo that, run: drmqctl groups alter %s --%s=default",
+                            name,
+                            now,
+                            group,
+                            group,
+                            name);
+        else
+                log_warning(STORED "To undo that, run it with --%s=%s",
+                            name,
+                            now,
+                            group,
+                            name,
+                            group_setting_format(old, before));
+}
+
 static int set_limits(drmq_client *c, const char *group, const struct drmq_group_setting *wanted) {
         struct drmq_group_setting stored[DRMQ_GROUP_KEYS], limits[DRMQ_GROUP_KEYS];
         bool has_any = false, differs = false;
@@ -84,6 +112,8 @@ static int set_limits(drmq_client *c, const char *group, const struct drmq_group
         /* All are sent, so that the limits of two workers that start at once are not mixed. */
         if (differs)
                 r = drmq_group_alter(c, group, DRMQ_GROUP_BY_WORKER, limits, n);
+        for (size_t i = 0; r >= 0 && i < n; i++)
+                report_change(group, limits + i, stored + limits[i].key);
         if (r >= 0 || (r == -ECANCELED && interrupt_count() > 0))
                 return r;
 

@@ -91,6 +91,12 @@ static bool take_id_result(struct sender *s, bool may_wait) {
         s->id_sums.n_acknowledged++;
         s->id_sums.n_bytes_acknowledged += result.n_bytes;
         s->n_duplicates += result.duplicate != DRMQ_DUPLICATE_NONE;
+        if (result.replaced_other_task) {
+                progress_clear(&s->progress);
+                log_warning("The job with the id '%s' has replaced another task's job in topic %s",
+                            result.id,
+                            result.topic);
+        }
         if (result.duplicate == DRMQ_DUPLICATE_DIFFERENT &&
             s->n_different++ < DIFFERENT_SHOWN_MAX) {
                 progress_clear(&s->progress);

@@ -62,7 +62,8 @@ drmq_client *drmq_client_free(drmq_client *c);
 /* What the last failed call of this client, or of what was made from it, has to say. Never NULL. */
 const char *drmq_client_error(const drmq_client *c);
 /* Calls @on_notice with a sentence for the user if reads have waited for cold storage for a few seconds, and then once
- * a minute. @on_notice must not call the library. NULL turns the notices off. */
+ * a minute. It also reports a snooze that retention has shortened.
+ * @on_notice must not call the library. NULL turns the notices off. */
 int drmq_client_set_notice(drmq_client *c,
                            void (*on_notice)(const char *text, void *userdata),
                            void *userdata);
@@ -802,6 +803,11 @@ enum drmq_setting {
         DRMQ_SETTING_TIMESTAMP_AFTER_MS = 9,
         DRMQ_SETTING_LOCAL_RETENTION_MS = 10,  /* older messages are only in the bucket */
         DRMQ_SETTING_MAX_PARTITION_BYTES = 11, /* at this size, sends fail with -ENOSPC */
+        DRMQ_SETTING_DEDUP_SCOPE = 12,         /* enum drmq_dedup_scope */
+};
+enum drmq_dedup_scope {
+        DRMQ_DEDUP_SCOPE_USER = 0,  /* each user has its own ids */
+        DRMQ_DEDUP_SCOPE_TOPIC = 1, /* all users share them */
 };
 enum drmq_timestamps {
         DRMQ_TIMESTAMPS_CREATE = 0,

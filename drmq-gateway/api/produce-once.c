@@ -77,6 +77,7 @@ static void pump_ids(void *userdata) {
                                 .partition = result.partition,
                                 .is_stored = result.error == 0,
                                 .duplicate = result.duplicate,
+                                .replaced_other_task = result.replaced_other_task,
                         };
                 } else if (p->error == 0 && i < p->n_messages && id_queue_has_room(p->queue)) {
                         int r;

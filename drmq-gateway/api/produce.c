@@ -49,6 +49,8 @@ static void put_position(struct writer *w, const struct produce_result *result) 
                 writer_put_string(w, ",\"duplicate\":true");
         if (result->duplicate == DRMQ_DUPLICATE_DIFFERENT)
                 writer_put_string(w, ",\"content_differs\":true");
+        if (result->replaced_other_task)
+                writer_put_string(w, ",\"replaced_other_task\":true");
 }
 
 static void put_results(struct writer *w, const struct produce *p, size_t n_stored) {

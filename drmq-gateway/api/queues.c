@@ -523,7 +523,7 @@ static void reply_settled(struct http_request *q, const drmq_operation *op) {
                                                  "cancelled",
                                                  cancelled,
                                                  "warning",
-                                                 warning_of_results(q)));
+                                                 warning_of_results(q) ?: operation_warning(op)));
                 return;
         }
         problem = http_problem(409,

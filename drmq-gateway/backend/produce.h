@@ -16,6 +16,7 @@ struct produce_result {
         uint32_t partition;
         bool is_stored;
         enum drmq_duplicate duplicate; /* of a message with an id */
+        bool replaced_other_task;
 };
 
 struct produce {

@@ -472,6 +472,10 @@ _public_ int drmq_operation_position(const drmq_operation *op,
         return o->is_different ? DRMQ_DUPLICATE_DIFFERENT : DRMQ_DUPLICATE_SAME;
 }
 
+bool operation_replaced_other_task(const drmq_operation *op) {
+        return op->send && id_send_outcome(op->send)->replaced_other_task;
+}
+
 /* ---- Receiving ---- */
 
 static bool lease_is_valid(drmq_client *c, uint64_t usec) {
@@ -869,6 +873,10 @@ int64_t message_due_ms(const drmq_message *m) {
 
 bool operation_is_limited(const drmq_operation *op, size_t i) {
         return !operation_fallback(op) && leaser_message(op->leaser, i)->is_limited;
+}
+
+const char *operation_warning(const drmq_operation *op) {
+        return op->receipts ? receipts_warning(op->receipts) : NULL;
 }
 
 bool operation_is_cancelled(const drmq_operation *op, size_t i) {

@@ -30,6 +30,8 @@ int operation_send_with_id(drmq_client *c,
                            const struct drmq_outgoing *message,
                            uint8_t priority,
                            drmq_operation **ret);
+/* After success: whether the job has replaced an unfinished job of another task. */
+bool operation_replaced_other_task(const drmq_operation *op);
 /* Fails if the cluster cannot replace jobs yet. It may block. */
 int client_check_replace(drmq_client *c);
 /* Whether drmq_operation_wait() would return -EINPROGRESS. It is cheaper, because it sets no error message. */

@@ -46,6 +46,9 @@ const struct setting_def topic_setting_defs[] = {
         { DRMQ_SETTING_MAX_PARTITION_BYTES, SETTING_SIZE, 1024, INT64_MAX, 11, 0,
           "max-partition-bytes", "max_partition_bytes", "max.partition.bytes",
           .title = "Maximum partition size", .help = "reject senders at this size" },
+        { DRMQ_SETTING_DEDUP_SCOPE, SETTING_CHOICE, 0, DRMQ_DEDUP_SCOPE_TOPIC, 13, 0,
+          "dedup-scope", "dedup_scope", "dedup.scope", .choices = (const char *const[]){ "user", "topic", NULL },
+          .title = "Scope of ids", .help = "user (default), or topic to share ids" },
 };
 
 /* The bounds must stay within those that replay accepts (state/groups/settings/group-limits.c). */

@@ -7,7 +7,7 @@
 #include "base/macro.h"
 #include "drmq.h"
 
-#define TOPIC_SETTINGS 12u
+#define TOPIC_SETTINGS 13u
 
 enum setting_type {
         SETTING_DURATION, /* in milliseconds */

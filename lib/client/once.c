@@ -32,7 +32,7 @@ struct item {
                 *replaced; /* the first item with the same id, whose partition this one shares */
         const struct item *original; /* an earlier item with the same id; this one is not sent */
         bool is_pinned;              /* the home has recorded its partition */
-        bool is_stored, is_duplicate;
+        bool is_stored, is_duplicate, replaced_other_task;
 };
 
 struct place {
@@ -592,6 +592,9 @@ static bool once_take_ids(struct once *o, const Drmq__Proto__ProduceOnceResponse
                 item->stored_fingerprint = item->fingerprint;
                 o->is_duplicate &= !item->is_stored;
         }
+        for (size_t i = 0; i < m->n_replaced_other_task; i++)
+                if (m->replaced_other_task[i] < o->n_sorted)
+                        o->sorted[m->replaced_other_task[i]]->replaced_other_task = true;
         return true;
 }
 
@@ -758,6 +761,7 @@ bool once_id_outcome(const struct once *o, size_t i, struct id_outcome *ret) {
                 .partition = item->partition,
                 .is_duplicate = item->is_duplicate || o->items[i].original,
                 .is_different = item->stored_fingerprint != o->items[i].fingerprint,
+                .replaced_other_task = item->replaced_other_task,
         };
         return true;
 }

@@ -83,6 +83,7 @@ struct id_outcome {
         uint32_t partition;
         bool is_duplicate;
         bool is_different; /* the id was first used for other content */
+        bool replaced_other_task;
 };
 /* With ids, even after an error: whether message @i is known to be stored. */
 bool once_id_outcome(const struct once *o, size_t i, struct id_outcome *ret);

@@ -31,6 +31,7 @@ struct receipts {
         void *userdata;
         int error;
         char text[CALL_TEXT_MAX];
+        char *warning;
 };
 
 static int result_of_code(enum settle_kind kind, uint32_t code) {
@@ -75,6 +76,8 @@ static void on_part_done(
                         r < 0 ? r : result_of_code(t->kind, le32_get(results[i].error));
         for (size_t i = 0; r >= 0 && i < MIN(p->n, m->n_attempt); i++)
                 t->attempts[t->numbers[p->first + i]] = m->attempt[i];
+        if (r >= 0 && m->warning[0] && !t->warning)
+                t->warning = mem_strdup(m->warning);
         if (r < 0 && r != -ESTALE && t->error == 0) {
                 t->error = r;
                 (void) snprintf(t->text, sizeof(t->text), "%s", text);
@@ -218,6 +221,7 @@ struct receipts *receipts_free(struct receipts *t) {
         mem_free(t->numbers);
         mem_free(t->results);
         mem_free(t->attempts);
+        mem_free(t->warning);
         return mem_free(t);
 }
 
@@ -227,6 +231,10 @@ int receipts_result(const struct receipts *t) {
 
 const char *receipts_error(const struct receipts *t) {
         return t->text;
+}
+
+const char *receipts_warning(const struct receipts *t) {
+        return t->warning;
 }
 
 int receipts_result_of(const struct receipts *t, size_t i) {

@@ -52,6 +52,8 @@ struct receipts *receipts_free(struct receipts *t);
  * receipts_error() describes. */
 int receipts_result(const struct receipts *t);
 const char *receipts_error(const struct receipts *t);
+/* Returns a warning from one of the shards, or NULL. */
+const char *receipts_warning(const struct receipts *t);
 /* The result for receipt @i. Return: 0; -ESTALE the lease has ended; the error of its shard. */
 int receipts_result_of(const struct receipts *t, size_t i);
 /* After a hold: the attempt of receipt @i, or 0 if its node does not report that, and whether the worker of the

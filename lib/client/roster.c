@@ -819,6 +819,11 @@ void roster_set_notice(struct roster *c,
         c->notice_userdata = c->credentials.notice_userdata = userdata;
 }
 
+void roster_warn(struct roster *c, const char *text) {
+        if (c->on_notice && text[0])
+                c->on_notice(text, c->notice_userdata);
+}
+
 static bool awaits_cold(const Drmq__Proto__Error *e) {
         /* Nodes before version 0.5.0 report this only in the text. */
         if (e->code == DRMQ_ERROR_BUSY && e->busy_cause == DRMQ__PROTO__BUSY_CAUSE__BUSY_UNSTATED)

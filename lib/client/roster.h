@@ -90,6 +90,8 @@ void roster_watch_remove(struct roster_watch *w);
 struct credentials *roster_credentials(struct roster *c);
 /* What the nodes have reported about the user's quotas. */
 const struct throttle *roster_throttle(const struct roster *c);
+/* Passes a node's warning to the notice function, unless it is empty. */
+void roster_warn(struct roster *c, const char *text);
 /* See drmq_client_set_notice(). roster_on_retry() takes each error after which a request is repeated. */
 void roster_set_notice(struct roster *c,
                        void (*on_notice)(const char *text, void *userdata),

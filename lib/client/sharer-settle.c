@@ -47,7 +47,8 @@ int seat_add_row(struct seat *t, const struct settle_row *row) {
                   g->header.size > SETTLING_HEADER_BYTES ||
                   g->n_messages + n_messages > SETTLING_MESSAGES_MAX))
                 g = NULL;
-        if (g && row_continues(&g->rows[g->n - 1], row)) {
+        /* The leader fits each snooze to the age of its job. */
+        if (g && row->kind != SETTLE_SNOOZE && row_continues(&g->rows[g->n - 1], row)) {
                 g->rows[g->n - 1].last_offset = row->last_offset;
                 g->n_messages += n_messages;
                 return 0;
@@ -274,6 +275,7 @@ on_settled(struct session_request *q, int r, const struct frame *answer, void *u
         }
 
         if (code == DRMQ_ERROR_NONE) {
+                roster_warn(t->sharer->roster, ((Drmq__Proto__GroupSettleResponse *) m)->warning);
                 code = settling_take_results(g, (const void *) answer->table.data);
                 if (code == DRMQ_ERROR_NONE) {
                         seat_move_shares(t);

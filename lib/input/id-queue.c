@@ -91,6 +91,7 @@ bool id_queue_take(struct id_queue *q, struct id_result *ret) {
                 ret->error == 0
                         ? drmq_operation_position(f->operation, 0, &ret->partition, &ret->offset)
                         : DRMQ_DUPLICATE_NONE;
+        ret->replaced_other_task = ret->error == 0 && operation_replaced_other_task(f->operation);
         drop_oldest(q);
         return true;
 }

@@ -10,6 +10,7 @@ struct id_result {
         char topic[256];
         int error; /* drmq_client_error() describes it; the rest is set only if it is 0 */
         enum drmq_duplicate duplicate;
+        bool replaced_other_task;
         uint32_t partition;
         uint64_t offset;
         size_t n_bytes; /* of the key, the value and the headers */

@@ -328,6 +328,8 @@ static const struct operation_type group_rows[] = {
                 .text = "group {group_id}: {range} {flag|skipped: expired|skipped}", .has_result = true },
         [GROUP_OP_CANCEL] = { FEATURE_LEVEL_JOBS, jobs_apply, { ULEB(id), ULEB(offset) },
                 .text = "partition {id}: {offset} is cancelled", .has_result = true },
+        [GROUP_OP_CANCEL_FINAL] = { FEATURE_LEVEL_CANCEL_FINAL, jobs_apply, { ULEB(id), ULEB(offset) },
+                .text = "partition {id}: {offset} is cancelled, and becomes no dead letter", .has_result = true },
         [GROUP_OP_RUN] = { FEATURE_LEVEL_JOBS, jobs_apply, { ULEB(id), ULEB(offset) },
                 .text = "group {id}: {offset} is due now", .has_result = true },
         [GROUP_OP_DISCARD] = { FEATURE_LEVEL_JOBS, jobs_apply, { ULEB(id), ULEB(offset) },

@@ -391,6 +391,12 @@ def replaced_jobs(app):
     on_three_partitions(app, "replace")
 
 
+@bystander(period=2, baseline=0.2)
+def next_runs_with_shared_ids(app):
+    on_three_partitions(app, "next_run")
+    app.cluster.ctl("topics", "alter", *app.topics, "--dedup-scope", "topic")
+
+
 @bystander(period=2, baseline=0.4)
 def snoozed_jobs(app):
     on_three_partitions(app, "snooze")

@@ -212,3 +212,103 @@ stream() { seq "$1" | awk -v n="$2" '{ printf "{\"dedup_id\":\"i%d\",\"value\":\
         [[ $output == *'cannot be replaced'* ]]
         runs ''
 }
+
+chain() { settle ack "\"follow_ups\":[{\"jobs\":[{\"topic\":\"$topic\",\"dedup_id\":\"a\",\"replace\":true,\"value\":$1}]}]" && replies 200; }
+has_no_steps() { drmqctl groups list --all --json | jq -es "map(select(.topic == \"drmq-steps.$topic\").lag) | add == 0"; }
+
+@test "a job's own next run gives way to a job that was sent during its run" {
+        put first
+        receives first
+        put now
+        chain '"stale","delay_ms":3600000'
+        wait_until has_no_steps
+        receives now
+        chain '"next"'
+        receives next
+        settle ack
+
+        drmq-send "$topic" --id b other
+        receives other
+        put replaced
+        chain '"chained"'
+        wait_until has_no_steps
+        runs chained
+}
+
+@test "a next run that has to wait gives way to a later job in another partition" {
+        drmqctl topics alter "$topic" --partitions 2 --yes
+        put first
+        receives first
+        own=$(jq '.messages[0].partition' "$reply")
+        printf '%2000s\n' '' | drmq-send "$topic" --partition "$own" --delay 1h
+        drmqctl topics alter "$topic" --max-partition-bytes 1K
+        chain '"stale"'
+        put --partition $((1 - own)) now
+        wait_until has_no_steps
+        runs now
+}
+
+@test "replacing the job of another task is reported to the sender and in the node's log" {
+        job() { jq -cn --arg task "$1" --arg id "$2" '{dedup_id: $id, replace: true, value: {task: $task} | tojson}'; }
+        produce "[$(job charge $'4\n2'),$(job charge a),$(job mail $'4\n2'),$(job charge a)]"
+        replies 200 '[.results[].replaced_other_task] == [null, null, true, null]'
+        grep "Task mail has replaced another task's job .* in queue $topic" "$(drmqd_dir)/log"
+        run -0 put '{"task":"mail"}'
+        [[ $output == *"has replaced another task's job"* ]]
+        timeout 60 drmq-recv "$topic" -g g -e
+        run -0 put '{"task":"charge"}'
+        [ -z "$output" ]
+}
+
+@test "a topic can share all ids between users, also those of jobs from before the setting" {
+        own_node
+        drmqctl shards add
+        for user in anna bert; do
+                add_user $user
+                drmqctl acl allow $user write --topic "$topic"
+        done
+        drmqctl topics create "$topic" --partitions 2 --cleanup acked
+        anna() { as anna drmq-send "$topic" --partition 1 --id "$@"; }
+        bert() { as bert drmq-send "$topic" --partition 0 --id "$@"; }
+        anna finished finished
+        runs finished
+        anna a a
+        anna b replaced
+
+        drmqctl topics alter "$topic" --dedup-scope topic
+        anna finished duplicate
+        bert a duplicate
+        bert b --replace b
+        anna c c
+        anna d --until-finished d
+        stop_drmqd "$topic"
+        own_node
+        bert c duplicate
+        bert d --until-finished duplicate
+        runs 'a b c d'
+        bert c duplicate
+        bert d --until-finished again
+
+        drmqctl topics alter "$topic" --dedup-scope user
+        anna d --until-finished duplicate
+        runs again
+        anna e e
+        runs e
+        bert e e
+        runs e
+}
+
+@test "a job that is cancelled in its last attempt becomes no dead letter, unlike its neighbors" {
+        own_node
+        drmq-send "$topic" a b c
+        timeout 60 drmq-recv "$topic" -g g --tries 1 --lease 1h --no-commit -n 3 --json | jq -r .lease >leases
+        run drmqctl jobs cancel "$topic" 0:1
+        [[ $output == *running* ]]
+        stop_drmqd "$topic"
+        own_node
+        xargs drmqctl groups nack <leases
+        wait_until shows 0:2 '.state == "dead"'
+        shows 0:1 '.state == "cancelled"'
+        drmqctl dlq retry g "$topic"
+        runs 'a c'
+}

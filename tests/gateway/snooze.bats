@@ -118,3 +118,22 @@ snooze() { nack "snooze: true, delay_ms: $1" && replies 200; }
         [[ $output == *'Too many snoozed messages'* ]]
         drmq-send other more
 }
+
+@test "a snooze or a long back-off is shortened to fit the retention, with a warning" {
+        drmqctl topics alter "$topic" --retention 1h
+        drmq-send "$topic" a
+        take
+        snooze 3000000
+        replies 200 '.warning == null'
+        for kind in 'snooze: true' 'reason: "busy"'; do
+                drmqctl jobs run g "$topic" 0:0
+                take
+                nack "$kind, delay_ms: 7200000"
+                replies 200 '.warning | test("Job 0:0 .* retention of 1h .* runs in 5")'
+                http GET "$queue/jobs?state=$([[ $kind == snooze* ]] && echo delayed || echo retrying)"
+                replies 200 '.jobs[0].due_at / 1000 - now | . > 50 * 60 and . < 55 * 60'
+        done
+        drmqctl jobs run g "$topic" 0:0
+        run -0 timeout 60 drmq-recv "$topic" -g g -n 1 --snooze-status 75:2h --exec 'exit 75'
+        [[ $output == *'retention of 1h'*'runs in'* ]]
+}

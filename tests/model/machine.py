@@ -192,9 +192,9 @@ class Machine(RuleBasedStateMachine):
     @step(declare=initialize, group=st.sampled_from(["workers", "workers", "workers", "sqs"]), per_key=st.booleans(),
           partitions=st.sampled_from([1, 1, 2, 3]), cleanup=st.sampled_from(["acked", "delete"]),
           creator=st.sampled_from(["http", "tools"]), audits=seldom, jobs=st.lists(options, min_size=3, max_size=6),
-          fair=st.sampled_from([False, False, True]))
+          fair=st.sampled_from([False, False, True]), shares_ids=seldom)
     def begin(self, group: str, per_key: bool, partitions: int, cleanup: str, creator: str, audits: bool,
-              jobs: list[Any], fair: bool) -> None:
+              jobs: list[Any], fair: bool, shares_ids: bool) -> None:
         """With `audits`, a second group reads the queues at the end."""
         self.audits = audits and group != "sqs"
         self.cleanup, self.creator = cleanup, "sqs" if group == "sqs" else creator
@@ -207,13 +207,17 @@ class Machine(RuleBasedStateMachine):
         } if tries else {}))
         serial = f"{next(self.serials)}{'.fifo' * (group == 'sqs' and per_key)}"
         for name in f"main{serial}", f"next{serial}":
-            self.queues.append(Queue(name, group, partitions, tries, per_key, fair))
+            self.queues.append(Queue(name, group, partitions, tries, per_key, fair, shares_ids=shares_ids))
             self.create(self.queues[-1])
         for one in jobs:
             self.send_job("http", self.queues[0], self.new_job("http", one))
 
     def create(self, queue: Queue) -> None:
         self.do(self.creator, "create", ADMIN, queue, self.cleanup)
+        if queue.shares_ids:
+            self.history.append(f"({queue} shares its ids)")
+            self.http.call(ADMIN, "PATCH", f"/topics/{queue}/settings", {"dedup_scope": "topic"})
+            self.cluster.await_metadata()
         require(not self.http.take(ADMIN, queue, False), f"The new queue {queue} has a job")  # this creates the group
         if self.audits:
             self.audit(queue)
@@ -294,7 +298,7 @@ class Machine(RuleBasedStateMachine):
             return True
         if job.replace:
             newest = [other for other in others if other.state in UNFINISHED and not other.successor]
-            return len(newest) > 1 or any(other.user != job.user and not other.replace for other in newest)
+            return len(newest) > 1 or any(not (queue.have_one_sender(other, job) or other.replace) for other in newest)
         is_ordinary = not job.until_finished and not queue.unfinished_with_id(job)
         return is_ordinary and queue.partitions > 1 and any(other.replace for other in others)
 
@@ -536,6 +540,27 @@ class Machine(RuleBasedStateMachine):
     def give_back(self, name: str, index: int, how: str) -> None:
         if held := self.held(index, name):
             self.end_lease(held, how)
+
+    @step(2, index=indexes, options=options, is_requested=st.booleans())
+    def chain_next_run(self, index: int, options: dict[str, Any], is_requested: bool) -> None:
+        """A job chains one that replaces its own id. With `is_requested`, the id is sent during the run too."""
+        self.take_job("http", self.queues[0])
+        if held := pick([one for one in self.leases if one[0] == "http" and one[2].id], index):
+            _, queue, job, lease = held
+            same_id = options | {"id": job.id, "user": job.user, "replace": True}
+            if is_requested:
+                self.send_job("http", queue, self.new_job("http", same_id))
+            follow_ups = [(queue, one) for one in self.follow_ups([same_id])]
+            self.counts["jobs", "next run after a request" if job.successor else "next run"] += 1
+            self.do("http", "ack", USERS[1], queue, lease, None, follow_ups, also=("chain",))
+            queue.acknowledge(job, None, follow_ups)
+
+    @step(index=indexes)
+    def cancel_and_reject(self, index: int) -> None:
+        if held := self.held(index, "http"):
+            _, queue, job, _ = held
+            same("The result", self.do("http", "cancel", ADMIN, queue, job.address), queue.cancel(job))
+            self.end_lease(held, "reject")
 
     @step(index=indexes, options=options)
     def chain_to_full_queue(self, index: int, options: dict[str, Any]) -> None:

@@ -149,6 +149,7 @@ class Queue:
     operators_concurrency: float | None = None  # it overrides that of the code, also if it is infinite
     codes_concurrency: int = 0
     is_paused: bool = False
+    shares_ids: bool = False  # dedup-scope=topic
     jobs: list[Job] = field(default_factory=list)
     ids: dict[tuple[str, str], Job] = field(default_factory=dict)  # by sender and id, the newest last
     earlier_sizes: list[int] = field(default_factory=list)  # its numbers of partitions
@@ -169,9 +170,16 @@ class Queue:
 
     # Sending
 
+    def sender(self, user: str) -> str:
+        """If the topic shares its ids, all users count as one sender."""
+        return "" if self.shares_ids else user
+
+    def have_one_sender(self, a: Job, b: Job) -> bool:
+        return self.sender(a.user) == self.sender(b.user)
+
     def original(self, job: Job) -> Job | None:
         """Returns the job that makes this one a duplicate. Each sender has its own ids."""
-        earlier = self.unfinished_with_id(job) or self.ids.get((job.user, job.id)) if job.id else None
+        earlier = self.unfinished_with_id(job) or self.ids.get((self.sender(job.user), job.id)) if job.id else None
         if job.replace or earlier and earlier.state not in UNFINISHED and job.until_finished:
             return None
         return earlier
@@ -191,7 +199,7 @@ class Queue:
     def replace_with(self, job: Job) -> None:
         """It holds for every group. Any user can replace a job that was itself sent with replace."""
         for earlier in self.jobs:
-            if earlier.id == job.id and (earlier.replace or earlier.user == job.user):
+            if earlier.id == job.id and (earlier.replace or self.have_one_sender(earlier, job)):
                 earlier.copies = range(earlier.copies.stop)
                 if earlier.state in UNFINISHED:
                     earlier.successor, job.is_in_line = earlier.successor or job, False
@@ -201,13 +209,14 @@ class Queue:
 
     def unfinished_with_id(self, job: Job) -> Job | None:
         """An id names at most one waiting job and one running job. Returns the former if there is one."""
-        same = [other for other in self.having(*UNFINISHED) if job.id and (other.user, other.id) == (job.user, job.id)]
+        same = [other for other in self.having(*UNFINISHED)
+                if job.id and other.id == job.id and self.have_one_sender(other, job)]
         return min(same, key=lambda other: other.state == "running", default=None)
 
     def take_id(self, job: Job) -> None:
         if job.id:
-            self.ids.pop((job.user, job.id), None)
-            self.ids[job.user, job.id] = job
+            self.ids.pop((self.sender(job.user), job.id), None)
+            self.ids[self.sender(job.user), job.id] = job
 
     def send_batch(self, batch: Batch) -> None:
         self.batches.append(batch)
@@ -244,7 +253,7 @@ class Queue:
     def with_id(self, user: str, id: str) -> Job | None:
         """An id names the caller's newest job with it, or else the newest of any user."""
         newest = next((job for job in reversed(self.ids.values()) if job.id == id), None)
-        return newest and self.ids.get((user, id), newest).newest()
+        return newest and self.ids.get((self.sender(user), id), newest).newest()
 
     def find(self, user: str, text: str) -> Job | None:
         """Text that looks like a position is one, even if it is also an id. The prefix id: marks an id."""
@@ -313,6 +322,8 @@ class Queue:
         self.record(job, "done")
         job.state, job.result = "done", result if job.keep_result else None
         for target, follow_up in follow_ups:
+            if target is self and follow_up.replace and follow_up.id == job.id and job.successor:
+                continue  # the job's own next run gives way to a job that was sent during this run
             if target.send(follow_up) is follow_up and follow_up.key:
                 line = target, job.partition, follow_up.key
                 follow_up.follows, self.last_follow_ups[line] = self.last_follow_ups.get(line), follow_up
@@ -325,8 +336,8 @@ class Queue:
             self.acknowledge(job, None, follow_ups)
 
     def fail(self, job: Job, error: str | None, has_backoff: bool, is_rejected: bool = False) -> None:
-        """A nack uses an attempt. So does the end of a lease. The last one makes a dead letter, even if cancelled."""
-        is_last = self.tries and (is_rejected or job.failures + 1 >= self.tries)
+        """A nack uses an attempt. So does the end of a lease. The last one makes a dead letter, unless cancelled."""
+        is_last = self.tries and not job.is_cancelled and (is_rejected or job.failures + 1 >= self.tries)
         self.record(job, "dead" if is_last else "failed")
         job.failures, job.error = job.failures + 1, error
         if is_last:
@@ -416,7 +427,7 @@ class Queue:
         for batch in self.batches:
             batch.advance()
         return Queue(self.name, self.group, self.partitions, self.tries, self.per_key, self.is_fair,
-                     self.operators_concurrency)
+                     self.operators_concurrency, shares_ids=self.shares_ids)
 
     # What a user sees
 

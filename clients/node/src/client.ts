@@ -164,7 +164,7 @@ export class Client {
       const path = `${topicPath(topic)}/produce${untilFinished ? "?dedup_until=finished" : ""}`;
       const body = `[${takeBatch(run, REQUEST_BYTES, String).join()}]`;
       const post = (headers?: Record<string, string>) =>
-        this.request<{ results: { partition: number; offset: number; duplicate?: true }[] }>({ method: "POST", path, body, headers });
+        this.request<{ results: { partition: number; offset: number; duplicate?: true; replaced_other_task?: true }[] }>({ method: "POST", path, body, headers });
       const { results } = await post(hasIds && !untilFinished && !replace ? undefined : { "Idempotency-Key": randomUUID() }).catch((error: unknown) => {
         if (replace) throw explained("The option replace", error);
         if (!(untilFinished && error instanceof GatewayError && error.status === 400 && error.message.includes("Idempotency-Key"))) throw error;
@@ -172,6 +172,7 @@ export class Client {
         this.#hasOldGateway = true;
         return post();
       });
+      for (const [i, result] of results.entries()) if (result.replaced_other_task) process.emitWarning(replacedTaskWarning(topic, asText(jobs[sent.length + i].id)));
       for (const { partition, offset, duplicate = false } of results) sent.push({ id: `${partition}:${offset}`, duplicate, replaces: replace ? asText(jobs[sent.length].id) : undefined });
     }
     return sent;
@@ -215,4 +216,8 @@ export class Client {
     created.set(key, done);
     return done;
   }
+}
+
+export function replacedTaskWarning(queue: string, id: string | undefined): string {
+  return `The job with the id ${JSON.stringify(id)} has replaced another task's job in queue ${queue}. To keep them apart, use idsPerTask`;
 }

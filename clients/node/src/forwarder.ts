@@ -2,7 +2,7 @@
 // Moves the rows of the outbox to their queues, by the numbered rules in clients/python/drmq/_forwarder.py.
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Client, REQUEST_BYTES, topicPath } from "./client.js";
+import { type Client, REQUEST_BYTES, topicPath, replacedTaskWarning } from "./client.js";
 import { Election, FOLLOW_MS, REGISTER_MS, addSender, otherSenders, secret } from "./election.js";
 import { GatewayError, explained } from "./errors.js";
 import { backoff } from "./gateway.js";
@@ -354,8 +354,9 @@ export class Forwarder {
     const [{ replaces }] = rows;
     if (replaces) headers = { "Idempotency-Key": randomUUID() }; // the job of another sender must not make these duplicates
     try {
-      type Reply = { results: { partition: number; offset: number; duplicate?: true }[] };
+      type Reply = { results: { partition: number; offset: number; duplicate?: true; replaced_other_task?: true }[] };
       const { results } = await this.client.connection.gateway.once<Reply>({ method: "POST", path, body, headers, timeout: CLAIM_MS });
+      for (const [i, result] of results.entries()) if (result.replaced_other_task) this.log(replacedTaskWarning(rows[i].queue, rows[i].jobId));
       for (const [i, { partition, offset, duplicate }] of results.entries())
         Object.assign(rows[i], { isStored: true, duplicateOf: duplicate && rows[i].hasChosenId ? `${partition}:${offset}` : undefined });
     } catch (error) {

@@ -103,13 +103,14 @@ export class LeaseKeeper {
   }
 
   async #post(path: string, route: string, leases: string[], fields: string, timeout?: number, headers?: Record<string, string>): Promise<string[]> {
-    type Reply = { stale?: string[]; cancelled?: string[] };
+    type Reply = { stale?: string[]; cancelled?: string[]; warning?: string };
     const call = { method: "POST", path: `${path}/${route}`, body: `{"leases":${encode(leases)}${fields}}`, timeout, headers };
-    const { stale = [], cancelled } = await this.#request<Reply>(call).catch((error: unknown) => {
+    const { stale = [], cancelled, warning } = await this.#request<Reply>(call).catch((error: unknown) => {
       if (error instanceof GatewayError && Array.isArray(error.problem.stale)) return error.problem as Reply;
       throw error;
     });
     if (cancelled) this.notify({ path, cancelled });
+    if (warning && route === "nack") this.notify({ warning });
     return stale;
   }
 

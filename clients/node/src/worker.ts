@@ -24,6 +24,7 @@ const WAITING_MS = 1000;
 // The most receives or reports in flight, if one cannot carry the jobs of a round trip.
 const REQUESTS_MAX = 8;
 const SWEEP_MS = 100;
+const SETTINGS_MS = 60_000; // between two checks of the group's stored settings
 const SLOW_MS = 300_000;
 // A signal to all processes of a service can reach a job's programs first, so such a failure waits for the worker's
 // own signal. To keep frequent failures fast, the next wait begins only after a pause.
@@ -184,7 +185,7 @@ export class Worker {
     if (signal) signal.addEventListener("abort", this.#stop);
     else process.on("SIGTERM", this.#onSignal).on("SIGINT", this.#onSignal);
     const keeper = (this.#keeper = await this.#startKeeper());
-    this.#checkSettings().catch(() => {}); // the worker may lack the right to read them
+    this.#checkSettings().catch(() => {}); // it ends when the worker stops
     const timer = setInterval(() => this.#sweep(), SWEEP_MS);
     const reporter = this.#report(keeper).catch(this.abort);
     await Promise.all(this.sources.map((source) => this.#receive(keeper, source).catch(this.abort)));
@@ -257,17 +258,38 @@ export class Worker {
     this.#keeper?.progress(job.source.path, job.message.lease, text);
   }
 
-  /** Warns of stored settings that differ from the code. */
+  /** Warns once of each stored setting that differs from the code. The worker may lack the right to read them. */
   async #checkSettings(): Promise<void> {
+    const gateway = new Gateway(this.address, 1);
+    for (let known: string[] = []; ; await sleep(SETTINGS_MS, undefined, { signal: this.#stopper.signal, ref: false })) {
+      try {
+        const texts = await this.#differences(gateway);
+        for (const text of texts) if (!known.includes(text)) this.options.log(text);
+        known = texts;
+      } catch (error) {
+        if (error instanceof GatewayError && error.status === 403) return;
+      }
+    }
+  }
+
+  async #differences(gateway: Gateway): Promise<string[]> {
     type Stored = { topic: string; rate: unknown; concurrency: unknown; set_by: Record<string, string> };
-    type Settings = { group: string; max_attempts: number; set_by: Record<string, string>; queues?: Stored[] };
+    type Settings = { group: string; max_attempts: number; set_by: Record<string, string>; queues?: Stored[] } & Record<"rate" | "concurrency" | "per_key", unknown>;
     const [{ path, taskAttempts }] = this.sources;
     const call = { method: "GET", path: path.replace(/topics\/[^/]*$/, "settings"), timeout: 5000, signal: this.#stopper.signal };
-    const { group, max_attempts: tries, set_by, queues = [] } = await new Gateway(this.address, 1).once<Settings>(call);
+    const { group, max_attempts: tries, set_by, queues = [], ...ofGroup } = await gateway.once<Settings>(call);
+    const texts = [];
     const attempts = Math.max(...this.sources.map((source) => source.attempts ?? 0));
     // Tasks count their own attempts, so only a lower limit affects them.
     if (set_by.max_attempts === "administrator" && tries && attempts && (taskAttempts ? tries < attempts : tries !== attempts)) {
-      this.options.log(`The option attempts is overridden: drmqctl groups alter has set it to ${tries} for group ${group}`);
+      texts.push(`The option attempts is overridden: drmqctl groups alter has set it to ${tries} for group ${group}`);
+    }
+    for (const name of ["rate", "concurrency", "per_key"] as const) {
+      const [isByWorker, option] = [set_by[name] === "worker", name.replace("_", "-")];
+      // The libraries have no option for a limit per key, so an administrator's is expected.
+      if ((ofGroup[name] ?? "none") === "none" || (!isByWorker && name === "per_key")) continue;
+      texts.push(`All queues of group ${group} have the limit --${option}=${ofGroup[name]}, which ${isByWorker ? "another worker" : "an administrator"} has set. ` +
+        `To remove it, run: drmqctl groups alter ${group} --${option}=default`);
     }
     for (const { name: queue, limits } of this.sources) {
       const stored = queues.find(({ topic }) => topic === queue);
@@ -275,9 +297,10 @@ export class Worker {
         const [author, text] = `queue_${name}` in limits
           ? ["administrator", "because drmqctl groups alter overrides the code"]
           : ["worker", "which another or an earlier worker has set. To remove it, pass 0"];
-        if (stored?.set_by[name] === author) this.options.log(`Queue ${queue} has the ${name} ${stored[name]}, ${text}`);
+        if (stored?.set_by[name] === author) texts.push(`Queue ${queue} has the ${name} ${stored[name]}, ${text}`);
       }
     }
+    return texts;
   }
 
   async #startKeeper(): Promise<Keeper> {

@@ -37,6 +37,9 @@ describe("tasks", { concurrency: 4 }, () => {
       assert.equal((await charge.options({ id: "order-42", untilFinished: true }).send()).duplicate, false);
     }
     assert.equal(warnings.filter((text) => text.includes("idsPerTask")).length, 1);
+
+    for (const name of ["charge", "mail", "mail"]) await new App().declare(name, { queue: "replaced-task" }).options({ id: "42", replace: true }).send();
+    assert.equal(warnings.filter((text) => text.includes("has replaced another task's job")).length, 1);
   });
 
   it("wait for a result only as long as they are asked to", async (t) => {

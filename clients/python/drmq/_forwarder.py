@@ -32,7 +32,7 @@ from ._gateway import backoff
 from ._log import log
 from ._outbox import JOB_BYTES_MAX, NAME_RULE, WAKE_SECONDS, is_queue_name
 from ._outbox_table import BY_INDEX, VERSION, Connector, Database, lenient
-from ._queue import BATCH_BYTES, BATCH_JOBS, Queue
+from ._queue import BATCH_BYTES, BATCH_JOBS, Queue, warn_of_replaced_task
 from ._values import encode
 
 CLAIM_MS = 5000
@@ -441,5 +441,7 @@ class Forwarder:
             return self._send(queue, rows[half:], headers)
         for row, result in zip(rows, reply["results"], strict=True):
             row.is_stored = True
+            if result.get("replaced_other_task"):
+                warn_of_replaced_task(queue.name, row.job_id)
             if row.has_chosen_id and result.get("duplicate"):
                 row.duplicate_of = f"{result['partition']}:{result['offset']}"

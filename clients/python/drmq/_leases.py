@@ -47,6 +47,7 @@ EXTEND_SECONDS = 2.0  # the longest time between two extensions, whose responses
 # own signal. To keep frequent failures fast, the next wait begins only after a pause.
 SIGNAL_SECONDS, SIGNAL_PAUSE_SECONDS = 0.5, 5.0
 LAST_REPORT_SECONDS = 3.0  # after the limit for stopping, if the gateway is away
+SETTINGS_SECONDS = 60.0  # between two checks of the group's stored settings
 LIMIT_WARNINGS = {  # by who has stored a limit, and whether this worker has its own value
     ("administrator", True): "because drmqctl groups alter overrides the code",
     ("worker", False): "which another or an earlier worker has set. To remove it, pass 0",
@@ -252,20 +253,40 @@ class LeaseHolder:
         self._keeper.close()
 
     def _check_settings(self) -> None:
-        """Warns of stored settings that differ from the code. The worker may lack the right to see them."""
+        """Warns once of each stored setting that differs from the code. The worker may lack the right to see them."""
+        path, known = f"/consumer-groups/{quote(self._source.group, safe='')}/settings", list[str]()
+        while True:
+            try:
+                before, known = known, list(self._differences(self._source.gateway.once("GET", path)))
+                for text in known:
+                    if text not in before:
+                        log.warning("%s", text)
+            except GatewayError as error:
+                if error.status == 403:
+                    return
+            if self._stopping.wait(SETTINGS_SECONDS):
+                return
+
+    def _differences(self, settings: dict[str, Any]) -> Iterator[str]:
         group, has_tasks = self._source.group, self._source.task_attempts is not None
-        attempts = max(count or 0 for count in self._source.attempts.values())
-        with contextlib.suppress(GatewayError):
-            settings = self._source.gateway.once("GET", f"/consumer-groups/{quote(group, safe='')}/settings")
-            tries = settings.get("set_by", {}).get("max_attempts") == "administrator" and settings.get("max_attempts")
-            if tries and attempts and (tries < attempts if has_tasks else tries != attempts):  # tasks count their own
-                text = "The option attempts is overridden: drmqctl groups alter has set it to %s for group %s"
-                log.warning(text, tries, group)
-            for stored in settings.get("queues", []):
-                for name in ("rate", "concurrency") if stored["topic"] in self._source.attempts else ():
-                    is_declared = f"queue_{name}" in self._source.limits.get(stored["topic"], {})
-                    if cause := LIMIT_WARNINGS.get((stored["set_by"].get(name), is_declared)):
-                        log.warning("Queue %s has the %s %s, %s", stored["topic"], name, stored[name], cause)
+        attempts, set_by = max(count or 0 for count in self._source.attempts.values()), settings.get("set_by", {})
+        tries = set_by.get("max_attempts") == "administrator" and settings.get("max_attempts")
+        if tries and attempts and (tries < attempts if has_tasks else tries != attempts):  # tasks count their own
+            yield f"The option attempts is overridden: drmqctl groups alter has set it to {tries} for group {group}"
+        for name in "rate", "concurrency", "per_key":
+            is_by_worker, option = set_by.get(name) == "worker", name.replace("_", "-")
+            # The libraries have no option for a limit per key, so an administrator's is expected.
+            if settings.get(name) not in (None, "none") and (is_by_worker or name != "per_key"):
+                yield (
+                    f"All queues of group {group} have the limit --{option}={settings[name]}, which "
+                    f"{'another worker' if is_by_worker else 'an administrator'} has set. "
+                    f"To remove it, run: drmqctl groups alter {group} --{option}=default"
+                )
+        for stored in settings.get("queues", []):
+            for name in ("rate", "concurrency") if stored["topic"] in self._source.attempts else ():
+                is_declared = f"queue_{name}" in self._source.limits.get(stored["topic"], {})
+                if cause := LIMIT_WARNINGS.get((stored["set_by"].get(name), is_declared)):
+                    yield f"Queue {stored['topic']} has the {name} {stored[name]}, {cause}"
 
     def _is_stalled(self) -> bool:
         return now_ms() - self._board.cells[HEARTBEAT] > self._lease_ms / 3
@@ -513,6 +534,8 @@ class LeaseHolder:
             headers["Drmq-No-Breaker"] = "1"
         runs = runs_field(jobs, jobs[0]._is_task) if self._sends_runs and outcome.end() else ""
         reply, self._outage = self._post_body(path, body, runs, timeout, headers), None
+        if outcome.route == "nack" and "warning" in reply:
+            log.warning("%s", reply["warning"])
         stale, cancelled = set(reply.get("stale", ())), set(reply.get("cancelled", ()))
         for job in jobs if cancelled else ():
             if job._message["lease"] in cancelled and not job._is_cancelled:

@@ -301,6 +301,11 @@ class Capturing:
     gateway: Any = None  # the Capture of a unit test, which takes the place of every gateway
 
 
+def warn_of_replaced_task(queue: str, id: object) -> None:
+    text = "The job with the id %r has replaced another task's job in queue %s. To keep them apart, use ids_per_task"
+    log.warning(text, id, queue)
+
+
 class Queue:
     """A topic, and the consumer group of its workers. A failed send is repeated until `timeout`.
 
@@ -393,6 +398,8 @@ class Queue:
                     reply = self._request("POST", path, body)
                 for r in reply["results"]:
                     id = new[len(sent)].id if replace else None
+                    if r.get("replaced_other_task"):
+                        warn_of_replaced_task(self.name, id)
                     sent.append(SentJob(self, f"{r['partition']}:{r['offset']}", "duplicate" in r, _replaces=id))
         return sent
 

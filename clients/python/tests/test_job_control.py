@@ -102,3 +102,23 @@ def test_a_limit_holds_for_one_queue_until_it_is_0(drmq_node: TemporaryNode, cap
     app.queue("mail", rate=0)
     with app.worker():
         second.result(WAIT)
+
+
+def test_replacing_another_task_logs_a_warning(drmq_node: TemporaryNode, caplog: pytest.LogCaptureFixture) -> None:
+    for app, warnings in (drmq.App(ids_per_task=True), 0), (drmq.App(), 1):
+        charge, mail = (app.task(name=name)(lambda: 1) for name in ("charge", "mail"))
+        for task in charge, mail, mail:
+            task.options(id=42, replace=True).send()
+        assert caplog.text.count("has replaced another task's job") == warnings
+
+
+def test_a_running_worker_logs_each_new_limit_once(
+    drmq_node: TemporaryNode, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("drmq._leases.SETTINGS_SECONDS", 0.05)
+    queue = drmq.Queue("q", group="limited")
+    with queue.worker(lambda job: None):
+        for name, value, text in ("rate", '"5/s"', "--rate=5/s"), ("concurrency", "3", "--concurrency=3"):
+            queue._request("PATCH", "/consumer-groups/limited/settings", f'{{"{name}":{value}}}')
+            until(lambda: f"{text}, which an administrator" in caplog.text)
+    assert caplog.text.count("All queues of group limited") == 2

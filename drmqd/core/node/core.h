@@ -159,6 +159,7 @@ struct broker {
         struct list id_inquiries; /* id-guard.c */
         struct result_index *result_index;
         usec_t result_dropped_usec; /* result-store.c; 0: never */
+        usec_t task_replaced_usec;  /* produce-replace.c; likewise */
         struct list cold_calls;     /* cold/control.c */
         uint64_t producer_counter;  /* producer-ids.c */
 

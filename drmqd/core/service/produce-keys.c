@@ -23,17 +23,21 @@
 /* A batch from an outbox has a random key with this prefix, which workers with any login may repeat. */
 #define OUTBOX_KEY_PREFIX "drmq-outbox:"
 
+/* Takes the place of the user in the hash of a shared id. It is not UTF-8, so no user has this name. */
+#define SHARED_SCOPE "\xfe"
+
 #define REPEAT_MS_MAX (INT64_C(10) * 60 * 1000)
 
 /* Owned keys are hashed with the topic's name, and its id is added afterwards, so that a mirror can exchange it.
  * Earlier ones are hashed with the id. */
 struct hasher {
-        struct hmac by_name, by_id, others[SENDERS_MAX];
+        struct hmac by_name, by_id, shared, others[SENDERS_MAX];
         struct key_hash named; /* of the next id of a list */
         const struct shard *shard;
         uint64_t topic_id;
         int64_t now_ms;
         bool tries_both;
+        bool shares_ids;
         bool separates_requests;
         const char *user;
         const uint64_t *tokens;
@@ -90,6 +94,14 @@ static bool report_key(const struct key *k, struct known_id *ret) {
         return true;
 }
 
+/* I10 of steps/runner.h. The parent itself can hold the id, if another group has yet to finish it. */
+static bool yields_to(const struct produce_keys *ks, const struct id_claim *holder) {
+        const Drmq__Proto__StepOrigin *o = ks->of_step ? ks->of_step->step : NULL;
+
+        return o && o->parent_end > 0 &&
+               (holder->partition != o->parent_partition || holder->offset >= o->parent_end);
+}
+
 bool produce_keys_is_known(const struct produce_keys *ks,
                            size_t i,
                            const struct shard *s,
@@ -107,7 +119,8 @@ bool produce_keys_is_known(const struct produce_keys *ks,
                 const uint64_t fingerprint = k && !x->is_foreign ? k->fingerprint : x->fingerprint;
 
                 ret->fingerprint = le64_of((fingerprint & ~ID_PARTITION_BITS) | claim->partition);
-                ret->end_offset = le64_of(ks->replaces ? 0 : claim->offset + 1);
+                ret->end_offset =
+                        le64_of(ks->replaces && !yields_to(ks, claim) ? 0 : claim->offset + 1);
                 return true;
         }
         if (k &&
@@ -126,12 +139,12 @@ bool produce_keys_is_known(const struct produce_keys *ks,
                is_elsewhere(ks, k, s);
 }
 
-void produce_keys_write_jobs(const struct produce_keys *ks,
+void produce_keys_write_jobs(struct produce_keys *ks,
                              const struct shard *shard,
                              struct entry_slice *slices,
                              unsigned n_slices,
                              struct byte_writer *w) {
-        const struct produce_key *x = ks->keys, *end = x + ks->n;
+        struct produce_key *x = ks->keys, *end = x + ks->n;
 
         for (struct entry_slice *s = slices; ks->is_id && s < slices + n_slices; s++) {
                 _cleanup_(batch_iterator_done) struct batch_iterator it = {};
@@ -161,8 +174,10 @@ void produce_keys_write_jobs(const struct produce_keys *ks,
                                              task.n);
                         if (x->job.hash != 0)
                                 job_id_text_encode(&ids, s->base_offset + (uint64_t) i, x->text);
-                        if (ks->replaces)
+                        if (ks->replaces) {
+                                replace_check_task(ks, x, shard, s->partition_id, task);
                                 replace_write(w, shard, x, s, s->base_offset + (uint64_t) i);
+                        }
                 }
                 w->failed |= ids.failed;
                 if (broker_metadata_state(ks->broker)->cluster.feature_level >=
@@ -178,6 +193,15 @@ static struct key_hash hash_by_name(const struct hasher *h, const void *text, si
         return key_hash_bind(digest, h->topic_id);
 }
 
+/* Whether the next key, whose hash is set, is in flight or known. */
+static bool is_duplicate(struct produce_keys *ks, const struct hasher *h) {
+        const uint64_t ticket = head_key_ticket(&h->shard->head, &ks->keys[ks->n].hash);
+        struct known_id known;
+
+        ks->ticket = MAX(ks->ticket, ticket);
+        return ticket > 0 || produce_keys_is_known(ks, ks->n, h->shard, h->now_ms, &known);
+}
+
 /* Sets the hash of the next key, and returns whether it is a duplicate. */
 static bool try_hash(struct produce_keys *ks,
                      const struct hasher *h,
@@ -186,8 +210,6 @@ static bool try_hash(struct produce_keys *ks,
                      size_t n) {
         struct key_hash *hash = &ks->keys[ks->n].hash;
         uint8_t digest[AUTH_PROOF_BYTES];
-        struct known_id known;
-        uint64_t ticket;
 
         if (is_named)
                 *hash = ks->is_list ? h->named : hash_by_name(h, text, n);
@@ -195,9 +217,17 @@ static bool try_hash(struct produce_keys *ks,
                 hmac_compute(&h->by_id, text, n, digest);
                 memcpy(hash, digest, sizeof(*hash));
         }
-        ticket = head_key_ticket(&h->shard->head, hash);
-        ks->ticket = MAX(ks->ticket, ticket);
-        return ticket > 0 || produce_keys_is_known(ks, ks->n, h->shard, h->now_ms, &known);
+        return is_duplicate(ks, h);
+}
+
+/* Like try_hash(), for an id that all users share. The sender's own hash is tried first, because it may have used the id
+ * before the topic had the setting. */
+static bool try_shared(struct produce_keys *ks, const struct hasher *h, const void *id, size_t n) {
+        uint8_t digest[AUTH_PROOF_BYTES];
+
+        hmac_compute(&h->shared, id, n, digest);
+        ks->keys[ks->n].hash = key_hash_bind(digest, h->topic_id);
+        return is_duplicate(ks, h);
 }
 
 /* Returns whether another sender has used the next id. Like FRAME_JOB_FIND, it reveals only the positions of jobs. */
@@ -264,10 +294,12 @@ static void add_key(struct produce_keys *ks, struct hasher *h, const void *text,
         ks->keys[ks->n].text = (struct run_text){ text, n };
         if (ks->records_jobs && (ks->until_finished || !has_prefix(text, n, INTERNAL_ID_PREFIX)))
                 ks->keys[ks->n].job = ks->claims[ks->n].key = job_key_of(h->user, text, n);
+        if (h->shares_ids)
+                ks->keys[ks->n].job.sender = ks->claims[ks->n].key.sender = JOB_SENDER_SHARED;
         if (ks->until_finished)
                 add_token(ks, h, text, n);
         if ((h->tries_both && !ks->until_finished && try_hash(ks, h, !is_named, text, n)) ||
-            try_hash(ks, h, is_named, text, n) ||
+            try_hash(ks, h, is_named, text, n) || (h->shares_ids && try_shared(ks, h, text, n)) ||
             (!ks->until_finished && try_others(ks, h, text, n)))
                 ks->has_duplicate = true;
         if (h->separates_requests && (!ks->is_id || has_prefix(text, n, KEY_AUTO_PREFIX)))
@@ -390,6 +422,17 @@ static bool read_others(struct produce_keys *ks,
         return true;
 }
 
+/* The id of a batch of jobs is the key of its step. */
+static bool shares_ids(const struct request *r, const Drmq__Proto__ProduceKey *q) {
+        const struct state *metadata = broker_metadata_state(r->broker);
+        const struct topic *t = state_topic_partition(metadata, q->topic_id)->topic;
+
+        if (!q->is_id)
+                t = r->type == FRAME_STEP_APPEND ? state_topic(metadata, step_origin(t->name) ?: "")
+                                                 : NULL;
+        return t && t->policy.policy.values[POLICY_SHARED_IDS];
+}
+
 int produce_keys_new(const struct request *r,
                      struct shard *s,
                      const Drmq__Proto__ProduceKey *q,
@@ -415,6 +458,7 @@ int produce_keys_new(const struct request *r,
                 /* A key from before the upgrade may be stored or, until an owned one is applied, in flight. */
                 .tries_both = stored->n_owned == 0 || stored->n_owned < stored->n_keys,
                 .separates_requests = metadata->cluster.feature_level >= FEATURE_LEVEL_REQUEST_KEYS,
+                .shares_ids = !is_of_outbox && shares_ids(r, q),
                 .user = user,
                 .tokens = q->token,
                 .n_tokens = q->n_token,
@@ -443,6 +487,8 @@ int produce_keys_new(const struct request *r,
                            metadata->cluster.feature_level >= FEATURE_LEVEL_JOB_IDS;
         scope_init(&h.by_name, topic, strlen(topic) + 1, user, q->is_id);
         scope_init(&h.by_id, &id, sizeof(id), user, q->is_id);
+        if (h.shares_ids)
+                scope_init(&h.shared, topic, strlen(topic) + 1, SHARED_SCOPE, q->is_id);
         if (ks->until_finished && q->n_token == 0 &&
             !(h.times = times = new (int64_t, PRODUCE_IDS_MAX)))
                 return -ENOMEM;
@@ -494,7 +540,11 @@ bool produce_keys_check_jobs(struct produce_keys *ks,
                              const Drmq__Proto__ProduceKey *q,
                              void (*handler)(struct request *r)) {
         const struct id_guard guard = {
-                s, ks->topic_id, .is_ordinary = !ks->until_finished, .replaces = ks->replaces
+                s,
+                ks->topic_id,
+                .is_ordinary = !ks->until_finished,
+                .replaces = ks->replaces,
+                .yields = ks->of_step && q->step->parent_end > 0,
         };
         size_t n;
 
@@ -512,9 +562,12 @@ bool produce_keys_check_jobs(struct produce_keys *ks,
                         if (ks->claims[i].is_held && !ks->claims[i % ks->n].is_held)
                                 ks->claims[i % ks->n] = ks->claims[i];
         }
-        for (size_t i = 0; ks->replaces && i < ks->n; i++)
+        for (size_t i = 0; ks->replaces && i < ks->n; i++) {
+                ks->keys[i].has_predecessor = ks->claims[i].is_held;
                 ks->claims[i].is_held &=
+                        yields_to(ks, ks->claims + i) ||
                         ks->claims[i].partition != (ks->keys[i].fingerprint & ID_PARTITION_BITS);
+        }
         for (size_t i = 0; i < ks->n; i++)
                 ks->has_holder |= ks->claims[i].is_held;
         /* If this leader has been replaced, the job may have finished. */

@@ -25,6 +25,8 @@ struct produce_key {
         bool has_token;
         struct key_hash token;
         uint64_t max_wait_ms; /* of a job that replaces; 0: none */
+        bool has_predecessor, replaces_other_task;
+        uint32_t task_hash; /* 0: the job is not a task */
 };
 
 struct produce_keys {
@@ -34,6 +36,7 @@ struct produce_keys {
         bool is_id, is_list;
         bool until_finished, is_placed; /* as in the request */
         bool records_jobs, replaces;
+        bool has_several_tasks;
         bool lacks_room; /* for the records of its jobs */
         struct broker *broker;
         uint64_t topic_id;
@@ -70,7 +73,7 @@ bool produce_keys_is_known(const struct produce_keys *ks,
                            int64_t now_ms,
                            struct known_id *ret);
 /* Writes the records of the jobs in @slices, which are the request's batches. */
-void produce_keys_write_jobs(const struct produce_keys *ks,
+void produce_keys_write_jobs(struct produce_keys *ks,
                              const struct shard *shard,
                              struct entry_slice *slices,
                              unsigned n_slices,

@@ -63,15 +63,23 @@ static bool names_partition(const struct request *r, uint64_t partition_id) {
 
 /* After a split, both shards have all results of a key. The client expects only those of its rows, unless the key
  * is an id, whose message may be anywhere. */
-static void answer_with_key(struct request *r, const struct key *k, bool is_duplicate, bool is_id) {
-        const bool has_all = is_id || !is_duplicate || BUG(SPLIT_STALE_KEY);
+static void answer_with_key(struct request *r,
+                            const struct key *k,
+                            bool is_duplicate,
+                            const struct produce_keys *ks) {
+        const bool has_all = ks->is_id || !is_duplicate || BUG(SPLIT_STALE_KEY);
         Drmq__Proto__ProduceOnceResponse answer = DRMQ__PROTO__PRODUCE_ONCE_RESPONSE__INIT;
         _cleanup_(mem_freep) uint64_t *numbers = new (uint64_t, 2 * (size_t) k->n_results + 1);
+        _cleanup_(mem_freep) uint32_t *indexes = ks->replaces ? new (uint32_t, ks->n) : NULL;
 
-        if (!numbers) {
+        if (!numbers || (ks->replaces && !indexes)) {
                 fail_no_memory(r);
                 return;
         }
+        answer.replaced_other_task = indexes;
+        for (uint32_t i = 0; indexes && i < ks->n; i++)
+                if (ks->keys[i].replaces_other_task)
+                        indexes[answer.n_replaced_other_task++] = i;
         answer.is_duplicate = is_duplicate;
         answer.n_partitions = k->n_partitions;
         answer.fingerprint = k->fingerprint;
@@ -146,7 +154,7 @@ static void on_key_applied(struct waiter *waiter, int error) {
                 /* For an id, only the shard with the message counts. */
                 w->request->broker->metrics.n_duplicates +=
                         ks->has_duplicate && (!ks->is_id || k->n_results > 0);
-                answer_with_key(w->request, k, ks->has_duplicate, ks->is_id);
+                answer_with_key(w->request, k, ks->has_duplicate, ks);
         }
 }
 
@@ -155,7 +163,7 @@ static void on_key_applied(struct waiter *waiter, int error) {
 static int keys_propose(struct proposal *p,
                         unsigned n_slices,
                         struct shard *s,
-                        const struct produce_keys *ks,
+                        struct produce_keys *ks,
                         struct byte_writer *w) {
         _cleanup_(mem_freep) struct key *k =
                 mem_alloc0(sizeof(*k) + n_slices * sizeof(k->results[0]));
@@ -163,12 +171,14 @@ static int keys_propose(struct proposal *p,
         struct batch_view v = {};
         int32_t record = 0;
 
-        /* Each key may be a job's id, and a redrive adds that of its job. */
-        p->keys = new (struct key_hash, 2 * ks->n + 1);
+        /* Each key may be a job's id, also for other senders, and a redrive adds that of its job. */
+        p->keys = new (struct key_hash, 3 * ks->n + 1);
         if (!k || !p->keys)
                 return -ENOMEM;
         k->n_partitions = ks->n_partitions;
         for (const struct produce_key *x = ks->keys; x < ks->keys + ks->n; x++) {
+                const struct job_key shared = job_key_shared(x->job);
+
                 k->hash = p->keys[p->n_keys++] = x->hash;
                 k->owner = ks->owner | x->owner_flag;
                 k->fingerprint = x->fingerprint;
@@ -188,7 +198,8 @@ static int keys_propose(struct proposal *p,
                 }
                 key_write(w, k);
                 if (head_add_key(&s->head, shard_next_ticket(s), &k->hash) < 0 ||
-                    (k->n_results > 0 && id_guard_note(p, s, ks->topic_id, &x->job) < 0))
+                    (k->n_results > 0 && id_guard_note(p, s, ks->topic_id, &x->job) < 0) ||
+                    (ks->replaces && id_guard_note(p, s, ks->topic_id, &shared) < 0))
                         return -ENOMEM;
                 if (x->has_token) {
                         k->hash = x->token;
@@ -372,7 +383,7 @@ bool once_admit(struct request *r,
 int once_add(struct proposal *p,
              unsigned n_slices,
              struct shard *s,
-             const struct produce_keys *ks,
+             struct produce_keys *ks,
              int64_t time_ms) {
         _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
 
@@ -385,6 +396,7 @@ int once_add(struct proposal *p,
 }
 
 void once_answer(struct request *r,
+                 const struct produce_keys *ks,
                  const Drmq__Proto__ProduceKey *q,
                  const struct produce_result *results,
                  unsigned n_results) {
@@ -401,7 +413,7 @@ void once_answer(struct request *r,
                 key_note(k, le64_get(results[i].partition_id), le64_get(results[i].base_offset));
         }
         if (code == DRMQ_ERROR_NONE)
-                answer_with_key(r, k, /* is_duplicate= */ false, q->is_id);
+                answer_with_key(r, k, /* is_duplicate= */ false, ks);
         else
                 fail_on_shard(
                         r, broker_shard_number(r->broker, le64_get(results->partition_id)), code);

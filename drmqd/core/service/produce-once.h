@@ -27,10 +27,11 @@ bool once_admit(struct request *r,
 int once_add(struct proposal *p,
              unsigned n_slices,
              struct shard *s,
-             const struct produce_keys *ks,
+             struct produce_keys *ks,
              int64_t time_ms);
 /* Answers a request that once_admit() passed on, from the results of its batches. */
 void once_answer(struct request *r,
+                 const struct produce_keys *ks,
                  const Drmq__Proto__ProduceKey *q,
                  const struct produce_result *results,
                  unsigned n_results);

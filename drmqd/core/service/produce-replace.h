@@ -14,6 +14,12 @@ bool replace_admit(struct request *r,
                    const struct shard *s,
                    const Drmq__Proto__ProduceKey *q,
                    void (*handler)(struct request *r));
+/* Sets x->replaces_other_task, and logs a warning if it is true. Call it for the request's jobs in order. */
+void replace_check_task(struct produce_keys *ks,
+                        struct produce_key *x,
+                        const struct shard *s,
+                        uint64_t partition_id,
+                        struct run_text task);
 /* Writes the operation for a job of @slice, and shortens the slice's delay to the job's longest wait. */
 void replace_write(struct byte_writer *w,
                    const struct shard *s,

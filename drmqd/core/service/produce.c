@@ -174,7 +174,7 @@ static void produce_answer(struct produce *p) {
         else if (topic_size_is_only_error(p->request->broker, p->results, p->n_results))
                 topic_size_fail(p->request, le64_get(p->results->partition_id));
         else if (p->once)
-                once_answer(p->request, p->once, p->results, p->n_results);
+                once_answer(p->request, p->keys, p->once, p->results, p->n_results);
         else
                 request_answer(p->request,
                                &answer,

@@ -67,6 +67,8 @@ int operation_receive(drmq_client *c,
                       uint32_t confirms_from,
                       struct queue_limits limits,
                       drmq_operation **ret);
+/* After a nack: the node's warning about its delay, or NULL. */
+const char *operation_warning(const drmq_operation *op);
 /* After a receive: how often job @i has been snoozed, and whether a concurrency applies to it. */
 uint32_t operation_snoozes(const drmq_operation *op, size_t i);
 bool operation_is_limited(const drmq_operation *op, size_t i);

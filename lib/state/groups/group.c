@@ -790,6 +790,15 @@ static void fate_of(const struct group *g,
         }
 }
 
+/* The run of a cancelled job has only failed (I5 of jobs.h). Return: 0; -ENOMEM. */
+static int note_deaths(const struct lease *l, uint64_t first, uint64_t last) {
+        for (uint64_t at; (at = jobs_next_final(l->member->group, first)) <= last; first = at + 1)
+                if ((at > first && run_history_add(l, first, at - 1, RUN_DEAD) < 0) ||
+                    run_history_add(l, at, at, RUN_FAILED) < 0)
+                        return -ENOMEM;
+        return run_history_add(l, first, last, RUN_DEAD);
+}
+
 /* Stores why the messages of @w return from their lease. Return: 0; -ENOMEM. */
 static int note_attempt(const struct lease *l, const struct waiting *w) {
         struct group *g = l->member->group;
@@ -801,11 +810,9 @@ static int note_attempt(const struct lease *l, const struct waiting *w) {
                 return 0;
         if (failures_on_failed(g, w->first, w->last, l->delivery) < 0)
                 return -ENOMEM;
-        return w->is_declined ? 0
-                              : run_history_add(l,
-                                                w->first,
-                                                w->last,
-                                                w->state == WAITING_DYING ? RUN_DEAD : RUN_FAILED);
+        if (w->state == WAITING_DYING)
+                return note_deaths(l, w->first, w->last);
+        return w->is_declined ? 0 : run_history_add(l, w->first, w->last, RUN_FAILED);
 }
 
 /* @q->first..@q->last are within @l, @n_held of them held. */
@@ -836,6 +843,8 @@ int lease_settle(struct lease *l, const struct group_settle *q, uint64_t n_held,
                         group_count_recent(g, n_held, /* is_dead= */ false);
                 }
         } else {
+                const uint64_t n_dying = g->n_waiting[WAITING_DYING];
+
                 fate_of(g, l, q, time_ms, &w);
                 w.n_held = n_held;
                 g->groups->is_fair |= w.is_snoozed; /* it must return as a retry (fairness.h) */
@@ -848,7 +857,8 @@ int lease_settle(struct lease *l, const struct group_settle *q, uint64_t n_held,
                 if (r >= 0 && !BUG(CANCEL_RETRIES))
                         r = jobs_sweep(g, q->first, q->last + 1);
                 if (w.state == WAITING_DYING)
-                        group_count_recent(g, n_held, /* is_dead= */ true);
+                        group_count_recent(
+                                g, g->n_waiting[WAITING_DYING] - n_dying, /* is_dead= */ true);
         }
         member_check_turn(m);
         return r < 0 ? r : replacements_on_settled(g, q->first, q->last);

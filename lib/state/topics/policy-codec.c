@@ -34,7 +34,8 @@ int policy_decode(struct byte_reader *b, struct policy *ret) {
                 next_tag = tag + 1;
         }
         return b->failed || ret->values[POLICY_CLEANUP] > CLEANUP_ACKED ||
-                               ret->values[POLICY_TIMESTAMPS] > TIMESTAMPS_APPEND
+                               ret->values[POLICY_TIMESTAMPS] > TIMESTAMPS_APPEND ||
+                               ret->values[POLICY_SHARED_IDS] > 1
                        ? -EBADMSG
                        : 0;
 }

@@ -98,6 +98,7 @@ enum policy_setting {
         POLICY_LOCAL_RETENTION_MS =
                 10,            /* enables tiering (state/topics/cold.h); may be RETENTION_FOREVER */
         POLICY_MAX_BYTES = 11, /* per partition: senders are rejected at this size */
+        POLICY_SHARED_IDS = 12, /* 1: all senders have the same de-duplication ids */
         _POLICY_SETTING_MAX,
 };
 

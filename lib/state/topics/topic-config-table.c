@@ -19,6 +19,7 @@ const struct config_def config_defs[] = {
         { "compression.lz4.level", KAFKA_CONFIG_INT, "9", .min = 1, .max = 17 },
         { "compression.type", KAFKA_CONFIG_STRING, "producer", .choices = "uncompressed,zstd,lz4,snappy,gzip,producer" },
         { "compression.zstd.level", KAFKA_CONFIG_INT, "3", .min = -131072, .max = 22 },
+        { "dedup.scope", KAFKA_CONFIG_STRING, .choices = "user,topic" },
         { "delete.retention.ms", KAFKA_CONFIG_LONG, "86400000", .min = -1 },
         { "errors.deadletterqueue.group.enable", KAFKA_CONFIG_BOOLEAN, .fallback = "false" },
         { "file.delete.delay.ms", KAFKA_CONFIG_LONG, "60000", .min = 0 },
@@ -239,6 +240,7 @@ void config_derive_policy(const char *configs, struct policy *ret) {
                 streq(config_get(configs, "message.timestamp.type", buffer) ?: "", "LogAppendTime")
                         ? TIMESTAMPS_APPEND
                         : TIMESTAMPS_CREATE;
+        v[POLICY_SHARED_IDS] = streq(config_get(configs, "dedup.scope", buffer) ?: "", "topic");
 
         words = config_get(configs, "cleanup.policy", buffer) ?: "delete";
         v[POLICY_CLEANUP] = config_has_word(words, "compact") ? CLEANUP_COMPACT
@@ -265,6 +267,8 @@ const char *config_of_setting(const struct policy *p,
                 return NULL;
         if (tag == POLICY_TIMESTAMPS)
                 return "LogAppendTime";
+        if (tag == POLICY_SHARED_IDS)
+                return "topic";
         if (tag == POLICY_CLEANUP && v[tag] == CLEANUP_ACKED)
                 return "acked";
         /* Kafka applies a retention to a compacted topic only if its policy includes "delete". */

@@ -52,6 +52,23 @@ def replace():
     serve(send, handle)
 
 
+def next_run():
+    """A job is requested again while it runs. That request must survive the next run that the job chains."""
+    def put(send, number, stage, **options):
+        send([number, stage], id=f"n{number}", replace=True, **options)
+
+    def handle(job):
+        number, stage = job.data
+        if stage == "chained":
+            return report("error", number, "ran although a later request had come")
+        report(number if stage == "requested" else f"{number}.first", job.attempt)
+        if stage == "first":
+            put(queue.send, number, "requested", delay="200ms")
+            put(lambda data, **options: job.chain(queue, data, **options), number, "chained")
+
+    serve(lambda number: put(queue.send, number, "first"), handle)
+
+
 def snooze():
     """A job whose count of snoozes was lost would report a part again."""
     def handle(job):

@@ -349,6 +349,32 @@ def test_a_worker_says_which_limits_differ_from_its_code(w, capfd):
         until(lambda: log.append(capfd.readouterr().err) or text in "".join(log))
 
 
+@case(SERIAL)
+def test_a_limit_for_the_whole_group_is_reported_by_the_tool_and_by_workers(w, capfd, monkeypatch):
+    monkeypatch.setenv("DRMQ_BROKERS", w.node.brokers)
+    undo, log = "drmqctl groups alter workers --rate=default", []
+    w.send("true")
+    try:
+        for is_new in True, False:
+            subprocess.run(["drmq-recv", w.queue.name, "-g", "workers", "-e", "--rate", "60/min"], timeout=60)
+            assert (undo in capfd.readouterr().err) == is_new
+        w.start()
+        text = f"--rate=60/min, which another worker has set. To remove it, run: {undo}"
+        until(lambda: log.append(capfd.readouterr().err) or text in "".join(log))
+    finally:
+        subprocess.run(undo.split(), check=True, timeout=60)
+    assert w.queue._request("GET", "/consumer-groups/workers/settings")["rate"] is None
+
+
+@case(SERIAL)
+def test_a_worker_logs_a_snooze_that_the_retention_has_shortened(w, capfd):
+    w.send("", "snoozing")
+    w.queue._request("PATCH", f"/topics/{w.queue.name}/settings", '{"retention_ms":600000}')
+    w.start()
+    log = []
+    until(lambda: log.append(capfd.readouterr().err) or "retention of 10min would delete it" in "".join(log))
+
+
 @case(LIBRARIES)
 def test_a_snooze_uses_no_attempt_and_chains_nothing(w):
     job = w.send("", "snoozing")

@@ -509,6 +509,19 @@ serves_store() { # NODE
         grep 'because group billing decides' "$(drmqd_dir deciders)/log"
 }
 
+@test "a topic keeps its shared ids, and a job that was cancelled in its last attempt" {
+        dir=$(drmqd_dir sharing)
+        mkdir "$dir"
+        tar -C "$dir" -xzf "$golden/shared-ids/stopped.tar.gz"
+        [ "$(drmqctl log dump "$dir/data" | grep -c 'becomes no dead letter')" = 1 ]
+        drmqctl log verify "$dir/data"
+        as_of "$dir/data" start_drmqd_as sharing
+        drmq-send -b "unix:$dir/socket" jobs --id a second
+        job=$(drmqctl -b "unix:$dir/socket" jobs show jobs a --json)
+        stop_drmqd sharing
+        jq -e '.job == "0:0" and .state == "cancelled"' <<<"$job"
+}
+
 @test "a topic that was full is still full" {
         mkdir "$(drmqd_dir full)"
         tar -C "$(drmqd_dir full)" -xzf "$golden/topic-size/stopped.tar.gz"

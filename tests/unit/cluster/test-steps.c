@@ -120,7 +120,7 @@ static void begin(uint64_t seed) {
 }
 
 static enum drmq_error try_store(const char *queue, const char *fields) {
-        char *topics[] = { "q", "next", "alerts", "missing" }, key[16], text[600];
+        char *topics[] = { "q", "next", "alerts", "missing" }, key[16], text[6000];
 
         (void) snprintf(key, sizeof(key), "k%u", ++n_steps);
         (void) snprintf(text, sizeof(text), "{\"id\":\"%s\",%s}", key, fields);
@@ -608,6 +608,73 @@ TEST(queues_that_wait_for_each_other_are_not_stalled) {
                 ASSERT_EQ(stalls_of("next") != 0, is_self);
                 cluster_fixture_done(&f);
         }
+}
+
+TEST(large_steps_take_turns_at_a_full_queue) {
+        char fields[5500];
+        uint64_t n_attempts;
+
+        begin(1);
+        fill("next");
+        set_limit("next", POLICY_MAX_BYTES, 1024);
+        (void) snprintf(
+                fields, sizeof(fields), "\"sends\":{\"next\":[{\"value\":\"%05000d\"}]}", 0);
+        for (unsigned i = 0; i < 100; i++)
+                store(fields);
+        cluster_fixture_run(&f, 5 * USEC_PER_SEC);
+        n_attempts = runner()->n_line_places;
+        cluster_fixture_run(&f, 10 * USEC_PER_SEC);
+        ASSERT_GE(runner()->n_line_places - n_attempts, 10);
+        ASSERT_LT(runner()->n_line_places - n_attempts, 25);
+        ASSERT_LT(runner()->due.n_nodes, 2);
+        ASSERT_EQ(runner()->n_stuck, 100);
+
+        set_limit("next", POLICY_MAX_BYTES, 1 << 20);
+        cluster_fixture_run(&f, 3 * USEC_PER_SEC);
+        ASSERT_EQ(count("next"), 103);
+        ASSERT_EQ(n_unfinished(), 0);
+        cluster_fixture_done(&f);
+}
+
+TEST(a_job_that_snoozes_beyond_its_retention_runs_again_and_then_becomes_a_dead_letter) {
+        static const uint64_t starts_sec[] = { 0, 12, 18 };
+        struct broker_client c;
+        const struct group *g;
+        usec_t sent_usec;
+
+        begin(1);
+        set_limit("next", POLICY_RETENTION_MS, 20000);
+        store("\"sends\":{\"next\":[" JOB "]}");
+        AWAIT(count("next") == 1);
+        sent_usec = sim_world_now(f.world);
+        g = join(&c, "g", "next", 1);
+        for (unsigned i = 0; i < ELEMENTSOF(starts_sec); i++) {
+                struct settle_row row = { le64_of(g->partition->id),
+                                          le64_of(g->id),
+                                          .delay_ms = le32_of(12000),
+                                          .kind = SETTLE_SNOOZE };
+
+                if (i > 0) { /* a silent member does not last through a snooze */
+                        broker_client_end(&c);
+                        AWAIT(g->n_snoozing == 0);
+                        (void) join(&c, "g", "next", i + 1);
+                }
+                AWAIT(group_lease(g, 0));
+                ASSERT_EQ((sim_world_now(f.world) - sent_usec + USEC_PER_SEC / 2) / USEC_PER_SEC,
+                          starts_sec[i]);
+                row.delivery = le32_of(group_lease(g, 0)->delivery);
+                ASSERT_EQ(call(&c,
+                               FRAME_GROUP_SETTLE,
+                               PROTO(GroupSettleRequest, group_settle_request),
+                               &row,
+                               "",
+                               0),
+                          0);
+        }
+        AWAIT(g->n_dead + g->n_lost == 1);
+        ASSERT_EQ(g->n_dead, 1);
+        broker_client_end(&c);
+        cluster_fixture_done(&f);
 }
 
 static enum drmq_error store_as(struct broker_client *c, const char *fields) {

@@ -19,6 +19,7 @@
 #include "drmqd/core/service/groups/ordered.h"
 #include "drmqd/core/service/jobs/results.h"
 #include "drmqd/core/service/service.h"
+#include "drmqd/core/service/groups/settle-delays.h"
 #include "drmqd/core/service/groups/settle-reports.h"
 #include "proto/table.h"
 #include "state/groups/leases/attempts.h"
@@ -38,6 +39,7 @@ struct group_call *group_call_free(struct group_call *call) {
                 return NULL;
 
         message_free(call->message);
+        mem_free(call->warning);
         return mem_free(call);
 }
 
@@ -636,6 +638,7 @@ static void settle_on_done(struct group_ask *ask, int error, const uint8_t *resu
                 return;
         }
         answer.has_reason = call->has_reason;
+        answer.warning = call->warning ?: answer.warning;
         /* Those that were not logged have their results. */
         for (size_t i = 0; i < call->n; i++)
                 if (le32_get(call->results[i].error) == _DRMQ_ERROR_MAX)
@@ -798,6 +801,7 @@ settle_route(struct request *r, const struct settle_row *rows, size_t n, bool *r
 
 void handle_group_settle(struct request *r) {
         _cleanup_(settle_reports_done) struct settle_reports reports = {};
+        _cleanup_(settle_delays_done) struct settle_delays delays = {};
         const struct settle_row *rows = (const void *) r->frame.table.data;
         const size_t n = r->frame.table.size / sizeof(*rows);
         struct coordinator *c;
@@ -813,7 +817,8 @@ void handle_group_settle(struct request *r) {
                 return;
         }
         s = settle_route(r, rows, n, &has_orphans);
-        if (!s || !settle_reports_init(&reports, r, s))
+        if (!s || !settle_reports_init(&reports, r, s) ||
+            !settle_delays_fit(&delays, r, s, reports.is_declined))
                 return;
 
         for (size_t i = 0; i < n; i++)
@@ -835,6 +840,7 @@ void handle_group_settle(struct request *r) {
         call->coordinator = c = s->coordinator;
         call->n = n;
         call->has_reason = reports.has_reason;
+        call->warning = TAKE_PTR(delays.warning);
         settle_reports_disable_breakers(&reports, s, rows, n);
         coordinator_ask(c, &call->ask, settle_on_done);
         /* The reports must be in the entry of the rows, so they follow the ask, which then skips their results. */
@@ -858,7 +864,12 @@ void handle_group_settle(struct request *r) {
                         continue;
                 }
                 call->results[i].error = le32_of(_DRMQ_ERROR_MAX); /* its result follows */
-                settle_reports_write_row(&reports, r->broker, s, rows + i);
+                if (delays.rows && rows[i].kind == SETTLE_SNOOZE &&
+                    delays.rows[i].kind == SETTLE_REJECT)
+                        settle_row_write_with_reason(
+                                r->broker, s, delays.rows + i, SNOOZE_TOO_LATE);
+                else
+                        settle_reports_write_row(&reports, r->broker, s, (delays.rows ?: rows) + i);
         }
 }
 

@@ -208,3 +208,19 @@ void settle_reports_write_row(struct settle_reports *sr,
         } else
                 settle_row_write(b, s, w, row);
 }
+
+void settle_row_write_with_reason(const struct broker *b,
+                                  struct shard *s,
+                                  const struct settle_row *row,
+                                  const char *reason) {
+        struct byte_writer *w = coordinator_write(s->coordinator);
+        const struct failure_report report = {
+                .last = OFFSET_MAX,
+                .failure = { .kind = FAILURE_REASON,
+                             .text = (const uint8_t *) reason,
+                             .n_text = strlen(reason) },
+        };
+
+        failures_write(w, &report, 1);
+        settle_row_write(b, s, w, row);
+}

@@ -34,3 +34,8 @@ void settle_reports_write_row(struct settle_reports *sr,
                               const struct broker *b,
                               struct shard *s,
                               const struct settle_row *row);
+/* Like settle_row_write(), with a reason of the leader's own. */
+void settle_row_write_with_reason(const struct broker *b,
+                                  struct shard *s,
+                                  const struct settle_row *row,
+                                  const char *reason);

@@ -134,11 +134,15 @@ int id_guard_note(struct proposal *p,
 /* Returns false if a job with the id is in flight (I1). */
 static bool find_holder(const struct scope *x, struct id_claim *claim) {
         const struct key_hash hash = head_hash(x->guard->topic_id, &claim->key);
+        const struct job_key anyones = job_key_shared(claim->key);
+        const struct key_hash shared = head_hash(x->guard->topic_id, &anyones);
+        struct head *head = &x->guard->shard->head;
 
         claim->is_held = false;
         for (size_t i = 0; i < x->n_partitions && !claim->is_held; i++)
                 find_holder_in(x->guard, x->partitions[i], claim);
-        return claim->is_held || head_key_ticket(&x->guard->shard->head, &hash) == 0;
+        return claim->is_held || (head_key_ticket(head, &hash) == 0 &&
+                                  (!x->guard->yields || head_key_ticket(head, &shared) == 0));
 }
 
 static void fail_contended(struct request *r) {
@@ -406,9 +410,11 @@ void handle_job_ids(struct request *r) {
         if (!group_route(r, m->partition_id, m->n_partition_id, handle_job_ids, &s) ||
             (!m->is_ordinary && request_await(r, AWAITED_SHARDS, &s->number, 1, handle_job_ids)))
                 return;
-        guard = (struct id_guard){
-                s, m->topic_id, m->group[0] ? m->group : NULL, m->is_ordinary, m->replaces
-        };
+        guard = (struct id_guard){ s,
+                                   m->topic_id,
+                                   m->group[0] ? m->group : NULL,
+                                   m->is_ordinary,
+                                   .replaces = m->replaces };
         if (!scope_init(&x, r, &guard))
                 return;
 

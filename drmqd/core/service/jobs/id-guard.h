@@ -37,6 +37,7 @@ struct id_guard {
         /* The ids are ordinary ones. They are held only in queues, and a shard that does not respond holds none. */
         bool is_ordinary;
         bool replaces; /* the jobs that other senders have sent to replace count too */
+        bool yields;   /* they also count while they are in flight (I1) */
 };
 
 /* Sets the results of the claims. Returns false if the request has failed, or was deferred to @handler. */

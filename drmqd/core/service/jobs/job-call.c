@@ -117,6 +117,7 @@ static int read_records(struct job_call *call,
                 item->priority = slice->priority;
                 item->not_before_ms = slice->not_before_ms;
                 item->expires_at_ms = slice->expires_at_ms;
+                item->terms.append_ms = slice->append_time_ms;
                 if (r > 0 && call->visit && call->visit(call, item, &record) < 0)
                         return -ENOMEM;
                 call->kept_bytes += item->bytes.size;

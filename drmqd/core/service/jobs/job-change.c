@@ -361,7 +361,11 @@ static void write_operations(struct job_call *call) {
                         jobs_write(coordinator_write(c), GROUP_OP_RUN, g->id, item->offset);
                 else if (action_of(call) == DRMQ__PROTO__JOB_ACTION__JOB_CANCEL)
                         jobs_write(coordinator_write(c),
-                                   GROUP_OP_CANCEL,
+                                   broker_metadata_state(call->request->broker)
+                                                           ->cluster.feature_level >=
+                                                   FEATURE_LEVEL_CANCEL_FINAL
+                                           ? GROUP_OP_CANCEL_FINAL
+                                           : GROUP_OP_CANCEL,
                                    call->partition_id,
                                    item->offset);
                 else

@@ -49,7 +49,7 @@ bool job_retry_has_rival(const struct id_claim *claims, size_t i) {
         const struct id_claim *x = claims + i;
 
         for (const struct id_claim *other = claims; x->key.hash != 0 && other < x; other++)
-                if (memcmp(&other->key, &x->key, sizeof(x->key)) == 0 && !other->is_held &&
+                if (job_keys_match(&other->key, &x->key) && !other->is_held &&
                     (other->own_partition_id != x->own_partition_id ||
                      other->own_offset != x->own_offset))
                         return true;
@@ -252,7 +252,7 @@ find_id(struct request *r, const struct shard *s, const Drmq__Proto__JobFindRequ
                 if (!record)
                         continue;
                 all[i].is_found = true;
-                all[i].is_own = senders.n > 0 || record->key.sender == key.sender;
+                all[i].is_own = senders.n > 0 || job_keys_match(&record->key, &key);
                 all[i].first_offset = all[i].offset =
                         job_record_first(&s->state->groups.ids, q->partition_id[i], record)->offset;
                 all[i].sent_ms = record->sent_ms;

@@ -8,8 +8,8 @@
 #include "drmqd/core/service/jobs/job-call.h"
 #include "drmqd/core/service/jobs/result-index.h"
 
-/* The list of a block holds the three fields of the terms for each job. */
-#define TERMS_FIELDS 3u
+/* The list of a block holds the four fields of the terms for each job. */
+#define TERMS_FIELDS 4u
 #define TERMS_PER_BLOCK (RESULT_BLOCK / TERMS_FIELDS)
 /* As expires_at_ms. */
 #define TERMS_UNREADABLE UINT64_MAX
@@ -78,6 +78,7 @@ static void on_read(struct job_call *call) {
                                          : (uint64_t) (item->expires_at_ms ?: INT64_MAX));
                 result_block_add(b, item->terms.keep_ms);
                 result_block_add(b, item->terms.group);
+                result_block_add(b, (uint64_t) item->terms.append_ms);
         }
         job_call_free(call);
         if (request_is_wanted(r))
@@ -115,7 +116,9 @@ int job_terms_get(struct request *r,
                 const uint64_t *fields = b->jobs + (offset - b->key.first) * TERMS_FIELDS;
 
                 if (fields[0] != TERMS_UNREADABLE) {
-                        *ret = (struct job_terms){ (int64_t) fields[0], fields[1], fields[2] };
+                        *ret = (struct job_terms){
+                                (int64_t) fields[0], fields[1], fields[2], (int64_t) fields[3]
+                        };
                         return 0;
                 }
                 b->n = (unsigned) (fields - b->jobs); /* it may be repaired by the next request */

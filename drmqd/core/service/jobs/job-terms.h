@@ -16,6 +16,7 @@ struct job_terms {
         int64_t expires_at_ms; /* INT64_MAX: never; 0: the message no longer exists */
         uint64_t keep_ms;      /* 0: the sender wants no result */
         uint64_t group;        /* job_group_hash() of the group that decides it; 0: the default */
+        int64_t append_ms;     /* 0: unknown */
 };
 
 /* Never 0. A reader chooses the name of its group, so the hash is a cryptographic one. */

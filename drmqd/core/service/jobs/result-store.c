@@ -395,23 +395,30 @@ static int fill_proposal(struct result_store *x, struct proposal *p, int64_t tim
         log_runs(x, &operations);
         for (size_t i = 0; i < x->n; i++) {
                 struct stored *item = x->items + i;
+                char parent[STEP_PARENT_SIZE];
 
                 if (item->is_acked)
                         settle_row_write(x->request->broker, s, &operations, x->rows + i);
                 if (item->step_target > 0 &&
-                    step_add(s,
-                             &(struct step_message){
-                                     .partition_id = item->step_target,
-                                     .group = groups_find_id(&s->state->groups,
-                                                             le64_get(x->rows[i].group_id))
-                                                      ->name,
-                                     .terms = x->terms,
-                                     .value = item->step,
-                                     .size = item->step_size,
-                             },
-                             time_ms,
-                             &item->step_batch,
-                             p->slices + n++) < 0)
+                    step_add(
+                            s,
+                            &(struct step_message){
+                                    .partition_id = item->step_target,
+                                    .group = groups_find_id(&s->state->groups,
+                                                            le64_get(x->rows[i].group_id))
+                                                     ->name,
+                                    .terms = x->terms,
+                                    .value = item->step,
+                                    .size = item->step_size,
+                                    .parent = step_parent_format(parent,
+                                                                 x->request->broker,
+                                                                 s,
+                                                                 le64_get(x->rows[i].partition_id),
+                                                                 le64_get(x->rows[i].first_offset)),
+                            },
+                            time_ms,
+                            &item->step_batch,
+                            p->slices + n++) < 0)
                         return -ENOMEM;
                 if (item->target == 0)
                         continue;

@@ -28,6 +28,7 @@ static const char *const term_headers[_STEP_TERM_MAX] = {
         [STEP_OWNER] = "drmq-step-owner",   [STEP_OWNER_GROUPS] = "drmq-step-owner-groups",
         [STEP_GROUP] = RESULT_HEADER_GROUP, [STEP_CLIENT] = "drmq-step-client",
         [STEP_STORER] = STEP_HEADER_STORER, [STEP_ORDERED] = "drmq-step-ordered",
+        [STEP_PARENT] = "drmq-step-parent",
 };
 
 static bool leader_runs_steps(const struct broker *b) {
@@ -108,6 +109,35 @@ bool step_terms_owner(const char *terms, struct owner *ret, bool *ret_is_vouched
                                .groups = groups[0] ? groups : NULL };
         *ret_is_vouched = text[1] == '+';
         return true;
+}
+
+const char *step_parent_format(char dest[static STEP_PARENT_SIZE],
+                               const struct broker *b,
+                               const struct shard *s,
+                               uint64_t partition_id,
+                               uint64_t offset) {
+        const struct state *metadata = broker_metadata_state(b);
+        const struct topic_partition *tp = state_topic_partition(metadata, partition_id);
+        const struct job_record *job = job_record_at(&s->state->groups.ids, partition_id, offset);
+
+        if (!tp || !job || job->key.hash == 0 ||
+            metadata->cluster.feature_level < FEATURE_LEVEL_STEP_PARENTS)
+                return NULL;
+        (void) snprintf(dest,
+                        STEP_PARENT_SIZE,
+                        "%016" PRIx64 "/%" PRIu32 ":%" PRIu64,
+                        job->key.hash,
+                        tp->number,
+                        offset);
+        return dest;
+}
+
+const char *step_parent_with_id(const char *terms, uint64_t hash) {
+        const char *parent = step_term(terms, STEP_PARENT);
+        char prefix[STEP_PARENT_SIZE];
+
+        (void) snprintf(prefix, sizeof(prefix), "%016" PRIx64 "/", hash);
+        return strncmp(parent, prefix, strlen(prefix)) == 0 ? parent + strlen(prefix) : NULL;
 }
 
 static void write_text(struct byte_writer *w, const char *text) {
@@ -313,7 +343,7 @@ steps_stamp(const struct request *r, const struct batch_view *v, struct slice *r
 
 int step_pack(const struct step_message *m, int64_t time_ms, struct slice *ret) {
         char group[STEP_NAME_SIZE], keep_ms[21];
-        struct record_header headers[2 + STEP_GROUP];
+        struct record_header headers[1 + _STEP_TERM_MAX];
         struct builder b;
         size_t n = 0;
         int r;
@@ -324,6 +354,8 @@ int step_pack(const struct step_message *m, int64_t time_ms, struct slice *ret) 
         for (unsigned i = 0; i < STEP_GROUP; i++)
                 if (i == STEP_TOPICS || step_term(m->terms, i)[0])
                         headers[n++] = header_of(term_headers[i], step_term(m->terms, i));
+        if (m->parent)
+                headers[n++] = header_of(term_headers[STEP_PARENT], m->parent);
         builder_init(&b, BATCH_BYTES_MAX, BATCH_BYTES_MAX);
         r = builder_append(&b, NULL, 0, m->value, m->size, headers, n, time_ms);
         if (r >= 0)
@@ -451,5 +483,7 @@ void handle_step_append(struct request *r) {
                 mem_free(x->keys);
                 mem_free(x);
         } else
-                append(x, &(struct step_message){ tp->id, q->group, terms, body.data, body.size });
+                append(x,
+                       &(struct step_message){
+                               tp->id, q->group, terms, body.data, .size = body.size });
 }

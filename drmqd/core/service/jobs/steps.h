@@ -22,11 +22,23 @@ enum step_term {
         STEP_CLIENT, /* owner_format() of an owner who has a right through its host or its certificate */
         STEP_STORER, /* of a step with a mark, and those that continue it: owner_format() of its storer, or STEP_APPROVED */
         STEP_ORDERED, /* not empty: its jobs without ids may be sent in several pieces, to keep their order */
-        STEP_GROUP, /* the name of the step's group; only in terms from step_terms_parse() */
+        STEP_GROUP,  /* the name of the step's group; only in terms from step_terms_parse() */
+        STEP_PARENT, /* likewise: step_parent_format() of the job that has chained the step */
         _STEP_TERM_MAX,
 };
 
 #define STEP_APPROVED "approved"
+#define FEATURE_LEVEL_STEP_PARENTS 13u
+#define STEP_PARENT_SIZE 64u
+
+/* Returns the hash of the job's id and its position, or NULL if it has no id or the feature level is too low. */
+const char *step_parent_format(char dest[static STEP_PARENT_SIZE],
+                               const struct broker *b,
+                               const struct shard *s,
+                               uint64_t partition_id,
+                               uint64_t offset);
+/* Returns the position of the step's parent if its id has @hash, and otherwise NULL. */
+const char *step_parent_with_id(const char *terms, uint64_t hash);
 
 const char *step_term(const char *terms, enum step_term which);
 /* Returns terms for mem_free(), or NULL. An I/O job can call it. */
@@ -43,6 +55,7 @@ struct step_message {
         const char *terms;
         const void *value;
         size_t size;
+        const char *parent; /* STEP_PARENT; may be NULL */
 };
 
 /* Checks the feature level, and returns the StepRequest, unless @ret is NULL, and the terms of its steps.

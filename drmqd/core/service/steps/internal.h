@@ -33,6 +33,13 @@ struct step_weight {
         bool is_cyclic; /* and waits for the step's own queue */
 };
 
+/* A step's place among those that have failed for the same cause (lines.c). */
+struct line_place {
+        struct map_node node;
+        uint64_t cause;  /* as in struct run; 0: none */
+        uint64_t number; /* 0: it is not in step_runner.lines */
+};
+
 /* The leader's state for an unfinished step, which it keeps between attempts. */
 struct step {
         struct map_node by_key, by_due;
@@ -53,6 +60,7 @@ struct step {
         struct run *run; /* while it is running */
         bool is_held;    /* its last attempt lacked rights */
         struct step_weight weight;
+        struct line_place line;
 
         bool has_turns;
         struct step_turn *turns,
@@ -113,6 +121,8 @@ struct run {
         } trouble;
         char *problem;
         char *full_queue; /* that has rejected its jobs, or NULL */
+        uint64_t cause;   /* a hash of all its lasting troubles */
+        bool has_passing_trouble;
 
         /* Where work.c goes on. */
         size_t n_items;
@@ -150,7 +160,8 @@ struct step_runner {
         struct broker *broker;
         struct shard *shard;
         uint64_t term; /* 0: this node does not lead */
-        struct map steps, due, turns, backlogs;
+        struct map steps, due, turns, backlogs, lines;
+        uint64_t n_line_places;         /* ever taken */
         struct list runs, ready, calls; /* runs and calls are ordered by age */
         size_t n_runs, n_calls, n_jobs, n_bytes, n_stuck, n_turns;
         size_t steps_max;
@@ -186,6 +197,10 @@ void step_runner_kick(struct step_runner *y);
 void run_wake(struct run *x);
 /* Lets a step that is not running go on at once, and one that is running look at its units again. */
 void step_wake(struct step_runner *y, struct step *step);
+/* The step must not be deferred already. */
+void step_defer(struct step_runner *y, struct step *step, usec_t due_usec);
+/* Takes @problem, which may be NULL. */
+void step_set_problem(struct step_runner *y, struct step *step, char *problem);
 /* Parses x->part_text into x->part, in a job. */
 void run_parse_part(struct run *x);
 /* I2. @result and @next may be NULL. */
@@ -210,6 +225,15 @@ void order_on_sending(struct run *x);
 /* Gives up the turns of a unit, or of the whole step. */
 void order_leave_unit(struct step_runner *y, struct step *step, size_t unit);
 void order_leave(struct step_runner *y, struct step *step);
+
+/* ---- lines.c ---- */
+
+void lines_init(struct step_runner *y);
+/* Call it when an attempt has not finished its step. Returns false if the caller must schedule the step. */
+bool line_join(struct run *x);
+/* Call it when an attempt begins. line_join() or line_leave() must follow, because the line waits for the outcome. */
+void line_step_out(struct step_runner *y, struct step *step);
+void line_leave(struct step_runner *y, struct step *step);
 
 /* ---- backlog.c (I8) ---- */
 

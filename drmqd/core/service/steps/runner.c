@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/crc32c.h"
 #include "base/messages.h"
 #include "base/text/job-step.h"
 #include "drmqd/core/cold/read.h"
@@ -67,7 +68,7 @@ static int due_compare(const void *key, const struct map_node *n) {
         return CMP(a->due_usec, b->due_usec) ?: key_compare(&a->key, &b->by_key);
 }
 
-static void step_defer(struct step_runner *y, struct step *step, usec_t due_usec) {
+void step_defer(struct step_runner *y, struct step *step, usec_t due_usec) {
         step->state = STEP_DEFERRED;
         step->due_usec = due_usec;
         (void) map_insert(&y->due, step, &step->by_due, NULL);
@@ -104,8 +105,7 @@ static void step_sleep(struct step_runner *y, struct step *step) {
                                        EXPIRY_USEC));
 }
 
-/* Takes @problem, which may be NULL. */
-static void step_set_problem(struct step_runner *y, struct step *step, char *problem) {
+void step_set_problem(struct step_runner *y, struct step *step, char *problem) {
         y->n_stuck += (size_t) (problem != NULL) - (step->problem != NULL);
         mem_free(step->problem);
         step->problem = problem;
@@ -115,6 +115,7 @@ static void step_free(struct step_runner *y, struct step *step) {
         if (step->state == STEP_DEFERRED)
                 map_remove(&y->due, &step->by_due);
         order_leave(y, step);
+        line_leave(y, step);
         backlog_leave(step);
         map_remove(&y->steps, &step->by_key);
         step_set_problem(y, step, NULL);
@@ -167,11 +168,16 @@ void run_fail(struct run *x, enum step_trouble trouble, const char *format, ...)
 
         if (x->unit)
                 x->unit->has_failed = true;
-        if (trouble <= x->trouble)
+        x->has_passing_trouble |= trouble == TROUBLE_WAITING || trouble == TROUBLE_PASSING;
+        if (trouble <= x->trouble && trouble != TROUBLE_LASTING)
                 return;
         va_start(ap, format);
         (void) vsnprintf(text, sizeof(text), format, ap);
         va_end(ap);
+        if (trouble == TROUBLE_LASTING)
+                x->cause += UINT64_C(1) + crc32c(0, text, strlen(text));
+        if (trouble == x->trouble)
+                return;
         x->trouble = trouble;
         mem_free(x->problem);
         x->problem = mem_strdup(text);
@@ -271,10 +277,11 @@ static void run_end(struct run *x) {
                 step_free(y, step);
         else {
                 const size_t n_retrying = MIN(backlog_enter(x), y->due.n_nodes);
+                const bool is_in_line = line_join(x);
 
                 if (x->trouble == TROUBLE_IDLE)
                         step_sleep(y, step);
-                else
+                else if (!is_in_line)
                         step_defer(y,
                                    step,
                                    now + RETRY_USEC_MIN + x->n_bytes / 10 +
@@ -524,12 +531,13 @@ void run_finish(struct run *x, const char *result, uint64_t keep_ms, const json_
                                &result_batch,
                                p->slices + n++);
         if (r >= 0 && next)
-                r = step_add(s,
-                             &(struct step_message){
-                                     source->id, run_group(x), x->terms, text, strlen(text) },
-                             time_ms,
-                             &next_batch,
-                             p->slices + n++);
+                r = step_add(
+                        s,
+                        &(struct step_message){
+                                source->id, run_group(x), x->terms, text, .size = strlen(text) },
+                        time_ms,
+                        &next_batch,
+                        p->slices + n++);
         if (r >= 0) {
                 write_finish(x,
                              &w,
@@ -556,6 +564,7 @@ static void run_start(struct step_runner *y, struct step *step) {
         uint64_t live;
 
         step->state = STEP_RUNNING;
+        line_step_out(y, step);
         if (!x) {
                 if (source)
                         step_defer(y, step, io_now(y->broker->io) + RETRY_USEC_MAX);
@@ -721,7 +730,8 @@ static void review_steps(struct step_runner *y) {
                 struct step *step = CONTAINER_OF(n, struct step, by_key);
                 const struct step_key *key = &step->key;
 
-                if (step->state != STEP_RUNNING && step->stalled_usec == 0 &&
+                if (step->state != STEP_RUNNING &&
+                    (step->stalled_usec == 0 || step->line.number > 0) &&
                     (key->is_watch ? !tally_find(state, key->partition_id, key->offset)
                                    : !source_of(y, key->partition_id) ||
                                              job_was_cancelled(&state->groups.jobs,
@@ -877,6 +887,7 @@ int step_runner_new(struct broker *b, struct shard *s, struct step_runner **ret)
         map_init(&y->due, due_compare);
         order_init(y);
         backlogs_init(y);
+        lines_init(y);
         y->steps_max = STEPS_MAX;
         list_init(&y->runs);
         list_init(&y->ready);

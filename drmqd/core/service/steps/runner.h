@@ -10,7 +10,7 @@
  *      batch ends once, and has one callback.
  *  I3  A step sends only to the topics in its terms, and only while its owner may do so (jobs/steps.h).
  *  I4  A step that cannot go on is kept, and is tried again without limit. It holds up no other step,
- *      except by I7.
+ *      except by I7, or those that have failed for the same cause (lines.c).
  *  I5  A batch that has a tally costs nothing while it waits. Other batches look up their jobs one by one.
  *  I6  While transactions are paused for a backup, no step sends anything or is finished.
  *  I7  The follow-up jobs of one partition of steps that have the same queue and key are appended in the order of their
@@ -19,6 +19,7 @@
  *  I9  The steps of a deleted queue still run, but send nothing to that name and store no result. Their batches end at
  *      once, and the jobs that have not succeeded count as failed (orphans.c). The callback for such a failure creates
  *      no topic.
+ *  I10 A follow-up that replaces the id of its own parent is dropped if a later job has that id (send.c).
  */
 
 #include "drmqd/core/conn/request.h"

@@ -11,10 +11,12 @@
 #include "batch/partitioner.h"
 #include "drmqd/core/conn/quota.h"
 #include "drmqd/core/conn/reserve.h"
+#include "drmqd/core/service/jobs/job-find.h"
 #include "drmqd/core/service/jobs/job-terms.h"
 #include "drmqd/core/service/jobs/results.h"
 #include "drmqd/core/service/steps/internal.h"
 #include "proto/id-list.h"
+#include "state/groups/jobs/replacements.h"
 
 #define BATCH_BYTES ((size_t) 256 << 10)
 /* While a shard has left a call unanswered for this long, further ones fail at once. */
@@ -123,6 +125,8 @@ void step_call_end(struct step_call *c) {
         bool is_vouched;
 
         x->unit = c->unit;
+        if (e == DRMQ_ERROR_TOPIC_FULL) /* the error message names no partition */
+                x->cause += (uint64_t) c->partition << 40;
         if (e == DRMQ_ERROR_TOPIC_FULL && !x->full_queue)
                 x->full_queue = mem_strdup(step_origin(c->topic) ?: c->topic);
         if (e == DRMQ_ERROR_NONE && !c->is_duplicate && c->n_bytes > 0 &&
@@ -214,6 +218,7 @@ struct parcel {
         struct produce_slice row; /* of the open batch */
         const char *group;        /* of a batch */
         const char *after;
+        const struct job_query *parent; /* I10; may be NULL */
         int error;
 };
 
@@ -329,6 +334,8 @@ static void parcel_send(struct parcel *p,
 
         parcel_seal(p);
         origin.after = (char *) (p->after ?: "");
+        origin.parent_partition = p->parent ? p->parent->partition : 0;
+        origin.parent_end = p->parent ? p->parent->offset + 1 : 0;
         origin.waiting = waiters;
         origin.n_waiting = backlog_list_waiters(x, waiters);
         origin.partition_id = x->step->key.partition_id;
@@ -424,6 +431,36 @@ void send_jobs(struct run *x, const struct step_jobs *j) {
 
 static void on_id_done(struct step_call *c);
 
+static struct job_key id_of(const struct run *x, const json_t *job) {
+        const char *id = text_of(job, "dedup_id");
+
+        return job_key_of(author_name(x), id, strlen(id));
+}
+
+/* I10. Whether the job is the next run of the one that has chained it. */
+static bool is_next_run(const struct run *x,
+                        const struct topic *t,
+                        const json_t *job,
+                        struct job_query *ret_parent) {
+        return step_job_replaces(job) && streq(t->name, run_queue(x)) &&
+               place_parse(step_parent_with_id(x->terms, id_of(x, job).hash), ret_parent) &&
+               ret_parent->partition < t->n_partitions;
+}
+
+/* A job that was sent during the parent's run is in its partition, and therefore on the step's shard. It counts even if it
+ * has finished by now, because it has then chained a next run of its own. */
+static bool has_successor(const struct run *x,
+                          const struct topic *t,
+                          const json_t *job,
+                          struct job_query parent) {
+        const struct job_ids *ids = &x->runner->shard->state->groups.ids;
+        const uint64_t partition_id = t->partitions[parent.partition]->id;
+        const struct job_key key = id_of(x, job);
+        const struct job_record *newest = job_predecessor(ids, partition_id, &key, UINT64_MAX);
+
+        return newest && job_record_first(ids, partition_id, newest)->offset > parent.offset;
+}
+
 /* The id first goes to its home, the shard of partition 0, which knows the partition of any earlier message with it.
  * A job that replaces needs no home, because any shard leads it to its predecessor. */
 static void send_id(struct run *x,
@@ -437,9 +474,14 @@ static void send_id(struct run *x,
         struct step_call c = call_for(x, t, on_id_done);
         uint64_t max_wait_ms = number_of(job, "max_wait_ms"),
                  token = job_group_hash(text_of(x->json, "id") ?: "");
+        struct job_query parent;
+        const bool yields = is_next_run(x, t, job, &parent);
         struct parcel p;
 
+        if (yields && has_successor(x, t, job, parent))
+                return;
         parcel_init(&p, x);
+        p.parent = yields ? &parent : NULL;
         key.is_id = true;
         key.n_token = key.n_max_wait_ms = key.until_finished = step_job_replaces(job);
         key.token = &token;
@@ -452,6 +494,7 @@ static void send_id(struct run *x,
                 parcel_init(&p, x);
         }
         c.job = job;
+        c.partition = partition;
         parcel_send(&p, &c, to, &key);
 }
 
@@ -496,7 +539,7 @@ void send_step(struct run *x,
         p.row.partition_id = le64_of(tp->id);
         p.error = text ? step_pack(
                                  &(struct step_message){
-                                         tp->id, group, x->terms, text, strlen(text) },
+                                         tp->id, group, x->terms, text, .size = strlen(text) },
                                  shard_now_ms(x->runner->shard),
                                  &batch)
                        : -ENOMEM;

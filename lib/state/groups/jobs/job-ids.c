@@ -180,19 +180,12 @@ const struct job_record *job_record_before(const struct job_ids *x,
                                            uint64_t partition_id,
                                            const struct job_key *key,
                                            uint64_t end) {
-        return record_before(job_table_find(x, partition_id), key, end);
-}
-
-const struct job_record *job_record_find(const struct job_ids *x,
-                                         uint64_t partition_id,
-                                         const struct job_key *key,
-                                         bool any_sender) {
         const struct job_table *t = job_table_find(x, partition_id);
-        const struct job_record *newest = record_before(t, key, UINT64_MAX);
         struct job_key other = { key->hash, key->more_hash, 0 };
+        const struct job_record *newest = NULL;
 
-        if (!t || newest || !any_sender)
-                return newest;
+        if (!t)
+                return NULL;
         do {
                 const struct packed_key at = index_key(&other, UINT64_MAX);
                 const struct packed_key *k = packed_map_from(&t->index, at);
@@ -201,11 +194,21 @@ const struct job_record *job_record_find(const struct job_ids *x,
                 if (!k || k->major >> 32 != at.major >> 32)
                         break;
                 other.sender = (uint32_t) k->major;
-                r = record_before(t, &other, UINT64_MAX);
+                r = job_keys_match(key, &other) ? record_before(t, &other, end) : NULL;
                 if (r && (!newest || r->offset > newest->offset))
                         newest = r;
         } while (++other.sender != 0);
         return newest;
+}
+
+const struct job_record *job_record_find(const struct job_ids *x,
+                                         uint64_t partition_id,
+                                         const struct job_key *key,
+                                         bool any_sender) {
+        const struct job_record *own = job_record_before(x, partition_id, key, UINT64_MAX);
+        const struct job_key shared = job_key_shared(*key);
+
+        return own || !any_sender ? own : job_record_before(x, partition_id, &shared, UINT64_MAX);
 }
 
 const struct job_record *

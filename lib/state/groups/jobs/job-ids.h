@@ -46,6 +46,20 @@ struct job_key {
         uint32_t sender; /* a checksum of the user's name */
 };
 
+/* The sender of the ids that a topic shares between users (POLICY_SHARED_IDS). It matches every sender in a look-up, in
+ * both directions, so unfinished jobs keep their ids when the setting changes. */
+#define JOB_SENDER_SHARED UINT32_MAX
+
+static inline struct job_key job_key_shared(struct job_key key) {
+        return (struct job_key){ key.hash, key.more_hash, JOB_SENDER_SHARED };
+}
+
+static inline bool job_keys_match(const struct job_key *a, const struct job_key *b) {
+        return a->hash == b->hash && a->more_hash == b->more_hash &&
+               (a->sender == b->sender || a->sender == JOB_SENDER_SHARED ||
+                b->sender == JOB_SENDER_SHARED);
+}
+
 enum run_outcome {
         JOB_RUN_WAITING,
         JOB_RUN_STARTED,

@@ -297,9 +297,16 @@ int jobs_acknowledge(struct group *g, uint64_t offset) {
         return drop(g, offset);
 }
 
+uint64_t jobs_next_final(const struct group *g, uint64_t offset) {
+        struct offsets *cancelled =
+                g->groups->jobs.is_cancel_final ? jobs_marks(g, MARK_CANCELLED) : NULL;
+
+        return cancelled ? offsets_next(cancelled, offset) : UINT64_MAX;
+}
+
 int jobs_sweep(struct group *g, uint64_t first, uint64_t end) {
         for (uint64_t at = first; (at = jobs_next_skipped(g, at)) < end; at++)
-                if (!is_done(g, at) && !is_dying(g, at) &&
+                if (!is_done(g, at) && (!is_dying(g, at) || jobs_next_final(g, at) == at) &&
                     (drop(g, at) < 0 || unmark(g, MARK_LATE, at, at + 1) < 0))
                         return -ENOMEM;
         return 0;
@@ -507,6 +514,8 @@ static int apply_moved(struct state *s, uint64_t partition_id, uint64_t offset, 
 int jobs_apply(struct state *s, struct operation *op) {
         switch (op->code) {
         case GROUP_OP_CANCEL:
+        case GROUP_OP_CANCEL_FINAL:
+                s->groups.jobs.is_cancel_final |= op->code == GROUP_OP_CANCEL_FINAL;
                 return jobs_cancel(s, op->id, op->offset);
         case GROUP_OP_RUN:
                 return apply_run(groups_find_id(&s->groups, op->id), op->offset);
@@ -596,4 +605,15 @@ int jobs_decode(struct state *s, struct byte_reader *b) {
         for (uint64_t n = byte_reader_uleb(b); r >= 0 && n > 0; n--)
                 r = decode_set(s, b);
         return r;
+}
+
+bool final_cancels_are_used(const struct state *s) {
+        return s->groups.jobs.is_cancel_final;
+}
+
+void final_cancels_encode(_unused_ const struct state *s, _unused_ struct byte_writer *w) {}
+
+int final_cancels_decode(struct state *s, _unused_ struct byte_reader *b) {
+        s->groups.jobs.is_cancel_final = true;
+        return 0;
 }

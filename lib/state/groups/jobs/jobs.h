@@ -14,6 +14,8 @@
  *  I2  No mark is below the first offset of its partition.
  *  I3  An operation adds marks only while the shard has fewer than JOB_MARKS_MAX.
  *  I4  A dead letter is *left* until REDRIVE_GROUP is done with it.
+ *  I5  From the shard's first GROUP_OP_CANCEL_FINAL on, a job that is cancelled during a lease becomes no dead letter.
+ *      That operation is otherwise the same as cancel. An empty checkpoint section records it.
  *
  * The operations (state/groups/group.h) need FEATURE_LEVEL_JOBS:
  *     cancel    partition id, offset
@@ -29,6 +31,8 @@
 #include "state/groups/offsets.h"
 
 #define FEATURE_LEVEL_JOBS 8u
+#define FEATURE_LEVEL_CANCEL_FINAL 13u
+#define GROUP_OP_CANCEL_FINAL 181
 #define JOB_MARKS_MAX UINT64_C(1000000)
 /* While a shard has fewer marks, deleted ranges keep theirs, so that their jobs are still shown as cancelled. */
 #define JOB_MARKS_SPARE UINT64_C(16384)
@@ -47,6 +51,7 @@ enum job_mark {
 struct jobs {
         struct map sets; /* by partition id, kind and group id */
         uint64_t n_marks;
+        bool is_cancel_final; /* I5 */
         /* A ring of the latest runs of cancelled jobs whose marks were dropped. It is not stored, so it is only
          * reported, and decides nothing. */
         struct forgotten_jobs {
@@ -110,6 +115,8 @@ bool job_search_next(struct job_search *search, struct job_cursor *ret);
 
 /* Restores I1 for the offsets from @first up to, but not including, @end. None of them is leased. */
 int jobs_sweep(struct group *g, uint64_t first, uint64_t end);
+/* I5. Returns the first offset from @offset on that must not become a dead letter, or UINT64_MAX. */
+uint64_t jobs_next_final(const struct group *g, uint64_t offset);
 /* Applies GROUP_OP_CANCEL, and returns its enum group_result. */
 int jobs_cancel(struct state *s, uint64_t partition_id, uint64_t offset);
 /* Acknowledges an offset for the group, wherever it is. */
@@ -123,3 +130,6 @@ void jobs_forget(const struct group *g, enum job_mark kind);
 bool jobs_are_used(const struct state *s);
 void jobs_encode(const struct state *s, struct byte_writer *w);
 int jobs_decode(struct state *s, struct byte_reader *b);
+bool final_cancels_are_used(const struct state *s);
+void final_cancels_encode(const struct state *s, struct byte_writer *w);
+int final_cancels_decode(struct state *s, struct byte_reader *b);

@@ -3,7 +3,8 @@
 
 /*
  * Jobs that replace the unfinished job with their id, their *predecessor*. Both are in one partition, and have a record
- * (state/groups/jobs/job-ids.h). A job that was sent to replace can be replaced by any sender, and another job only by its own.
+ * (state/groups/jobs/job-ids.h). A job that was sent to replace can be replaced by any sender, and another job only by its own,
+ * unless the topic shares its ids.
  *
  *  I1  A predecessor that no group is running is cancelled (state/groups/jobs/jobs.h), and leads to its successor.
  *  I2  Until then it is *overtaken*, and no group leases it again.
