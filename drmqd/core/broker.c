@@ -73,6 +73,7 @@
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/transactions/transactions.h"
 #include "log/journal/journal.h"
+#include "log/row-cache.h"
 #include "log/segments/buffers.h"
 #include "log/recovery.h"
 
@@ -623,6 +624,7 @@ static void broker_shard_config(struct broker *b, const struct broker_config *co
         b->shard_config = (struct shard_config){
                 .journal = b->journal,
                 .buffers = b->log_buffers,
+                .rows = b->row_cache,
                 .node_id = datadir_identity(b->datadir)->node_id,
                 .incarnation = identity_incarnation(datadir_identity(b->datadir)),
                 .is_alone_by_default = !b->has_peers,
@@ -824,7 +826,11 @@ static int broker_open(struct broker *b, const struct broker_config *config, cha
 
         b->log_buffers =
                 log_buffers_new(b->io, config->log_buffers_bytes, config->log_buffer_bytes);
-        if (!b->log_buffers)
+        b->row_cache = row_cache_new(b->io,
+                                     config->row_cache_bytes ?: 2 * config->fetch_budget_bytes,
+                                     fetch_resume_stalled,
+                                     b);
+        if (!b->log_buffers || !b->row_cache)
                 return -ENOMEM;
         r = datadir_open(
                 b->io, config->data_dir, config->node_id, b->tracer, &b->datadir, reterr_what);
@@ -986,6 +992,7 @@ int broker_new(struct io *io,
         fetch_sessions_init(b);
         list_init(&b->waiting_fetches);
         list_init(&b->waiting_jobs);
+        list_init(&b->stalled_fetches);
         list_init(&b->all_queries);
         list_init(&b->openings);
         list_init(&b->rejects);
@@ -1161,6 +1168,7 @@ struct broker *broker_free(struct broker *b) {
         b->outboxes = mem_free(b->outboxes);
         io_timer_cancel(b->io, &b->survey_timer);
         b->journal = journal_free(b->journal);
+        b->row_cache = row_cache_free(b->row_cache);
         b->log_buffers = log_buffers_free(b->log_buffers);
         b->slowness = slowness_free(b->slowness);
         b->datadir = datadir_free(b->datadir);

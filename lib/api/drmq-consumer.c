@@ -56,6 +56,7 @@ _public_ int drmq_consumer_new(drmq_client *c, drmq_consumer **ret) {
         k->client = client_ref(c);
         list_append(&c->consumers, &k->link);
         k->config = CONSUMER_CONFIG_DEFAULT;
+        k->config.grows_fetches = true;
         *ret = k;
         return 0;
 }
@@ -137,8 +138,10 @@ _public_ int drmq_consumer_set_fetch_bytes(drmq_consumer *k, size_t n_bytes) {
         assert_return(k, -EINVAL);
 
         r = consumer_may_set(k, n_bytes >= 4096 && n_bytes <= REQUEST_BYTES_MAX, "the fetch size");
-        if (r >= 0)
+        if (r >= 0) {
                 k->config.fetch_bytes = n_bytes;
+                k->config.grows_fetches = false;
+        }
         return r;
 }
 

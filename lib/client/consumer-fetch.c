@@ -568,6 +568,16 @@ static void fetch_write_want(struct fetch *f, struct source *s, struct byte_writ
         f->n_behind += s->is_behind;
 }
 
+/* A fetch costs the node some work for each partition, so it should return a few batches of each. */
+static size_t fetch_max_bytes(const struct fetch *f) {
+        const struct consumer_config *c = &f->consumer->config;
+        const size_t partition_bytes = 8192;
+
+        if (!c->grows_fetches || f->chain != 0 || fetch_is_distant(f))
+                return c->fetch_bytes;
+        return MAX(c->fetch_bytes, MIN(f->n * partition_bytes, c->buffer_bytes / 2));
+}
+
 static int fetch_send(struct fetch *f) {
         Drmq__Proto__FetchRequest m = DRMQ__PROTO__FETCH_REQUEST__INIT;
         _cleanup_(byte_writer_done) struct byte_writer wants = {};
@@ -600,7 +610,7 @@ static int fetch_send(struct fetch *f) {
                           long_poll_opens_session(&f->feed->poll, f->n, &m.session);
         m.wait_ms = feed_wait_ms(f->feed, f->n_behind > 0);
         f->due_usec = usec_add(io_now(k->io), m.wait_ms * USEC_PER_MSEC);
-        m.max_bytes = (uint32_t) k->config.fetch_bytes;
+        m.max_bytes = (uint32_t) fetch_max_bytes(f);
         m.from_leader = k->config.read_from == CONSUMER_READ_LEADER;
         while (q->session)
                 q++;

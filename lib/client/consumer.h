@@ -78,6 +78,7 @@ enum consumer_read_from {
 struct consumer_config {
         const char *group; /* NULL: none; copied */
         size_t fetch_bytes;
+        bool grows_fetches; /* a fetch of many partitions may ask for more */
         size_t buffer_bytes;
         usec_t timeout_usec; /* of what is asked on the way: metadata, offsets */
         bool stop_at_end;

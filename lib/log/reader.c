@@ -31,7 +31,7 @@
 #include "batch/filler.h"
 #include "base/map.h"
 #include "batch/batch.h"
-#include "log/segments/cursor.h"
+#include "log/reader-internal.h"
 #include "log/shard-log-internal.h"
 #include "log/store/store.h"
 
@@ -55,78 +55,13 @@
 #define READ_SMALL_FIRST_BYTES 2048u
 #define READ_SMALL_BYTES 4096u
 #define GATHER_BYTES_MIN (32u * 1024u)
+/* A system call costs about as much as reading this many more bytes. */
+#define CALL_BYTES 4096u
+/* A search by time usually comes with one for each other partition, and they share the check of an index. */
+#define INDEX_TRUSTED_USEC USEC_PER_SEC
 
 /* Of the functions below: what they found contradicts an index that has not been verified. */
 #define SUSPICIOUS (-EUCLEAN)
-
-struct held_segment {
-        struct segment *segment; /* shares */
-        uint64_t end_pos;
-        /* What is in memory only is copied when the fetch is made. */
-        bool is_known;
-        bool known_more;
-        uint32_t n_known;
-        struct index_point *known;
-        struct index_builder *built; /* its index file was missing or bad */
-        /* What a look at the index file said. */
-        bool is_probed;
-        bool has_partition;
-        struct index_point first;
-        uint64_t last_offset; /* of the partition here; valid while a run has its points */
-};
-
-struct log_read {
-        struct io *io;
-        uint64_t partition_id;
-        enum index_key what;
-        uint64_t key; /* offset or time, as asked for */
-        uint64_t limit_offset;
-        size_t max_bytes;
-        usec_t begun_usec;
-        struct log_position hint;
-        struct held_segment *segments;
-        size_t n_segments;
-        struct log_buffer_view *recent;
-        struct store *store; /* shares; NULL unless the key may be there */
-        struct store_result stored;
-        int cold_result; /* log_read_cold_result() */
-
-        /* A run. */
-        bool may_block;
-        bool is_careful;       /* indices are verified whole, the hint is not used */
-        unsigned n_unverified; /* what was taken on trust so far */
-        uint64_t next_offset;  /* what must come next; INDEX_KEY_TIME: unknown */
-        size_t segment_i;
-        struct segment_cursor cursor;
-        uint64_t stretch_end;
-        uint64_t n_bytes_before; /* read with cursors before this one */
-        size_t hit_bytes;        /* entries with something for us, of what the cursor read */
-        uint64_t batch_end_pos, dense_bytes; /* as in struct log_position */
-        bool has_large_entries;
-        bool has_points; /* of this segment */
-        bool has_more_points;
-        struct index_point *points; /* borrows: looked_up or known ones */
-        size_t n_points;
-        size_t point_i; /* the next one */
-        struct index_point *looked_up;
-
-        bool is_damaged; /* something was stepped over since the last good batch of ours */
-        size_t damage_segment_i;
-        uint64_t damage_pos;
-        uint64_t damage_index;     /* 0: not known yet */
-        uint64_t next_good_offset; /* 0: none found */
-
-        struct log_read_slice *slices;
-        size_t n_slices;
-        size_t n_slices_allocated;
-        size_t n_gathered_bytes;
-        size_t n_held_bytes; /* bufs that settled slices share */
-        size_t n_settled;    /* the slices behind these share window */
-        struct buf *window;  /* borrows: the slices have the references */
-        struct buf *gather;
-        size_t n_gather_bytes;
-        struct log_position position;
-};
 
 /* Whether a partition whose first point this is begins before what is looked for. */
 static bool begins_before(const struct log_read *r, const struct index_point *p) {
@@ -142,13 +77,21 @@ static struct held_segment *hold(struct log_read *r, struct segment *s) {
         *h = (struct held_segment){
                 .segment = segment_ref(s),
                 .end_pos = s->end_pos,
+                .is_index_trusted =
+                        r->what == INDEX_KEY_TIME && r->begun_usec < s->index_trusted_usec,
         };
         return h;
 }
 
-static int hold_points(struct held_segment *h, const struct index_point *points, size_t n) {
-        h->known_more = n > POINTS_MAX;
-        h->n_known = (uint32_t) MIN(n, (size_t) POINTS_MAX);
+static int hold_points(const struct log_read *r,
+                       struct held_segment *h,
+                       const struct index_point *points,
+                       size_t n) {
+        /* A read with a plan needs the points only if it meets corruption. */
+        const size_t n_max = r->plan.n > 0 ? 2 : POINTS_MAX;
+
+        h->known_more = n > n_max;
+        h->n_known = (uint32_t) MIN(n, n_max);
         if (h->n_known > 0) {
                 h->known = mem_dup(points, h->n_known * sizeof(struct index_point));
                 if (!h->known)
@@ -168,7 +111,7 @@ static int hold_known(struct log_read *r, struct shard_log *l, struct held_segme
                 n = index_builder_points(
                         l->builder, r->partition_id, r->what, r->key, POINTS_MAX + 1, &points);
                 h->last_offset = index_builder_last_offset(l->builder, r->partition_id);
-                return hold_points(h, points, n);
+                return hold_points(r, h, points, n);
         }
 
         LIST_FOREACH(&l->index_jobs, j, struct index_job, link)
@@ -180,7 +123,7 @@ static int hold_known(struct log_read *r, struct shard_log *l, struct held_segme
                                                  POINTS_MAX + 1,
                                                  &points);
                         h->last_offset = index_builder_last_offset(j->builder, r->partition_id);
-                        return hold_points(h, points, n);
+                        return hold_points(r, h, points, n);
                 }
 
         return 0;
@@ -198,6 +141,9 @@ static size_t
 first_needed(struct log_read *r, const struct shard_log *l, const struct log_position *hint) {
         const struct index_point *first;
 
+        for (size_t i = l->n_segments; r->planned_segment && i > 0; i--)
+                if (l->segments[i - 1] == r->planned_segment)
+                        return i - 1;
         for (size_t i = l->n_segments; hint && i > 0; i--)
                 if (hint_fits(hint, l->segments[i - 1], r->key)) {
                         r->hint = *hint;
@@ -218,13 +164,29 @@ static uint64_t lag_bytes(const struct log_read *r) {
 
         for (size_t i = 0; i < r->n_segments; i++)
                 n += r->segments[i].end_pos;
+        if (r->plan.n > 0)
+                return n - r->plan.places->pos;
         return n - (r->hint.pos == 0 && first->n_known > 0 ? first->known[0].pos : r->hint.pos);
 }
 
+static void plan_from_cache(struct log_read *r, struct shard_log *l) {
+        struct segment *s;
+
+        r->rows = l->config.rows;
+        r->miss.commit_index = l->commit_index;
+        if (r->what == INDEX_KEY_TIME)
+                r->plan.offset = row_cache_find_time(l, r->partition_id, (int64_t) r->key);
+        s = row_cache_plan(l, r->partition_id, &r->plan);
+        r->planned_segment = s ? segment_ref(s) : NULL;
+        r->limit_offset = r->plan.limit_offset;
+}
+
 static int hold_segments(struct log_read *r, struct shard_log *l, const struct log_position *hint) {
-        size_t from = first_needed(r, l, hint);
+        size_t from;
         int k;
 
+        plan_from_cache(r, l);
+        from = first_needed(r, l, hint);
         r->segments = new0(struct held_segment, MAX(l->n_segments - from, (size_t) 1));
         if (!r->segments)
                 return -ENOMEM;
@@ -271,6 +233,9 @@ static int log_read_new(struct shard_log *l,
         r->limit_offset = limit_offset;
         r->max_bytes = max_bytes;
         r->begun_usec = io_now(l->io);
+        r->plan = (struct read_plan){ .offset = key,
+                                      .limit_offset = limit_offset,
+                                      .max_bytes = max_bytes };
 
         if (what == INDEX_KEY_OFFSET
                     ? key < store_next_offset(l->store, partition_id)
@@ -337,31 +302,6 @@ struct log_read *log_read_of_slice(const struct log_read_slice *slice,
         return r;
 }
 
-struct log_read *
-log_read_of_copies(const struct log_read_slice *slices, size_t n, uint64_t next_offset) {
-        _cleanup_(log_read_freep) struct log_read *r = new0(struct log_read, 1);
-
-        if (!r)
-                return NULL;
-        for (size_t i = 0; i < n; i++)
-                r->n_held_bytes += slices[i].batch.size;
-        r->gather = buf_new(r->n_held_bytes);
-        r->slices = mem_dup(slices, n * sizeof(*slices));
-        if (!r->gather || !r->slices)
-                return NULL;
-
-        for (size_t i = 0; i < n; i++) {
-                uint8_t *to = r->gather->data + r->n_gather_bytes;
-
-                memcpy(to, slices[i].batch.data, slices[i].batch.size);
-                r->slices[i].batch = slice_of(r->gather, to, slices[i].batch.size);
-                r->n_gather_bytes += slices[i].batch.size;
-        }
-        r->n_slices = r->n_slices_allocated = n;
-        r->position.offset = next_offset;
-        return TAKE_PTR(r);
-}
-
 static void drop_slices(struct log_read *r) {
         for (size_t i = 0; i < r->n_slices; i++)
                 slice_done(&r->slices[i].batch);
@@ -371,13 +311,29 @@ static void drop_slices(struct log_read *r) {
         r->window = NULL;
 }
 
+bool log_read_report(struct log_read *r) {
+        struct row_miss miss = r->miss;
+
+        if (!r->rows || !miss.segment)
+                return false;
+        r->miss.segment = NULL;
+        miss.recent = &r->recent;
+        return row_cache_note_miss(r->rows, &miss);
+}
+
 struct log_read *log_read_free(struct log_read *r) {
         if (!r)
                 return NULL;
 
         segment_cursor_done(&r->cursor);
         drop_slices(r);
+        (void) log_read_report(r);
+        read_plan_clear(&r->plan);
+        segment_unref(r->planned_segment);
         for (size_t i = 0; i < r->n_segments; i++) {
+                if (r->segments[i].has_verified_index)
+                        r->segments[i].segment->index_trusted_usec =
+                                usec_add(r->begun_usec, INDEX_TRUSTED_USEC);
                 segment_unref(r->segments[i].segment);
                 mem_free(r->segments[i].known);
                 index_builder_free(r->segments[i].built);
@@ -448,9 +404,10 @@ static int look_up(struct log_read *r,
                 if (!r->may_block)
                         return -EAGAIN; /* I5 */
 
-                k = index_file_open(r->io, h->segment, r->is_careful, &f);
+                k = index_file_open(r->io, h->segment, r->is_careful && !h->is_index_trusted, &f);
                 if (k >= 0) {
-                        r->n_unverified += !index_file_is_verified(f);
+                        h->has_verified_index |= index_file_is_verified(f);
+                        r->n_unverified += !index_file_is_verified(f) && !h->is_index_trusted;
                         k = index_file_last_offset(f, r->partition_id, &h->last_offset);
                 }
                 if (k >= 0)
@@ -963,9 +920,30 @@ static int step_over(struct log_read *r) {
         return 0;
 }
 
+/* Records the cost of the run in the segment of its first batch. The entry at @pos had @n_bytes for it. */
+static void note_cost(struct log_read *r, uint64_t pos, uint64_t n_bytes) {
+        struct segment *s = r->segments[r->segment_i].segment;
+        struct row_miss *m = &r->miss;
+
+        if (!m->segment) {
+                *m = (struct row_miss){ .segment = s,
+                                        .from_pos = pos,
+                                        .commit_index = m->commit_index };
+                for (size_t i = r->segment_i; i < r->n_segments; i++)
+                        m->lag_bytes += r->segments[i].end_pos;
+                m->lag_bytes -= pos;
+        }
+        if (m->segment != s)
+                return;
+        m->to_pos = r->cursor.pos;
+        m->useful_bytes += n_bytes;
+        m->cost_bytes = r->cursor.n_bytes_read + r->cursor.n_parts_read * CALL_BYTES;
+}
+
 /* Walks on to the next entry of a stretch and looks at it. Return: as take_batch(). */
 static int walk(struct log_read *r) {
         struct segment_cursor *c = &r->cursor;
+        const uint64_t from_pos = c->pos, n_before = r->n_gathered_bytes;
         struct entry e;
         uint64_t pos;
         int k;
@@ -1012,7 +990,13 @@ static int walk(struct log_read *r) {
 
         if (e.n_slices > 0)
                 r->has_large_entries = c->pos - pos >= SEGMENT_CURSOR_LARGE_BYTES;
-        return take_entry(r, &e, pos);
+        k = take_entry(r, &e, pos);
+        /* Rows would not save the padding before an entry. */
+        if (r->n_gathered_bytes > n_before)
+                note_cost(r,
+                          pos,
+                          r->n_gathered_bytes - n_before + (e.n_slices == 1 ? pos - from_pos : 0));
+        return k;
 }
 
 static uint64_t n_bytes_read(const struct log_read *r) {
@@ -1095,6 +1079,7 @@ static int run_once(struct log_read *r) {
 
         drop_slices(r);
         r->n_unverified = 0;
+        r->miss.segment = NULL;
         r->n_bytes_before = r->cursor.n_bytes_read = 0;
         r->is_damaged = false;
         r->dense_bytes = 0;
@@ -1148,10 +1133,35 @@ static int note_stored(struct log_read *r, int k) {
         return k;
 }
 
-static int run_store(struct log_read *r) {
+int log_read_gather(struct log_read *r, struct read_plan **plans, size_t n, bool may_block) {
+        struct gather_source source = {
+                .file = r->planned_segment->file,
+                .read_flags = may_block ? 0 : IO_READ_NOWAIT, /* I5 */
+                .recent = r->recent,
+                .segment = r->planned_segment->header.first_index,
+        };
+        const int k = gather(&source, plans, n);
+
+        r->n_planned_bytes_read = source.n_bytes_read;
+        return k;
+}
+
+/* Return: 1; 0 there is no plan, or it has failed; -EAGAIN; -ENOMEM. */
+static int run_plan(struct log_read *r, bool may_block) {
+        struct read_plan *plan = &r->plan;
+
+        if (plan->n == 0 || plan->buf)
+                return plan->n > 0;
+        if (!may_block && plan->n * CALL_BYTES > STEP_BYTES_MAX)
+                return -EAGAIN;
+        return log_read_gather(r, &plan, 1, may_block) ?: plan->n > 0;
+}
+
+int log_read_run_store(struct log_read *r, struct pack_cursor *cursor) {
         struct store_query q = query_of(r);
 
         q.skips_evicted = true; /* cold_result is 0 */
+        q.cursor = cursor;
         return note_stored(r, store_read(r->io, r->store, &q, &r->stored));
 }
 
@@ -1181,7 +1191,9 @@ int log_read_run(struct log_read *r, bool may_block) {
         if (r->cold_result != 0)
                 return r->cold_result;
 
-        k = !r->store ? 0 : may_block ? run_store(r) : -EAGAIN;
+        k = !r->store ? 0 : may_block ? log_read_run_store(r, /* cursor= */ NULL) : -EAGAIN;
+        if (k == 0)
+                k = run_plan(r, may_block);
         if (k != 0)
                 return k;
 
@@ -1203,16 +1215,22 @@ int log_read_run(struct log_read *r, bool may_block) {
         return k;
 }
 
+static struct log_read_slice *slices_of(const struct log_read *r) {
+        return r->stored.n_slices > 0 ? r->stored.slices : r->plan.buf ? r->plan.slices : r->slices;
+}
+
 const struct log_read_slice *log_read_slices(const struct log_read *r, size_t *ret_n) {
         assert(r);
         assert(ret_n);
 
-        *ret_n = r->stored.n_slices > 0 ? r->stored.n_slices : r->n_slices;
-        return r->stored.n_slices > 0 ? r->stored.slices : r->slices;
+        *ret_n = r->stored.n_slices > 0 ? r->stored.n_slices
+                 : r->plan.buf          ? r->plan.n
+                                        : r->n_slices;
+        return slices_of(r);
 }
 
 int log_read_hide(struct log_read *r, size_t i) {
-        struct log_read_slice *slice = (r->stored.n_slices > 0 ? r->stored.slices : r->slices) + i;
+        struct log_read_slice *slice = slices_of(r) + i;
         _cleanup_(buf_unrefp) struct buf *b = buf_new(BATCH_HEADER_BYTES);
         struct batch_view v;
 
@@ -1230,14 +1248,14 @@ int log_read_hide(struct log_read *r, size_t i) {
 
 void log_read_position(const struct log_read *r, struct log_position *ret) {
         assert(r);
-        assert(r->n_slices > 0 || r->stored.n_slices > 0);
+        assert(r->n_slices > 0 || r->stored.n_slices > 0 || r->plan.buf);
         assert(ret);
 
-        *ret = r->position;
+        *ret = r->plan.buf ? (struct log_position){ .offset = r->plan.next_offset } : r->position;
 }
 
 void log_read_replace(struct log_read *r, size_t i, struct slice batch) {
-        struct log_read_slice *slice = (r->stored.n_slices > 0 ? r->stored.slices : r->slices) + i;
+        struct log_read_slice *slice = slices_of(r) + i;
 
         slice_done(&slice->batch);
         slice->batch = batch;
@@ -1268,7 +1286,7 @@ usec_t log_read_begun_usec(const struct log_read *r) {
 size_t log_read_bytes(const struct log_read *r) {
         assert(r);
 
-        return r->n_held_bytes + r->stored.n_held_bytes +
+        return r->n_held_bytes + r->stored.n_held_bytes + read_plan_memory(&r->plan) +
                (r->n_slices_allocated + r->stored.n_slices_allocated) *
                        sizeof(struct log_read_slice);
 }
@@ -1276,5 +1294,5 @@ size_t log_read_bytes(const struct log_read *r) {
 uint64_t log_read_bytes_read(const struct log_read *r) {
         assert(r);
 
-        return n_bytes_read(r) + r->stored.n_bytes_read;
+        return n_bytes_read(r) + r->stored.n_bytes_read + r->n_planned_bytes_read;
 }

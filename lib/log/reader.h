@@ -21,6 +21,8 @@
  * interleaved it touches only what it needs. Who goes on where an earlier fetch ended needs no
  * index until it meets such a distance without a batch of its partition.
  *
+ * If the row cache (log/row-cache.h) knows the places of the batches, the fetch reads only those.
+ *
  * Where an index is missing or bad, a fetch that may block builds it anew from the segment and goes
  * on.
  *
@@ -101,9 +103,6 @@ int log_read_cold_result(const struct log_read *r);
  * It must not be run. */
 struct log_read *log_read_of_slice(const struct log_read_slice *slice,
                                    const struct log_position *position);
-/* The same for @n slices, whose batches it copies. Its position has only @next_offset. */
-struct log_read *
-log_read_of_copies(const struct log_read_slice *slices, size_t n, uint64_t next_offset);
 struct log_read *log_read_free(struct log_read *r);
 DEFINE_CLEANUP(struct log_read *, log_read_free)
 
@@ -123,6 +122,9 @@ DEFINE_CLEANUP(struct log_read *, log_read_free)
  * After an error it may be run again, from the start.
  */
 int log_read_run(struct log_read *r, bool may_block);
+/* Reports the cost of the last run to the row cache, which log_read_free() does otherwise. Returns true if similar reads
+ * will be cheaper when the cache has finished its scan. */
+bool log_read_report(struct log_read *r);
 /* After 1, in order of offsets; borrows until the next run or log_read_free(). Who keeps a batch
  * longer takes a slice_ref(). */
 const struct log_read_slice *log_read_slices(const struct log_read *r, size_t *ret_n);
@@ -158,6 +160,36 @@ int shard_log_find_time(struct shard_log *l,
                         int64_t time_ms,
                         uint64_t limit_offset,
                         struct log_read **ret);
+
+/* ---- Several reads at once (read-together.c) ---- */
+
+/* Larger batches are worth a system call each. */
+#define LOG_SMALL_BATCH_BYTES (32u * 1024u)
+
+/* How a partition is stored near an offset. */
+struct log_layout {
+        bool is_stored;    /* in a pack, so reading it needs a job */
+        bool is_scattered; /* small batches among others, which are cheapest to read together */
+        size_t batch_bytes, message_bytes; /* averages */
+};
+
+static inline void log_layout_set_averages(struct log_layout *layout,
+                                           size_t n_bytes,
+                                           size_t n_batches,
+                                           uint64_t n_offsets) {
+        layout->batch_bytes = n_bytes / n_batches;
+        layout->message_bytes = n_bytes / n_offsets + 1;
+}
+
+/* Returns false unless the offset is in a local pack or in the row cache. It needs no I/O. */
+bool shard_log_locate(const struct shard_log *l,
+                      uint64_t partition_id,
+                      uint64_t offset,
+                      struct log_layout *ret);
+/* Runs reads of such offsets, which may belong to different logs, until they hold @max_bytes. Scattered batches are read
+ * in one pass over each file. Returns the result of log_read_run() for the first read. Each of the others has succeeded
+ * if it has slices. Reads of the store need @may_block. */
+int log_reads_run(struct log_read **reads, size_t n, size_t max_bytes, bool may_block);
 
 struct log_scan;
 

@@ -36,6 +36,7 @@
 
 struct journal;
 struct log_buffers;
+struct row_cache;
 struct shard_log;
 struct segment;
 struct recovered;
@@ -67,6 +68,7 @@ struct shard_log_config {
         uint64_t reserve_bytes;
         enum direct_mode direct_mode;
         struct log_buffers *buffers; /* borrows; may be NULL */
+        struct row_cache *rows;      /* borrows; may be NULL */
         struct journal *journal;     /* borrows; may be NULL */
         const struct tracer *tracer; /* borrows; may be NULL */
         /* What shard_log_recover() found in @dir just now; takes, in any case. NULL: shard_log_open() looks

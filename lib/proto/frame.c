@@ -499,10 +499,16 @@ int frame_queue_push(struct frame_queue *q,
         crc = crc32c(crc, p + FRAME_PRELUDE_BYTES, header_bytes + table_bytes);
         le32_store(p + CRC_POS, crc);
 
-        n_full = 0;
-        for (size_t k = 0; k < n_body; k++)
-                if (body[k].size > 0)
-                        i->slices[n_full++] = slice_ref(body[k]);
+        /* Adjacent slices are joined, because one write takes only a few. */
+        i->n_slices = 0;
+        for (size_t k = 0; k < n_body; k++) {
+                struct slice *last = i->n_slices > 0 ? i->slices + i->n_slices - 1 : NULL;
+
+                if (last && last->buf == body[k].buf && last->data + last->size == body[k].data)
+                        last->size += body[k].size;
+                else if (body[k].size > 0)
+                        i->slices[i->n_slices++] = slice_ref(body[k]);
+        }
 
         list_append(&q->items, &i->in_queue);
         q->n_bytes += length;

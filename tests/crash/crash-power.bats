@@ -91,6 +91,29 @@ takes_bulk_paths() {
         done
 }
 
+takes_backlog_paths() {
+        drmqctl metrics | awk '/^drmq_(row_cache_hits|fetch_shared_reads)_total/ && $2 > 0 { n++ } END { exit n != 2 }'
+}
+
+@test "a backlog of many partitions that was read before a power cut is the same after it" {
+        daemon_start
+        drmqctl topics create "$topic" --partitions 200
+        seq -f '%.0f:a message that belongs to the backlog' 200000 | drmq-send "$topic" -K :
+        seq -f '%.0f:a message that is sent during the read' 300000 3>&- | drmq-send "$topic" -K : 3>&- &
+        load_pid=$!
+        drmq-recv "$topic" -e -f '%p %o %k %s\n' >"$dir/before"
+        takes_backlog_paths
+        power_cut
+        kill -KILL "$load_pid" || true
+        wait "$load_pid" || true
+
+        daemon_start
+        drmq-recv "$topic" -e -f '%p %o %k %s\n' >"$dir/after"
+        takes_backlog_paths
+        [ "$(grep -c backlog "$dir/after")" -eq 200000 ]
+        [ -z "$(comm -23 <(sort "$dir/before") <(sort "$dir/after"))" ]
+}
+
 @test "a power cut loses nothing that is only in the commit journal" {
         daemon_start
         drmqctl topics create "$topic"

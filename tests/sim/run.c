@@ -172,6 +172,9 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                         s->config.log_buffer_bytes = 64 << 10;
                         s->config.log_buffers_bytes = (2 + seed % 7) << 16;
                 }
+                /* With a small row cache, the short backlogs of a run are scanned, and evict each other. */
+                if ((seed + i) % 2 == 0)
+                        s->config.row_cache_bytes = (1 + seed % 5) << 16;
                 /* A small commit journal wraps often, and is used at the rates of a run. */
                 s->config.journal_bytes = (seed % 2 + 1) << 18;
                 if (run->focus && run->focus->journal_bytes > 0)

@@ -141,6 +141,10 @@ exercised() {
         exercised catch-up "${counts[@]}"
 }
 
+@test "backlogs are read through the row cache and in rounds under faults" {
+        exercised jobs 'batches found through the row cache' 'reads shared between partitions' 'reads ahead of their fetch' 'power cut'
+}
+
 @test "schedules fire under faults" {
         exercised schedules 'occurrences of schedules' 'occurrences that followed missed ones' 'power cut'
 }

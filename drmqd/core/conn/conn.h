@@ -100,6 +100,7 @@ struct conn {
         struct list candidate; /* broker.candidates */
         struct list fetches;   /* fetches whose turn has not come (fetch.c) */
         bool is_fetching;      /* one of this connection's fetches is being read */
+        uint64_t unread_partition_id; /* the node cut the last fetch short before it; 0: none */
         struct list requests;
         size_t n_requests;
         size_t n_put_off;  /* requests to produce that wait before they are judged, … */

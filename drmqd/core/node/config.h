@@ -163,6 +163,7 @@ struct broker_config {
         uint64_t append_budget_bytes; /* … this too */
         uint64_t log_buffers_bytes;   /* the limit of log/segments/buffers.h */
         uint32_t log_buffer_bytes;    /* the size of each; only tests change it */
+        uint64_t row_cache_bytes;     /* only tests set it; 0: twice the fetch budget */
         uint64_t connections_max;
         uint64_t requests_per_connection;
         uint64_t connection_out_bytes;

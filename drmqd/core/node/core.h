@@ -106,6 +106,10 @@ struct broker {
         struct datadir *datadir;
         struct journal *journal;
         struct log_buffers *log_buffers;
+        struct row_cache *row_cache;
+        struct read_ahead *read_ahead;         /* service/fetch-round.c */
+        struct list stalled_fetches;           /* they wait for one of those two */
+        uint64_t n_round_reads, n_ahead_reads; /* that fetches have used */
         struct shard **shards; /* of which this node holds a replica; ascending by number */
         size_t n_shards;
         size_t n_shards_allocated;

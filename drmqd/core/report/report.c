@@ -13,6 +13,7 @@
 #include "base/text/format.h"
 #include "drmqd/core/report/report-tasks.h"
 #include "log/journal/journal.h"
+#include "log/row-cache.h"
 #include "log/segments/buffers.h"
 #include "drmqd/core/backup/snapshot.h"
 #include "drmqd/core/cluster/splitter.h"
@@ -627,6 +628,26 @@ static void report_logs(struct report *r) {
                COUNTER,
                "Bytes that readers found in the memory of recent group commits.",
                r->broker->log_buffers->read_bytes);
+        single(r,
+               "drmq_row_cache_used_bytes",
+               "gauge",
+               "Memory that holds the places of batches in the log (see limits.fetch_bytes).",
+               row_cache_stats(r->broker->row_cache).used_bytes);
+        single(r,
+               "drmq_row_cache_scanned_bytes_total",
+               "counter",
+               "Bytes of the log that were read to find the places of batches.",
+               row_cache_stats(r->broker->row_cache).scanned_bytes);
+        single(r,
+               "drmq_row_cache_hits_total",
+               "counter",
+               "Batches whose place readers found in memory.",
+               row_cache_stats(r->broker->row_cache).n_served_rows);
+        single(r,
+               "drmq_fetch_shared_reads_total",
+               "counter",
+               "Reads of a partition that were done together with others, or ahead of their fetch.",
+               r->broker->n_round_reads);
         PER_SHARD(r,
                   "drmq_log_append_used_bytes",
                   GAUGE,

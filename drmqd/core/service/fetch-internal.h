@@ -6,6 +6,7 @@
 
 #include "drmqd/core/cold/read.h"
 #include "drmqd/core/service/fetch-receive.h"
+#include "drmqd/core/service/fetch-round.h"
 #include "drmqd/core/service/fetch-session.h"
 #include "drmqd/core/service/service.h"
 
@@ -40,7 +41,6 @@ struct fetch_item {
         bool has_crashed; /* of a receive: the worker of the previous attempt died */
         bool is_fair;
         bool skips_empty; /* empty batches count as expired */
-        bool reads_span;  /* its read goes beyond the run, to be cached (excerpts.h) */
         bool has_removed; /* the group has removed messages to report */
         bool looks_ahead; /* the last that was read was not to be sent: what follows may not be either */
 };
@@ -64,6 +64,11 @@ struct fetch {
         usec_t begun_usec; /* since when there is something to do for it: for metrics */
         bool is_due;       /* answer with what there is, even nothing */
         struct io_job job;
+        struct round *round; /* the reads that were done for later items; may be NULL */
+        usec_t overdue_usec; /* from then on, it responds with what it has read */
+        struct io_timer overdue;
+        bool awaits_rows; /* further reads should wait for the scan of the row cache */
+        size_t n_rotated; /* the request's first items, which were moved to the end */
         struct cold_waiter cold;
         int cold_error; /* of the items that await cold data, a failure if any has failed; 0: none does */
         size_t max_bytes;
@@ -102,6 +107,8 @@ fetch_error_init(Drmq__Proto__Error *e, const struct fetch *f, const struct fetc
 /* Creates a fetch of @n items. Returns NULL if it has failed the request. */
 struct fetch *
 fetch_new(struct request *r, size_t n, uint32_t max_bytes, struct fetch_session *session);
+/* The fetch reads no further item once it holds this much. */
+size_t fetch_bytes_max(const struct fetch *f);
 /* Call it once the items are filled in. */
 void fetch_begin(struct fetch *f, uint32_t wait_ms);
 
@@ -136,14 +143,13 @@ void fetch_member_await_cold(struct fetch *f, struct fetch_item *item);
 /* Returns the name of the item's lease group, or NULL if it has none. */
 const char *fetch_member_group(const struct fetch *f, const struct fetch_item *item);
 /* Takes the item's read from the cache of batches, if that has the run. Returns whether it did. */
-bool fetch_member_read_cached(struct fetch *f, struct fetch_item *item, size_t max_bytes);
-/* Sets item->reads_span if the member's next run is close to this one, and then adjusts the read's limits. */
-void fetch_member_plan_span(struct fetch *f,
-                            struct fetch_item *item,
-                            uint64_t *limit,
-                            size_t *max_bytes);
-/* Caches the span that the item has read, and leaves it only the batches of its run. Returns 1 or -ENOMEM. */
-int fetch_member_cache_span(struct fetch *f, struct fetch_item *item);
+bool fetch_member_read_cached(struct fetch *f, struct fetch_item *item);
+/* Offers up to @n_runs of the unsent runs in the item's partition to a round. */
+void fetch_member_offer_runs(const struct fetch *f,
+                             const struct fetch_item *item,
+                             const struct shard *s,
+                             size_t n_runs,
+                             struct round_plan *plan);
 /* If the item has read a batch that is much larger than its run, caches the batch and takes an excerpt. */
 void fetch_member_cache(struct fetch *f, struct fetch_item *item);
 /* It was read: notes what is sent, and logs what is not to be; also of what nobody has been given yet, or

@@ -15,15 +15,6 @@
 #include "state/groups/leases/snoozes.h"
 #include "state/groups/dispatch/group-keys.h"
 
-/* A span is read if the member's next run begins within about this many bytes. A read of its own would scan
- * nearly as much, from the nearest point of the index. */
-#define SPAN_GAP_BYTES (UINT64_C(16) << 10)
-#define SPAN_BYTES ((size_t) 256 << 10)
-/* A span has at most this many offsets for each message that the member holds, so slow members read little. */
-#define SPAN_OFFSETS_PER_LEASED 32u
-/* A fetch continues no span after this many reads on the event loop. */
-#define SPAN_READS_MAX 8u
-
 /* An empty batch stands for messages that the cleaner has removed. */
 static bool has_expired(const struct fetch_item *item, const struct log_read_slice *slice) {
         return slice->is_hidden ||
@@ -83,7 +74,7 @@ const char *fetch_member_group(const struct fetch *f, const struct fetch_item *i
         return g ? g->name : NULL;
 }
 
-static bool read_excerpt(struct fetch *f, struct fetch_item *item) {
+bool fetch_member_read_cached(struct fetch *f, struct fetch_item *item) {
         _cleanup_(log_read_freep) struct log_read *read = NULL;
 
         if (!f->accepts_excerpts)
@@ -100,23 +91,7 @@ static bool read_excerpt(struct fetch *f, struct fetch_item *item) {
 void fetch_member_cache(struct fetch *f, struct fetch_item *item) {
         if (f->accepts_excerpts && !starts_withheld(item, item->read) &&
             excerpts_add(f->broker, item->partition_id, item->offset, item->last, item->read))
-                (void) read_excerpt(f, item); /* else the whole batch is sent */
-}
-
-bool fetch_member_read_cached(struct fetch *f, struct fetch_item *item, size_t max_bytes) {
-        item->reads_span = false;
-        if (read_excerpt(f, item))
-                return true;
-        if (f->member == 0 || item->looks_ahead)
-                return false;
-        for (;; f->n_reads++) {
-                item->read = excerpts_read_span(
-                        f->broker, item->partition_id, item->offset, item->last, max_bytes);
-                if (item->read || f->n_reads >= SPAN_READS_MAX ||
-                    !excerpts_continue_span(
-                            f->broker, item->partition_id, item->offset, SPAN_BYTES))
-                        return item->read;
-        }
+                (void) fetch_member_read_cached(f, item); /* else the whole batch is sent */
 }
 
 static bool fetch_serves(const struct fetch *f, const struct member *m) {
@@ -144,53 +119,27 @@ member_lease(const struct fetch *f, struct fetch_item *item, struct shard **ret_
         return l;
 }
 
-void fetch_member_plan_span(struct fetch *f,
-                            struct fetch_item *item,
-                            uint64_t *limit,
-                            size_t *max_bytes) {
-        struct shard *s;
-        const struct lease *l =
-                f->member != 0 && !item->looks_ahead ? member_lease(f, item, &s) : NULL;
-        const struct partition *p = l ? l->member->group->partition : NULL;
-        const struct lease *last_of_run =
-                l && f->is_receive ? group_lease(l->member->group, item->last) : l;
-        const struct map_node *n = p && p->priorities && last_of_run->is_unsent
-                                           ? map_next(&last_of_run->in_unsent)
-                                           : NULL;
-        const uint64_t next = n ? CONTAINER_OF(n, struct lease, in_unsent)->first : 0;
-        uint64_t end;
+void fetch_member_offer_runs(const struct fetch *f,
+                             const struct fetch_item *item,
+                             const struct shard *s,
+                             size_t n_runs,
+                             struct round_plan *plan) {
+        const struct group *g = groups_find_id(&s->state->groups, item->group_id);
+        const struct member *m = g ? group_find_member(g, f->member) : NULL;
+        uint64_t first = UINT64_MAX, last = 0;
 
-        if (next <= item->last ||
-            next - item->offset >
-                    SPAN_GAP_BYTES / (p->n_bytes / (p->next_offset - p->first_offset + 1) + 1))
-                return;
+        for (struct map_node *n = m ? map_first(&m->unsent) : NULL; n && n_runs > 0;
+             n = map_next(n)) {
+                struct lease *l = CONTAINER_OF(n, struct lease, in_unsent);
 
-        end = MIN(item->offset + SPAN_OFFSETS_PER_LEASED * l->member->n_leased,
-                  MIN(partition_stable_offset(p),
-                      excerpts_next_span(f->broker, item->partition_id, item->offset)));
-        if (end <= next)
-                return;
-        /* Members reach the end of a span together. One reads ahead, and the others read only their own runs. */
-        if (!excerpts_claim_span(f->broker, item->partition_id, item->offset, end)) {
-                const struct lease *last =
-                        CONTAINER_OF(map_last(&l->member->unsent), struct lease, in_unsent);
-
-                end = MIN(end, MAX(last->last, next) + 1);
+                if ((l->first >= first && l->last <= last) || !lease_next_run(l, &first, &last))
+                        continue;
+                if (f->is_receive)
+                        last = fetch_receive_run_last(l, UINT64_MAX);
+                if (!round_plan_offer(plan, item, s, first, last + 1))
+                        return;
+                n_runs--;
         }
-        item->reads_span = true;
-        *limit = end;
-        *max_bytes = MIN(*max_bytes, SPAN_BYTES);
-}
-
-int fetch_member_cache_span(struct fetch *f, struct fetch_item *item) {
-        struct log_read *read = excerpts_add_span(
-                f->broker, item->partition_id, item->offset, item->last, SPAN_BYTES, item->read);
-
-        if (!read)
-                return -ENOMEM;
-        log_read_free(item->read);
-        item->read = read;
-        return 1;
 }
 
 void fetch_member_await_cold(struct fetch *f, struct fetch_item *item) {

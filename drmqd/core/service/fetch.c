@@ -21,6 +21,8 @@
  *      answered with nothing instead of parked.
  *  I4  Evicted messages that are not in the cache (cold/read.h) hold up no other partition. A fetch that has
  *      nothing else waits for them, even past its time, and then reports a retriable error.
+ *  I5  If the node ends a fetch before the client's limit, the next one begins with the partitions that were not
+ *      reached. Without a session, the response is still in the order of the request.
  *
  * What a member of groups reads, and what is left out of it, says fetch-member.c.
  */
@@ -28,6 +30,7 @@
 
 #include "base/alloc.h"
 #include "base/bug.h"
+#include "batch/prefetch.h"
 #include "batch/filler.h"
 #include "drmqd/core/conn/quota.h"
 #include "drmqd/core/conn/reserve.h"
@@ -41,6 +44,7 @@
 #include "drmqd/core/service/fetch-internal.h"
 #include "drmqd/core/service/groups/group-starts.h"
 #include "drmqd/core/service/service.h"
+#include "log/row-cache.h"
 #include "proto/table.h"
 
 #define FETCH_WANTS_MAX 65536u
@@ -57,7 +61,7 @@
 /* The pool has fewer threads: the others are there when one is done. */
 #define FETCH_JOBS_MAX 8u
 /* A quarter of the shortest lease. */
-#define MEMBER_READ_USEC (250 * USEC_PER_MSEC)
+#define READ_USEC (250 * USEC_PER_MSEC)
 /* So many runs of a partition are sent to a member at a time, where it asks for few partitions. */
 #define MEMBER_RUNS_MAX 16u
 #define MEMBER_ITEMS_MAX 64u
@@ -126,6 +130,8 @@ static void fetch_free(struct fetch *f) {
         assert(!io_job_is_pending(&f->job));
 
         io_timer_cancel(f->broker->io, &f->timeout);
+        io_timer_cancel(f->broker->io, &f->overdue);
+        round_free(f->round);
         cold_waiter_cancel(&f->cold);
         for (size_t i = 0; i < f->n_items; i++) {
                 watch_cancel(&f->items[i].watch);
@@ -163,6 +169,11 @@ static void fetch_on_gone(struct request *r) {
 }
 
 /* ---- Answers ---- */
+
+/* Returns the item that has place @i in the request (I5). */
+static struct fetch_item *requested_item(const struct fetch *f, size_t i) {
+        return f->items + (i < f->n_rotated ? f->n_items + i : i) - f->n_rotated;
+}
 
 /* It has waited for what may never come here. */
 static bool fetch_is_in_vain(const struct fetch *f, const struct fetch_item *item) {
@@ -222,7 +233,7 @@ static void fetch_fill_header(const struct fetch *f,
         size_t n = 0;
 
         for (size_t i = 0; i < f->n_items; i++) {
-                struct fetch_item *item = f->items + i;
+                struct fetch_item *item = requested_item(f, i);
                 Drmq__Proto__FetchPartition *p = partitions + n;
                 struct shard *s;
 
@@ -268,6 +279,7 @@ static void fetch_count(const struct fetch *f, const struct fetch_item *item) {
         for (size_t k = 0; k < n_slices; k++) {
                 struct batch_view v;
 
+                batch_prefetch(slices[MIN(k + BATCH_PREFETCH_AHEAD, n_slices - 1)].batch.data);
                 if (!fetch_is_sent(item, slices + k) ||
                     batch_view_init(slices[k].batch.data, slices[k].batch.size, &v) < 0 ||
                     batch_is_control(&v))
@@ -322,8 +334,7 @@ static bool is_deleted(const struct fetch *f,
                 return false;
 
         *ret = (struct offset_range){ slice->base_offset, (uint64_t) batch_next_offset(&v) };
-        return slice->expires_at_ms > 0 &&
-               slice->expires_at_ms <= s->state->policies.expiry_horizon_ms;
+        return slice->expires_at_ms <= s->state->policies.expiry_horizon_ms;
 }
 
 static int64_t append_time_of(const struct fetch *f,
@@ -347,30 +358,31 @@ static size_t fetch_fill_slices(const struct fetch *f,
         size_t n = 0;
 
         for (size_t i = 0; i < f->n_items; i++) {
+                const struct fetch_item *item = requested_item(f, i);
                 const struct log_read_slice *slices;
-                struct offset_range range = { f->items[i].offset,
-                                              f->items[i].offset + f->items[i].n_dead };
+                struct offset_range range = { item->offset, item->offset + item->n_dead };
                 size_t n_slices;
 
-                if (f->items[i].n_dead > 0)
+                if (item->n_dead > 0)
                         n += fill_deleted(f,
-                                          f->items + i,
+                                          item,
                                           range,
                                           /* term= */ 0,
                                           fillers,
                                           n,
                                           rows + n,
                                           body + n);
-                if (!f->items[i].read)
+                if (!item->read)
                         continue;
-                fetch_count(f, f->items + i);
-                slices = log_read_slices(f->items[i].read, &n_slices);
+                fetch_count(f, item);
+                slices = log_read_slices(item->read, &n_slices);
                 for (size_t k = 0; k < n_slices; k++) {
-                        if (!fetch_is_sent(f->items + i, slices + k))
+                        if (!fetch_is_sent(item, slices + k))
                                 continue;
-                        if (is_deleted(f, f->items + i, slices + k, &range)) {
+                        if (slices[k].expires_at_ms > 0 &&
+                            is_deleted(f, item, slices + k, &range)) {
                                 n += fill_deleted(f,
-                                                  f->items + i,
+                                                  item,
                                                   range,
                                                   slices[k].term,
                                                   fillers,
@@ -381,11 +393,11 @@ static size_t fetch_fill_slices(const struct fetch *f,
                         }
                         body[n] = slices[k].batch;
                         rows[n++] = (struct fetch_slice){
-                                .partition_id = le64_of(f->items[i].partition_id),
+                                .partition_id = le64_of(item->partition_id),
                                 .base_offset = le64_of(slices[k].base_offset),
                                 .term = le64_of(slices[k].term),
-                                .append_time_ms = le64_of(
-                                        (uint64_t) append_time_of(f, f->items + i, slices + k)),
+                                .append_time_ms =
+                                        le64_of((uint64_t) append_time_of(f, item, slices + k)),
                                 .not_before_ms = le64_of((uint64_t) slices[k].not_before_ms),
                                 .expires_at_ms = le64_of((uint64_t) slices[k].expires_at_ms),
                                 .batch_bytes = le32_of((uint32_t) slices[k].batch.size),
@@ -510,6 +522,7 @@ static void fetch_answer(struct fetch *f) {
         }
         fetch_chain_record(f, rows, body, n);
         fetch_fill_header(f, partitions, pointers, errors, &answer.n_partition);
+        read_ahead_start(f);
         answer.session = fetch_keep_session(f);
         r = fetch_let_go(f);
         answer.partition = pointers;
@@ -634,6 +647,7 @@ static void fetch_on_pending(struct fetch *f) {
 }
 
 static void fetch_park(struct fetch *f) {
+        f->round = round_free(f->round);
         budget_release(&f->broker->fetches, f->charged_bytes);
         f->charged_bytes = 0;
         fetch_end_turn(f);
@@ -702,8 +716,10 @@ static void fetch_submit_jobs(struct broker *b) {
 
 static int fetch_job_run(struct io_job *job) {
         struct fetch *f = CONTAINER_OF(job, struct fetch, job);
+        struct log_read *read = f->items[f->at].read;
 
-        return log_read_run(f->items[f->at].read, /* may_block= */ true);
+        return read ? log_read_run(read, /* may_block= */ true)
+                    : round_run(f->round, /* may_block= */ true);
 }
 
 /* For now, or for ever. Who need not read from the leader does not wait until it is repaired, unless the
@@ -755,11 +771,8 @@ static void fetch_on_read(struct fetch *f, int r) {
         struct log_position position;
         uint64_t index;
 
-        if (r > 0 && item->reads_span) {
-                log_read_position(item->read, &position);
-                hint_set(f->broker, item->partition_id, &position);
-                r = fetch_member_cache_span(f, item);
-        }
+        if (r > 0 && log_read_report(item->read))
+                f->awaits_rows = true;
         if (r > 0)
                 r = fetch_hide_aborted(f, item);
         if (r > 0 && !f->with_envelopes)
@@ -811,6 +824,8 @@ static void fetch_job_done(struct io_job *job, int r) {
         if (!f->request)
                 fetch_free(f);
         else {
+                if (!f->items[f->at].read)
+                        f->items[f->at].read = round_take_first(f->round);
                 fetch_on_read(f, r);
                 fetch_read(f);
         }
@@ -923,25 +938,106 @@ static bool fetch_gives_up_cold(struct fetch *f) {
         return true;
 }
 
-/* Reads item after item until there is enough, then answers. May hand over to a job and return. */
-/* Leases run while a member's fetch reads. On a slow disk, many short runs could take longer than the leases last,
- * and the member would never receive anything. Such a fetch therefore responds with what it has. */
+/* On a slow disk or a busy machine, many reads could take longer than a member's leases or a client's timeout, and the
+ * reader would never receive anything. Such a fetch therefore responds with what it has. */
 static bool fetch_is_overdue(const struct fetch *f) {
-        return f->member != 0 && f->has_waited && f->n_slices > 0 &&
-               io_now(f->broker->io) >= usec_add(f->begun_usec, MEMBER_READ_USEC);
+        return f->has_waited && f->n_slices > 0 && io_now(f->broker->io) >= f->overdue_usec;
 }
 
+size_t fetch_bytes_max(const struct fetch *f) {
+        return MIN(f->share_bytes, (size_t) FETCH_MORE_BYTES_MAX);
+}
+
+static void fetch_unstall(struct fetch *f) {
+        list_remove(&f->queue);
+        io_timer_cancel(f->broker->io, &f->overdue);
+        f->awaits_rows = false;
+        f->n_reads = 0;
+        fetch_read(f);
+}
+
+static void fetch_on_overdue(_unused_ struct io_timer *t, void *userdata) {
+        struct fetch *f = userdata;
+        struct broker *b = f->broker;
+
+        fetch_unstall(f);
+        broker_settle(b);
+}
+
+void fetch_resume_stalled(void *broker) {
+        struct broker *b = broker;
+        struct list stalled;
+        struct fetch *f;
+
+        list_init(&stalled);
+        while ((f = list_pop(&b->stalled_fetches, struct fetch, queue)))
+                list_append(&stalled, &f->queue);
+        while ((f = list_first(&stalled, struct fetch, queue)))
+                fetch_unstall(f);
+        broker_settle(b);
+}
+
+/* Returns true if the fetch now waits for a job that is not its own, because that makes its reads cheaper. */
+static bool fetch_stalls(struct fetch *f) {
+        struct broker *b = f->broker;
+        const bool awaits_rows = f->awaits_rows && row_cache_is_scanning(b->row_cache) &&
+                                 io_timer_set(b->io, &f->overdue, f->overdue_usec) >= 0;
+
+        if (!awaits_rows && (f->at > 0 || read_ahead_adopt(f) != -EAGAIN))
+                return false;
+        f->has_waited = true;
+        list_append(&b->stalled_fetches, &f->queue);
+        return true;
+}
+
+/* Reads the current item up to @limit. Returns as log_read_run(). After -EAGAIN, the item has a read for a job to run, or
+ * else the fetch has a new round. */
+static int fetch_read_item(struct fetch *f, struct shard *s, uint64_t limit) {
+        struct fetch_item *item = f->items + f->at;
+        bool has_turn;
+        int r;
+
+        if (fetch_member_read_cached(f, item))
+                return 1;
+        has_turn = f->n_reads++ < READS_IN_TURN_MAX;
+        if (round_prepare(f, s, limit)) {
+                r = has_turn ? round_run(f->round, /* may_block= */ false) : -EAGAIN;
+                if (r != -EAGAIN)
+                        item->read = round_take_first(f->round);
+                return r;
+        }
+
+        r = shard_log_read(
+                s->log,
+                item->partition_id,
+                item->offset,
+                limit,
+                MIN(MIN(f->share_bytes - f->n_bytes, item->max_bytes), round_part_bytes(f->round)),
+                hint_get(f->broker, item->partition_id, item->offset),
+                &item->read);
+        if (r >= 0)
+                r = cold_fill(f->broker, s, item->read);
+        if (r != 0)
+                return r;
+        return has_turn ? log_read_run(item->read, /* may_block= */ false) : -EAGAIN;
+}
+
+/* Reads item after item until there is enough, then answers. May hand over to a job and return. */
 static void fetch_read(struct fetch *f) {
         struct shard *s = NULL;
         bool has_news = false;
         uint64_t limit = 0;
         int r;
 
-        while (f->at < f->n_items && !fetch_is_overdue(f) &&
-               f->n_bytes < MIN(f->share_bytes, (size_t) FETCH_MORE_BYTES_MAX)) {
+        while (f->at < f->n_items && f->n_bytes < fetch_bytes_max(f)) {
                 struct fetch_item *item = f->items + f->at;
-                size_t max_bytes = MIN(f->share_bytes - f->n_bytes, item->max_bytes);
+                /* An overdue fetch starts no further read, but it takes those that its round has done. */
+                const bool is_overdue = fetch_is_overdue(f);
 
+                if (is_overdue && round_is_empty(f->round))
+                        break;
+                if (!is_overdue && fetch_stalls(f))
+                        return;
                 if (!(f->member != 0 ? fetch_member_item_check(f, item, &s, &limit)
                                      : fetch_item_check(f, item, &s, &limit)) ||
                     fetch_skip_dead(f, item, s, &limit)) {
@@ -952,29 +1048,15 @@ static void fetch_read(struct fetch *f) {
                                 fetch_pass(f);
                         continue;
                 }
-                if (fetch_member_read_cached(f, item, max_bytes)) {
-                        fetch_on_read(f, 1);
-                        continue;
-                }
 
-                fetch_member_plan_span(f, item, &limit, &max_bytes);
-                r = shard_log_read(s->log,
-                                   item->partition_id,
-                                   item->offset,
-                                   limit,
-                                   max_bytes,
-                                   hint_get(f->broker, item->partition_id, item->offset),
-                                   &item->read);
-                if (r >= 0)
-                        r = cold_fill(f->broker, s, item->read);
+                item->read = round_take(f->round, item, limit);
+                if (!item->read && is_overdue)
+                        break;
+                r = item->read ? 1 : fetch_read_item(f, s, limit);
                 if (cold_is_unavailable(r)) {
                         fetch_pass_cold(f, r);
                         continue;
                 }
-                if (r == 0)
-                        r = f->n_reads++ < READS_IN_TURN_MAX
-                                    ? log_read_run(item->read, /* may_block= */ false)
-                                    : -EAGAIN;
                 if (r == -EAGAIN) {
                         f->n_reads = 0;
                         f->waits_for_job = f->has_waited = true;
@@ -985,6 +1067,8 @@ static void fetch_read(struct fetch *f) {
                 }
                 fetch_on_read(f, r);
         }
+        if (f->at < f->n_items && f->n_bytes < f->max_bytes && f->member == 0 && !f->session)
+                fetch_conn(f)->unread_partition_id = f->items[f->at].partition_id; /* I5 */
 
         for (size_t i = 0; i < f->n_items; i++)
                 has_news =
@@ -1107,6 +1191,9 @@ static void fetch_try(struct fetch *f) {
 
         f->charged_bytes = f->share_bytes;
         f->stage = FETCH_READING;
+        /* A member's leases have been running while the fetch waited for its turn. */
+        f->overdue_usec =
+                usec_add(f->member != 0 ? f->begun_usec : io_now(f->broker->io), READ_USEC);
         f->missing_bytes = 0;
         f->appended_bytes = f->min_bytes > 1 ? fetch_appended_bytes(f) : 0;
         c->is_fetching = true;
@@ -1151,6 +1238,7 @@ void fetch_free_all(struct broker *b) {
                 fetch_free(f);
         }
         fetch_sessions_done(b);
+        read_ahead_free(b);
         b->hints = mem_free(b->hints);
         b->chain_ends = mem_free(b->chain_ends);
         excerpts_clear(b);
@@ -1254,6 +1342,7 @@ fetch_new(struct request *r, size_t n, uint32_t max_bytes, struct fetch_session 
         f->job.run = fetch_job_run;
         f->job.done = fetch_job_done;
         f->timeout = (struct io_timer){ .on_timer = fetch_on_timeout, .userdata = f };
+        f->overdue = (struct io_timer){ .on_timer = fetch_on_overdue, .userdata = f };
         list_init(&f->queue);
         list_append(&r->broker->all_fetches, &f->all);
         return f;
@@ -1348,11 +1437,18 @@ static void serve_fetch(struct request *r, bool has_waited) {
         f->is_uncommitted = q->uncommitted;
         f->with_envelopes = q->with_envelopes;
         f->min_bytes = MIN((size_t) q->min_bytes, f->max_bytes);
+        for (size_t i = 0; i < n && r->conn->unread_partition_id != 0; i++)
+                if (le64_get(wants[i].partition_id) == r->conn->unread_partition_id) {
+                        f->n_rotated = i; /* I5 */
+                        r->conn->unread_partition_id = 0;
+                }
         for (size_t i = 0; i < n; i++) {
-                f->items[i].partition_id = le64_get(wants[i].partition_id);
-                f->items[i].offset = le64_get(wants[i].offset);
-                f->items[i].max_bytes = le32_get(wants[i].max_bytes);
-                starts_note_fetch(r, f->items[i].partition_id, f->items[i].offset);
+                struct fetch_item *item = requested_item(f, i);
+
+                item->partition_id = le64_get(wants[i].partition_id);
+                item->offset = le64_get(wants[i].offset);
+                item->max_bytes = le32_get(wants[i].max_bytes);
+                starts_note_fetch(r, item->partition_id, item->offset);
         }
         fetch_begin(f, q->wait_ms);
 }

@@ -27,6 +27,8 @@ void fetch_resume(struct broker *b);
 /* The node stops: who waits for messages is told who leads, those that read @from_leader, or the
  * others; what is being read is answered when it is read. */
 void fetch_stop(struct broker *b, bool from_leader);
+/* Resumes the fetches that wait for the row cache or for a read-ahead, and ends the event. */
+void fetch_resume_stalled(void *broker);
 void fetch_free_all(struct broker *b);
 
 /* group-requests.c */

@@ -149,6 +149,7 @@ struct shard_config {
         enum direct_mode direct_mode;
         struct journal *journal;
         struct log_buffers *buffers;
+        struct row_cache *rows;
         struct retention_limits retention;
         struct cleaner_config cleaner;
         usec_t election_timeout_usec; /* see struct raft_config; 0: the default, and so with the next */

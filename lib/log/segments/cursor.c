@@ -225,6 +225,7 @@ static int read_part(struct segment_cursor *c, struct buf *b, uint64_t pos, size
                         : io_pread(c->segment->file, b->data + at, n, pos + at, c->read_flags);
 
         c->n_bytes_read += k > 0 ? (uint64_t) k : 0;
+        c->n_parts_read++;
         return k < 0 && k != -EIO ? (int) k : k == (ssize_t) n;
 }
 

@@ -62,6 +62,7 @@ struct segment_cursor {
         bool may_defer, has_deferred;
         bool stays;            /* -ENODATA instead of another read */
         uint64_t n_bytes_read; /* so far */
+        uint64_t n_parts_read; /* so far: the reads for entries that were read in parts */
         uint64_t careful_pos;  /* a place that cannot be read lies before this */
         uint64_t unreadable_from, unreadable_to;
 

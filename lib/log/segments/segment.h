@@ -69,6 +69,8 @@ struct segment {
         uint64_t zeroed_pos;
         struct segment_mark *marks; /* ascending */
         size_t n_marks, n_marks_allocated;
+        struct segment_rows *rows; /* log/row-cache.h; may be NULL */
+        usec_t index_trusted_usec; /* until then, a search by time need not verify the index again */
 };
 
 /* "DIR/00000000000000000001" and @suffix (".log"); returns new string, NULL: no memory. */

@@ -18,6 +18,9 @@
 /* A passing read error must not make a batch count as lost. */
 #define READ_ATTEMPTS 3u
 #define ROWS_PER_READ 128u
+/* Without the kernel's read-ahead, each read waits for the disk. */
+#define ROWS_PER_RANDOM_READ 768u
+#define GUESSES_MAX 4u
 /* Batches that are no further apart than this are read together. */
 #define READ_GAP_BYTES 4096u
 #define WRITE_BUFFER_BYTES ((size_t) 1 << 20)
@@ -383,17 +386,14 @@ static int read_at(struct pack_cursor *c, bool is_data, void *p, size_t n, uint6
 static int row_get(struct pack_cursor *c, uint32_t number, uint32_t n_ahead, struct pack_row *ret) {
         const struct pack_info *info = &c->pack->info;
 
-        if (!c->rows) {
-                c->rows = new (uint8_t, (size_t) ROWS_PER_READ * PACK_ROW_BYTES);
-                if (!c->rows)
-                        return -ENOMEM;
-        }
-
         if (number < c->rows_first || number - c->rows_first >= c->n_rows) {
-                uint32_t n = MIN(MIN(n_ahead, ROWS_PER_READ), info->n_rows - number);
+                uint32_t n = MIN(MIN(n_ahead, c->is_random ? ROWS_PER_RANDOM_READ : ROWS_PER_READ),
+                                 info->n_rows - number);
                 const uint64_t pos = row_pos(info, number);
                 int r;
 
+                if (!grow(c->rows, c->rows_bytes, (size_t) n * PACK_ROW_BYTES))
+                        return -ENOMEM;
                 c->n_rows = 0;
                 r = read_at(c, /* is_data= */ false, c->rows, (size_t) n * PACK_ROW_BYTES, pos);
                 if (r == -EBADMSG && n > 1) {
@@ -538,6 +538,25 @@ void pack_cursor_done(struct pack_cursor *c) {
         *c = (struct pack_cursor){ .io = c->io, .pack = c->pack, .n_bytes_read = c->n_bytes_read };
 }
 
+void pack_cursor_switch(struct pack_cursor *c, const struct pack *p) {
+        if (c->pack != p)
+                pack_cursor_done(c);
+        c->pack = p;
+}
+
+void pack_cursor_expect(struct pack_cursor *c,
+                        const struct pack_extent *e,
+                        uint64_t offset,
+                        uint64_t end_offset,
+                        size_t max_bytes) {
+        const uint64_t message_bytes =
+                e->n_bytes / MAX(e->next_offset - e->first_offset, UINT64_C(1));
+
+        c->end_offset = MIN(
+                end_offset,
+                offset + 1 + MIN(max_bytes, (size_t) e->n_bytes) / MAX(message_bytes, UINT64_C(1)));
+}
+
 void pack_cursor_begin(struct pack_cursor *c, const struct pack_extent *e) {
         c->extent = e;
         c->next_row = e->first_row;
@@ -576,13 +595,22 @@ int pack_cursor_seek(struct pack_cursor *c,
                      enum pack_key what,
                      uint64_t key) {
         uint32_t high = e->first_row + e->n_rows;
+        uint64_t high_offset = e->next_offset;
 
         pack_cursor_begin(c, e);
         if (what == PACK_KEY_OFFSET && key <= e->first_offset)
                 return 0;
 
-        while (c->next_row < high) {
-                const uint32_t middle = c->next_row + (high - c->next_row) / 2;
+        for (unsigned i = 0; c->next_row < high; i++) {
+                const uint32_t n = high - c->next_row;
+                /* Batches tend to be of one size, so the first probes interpolate. */
+                const bool guesses =
+                        what == PACK_KEY_OFFSET && i < GUESSES_MAX && key < high_offset;
+                const uint32_t middle =
+                        c->next_row +
+                        (guesses ? (uint32_t) ((unsigned __int128) (key - c->next_offset) * n /
+                                               (high_offset - c->next_offset))
+                                 : n / 2);
                 struct pack_row row;
                 int r;
 
@@ -593,8 +621,14 @@ int pack_cursor_seek(struct pack_cursor *c,
                 if (r >= 0 && row.n_bytes > 0 && pack_row_is_before(&row, what, key)) {
                         c->next_row = middle + 1;
                         c->next_offset = row.next_offset;
-                } else
+                } else if (r >= 0 && row.n_bytes > 0 && what == PACK_KEY_OFFSET &&
+                           row.base_offset <= key) {
+                        c->next_row = high = middle;
+                        c->next_offset = row.base_offset;
+                } else {
                         high = middle;
+                        high_offset = r >= 0 ? row.base_offset : high_offset;
+                }
         }
         return 0;
 }
@@ -604,9 +638,12 @@ int pack_cursor_next(struct pack_cursor *c, struct pack_row *ret) {
         uint64_t good_offset = c->extent->next_offset;
 
         for (; c->next_row < end; c->next_row++) {
+                uint64_t n_ahead = end - c->next_row;
                 int r;
 
-                r = row_get_next(c, c->next_row, end - c->next_row, ret);
+                if (c->end_offset > c->next_offset)
+                        n_ahead = MIN(n_ahead, c->end_offset - c->next_offset);
+                r = row_get_next(c, c->next_row, (uint32_t) n_ahead, ret);
                 if (r == -EBADMSG)
                         continue;
                 if (r < 0)

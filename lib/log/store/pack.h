@@ -162,6 +162,7 @@ struct pack_cursor {
         struct io *io;
         const struct pack *pack;
         size_t ahead_bytes;    /* how far pack_cursor_batch() may read ahead; 0: not at all */
+        uint64_t end_offset;   /* see pack_cursor_expect(); 0: unknown */
         uint64_t n_bytes_read; /* so far */
         bool is_strict;        /* corruption is the error -EILSEQ instead of a lost range (I3) */
         bool is_random;        /* open the files with IO_OPEN_RANDOM */
@@ -171,6 +172,7 @@ struct pack_cursor {
         uint32_t next_row;
         uint64_t next_offset; /* of the last intact row */
         uint8_t *rows;
+        size_t rows_bytes; /* allocated */
         uint32_t rows_first, n_rows;
         struct buf *window; /* may be shared; the next read then takes another one */
         size_t window_bytes;
@@ -179,6 +181,14 @@ struct pack_cursor {
 };
 
 void pack_cursor_done(struct pack_cursor *c);
+/* Closes the cursor's files if they are those of another pack. */
+void pack_cursor_switch(struct pack_cursor *c, const struct pack *p);
+/* Sizes the reads of rows for a reader that wants about @max_bytes between two offsets. */
+void pack_cursor_expect(struct pack_cursor *c,
+                        const struct pack_extent *e,
+                        uint64_t offset,
+                        uint64_t end_offset,
+                        size_t max_bytes);
 /* Moves to the first row of an extent. */
 void pack_cursor_begin(struct pack_cursor *c, const struct pack_extent *e);
 /* Moves to the row that @key selects, or to one before it: skip those with pack_row_is_before(). A time is

@@ -81,7 +81,9 @@ copy_batch(struct reading *g, const struct pack_row *row, const uint8_t *batch, 
                 const size_t n = MIN(MAX(g->n_bytes, BUF_BYTES_MIN), BUF_BYTES_MAX);
 
                 buf_unref(result->buf);
-                result->buf = buf_new(row->n_bytes > n / 4 ? row->n_bytes : n);
+                result->buf = buf_new(row->n_bytes > n / 4 || row->next_offset >= g->end_offset
+                                              ? row->n_bytes
+                                              : n);
                 if (!result->buf)
                         return -ENOMEM;
                 result->buf_bytes = 0;
@@ -111,16 +113,7 @@ add_slice(struct reading *g, const struct pack_row *row, const uint8_t *batch, s
         } else if (copy_batch(g, row, batch, &bytes) < 0)
                 return -ENOMEM;
 
-        result->slices[result->n_slices++] = (struct log_read_slice){
-                .index = row->index,
-                .term = row->term,
-                .base_offset = row->base_offset,
-                .append_time_ms = row->append_time_ms,
-                .not_before_ms = row->not_before_ms,
-                .expires_at_ms = row->expires_at_ms,
-                .priority = row->priority,
-                .batch = bytes,
-        };
+        result->slices[result->n_slices++] = store_slice_of(row, bytes);
 
         g->n_bytes += row->n_bytes;
         g->next_offset = row->next_offset;
@@ -201,10 +194,9 @@ take_row(struct reading *g, struct pack *p, struct pack_cursor *c, const struct 
 }
 
 static int read_extent(struct reading *g, struct pack *p, const struct pack_extent *e) {
-        _cleanup_(pack_cursor_done) struct pack_cursor c = { .io = g->io,
-                                                             .pack = p,
-                                                             .is_strict = g->is_strict };
+        _cleanup_(pack_cursor_done) struct pack_cursor own = { .io = g->io };
         const struct store_query *q = g->query;
+        struct pack_cursor *c = q->cursor ?: &own;
         const uint64_t key = q->what == PACK_KEY_OFFSET ? g->next_offset : q->key;
         const struct pack_row summary = {
                 .next_offset = e->next_offset,
@@ -217,12 +209,17 @@ static int read_extent(struct reading *g, struct pack *p, const struct pack_exte
         if (pack_row_is_before(&summary, q->what, key))
                 return 0;
 
-        c.is_random = !p->info.has_segment && e->n_bytes < SHORT_EXTENT_BYTES;
-        r = pack_cursor_seek(&c, e, q->what, key);
-        while (r >= 0 && !g->is_full && (r = pack_cursor_next(&c, &row)) > 0)
+        pack_cursor_switch(c, p);
+        c->is_strict = g->is_strict;
+        c->is_random = !p->info.has_segment && e->n_bytes < SHORT_EXTENT_BYTES;
+        if (g->store) /* the reads of the bucket are sized by its cache */
+                pack_cursor_expect(c, e, g->next_offset, g->end_offset, q->max_bytes - g->n_bytes);
+        c->n_bytes_read = 0;
+        r = pack_cursor_seek(c, e, q->what, key);
+        while (r >= 0 && !g->is_full && (r = pack_cursor_next(c, &row)) > 0)
                 if (!pack_row_is_before(&row, q->what, key))
-                        r = take_row(g, p, &c, &row);
-        g->result->n_bytes_read += c.n_bytes_read;
+                        r = take_row(g, p, c, &row);
+        g->result->n_bytes_read += c->n_bytes_read;
         return MIN(r, 0);
 }
 

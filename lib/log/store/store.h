@@ -131,9 +131,10 @@ struct store_query {
         uint64_t partition_id;
         enum pack_key what;
         uint64_t key;
-        uint64_t limit_offset; /* batches from here on are not returned */
-        size_t max_bytes;      /* as in shard_log_read(); a search by time returns one batch */
-        bool skips_evicted;    /* a search by time that has found nothing in the bucket */
+        uint64_t limit_offset;      /* batches from here on are not returned */
+        size_t max_bytes;           /* as in shard_log_read(); a search by time returns one batch */
+        bool skips_evicted;         /* a search by time that has found nothing in the bucket */
+        struct pack_cursor *cursor; /* keeps a pack open for the next query; may be NULL */
 };
 
 struct store_result {
@@ -147,6 +148,19 @@ struct store_result {
         struct pack *bad_pack; /* borrows from the store */
         uint64_t next_good_offset;
 };
+
+static inline struct log_read_slice store_slice_of(const struct pack_row *row, struct slice bytes) {
+        return (struct log_read_slice){
+                .index = row->index,
+                .term = row->term,
+                .base_offset = row->base_offset,
+                .append_time_ms = row->append_time_ms,
+                .not_before_ms = row->not_before_ms,
+                .expires_at_ms = row->expires_at_ms,
+                .priority = row->priority,
+                .batch = bytes,
+        };
+}
 
 /* Reads batches of a partition. By offset, the slices are dense from the key on: a removed range is
  * returned as an empty batch. A search by time skips removed and corrupt batches. Blocks.

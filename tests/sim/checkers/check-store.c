@@ -73,8 +73,8 @@ static uint64_t find_missing(const struct shard *s, const struct partition *p) {
         for (uint64_t offset = partition_next_live(p, store_evicted_offset(store, p->id));
              offset < store_next_offset(store, p->id);) {
                 _cleanup_(store_result_done) struct store_result result = { 0 };
-                const struct store_query q = { p->id,      PACK_KEY_OFFSET, offset,
-                                               UINT64_MAX, 1U << 20U,       false };
+                const struct store_query q = { p->id,     PACK_KEY_OFFSET, offset, UINT64_MAX,
+                                               1U << 20U, false,           NULL };
 
                 if (store_read(s->io, store, &q, &result) <= 0)
                         return offset;

@@ -21,6 +21,7 @@
 #include "drmqd/core/shard/cleaner/compactor.h"
 #include "log/journal/journal.h"
 #include "log/journal/replay.h"
+#include "log/row-cache.h"
 #include "log/segments/buffers.h"
 #include "raft/rollback.h"
 #include "tests/sim/checkers/check-offline.h"
@@ -235,6 +236,10 @@ static void count_background_work(const struct broker *b, struct sim_trace *t) {
                 t->counts[SIM_COUNT_BUFFER_READ_BYTES] += b->log_buffers->read_bytes;
         if (b->journal)
                 t->counts[SIM_COUNT_WRITE_BACKS] += journal_stats(b->journal).n_write_backs;
+        if (b->row_cache)
+                t->counts[SIM_COUNT_CACHED_ROWS] += row_cache_stats(b->row_cache).n_served_rows;
+        t->counts[SIM_COUNT_ROUND_READS] += b->n_round_reads;
+        t->counts[SIM_COUNT_AHEAD_READS] += b->n_ahead_reads;
         if (b->scrubber)
                 t->counts[SIM_COUNT_SCRUB_REPAIRS] += scrubber_stats(b->scrubber).n_repaired;
         for (size_t i = 0; i < b->n_shards; i++) {

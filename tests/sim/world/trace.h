@@ -88,6 +88,9 @@ enum sim_count {
         SIM_COUNT_STREAMING_STEPS,
         SIM_COUNT_WRITE_BACKS,
         SIM_COUNT_BUFFER_READ_BYTES,
+        SIM_COUNT_CACHED_ROWS,
+        SIM_COUNT_ROUND_READS,
+        SIM_COUNT_AHEAD_READS,
         /* In cold storage. */
         SIM_COUNT_UPLOADS,
         SIM_COUNT_DOWNLOADS,

@@ -3210,7 +3210,7 @@ produce_with_priority(struct broker_client *c, uint64_t partition_id, uint8_t pr
                 c, broker_client_send(c, FRAME_PRODUCE, &q, &row, sizeof(row), &batch, 1)));
 }
 
-TEST(tiny_batches_of_mixed_priorities_are_read_together_and_sent_in_order) {
+TEST(tiny_batches_of_mixed_priorities_are_sent_together_and_in_order) {
         /* Offsets 0 and 1 have level 0, 2 and 3 have level 1, and so on in turn. */
         enum { N = 320, WINDOW = 40, PER_LEVEL = N / 4 };
         struct broker_fixture f;
@@ -3226,7 +3226,6 @@ TEST(tiny_batches_of_mixed_priorities_are_read_together_and_sent_in_order) {
         poll = send_fetch(&c, id, group, 7, 0);
         for (unsigned n = 0; n < N; n += WINDOW) {
                 _cleanup_(broker_reply_freep) struct broker_reply *r = broker_client_wait(&c, poll);
-                _cleanup_(log_read_freep) struct log_read *cached = NULL;
                 const struct fetch_slice *rows = (const void *) r->frame.table.data;
                 Drmq__Proto__GroupSettleRequest q = DRMQ__PROTO__GROUP_SETTLE_REQUEST__INIT;
                 const uint8_t *batch = r->frame.body.data;
@@ -3250,8 +3249,6 @@ TEST(tiny_batches_of_mixed_priorities_are_read_together_and_sent_in_order) {
                                                        .delivery = le32_of(1),
                                                        .kind = SETTLE_ACK };
                 }
-                cached = excerpts_read_span(f.broker, id, N / 2, N / 2, SIZE_MAX);
-                ASSERT_TRUE(cached);
 
                 /* This fetch waits for the next leases, and must have room for all of them. */
                 poll = send_fetch(&c, id, group, 7, 500);
@@ -3261,29 +3258,6 @@ TEST(tiny_batches_of_mixed_priorities_are_read_together_and_sent_in_order) {
                                 &c, FRAME_GROUP_SETTLE, &q, acks, sizeof(acks), NULL, 0)));
         }
         ASSERT_EQ(take(&c, poll).n, 0);
-        broker_fixture_run(&f, EXCERPTS_USEC);
-        ASSERT_NULL(f.broker->excerpts);
-        done(&f, &c);
-}
-
-TEST(a_span_is_continued_where_it_ended) {
-        _cleanup_(log_read_freep) struct log_read *cached = NULL;
-        struct broker_fixture f;
-        struct broker_client c;
-        uint64_t id, group;
-
-        begin(&f, &c, 1);
-        id = broker_client_topic(&c, "t", 1);
-        for (unsigned i = 0; i < 120; i++)
-                produce_with_priority(&c, id, i % 7 == 0);
-        /* The first span ends at offset 64, and the next run after it is at 70. */
-        for (uint32_t window = 2; window <= 12; window += 10) {
-                ASSERT_NULL(excerpts_read_span(f.broker, id, 64, 64, SIZE_MAX));
-                ASSERT_EQ(join(&c, "g", id, 7, window, &group), DRMQ_ERROR_NONE);
-                broker_reply_free(broker_client_wait(&c, send_fetch(&c, id, group, 7, 0)));
-        }
-        cached = excerpts_read_span(f.broker, id, 64, 64, SIZE_MAX);
-        ASSERT_TRUE(cached);
         done(&f, &c);
 }
 

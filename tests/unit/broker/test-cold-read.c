@@ -565,6 +565,6 @@ static uint64_t count_requests(uint32_t n_partitions, unsigned n_batches) {
 TEST(small_partitions_share_requests) {
         const uint64_t n_large = count_requests(1, 1000);
 
-        ASSERT_LT(n_large, 50);
-        ASSERT_LE(count_requests(500, 2), 2 * n_large);
+        ASSERT_LT(n_large, 10);
+        ASSERT_LE(count_requests(500, 2), 26);
 }

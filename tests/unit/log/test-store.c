@@ -316,8 +316,9 @@ TEST(search_by_append_time_and_by_timestamp) {
         ASSERT_OK(adopt(&x, false));
         for (size_t i = 0; i < ELEMENTSOF(cases); i++) {
                 _cleanup_(store_result_done) struct store_result result = { 0 };
-                const struct store_query q = { 2, cases[i].what, (uint64_t) cases[i].key, 1000,
-                                               1, false };
+                const struct store_query q = {
+                        2, cases[i].what, (uint64_t) cases[i].key, 1000, 1, false, NULL
+                };
 
                 ASSERT_EQ(store_read(x.f.io, shard_log_store(x.f.log), &q, &result),
                           cases[i].offset >= 0);

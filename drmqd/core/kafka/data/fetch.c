@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "batch/prefetch.h"
 #include "batch/filler.h"
 #include "drmqd/core/kafka/apis.h"
 #include "drmqd/core/kafka/lookup.h"
@@ -236,7 +237,11 @@ select_batches(const struct kafka_call *call, struct cursor *c, struct fetch_par
                 const int64_t expires_ms = (int64_t) le64_get(rows[c->batch].expires_at_ms);
                 const struct slice *batch = c->reply->body + c->batch;
                 const int64_t size = (int64_t) batch->size;
+                struct slice *last = p->records.n > 0 ? slices + p->records.n - 1 : NULL;
 
+                batch_prefetch(
+                        c->reply->body[MIN(c->batch + BATCH_PREFETCH_AHEAD, c->reply->n_body - 1)]
+                                .data);
                 if (is_full || batch_view_init(batch->data, batch->size, &v) < 0)
                         continue;
                 epoch = v.leader_epoch = MAX(epoch, v.leader_epoch);
@@ -249,7 +254,11 @@ select_batches(const struct kafka_call *call, struct cursor *c, struct fetch_par
                           (n_bytes + size > p->max_bytes || c->n_bytes + size > q->max_bytes);
                 if (is_full)
                         continue;
-                slices[p->records.n++] = *batch;
+                /* Adjacent batches are joined, because one write takes only a few slices. */
+                if (last && last->buf == batch->buf && last->data + last->size == batch->data)
+                        last->size += batch->size;
+                else
+                        slices[p->records.n++] = *batch;
                 n_bytes += size;
                 c->n_bytes += size;
                 gap.data = NULL;
