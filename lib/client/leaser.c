@@ -3,6 +3,7 @@
 #include "client/leaser.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/alloc.h"
 #include "client/haul.h"
@@ -33,6 +34,7 @@ struct leg {
 /* A request that settles leases that are not in the result. */
 struct cleanup {
         struct list link;
+        uint64_t shard;
         struct receipts *receipts;
 };
 
@@ -56,9 +58,11 @@ struct leaser {
         size_t n_legs;
         struct haul haul, spare; /* the second has what came after the result */
         struct list cleanups;
+        struct list late; /* in roster_late_leasers() */
 
         usec_t wait_end_usec;
         usec_t gather_end_usec;  /* 0: no messages have come */
+        usec_t report_usec;      /* I3: when the messages stop waiting for the cleanup */
         usec_t stop_usec;        /* when the legs are next told to stop */
         usec_t cleanup_end_usec; /* 0: there is no result */
         int result;
@@ -97,14 +101,26 @@ static void step_soon(void *userdata) {
         (void) io_timer_set(v->io, &v->timer, io_now(v->io)); /* or at the end of the cleanup */
 }
 
+static int cleanup_compare(const void *a, const void *b) {
+        const struct haul_item *x = a, *y = b;
+
+        return CMP(x->receipt.shard, y->receipt.shard) ?:
+               CMP(x->fate, y->fate) ?:
+               CMP(x->message.partition, y->message.partition) ?:
+               CMP(x->receipt.run.first_offset, y->receipt.run.first_offset);
+}
+
 /* Settles the items from @first on by their fates, returns those that have none, and drops them. Without memory, their
  * leases run out. */
 static void settle_from(struct leaser *v, struct haul *h, size_t first) {
         _cleanup_(mem_freep) struct receipt *receipts =
                 first < h->n ? new (struct receipt, h->n - first) : NULL;
 
+        if (receipts)
+                qsort(h->items + first, h->n - first, sizeof(h->items[0]), cleanup_compare);
         for (size_t i = first, n; receipts && i < h->n; i += n) {
                 const enum settle_kind fate = h->items[i].fate;
+                const uint64_t shard = h->items[i].receipt.shard;
                 struct receipts_config config = {
                         .receipts = receipts,
                         .kind = fate ?: SETTLE_EXTEND,
@@ -116,12 +132,15 @@ static void settle_from(struct leaser *v, struct haul *h, size_t first) {
                 };
                 struct cleanup *c = new0(struct cleanup, 1);
 
-                for (n = 0; n < RECEIPTS_MAX && i + n < h->n && h->items[i + n].fate == fate; n++)
+                for (n = 0; n < RECEIPTS_MAX && i + n < h->n && h->items[i + n].fate == fate &&
+                            h->items[i + n].receipt.shard == shard;
+                     n++)
                         receipts[n] = h->items[i + n].receipt;
                 config.n = n;
-                if (c && receipts_new(v->roster, &config, &c->receipts) >= 0)
+                if (c && receipts_new(v->roster, &config, &c->receipts) >= 0) {
+                        c->shard = shard;
                         list_append(&v->cleanups, &c->link);
-                else
+                } else
                         mem_free(c);
         }
         h->n = first;
@@ -136,6 +155,25 @@ static void drop_cleanups(struct leaser *v, bool is_all) {
                         receipts_free(c->receipts);
                         mem_free(c);
                 }
+}
+
+static bool may_have_surplus(struct leaser *v, uint64_t shard) {
+        for (size_t i = 0; i < v->n_legs; i++)
+                if (v->legs[i].places->shard == shard && call_is_pending(&v->legs[i].call))
+                        return true;
+        LIST_FOREACH(&v->cleanups, c, struct cleanup, link)
+                if (c->shard == shard)
+                        return true;
+        return false;
+}
+
+/* I4 */
+static bool would_overtake(const struct leaser *v, uint64_t shard) {
+        LIST_FOREACH(roster_late_leasers(v->roster), other, struct leaser, late)
+                if (streq(other->config.topic, v->config.topic) &&
+                    streq(other->config.group, v->config.group) && may_have_surplus(other, shard))
+                        return true;
+        return false;
 }
 
 /* ---- One shard ---- */
@@ -192,12 +230,13 @@ static void leg_take(struct leg *g, const Drmq__Proto__GroupFetchResponse *m) {
         if (!g->is_busy && (g->looks_ahead || was_paused != (g->why_paused != NULL)))
                 g->retry_usec = now;
 
-        if (has_result(v) || h->n_messages == 0) {
-                haul_sort(h, v->member);
+        if (has_result(v) || h->n_messages == 0)
                 settle_from(v, h, 0);
-        } else if (v->gather_end_usec == 0)
+        else if (v->gather_end_usec == 0) {
+                v->report_usec = usec_add(now, GATHER_USEC);
                 /* If this shard has waited, so have the others. */
-                v->gather_end_usec = usec_add(now, m->has_waited ? 0 : GATHER_USEC);
+                v->gather_end_usec = m->has_waited ? now : v->report_usec;
+        }
 }
 
 static void on_leg_done(_unused_ struct call *c,
@@ -497,6 +536,8 @@ static usec_t send_due(struct leaser *v, usec_t now) {
                         due_usec = MAX(due_usec, usec_add(v->wait_end_usec, GATHER_USEC));
                 if (call_is_pending(&g->call))
                         continue;
+                if (would_overtake(v, g->places->shard))
+                        due_usec = MAX(due_usec, usec_add(now, RETRY_USEC));
                 if (now < due_usec)
                         next = MIN(next, due_usec);
                 else if ((r = leg_send(g, now)) < 0)
@@ -541,7 +582,15 @@ static usec_t leaser_advance(struct leaser *v, usec_t now) {
                         call_cancel(&v->legs[i].call);
                 drop_cleanups(v, /* is_all= */ true);
         }
-        return leaser_is_idle(v) ? USEC_INFINITY : next;
+        if (leaser_is_idle(v)) {
+                list_remove(&v->late);
+                return USEC_INFINITY;
+        }
+        if (now < v->report_usec)
+                return MIN(next, v->report_usec);
+        if (v->result > 0 && list_is_empty(&v->late))
+                list_append(roster_late_leasers(v->roster), &v->late);
+        return next;
 }
 
 static void leaser_step(struct leaser *v) {
@@ -587,6 +636,7 @@ int leaser_new(struct roster *c,
         v->wait_end_usec = usec_add(io_now(v->io), config->wait_usec);
         v->metadata_usec = t ? USEC_INFINITY : 0;
         list_init(&v->cleanups);
+        list_init(&v->late);
         call_init(&v->metadata, on_metadata, v);
         roster_watch_add(c, &v->watch);
         if (!v->config.group || !v->config.topic || !v->config.name ||
@@ -608,6 +658,7 @@ struct leaser *leaser_free(struct leaser *v) {
                 return NULL;
 
         receiver_free(v->fallback);
+        list_remove(&v->late);
         roster_watch_remove(&v->watch);
         io_timer_cancel(v->io, &v->timer);
         call_done(&v->metadata);
@@ -628,8 +679,10 @@ struct receiver *leaser_fallback(const struct leaser *v) {
 void leaser_cancel(struct leaser *v) {
         if (v->fallback)
                 receiver_cancel(v->fallback);
-        else if (!has_result(v)) {
+        else if (!has_result(v) || (v->result > 0 && leaser_result(v) == -EINPROGRESS)) {
+                /* Messages that have not been reported (I3) are returned too. */
                 v->result = 0;
+                v->cleanup_end_usec = 0;
                 leaser_fail(v, -ECANCELED, "");
                 leaser_step(v);
         }
@@ -644,7 +697,7 @@ bool leaser_is_idle(const struct leaser *v) {
 int leaser_result(const struct leaser *v) {
         if (v->fallback)
                 return receiver_result(v->fallback);
-        return (has_result(v) && v->result > 0) || leaser_is_idle(v) ? v->result : -EINPROGRESS;
+        return !list_is_empty(&v->late) || leaser_is_idle(v) ? v->result : -EINPROGRESS;
 }
 
 const char *leaser_error(const struct leaser *v) {

@@ -8,8 +8,10 @@
  *
  *  I1  All requests have the same member id, so one that is repeated gets the leases of the one whose response was lost.
  *  I2  No request is sent after the result is known, because it would get the leases of the result (I1).
- *  I3  Messages can be reported before the cleanup has ended. If the leaser is freed before that, its surplus may wait
- *      for the end of its leases.
+ *  I3  Messages are reported after the surplus has been returned, so that the worker's next receive cannot overtake it.
+ *      If a shard is slow, they are reported earlier, and the leaser is *late*. If a late leaser is freed, its surplus
+ *      may wait for the end of its leases.
+ *  I4  A leaser sends nothing to a shard on which a late one of its client, group and topic may still have a surplus.
  */
 
 #include "client/receiver.h"

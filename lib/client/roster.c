@@ -100,7 +100,7 @@ struct roster {
         size_t n_nodes, n_nodes_allocated;
         struct shard *shards; /* I4 */
         size_t n_shards, n_shards_allocated;
-        struct list watches;
+        struct list watches, late_leasers;
         struct io_timer work;
         bool has_news, has_loss, has_split;
         bool is_seeking;
@@ -761,6 +761,7 @@ int roster_new(struct io *io, const struct address *addresses, size_t n, struct 
         c->work = (struct io_timer){ .on_timer = on_work, .userdata = c };
         list_init(&c->links);
         list_init(&c->watches);
+        list_init(&c->late_leasers);
 
         c->addresses = new0(struct address, n);
         if (!c->addresses)
@@ -795,6 +796,10 @@ struct roster *roster_free(struct roster *c) {
         credentials_done(&c->credentials);
         mem_free(c->addresses);
         return mem_free(c);
+}
+
+struct list *roster_late_leasers(struct roster *c) {
+        return &c->late_leasers;
 }
 
 void roster_watch_add(struct roster *c, struct roster_watch *w) {

@@ -82,6 +82,9 @@ int roster_new(struct io *io, const struct address *addresses, size_t n, struct 
 struct roster *roster_free(struct roster *c);
 DEFINE_CLEANUP(struct roster *, roster_free)
 
+/* For I4 of client/leaser.h. */
+struct list *roster_late_leasers(struct roster *c);
+
 void roster_watch_add(struct roster *c, struct roster_watch *w);
 /* Nothing happens where it does not watch. */
 void roster_watch_remove(struct roster_watch *w);
