@@ -35,13 +35,20 @@ struct known_id {
 };
 static_assert(sizeof(struct known_id) == 24, "layout");
 
+/* All but the first require feature level 13, and have the hash of a stored id instead of a struct job_key. */
+enum job_id_kind {
+        JOB_ID_UNFINISHED,
+        JOB_ID_STORED, /* any message with the id; the request's partition is where one is expected */
+        JOB_ID_MOVING, /* likewise, and marks the id as moved; the request's end_offset is its owner */
+};
+
 /* In FRAME_JOB_IDS. The first three fields are a struct job_key, and the others are set in the response. */
 struct job_id_row {
         le64_t hash;
         le32_t more_hash, sender;
         le64_t end_offset; /* the first offset of the unfinished job, plus 1 */
         le32_t partition;  /* its number */
-        le32_t zero;
+        le32_t kind;       /* enum job_id_kind, also in the request */
 };
 static_assert(sizeof(struct job_id_row) == 32, "layout");
 

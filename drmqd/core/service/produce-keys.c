@@ -10,6 +10,7 @@
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/id-moves.h"
 #include "drmqd/core/service/jobs/job-find.h"
 #include "drmqd/core/service/produce-step.h"
 #include "proto/id-list.h"
@@ -130,6 +131,8 @@ bool produce_keys_is_known(const struct produce_keys *ks,
                                            (k->fingerprint & ID_PARTITION_BITS));
                 return true;
         }
+        if (k && k->n_results == 0 && x->is_in_doubt)
+                return false;
         if (!k || !ks->until_finished || claim->key.hash == 0)
                 return k && report_key(k, ret);
         /* While shards cannot ask each other, an id returns to the shard of its last job. */
@@ -193,12 +196,33 @@ static struct key_hash hash_by_name(const struct hasher *h, const void *text, si
         return key_hash_bind(digest, h->topic_id);
 }
 
-/* Whether the next key, whose hash is set, is in flight or known. */
-static bool is_duplicate(struct produce_keys *ks, const struct hasher *h) {
+/* Whether the next id has a mark, or a placement that another message with another partition has left. */
+static bool is_in_doubt(const struct produce_keys *ks, const struct hasher *h) {
+        const struct produce_key *x = ks->keys + ks->n;
+        const struct key *k;
+        uint64_t difference;
+
+        if (x->job.hash == 0 || ks->until_finished)
+                return false;
+        k = produce_keys_find(ks, ks->n, h->shard, h->now_ms);
+        if (k && k->n_results > 0)
+                return false;
+        if (ks->is_placed) /* a split may have left a copy of the placement here */
+                return id_mark_find(h->shard, &x->hash);
+        if (!k || broker_metadata_state(ks->broker)->cluster.feature_level < FEATURE_LEVEL_ID_MOVES)
+                return false;
+        difference = k->fingerprint ^ x->fingerprint;
+        return ((difference & ID_PARTITION_BITS) != 0 && (difference & ~ID_PARTITION_BITS) != 0) ||
+               id_mark_find(h->shard, &x->hash);
+}
+
+/* Whether the next key, whose hash is set, is in flight or known. @may_move: a new id would be stored under this hash. */
+static bool is_duplicate(struct produce_keys *ks, const struct hasher *h, bool may_move) {
         const uint64_t ticket = head_key_ticket(&h->shard->head, &ks->keys[ks->n].hash);
         struct known_id known;
 
         ks->ticket = MAX(ks->ticket, ticket);
+        ks->keys[ks->n].is_in_doubt = may_move && ticket == 0 && is_in_doubt(ks, h);
         return ticket > 0 || produce_keys_is_known(ks, ks->n, h->shard, h->now_ms, &known);
 }
 
@@ -217,7 +241,7 @@ static bool try_hash(struct produce_keys *ks,
                 hmac_compute(&h->by_id, text, n, digest);
                 memcpy(hash, digest, sizeof(*hash));
         }
-        return is_duplicate(ks, h);
+        return is_duplicate(ks, h, is_named && !h->shares_ids);
 }
 
 /* Like try_hash(), for an id that all users share. The sender's own hash is tried first, because it may have used the id
@@ -227,7 +251,7 @@ static bool try_shared(struct produce_keys *ks, const struct hasher *h, const vo
 
         hmac_compute(&h->shared, id, n, digest);
         ks->keys[ks->n].hash = key_hash_bind(digest, h->topic_id);
-        return is_duplicate(ks, h);
+        return is_duplicate(ks, h, /* may_move= */ true);
 }
 
 /* Returns whether another sender has used the next id. Like FRAME_JOB_FIND, it reveals only the positions of jobs. */
@@ -387,10 +411,10 @@ static bool has_room_for_jobs(const struct request *r,
                                                    limit);
 }
 
-/* Each key has a claim for the request's sender, and one for each other sender. */
+/* Each key has a claim for the request's sender, one for each other sender, and one if it is in doubt. */
 static struct produce_keys *keys_allocate(size_t n, const char *others) {
         static const struct senders none = {};
-        const size_t n_claims = n * (others[0] ? 1 + SENDERS_MAX : 1);
+        const size_t n_claims = n * (others[0] ? 2 + SENDERS_MAX : 2);
         struct produce_keys *ks = mem_alloc0(sizeof(*ks) + n * sizeof(ks->keys[0]) +
                                              n_claims * sizeof(ks->claims[0]) +
                                              (others[0] ? sizeof(struct senders) : 0));
@@ -534,6 +558,28 @@ static size_t claim_for_others(struct produce_keys *ks) {
         return (size_t) (claim - ks->claims);
 }
 
+/* If an id is in doubt, adds a claim for each key after the first @n. Returns the new number of claims. */
+static size_t claim_stored_ids(struct produce_keys *ks, struct shard *s, size_t n) {
+        bool has_doubt = false;
+
+        for (size_t i = 0; !ks->has_duplicate && i < ks->n; i++) {
+                const struct key *k;
+
+                if (!ks->keys[i].is_in_doubt)
+                        continue;
+                k = produce_keys_find(ks, i, s, shard_append_time_ms(s));
+                ks->claims[n + i] = (struct id_claim){
+                        .key = id_claim_key(&ks->keys[i].hash),
+                        .asks_others = true,
+                        .is_stored_id = true,
+                        .moving_owner = ks->is_placed ? 0 : ks->owner,
+                        .partition = k ? (uint32_t) (k->fingerprint & ID_PARTITION_BITS) : 0,
+                };
+                has_doubt = true;
+        }
+        return has_doubt ? n + ks->n : n;
+}
+
 bool produce_keys_check_jobs(struct produce_keys *ks,
                              struct request *r,
                              struct shard *s,
@@ -555,9 +601,13 @@ bool produce_keys_check_jobs(struct produce_keys *ks,
                 /* A request with a known id stores nothing, and the client repeats the rest. */
                 for (size_t i = 0; !ks->has_duplicate && i < ks->n; i++)
                         ks->claims[i].asks_others = must_ask_others(ks, i, r, s);
-                n = claim_for_others(ks);
+                n = claim_stored_ids(ks, s, claim_for_others(ks));
                 if (!id_guard_check(r, &guard, ks->claims, n, handler))
                         return false;
+                for (size_t i = ks->n; i < n; i++) /* I3 of jobs/id-moves.h */
+                        if (ks->claims[i].is_stored_id && !ks->claims[i].is_held)
+                                id_claim_resolve(ks->claims + i,
+                                                 id_mark_find(s, &ks->keys[i % ks->n].hash));
                 for (size_t i = ks->n; i < n; i++)
                         if (ks->claims[i].is_held && !ks->claims[i % ks->n].is_held)
                                 ks->claims[i % ks->n] = ks->claims[i];

@@ -19,6 +19,7 @@ struct produce_key {
         uint64_t owner_flag; /* KEY_OWNER_REQUESTS or 0 */
         bool has_message;    /* in a list of ids */
         bool is_foreign;     /* @hash is that of another sender, who has used the id */
+        bool is_in_doubt;    /* only other shards know whether it has a message (jobs/id-moves.h) */
         struct job_key
                 job; /* its hash is 0 if the id is not recorded (state/groups/jobs/job-ids.h) */
         /* The key of this send of an id that lasts until its job has finished. It recognizes a repeated request. */

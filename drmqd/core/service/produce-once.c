@@ -9,6 +9,7 @@
 #include "drmqd/core/groups/outcomes.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/id-moves.h"
 #include "drmqd/core/service/jobs/job-find.h"
 #include "drmqd/core/service/produce-step.h"
 #include "drmqd/core/service/service.h"
@@ -158,6 +159,20 @@ static void on_key_applied(struct waiter *waiter, int error) {
         }
 }
 
+/* I3 of jobs/id-moves.h. A mark that names a message is not replaced by one that names none. */
+static void keep_displaced(struct byte_writer *w,
+                           const struct broker *b,
+                           struct shard *s,
+                           const struct key *placement) {
+        const struct key *old =
+                keys_find(&s->state->keys, &placement->hash, shard_append_time_ms(s));
+
+        if (old && ((old->fingerprint ^ placement->fingerprint) & ID_PARTITION_BITS) != 0 &&
+            (old->n_results > 0 || !id_mark_find(s, &old->hash)) &&
+            broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_ID_MOVES)
+                id_mark_write(w, old);
+}
+
 /* Writes the operations, and notes the keys in the proposal and the head (I1). The first @n_slices slices of @p
  * have the messages. */
 static int keys_propose(struct proposal *p,
@@ -196,6 +211,8 @@ static int keys_propose(struct proposal *p,
                                 slice++;
                         }
                 }
+                if (ks->until_finished && k->n_results == 0)
+                        keep_displaced(w, ks->broker, s, k);
                 key_write(w, k);
                 if (head_add_key(&s->head, shard_next_ticket(s), &k->hash) < 0 ||
                     (k->n_results > 0 && id_guard_note(p, s, ks->topic_id, &x->job) < 0) ||

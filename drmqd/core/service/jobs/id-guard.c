@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/id-moves.h"
 #include "drmqd/core/service/jobs/job-call.h"
 #include "proto/table.h"
 #include "state/groups/jobs/replacements.h"
@@ -138,6 +139,8 @@ static bool find_holder(const struct scope *x, struct id_claim *claim) {
         const struct key_hash shared = head_hash(x->guard->topic_id, &anyones);
         struct head *head = &x->guard->shard->head;
 
+        if (claim->is_stored_id)
+                return id_claim_find_stored(x->guard->shard, claim);
         claim->is_held = false;
         for (size_t i = 0; i < x->n_partitions && !claim->is_held; i++)
                 find_holder_in(x->guard, x->partitions[i], claim);
@@ -163,10 +166,10 @@ struct inquiry {
         void (*handler)(struct request *r);
         uint64_t shard, topic_id, term, split_id;
         uint32_t n_partitions;
-        bool is_ordinary, is_void;
+        bool is_ordinary, is_void, leaves_marks;
         enum drmq_error error; /* of a question, which went to failed_shard */
         uint64_t failed_shard;
-        struct job_id_row *rows; /* sorted */
+        struct job_id_row *rows; /* sorted; their results follow in the same allocation */
         size_t n_rows, n_pending, n_questions;
         struct question questions[];
 };
@@ -175,6 +178,23 @@ static struct job_id_row row_of(const struct job_key *key) {
         return (struct job_id_row){ .hash = le64_of(key->hash),
                                     .more_hash = le32_of(key->more_hash),
                                     .sender = le32_of(key->sender) };
+}
+
+static struct job_id_row question_of(const struct id_claim *claim, bool leaves_marks) {
+        struct job_id_row row = row_of(&claim->key);
+
+        if (claim->is_stored_id) {
+                row.kind = le32_of(leaves_marks && claim->moving_owner > 0 ? JOB_ID_MOVING
+                                                                           : JOB_ID_STORED);
+                row.end_offset = le64_of(claim->moving_owner);
+                row.partition = le32_of(claim->partition);
+        }
+        return row;
+}
+
+/* Whether I2 and I3 apply to the row. */
+static bool is_exclusive(const struct job_id_row *row, bool is_ordinary) {
+        return !is_ordinary || le32_get(row->kind) != JOB_ID_UNFINISHED;
 }
 
 static int row_compare(const void *a, const void *b) {
@@ -220,8 +240,9 @@ static void on_response(struct node_call *c, struct node_response *response) {
         for (size_t i = 0; i < response->table.size / sizeof(*held); i++) {
                 struct job_id_row *row = inquiry_find(q, held + i);
 
-                if (row)
-                        *row = held[i];
+                if (row && (le64_get(row[q->n_rows].end_offset) == 0 ||
+                            le32_get(row->partition) == le32_get(held[i].partition)))
+                        row[q->n_rows] = held[i];
         }
         inquiry_advance(q);
 }
@@ -257,7 +278,7 @@ static bool is_open(const struct id_claim *claim) {
         return claim->key.hash != 0 && claim->asks_others && !claim->is_held;
 }
 
-/* Return: 0 the topic has no other shard; 1 the request is deferred; -ENOMEM. */
+/* A request's second inquiry leaves marks. Return: 0 the topic has no other shard; 1 the request is deferred; -ENOMEM. */
 static int inquire(struct request *r,
                    const struct scope *x,
                    const struct id_claim *claims,
@@ -277,7 +298,7 @@ static int inquire(struct request *r,
         }
         if (shards.n == 0)
                 return 0;
-        rows = new (struct job_id_row, n);
+        rows = new0(struct job_id_row, 2 * n);
         ids = new (uint64_t, x->topic->n_partitions);
         q = rows && ids ? mem_alloc(sizeof(*q) + shards.n * sizeof(q->questions[0])) : NULL;
         if (!q)
@@ -292,13 +313,16 @@ static int inquire(struct request *r,
                 .split_id = s->state->moved.split_id,
                 .n_partitions = x->topic->n_partitions,
                 .is_ordinary = x->guard->is_ordinary,
+                .leaves_marks = r->id_inquiry != NULL,
                 .rows = TAKE_PTR(rows),
                 .n_pending = 1,
         };
         for (size_t i = 0; i < n; i++)
                 if (is_open(claims + i))
-                        q->rows[q->n_rows++] = row_of(&claims[i].key);
+                        q->rows[q->n_rows++] = question_of(claims + i, q->leaves_marks);
         qsort(q->rows, q->n_rows, sizeof(*q->rows), row_compare);
+        if (r->id_inquiry)
+                inquiry_free(r->id_inquiry);
         r->id_inquiry = &q->part;
         list_append(&r->broker->id_inquiries, &q->link);
         for (size_t i = 0; i < shards.n; i++)
@@ -323,11 +347,11 @@ take_results(struct request *r, const struct scope *x, struct id_claim *claims, 
                 if (!is_open(claim))
                         continue;
                 row = inquiry_find(q, &wanted);
-                claim->is_held = row && le64_get(row->end_offset) > 0;
+                claim->is_held = row && le64_get(row[q->n_rows].end_offset) > 0;
                 if (claim->is_held) {
-                        claim->partition = le32_get(row->partition);
-                        claim->offset = le64_get(row->end_offset) - 1;
-                } else if (!q->is_ordinary && (!row || !is_valid)) {
+                        claim->partition = le32_get(row[q->n_rows].partition);
+                        claim->offset = le64_get(row[q->n_rows].end_offset) - 1;
+                } else if ((!q->is_ordinary || claim->is_stored_id) && (!row || !is_valid)) {
                         if (q->error == DRMQ_ERROR_NONE || q->error == DRMQ_ERROR_BUSY)
                                 fail_contended(r);
                         else
@@ -343,13 +367,25 @@ take_results(struct request *r, const struct scope *x, struct id_claim *claims, 
         return true;
 }
 
+/* Most sends that would move an id are duplicates, so the first inquiry writes nothing. */
+static bool needs_marks(const struct request *r, const struct id_claim *claims, size_t n) {
+        bool moves = false;
+
+        for (size_t i = 0; i < n; i++) {
+                if (claims[i].is_held) /* the request stores nothing */
+                        return false;
+                moves |= claims[i].moving_owner > 0;
+        }
+        return moves && !CONTAINER_OF(r->id_inquiry, struct inquiry, part)->leaves_marks;
+}
+
 bool id_guard_check(struct request *r,
                     const struct id_guard *guard,
                     struct id_claim *claims,
                     size_t n,
                     void (*handler)(struct request *r)) {
         _cleanup_(scope_done) struct scope x = {};
-        bool needs_others = false;
+        bool needs_others = false, has_stored_id = false;
         int k;
 
         if (!scope_init(&x, r, guard))
@@ -360,13 +396,17 @@ bool id_guard_check(struct request *r,
                         return false;
                 }
                 needs_others |= is_open(claims + i);
+                has_stored_id |= claims[i].is_stored_id;
         }
         if (!needs_others ||
             broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_JOB_RULES ||
-            (guard->is_ordinary && !is_queue(guard->shard, x.topic->partitions[0])))
+            (guard->is_ordinary && !has_stored_id &&
+             !is_queue(guard->shard, x.topic->partitions[0])))
                 return true;
-        if (r->id_inquiry)
-                return take_results(r, &x, claims, n);
+        if (r->id_inquiry && !take_results(r, &x, claims, n))
+                return false;
+        if (r->id_inquiry && !needs_marks(r, claims, n))
+                return true;
         k = inquire(r, &x, claims, n, handler);
         if (k < 0)
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
@@ -381,8 +421,8 @@ static bool gives_way(struct broker *b,
                       const Drmq__Proto__JobIdsRequest *m,
                       const struct job_id_row *row) {
         LIST_FOREACH(&b->id_inquiries, q, struct inquiry, link) {
-                if (q->shard != s->number || q->topic_id != m->topic_id || q->is_ordinary ||
-                    q->is_void || !inquiry_find(q, row))
+                if (q->shard != s->number || q->topic_id != m->topic_id ||
+                    !is_exclusive(row, q->is_ordinary) || q->is_void || !inquiry_find(q, row))
                         continue;
                 if (q->shard < m->from_shard)
                         return false;
@@ -391,12 +431,23 @@ static bool gives_way(struct broker *b,
         return true;
 }
 
+static void answer_ids(struct request *r, bool has_marks);
+
+static void answer_marked_ids(struct request *r) {
+        answer_ids(r, /* has_marks= */ true);
+}
+
 void handle_job_ids(struct request *r) {
+        answer_ids(r, /* has_marks= */ false);
+}
+
+static void answer_ids(struct request *r, bool has_marks) {
         _cleanup_(message_freep) Drmq__Proto__JobIdsRequest *m = NULL;
         Drmq__Proto__JobIdsResponse response = DRMQ__PROTO__JOB_IDS_RESPONSE__INIT;
         _cleanup_(byte_writer_done) struct byte_writer held = {};
         const struct job_id_row *rows = (const void *) r->frame.table.data;
         _cleanup_(scope_done) struct scope x = {};
+        bool must_lead = false;
         struct id_guard guard;
         struct shard *s;
 
@@ -407,8 +458,11 @@ void handle_job_ids(struct request *r) {
                         r, DRMQ_ERROR_MALFORMED, "The request for the ids of jobs is malformed");
                 return;
         }
+        for (size_t i = 0; i < r->frame.table.size / sizeof(*rows); i++)
+                must_lead |= is_exclusive(rows + i, m->is_ordinary);
         if (!group_route(r, m->partition_id, m->n_partition_id, handle_job_ids, &s) ||
-            (!m->is_ordinary && request_await(r, AWAITED_SHARDS, &s->number, 1, handle_job_ids)))
+            (must_lead && request_await(r, AWAITED_SHARDS, &s->number, 1, handle_job_ids)) ||
+            (!has_marks && !id_marks_log(r, s, answer_marked_ids)))
                 return;
         guard = (struct id_guard){ s,
                                    m->topic_id,
@@ -424,6 +478,7 @@ void handle_job_ids(struct request *r) {
                         .key = { le64_get(row.hash),
                                  le32_get(row.more_hash),
                                  le32_get(row.sender) },
+                        .is_stored_id = le32_get(row.kind) != JOB_ID_UNFINISHED,
                 };
                 const bool is_known = find_holder(&x, &claim);
 
@@ -431,7 +486,8 @@ void handle_job_ids(struct request *r) {
                         row.end_offset = le64_of(claim.offset + 1);
                         row.partition = le32_of(claim.partition);
                         byte_writer_bytes(&held, &row, sizeof(row));
-                } else if (!m->is_ordinary && (!is_known || !gives_way(r->broker, s, m, &row))) {
+                } else if (is_exclusive(&row, m->is_ordinary) &&
+                           (!is_known || !gives_way(r->broker, s, m, &row))) {
                         fail_contended(r);
                         return;
                 }

@@ -22,6 +22,9 @@ struct id_claim {
         struct job_key key;                    /* if its hash is 0, the claim is ignored */
         uint64_t own_partition_id, own_offset; /* of a retry: the job's first position */
         bool asks_others;
+        /* For id-moves.h: @key is that of a stored id, which any message holds. One in @partition is preferred. */
+        bool is_stored_id;
+        uint64_t moving_owner; /* unless it is 0, an id that is free gets marks with this owner */
 
         /* The result: the id names an unfinished job, with this partition number and first offset. */
         bool is_held;
