@@ -285,6 +285,9 @@ static int group_take_due(struct group *g, const struct delayed_batch *b) {
         const uint64_t end = MIN(b->first + b->n, g->next_offset);
         uint64_t at = MAX(b->first, g->first_offset);
 
+        /* A receiver may be waiting although its group has not moved past the batch. */
+        if (list_is_empty(&g->changed))
+                list_append(&g->groups->changed, &g->changed);
         while (at < end && (at = offsets_next_gap(&g->done, at)) < end) {
                 const uint64_t stop = at + 1 == end ? end : MIN(end, offsets_next(&g->done, at));
 
