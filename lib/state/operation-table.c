@@ -74,6 +74,8 @@ static const struct operation_type policy_rows[] = {
                 .text = "delete {n} acknowledged range(s) of {partition}, with their marks" },
         [POLICY_OP_EXPIRE] = { FEATURE_LEVEL_POLICIES, policy_apply_expire, { ULEB(time_ms) },
                 .text = "delete what expired up to ", .describe = text_of_time },
+        [POLICY_OP_KEEP_EXPIRY] = { FEATURE_LEVEL_KEPT_EXPIRY, policy_apply_keep_expiry,
+                .text = "keep expiry times in checkpoints" },
         [POLICY_OP_COMPACT] = { FEATURE_LEVEL_POLICIES, horizons_apply, .text = "compact keys up to here" },
         [POLICY_OP_COMPACTED] = { FEATURE_LEVEL_POLICIES, horizons_apply, { ULEB(index) },
                 .text = "all members have compacted up to index {index}" },

@@ -98,6 +98,7 @@ static const struct section sections[] = {
         { 126, run_history_is_used, run_history_encode, run_history_decode },
         { 128, job_id_texts_are_used, job_id_texts_encode, job_id_texts_decode },
         { 140, cold_flushes_are_used, cold_flushes_encode, cold_flushes_decode },
+        { 153, expiring_is_used, expiring_encode, expiring_decode },
         { 181, final_cancels_are_used, final_cancels_encode, final_cancels_decode },
         { 0 },
 };

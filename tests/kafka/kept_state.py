@@ -143,6 +143,12 @@ def delays(t: str) -> Probe:
 
 
 @kind
+def expiry_times(t: str) -> Probe:
+    sh(f"drmq-recv {t} -g {t} -e; drmq-send {t} first; drmq-send {t} --ttl 1s second; drmq-send {t} third")
+    return fields(f"groups describe {t}", "lag", "2")
+
+
+@kind
 def priorities(t: str) -> Probe:
     sh(f"drmq-send {t} low; drmq-send {t} --priority 3 first {{1..99}}; drmq-recv {t} -g {t} -n 1")
     return lambda: sh(f"drmq-recv {t} -g {t}$$ -n 1") == "first"

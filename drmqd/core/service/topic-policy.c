@@ -211,12 +211,17 @@ enum drmq_error policy_check_batch(struct request *r,
 void policy_prepare_expiry(const struct broker *b, struct shard *s) {
         _cleanup_(proposal_freep) struct proposal *p = NULL;
         _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
+        const bool must_keep =
+                !s->state->policies.keeps_expiry &&
+                broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_KEPT_EXPIRY;
 
-        if (s->state->policies.is_enabled || !has_level(b))
+        if ((s->state->policies.is_enabled && !must_keep) || !has_level(b))
                 return;
 
         /* Without memory, the batch is deleted later, by the horizon of another one. */
         policy_write_enable(&w);
+        if (must_keep)
+                policy_write_keep_expiry(&w);
         p = proposal_new(ENTRY_ADMIN, 0);
         if (p && proposal_take_body(p, &w) >= 0)
                 shard_propose(s, TAKE_PTR(p), shard_append_time_ms(s), NULL, NULL);

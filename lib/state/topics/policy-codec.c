@@ -51,6 +51,10 @@ void policy_write_enable(struct byte_writer *w) {
         write_op(w, POLICY_OP_ENABLE);
 }
 
+void policy_write_keep_expiry(struct byte_writer *w) {
+        write_op(w, POLICY_OP_KEEP_EXPIRY);
+}
+
 void policy_write_topic(struct byte_writer *w, const char *name, const struct policy *p) {
         write_op(w, POLICY_OP_TOPIC);
         byte_writer_string(w, name);

@@ -300,11 +300,12 @@ int policies_on_batch(struct state *s, struct partition *p, const struct entry_s
         if (p->id == PARTITION_OUTCOMES)
                 return 0;
         policies_touch(s, p);
-        if (slice->expires_at_ms > 0)
-                expiring_add(&p->policy.expiring,
-                             (struct expiring_range){ .first = slice->base_offset,
-                                                      .end = p->next_offset,
-                                                      .at_ms = slice->expires_at_ms });
+        if (slice->expires_at_ms > 0 &&
+            expiring_add(&p->policy.expiring,
+                         (struct expiring_range){ .first = slice->base_offset,
+                                                  .end = p->next_offset,
+                                                  .at_ms = slice->expires_at_ms }) < 0)
+                return -ENOMEM;
         if (!s->policies.is_enabled)
                 return 0;
 

@@ -28,6 +28,7 @@
  *     acked       partition id, number of ranges, for each its first offset and its length
  *     finished    like acked, but it allows more ranges, and may drop their job marks (JOB_MARKS_SPARE) and delays
  *     expire      horizon ms
+ *     keep expiry nothing
  * The operations of key compaction are in state/topics/horizons.h, and that for Kafka configs in state/topics/topic-configs.h.
  * Settings are a count, then a tag (enum policy_setting) and a value for each setting that is not 0.
  */
@@ -70,6 +71,7 @@ enum policy_op {
         POLICY_OP_CONFIGS = 12,
         POLICY_OP_AGED = 13,
         POLICY_OP_FINISHED = 88,
+        POLICY_OP_KEEP_EXPIRY = 153,
 };
 
 enum cleanup {
@@ -146,6 +148,7 @@ struct partition_policy {
 /* Part of struct state. */
 struct policies {
         bool is_enabled;           /* I1 */
+        bool keeps_expiry;         /* state/groups/positions/backlog.h */
         int64_t expiry_horizon_ms; /* batches that expire at or before this time are deleted */
         int64_t *expiry_times; /* ascending and rounded up: when more batches will have expired */
         size_t n_expiry_times, n_expiry_times_allocated;
@@ -220,6 +223,7 @@ uint64_t partition_bytes_below(const struct partition *p, uint64_t offset);
 /* ---- Operations ---- */
 
 void policy_write_enable(struct byte_writer *w);
+void policy_write_keep_expiry(struct byte_writer *w);
 void policy_write_topic(struct byte_writer *w, const char *name, const struct policy *p);
 void policy_write_partition(struct byte_writer *w, uint64_t id, const struct policy *p);
 void policy_write_trim(struct byte_writer *w, uint64_t id, uint64_t offset, uint64_t n_bytes);

@@ -254,6 +254,20 @@ serves_store() { # NODE
         prints "$(seq 0 99)"
 }
 
+@test "the expiry times of a checkpoint are read" {
+        local dir
+
+        dir=$(drmqd_dir expiry)
+        mkdir "$dir"
+        tar -C "$dir" -xzf "$golden/expiry/stopped.tar.gz"
+        drmqctl log dump "$dir/data" | grep 'keep expiry times'
+        drmqctl log verify "$dir/data"
+        as_of "$dir/data" start_drmqd_as expiry
+        has_two() { drmqctl -b "unix:$dir/socket" groups describe g --json | jq -e '.lag == 2'; }
+        wait_until has_two
+        stop_drmqd expiry
+}
+
 @test "linked objects and both forms of a published catalog are read" {
         local dir
 

@@ -2,7 +2,15 @@
 #include "state/groups/positions/backlog.h"
 
 #include "base/alloc.h"
+#include "state/operation.h"
 #include "state/state.h"
+
+static int append(struct expiring *e, struct expiring_range r) {
+        if (!grow(e->ranges, e->n_allocated, e->n + 1))
+                return -ENOMEM;
+        e->ranges[e->n++] = r;
+        return 0;
+}
 
 static void join(struct expiring_range *r, const struct expiring_range *next) {
         r->end = next->end;
@@ -35,19 +43,18 @@ static void make_room(struct expiring *e) {
         }
 }
 
-void expiring_add(struct expiring *e, struct expiring_range batch) {
+int expiring_add(struct expiring *e, struct expiring_range batch) {
         if (e->n > 0) {
                 struct expiring_range *last = e->ranges + e->n - 1;
 
                 if (last->end == batch.first && last->at_ms / 256 == batch.at_ms / 256) {
                         join(last, &batch);
-                        return;
+                        return 0;
                 }
         }
         if (e->n == EXPIRING_RANGES_MAX)
                 make_room(e);
-        if (grow(e->ranges, e->n_allocated, e->n + 1))
-                e->ranges[e->n++] = batch;
+        return append(e, batch);
 }
 
 void expiring_done(struct expiring *e) {
@@ -58,13 +65,75 @@ void expiring_done(struct expiring *e) {
         *e = (struct expiring){};
 }
 
+/* The replicas have restarted at different times, so their tables agree only if they all begin again. */
+int policy_apply_keep_expiry(struct state *s, _unused_ struct operation *op) {
+        if (!s->policies.keeps_expiry)
+                MAP_FOREACH(&s->partitions, n)
+                        expiring_done(&CONTAINER_OF(n, struct partition, by_id)->policy.expiring);
+        s->policies.keeps_expiry = true;
+        return 0;
+}
+
+bool expiring_is_used(const struct state *s) {
+        return s->policies.keeps_expiry;
+}
+
+void expiring_encode(const struct state *s, struct byte_writer *w) {
+        MAP_FOREACH(&s->partitions, n) {
+                const struct expiring *e =
+                        &CONTAINER_OF(n, struct partition, by_id)->policy.expiring;
+
+                byte_writer_uleb(w, e->n);
+                for (size_t i = 0; i < e->n; i++) {
+                        const struct expiring_range *r = e->ranges + i;
+
+                        byte_writer_uleb(w, r->first - (i > 0 ? r[-1].end : 0));
+                        byte_writer_uleb(w, r->end - r->first);
+                        byte_writer_uleb(w, (uint64_t) r->at_ms);
+                }
+        }
+}
+
+static int decode_ranges(struct partition *p, struct byte_reader *b) {
+        const uint64_t n = byte_reader_uleb(b);
+
+        if (n > EXPIRING_RANGES_MAX)
+                return -EBADMSG;
+        p->policy.expiring.known_from = p->next_offset;
+        for (uint64_t i = 0, end = 0; i < n; i++) {
+                const uint64_t gap = byte_reader_uleb(b);
+                const uint64_t length = byte_reader_uleb(b);
+                const uint64_t at_ms = byte_reader_uleb(b);
+
+                if (gap > p->next_offset - end || length == 0 ||
+                    length > p->next_offset - end - gap || at_ms == 0 || at_ms > INT64_MAX)
+                        return -EBADMSG;
+                end += gap + length;
+                if (append(&p->policy.expiring,
+                           (struct expiring_range){ end - length, end, (int64_t) at_ms }) < 0)
+                        return -ENOMEM;
+        }
+        return 0;
+}
+
+int expiring_decode(struct state *s, struct byte_reader *b) {
+        s->policies.keeps_expiry = true;
+        MAP_FOREACH(&s->partitions, n) {
+                const int r = decode_ranges(CONTAINER_OF(n, struct partition, by_id), b);
+
+                if (r < 0)
+                        return r;
+        }
+        return 0;
+}
+
 void expiring_on_ended(struct expiring *e, uint64_t first, uint64_t last) {
         if (e->n == 0 || last < e->ranges[0].first || first >= e->ranges[e->n - 1].end)
                 return;
         if (!e->ended && (e->ended = new (struct offsets, 1)))
                 offsets_init(e->ended);
         if (!e->ended || offsets_add(e->ended, first, last) < 0)
-                expiring_done(e); /* or else these jobs would be reported as expired */
+                e->known_from = MAX(e->known_from, last + 1);
         else if (last > EXPIRING_OFFSETS_MAX)
                 offsets_drop(e->ended, last - EXPIRING_OFFSETS_MAX);
 }
@@ -72,6 +141,8 @@ void expiring_on_ended(struct expiring *e, uint64_t first, uint64_t last) {
 bool partition_job_has_expired(const struct partition *p, uint64_t offset, int64_t now_ms) {
         const struct expiring *e = &p->policy.expiring;
 
+        if (offset < e->known_from)
+                return false;
         if (e->ended &&
             (p->next_offset - offset > EXPIRING_OFFSETS_MAX || offsets_has(e->ended, offset)))
                 return false;

@@ -5,18 +5,20 @@
  * Counts the messages of a partition that still exist, for lag and backlog. The count is only reported, and
  * never decides anything. If it cannot be exact it is too high, so 0 means that nothing is left to read.
  *
- * To leave out expired messages, each partition remembers which ranges of offsets expire when. This table is
- * not stored: after a restart it has only the batches that were applied since the checkpoint. So applying an entry
- * must not depend on it, but a message that it reports as expired has expired.
+ * To leave out expired messages, each partition remembers which ranges of offsets expire when. Checkpoints store
+ * this table once the shard has applied POLICY_OP_KEEP_EXPIRY. Until then, a restart loses it, so applying an entry
+ * must not depend on it. A message that it reports as expired has expired.
  */
 
 #include "state/groups/offsets.h"
 
+#define FEATURE_LEVEL_KEPT_EXPIRY 13u
 #define EXPIRING_RANGES_MAX 256u
 /* Of how many of the latest offsets it is known whether they ended before they expired. */
 #define EXPIRING_OFFSETS_MAX (UINT64_C(1) << 20)
 
 struct partition;
+struct state;
 
 struct expiring_range {
         uint64_t first, end;
@@ -28,6 +30,7 @@ struct expiring {
         struct expiring_range *ranges; /* ascending */
         size_t n, n_allocated;
         struct offsets *ended; /* acknowledged, dead-lettered or cancelled; may be NULL */
+        uint64_t known_from;   /* @ended is not stored, so it is incomplete below this offset */
 };
 
 void expiring_done(struct expiring *e);
@@ -36,8 +39,13 @@ void expiring_on_ended(struct expiring *e, uint64_t first, uint64_t last);
 /* Whether the job is known to have expired before any group ended it. It may still be running. */
 bool partition_job_has_expired(const struct partition *p, uint64_t offset, int64_t now_ms);
 
-/* Records a batch that expires. If the table is full or memory has run out, some batches stay counted. */
-void expiring_add(struct expiring *e, struct expiring_range batch);
+/* Records a batch that expires. If the table is full, some batches stay counted. Return: 0; -ENOMEM. */
+int expiring_add(struct expiring *e, struct expiring_range batch);
+
+/* The checkpoint section, which drmq-log(5) describes. */
+bool expiring_is_used(const struct state *s);
+void expiring_encode(const struct state *s, struct byte_writer *w);
+int expiring_decode(struct state *s, struct byte_reader *b);
 
 /* Returns the first offset from @offset on that is neither deleted nor expired at @now_ms. The same holds for the
  * offsets below *@ret_end. Both may be past the end of the partition. */
