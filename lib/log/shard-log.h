@@ -321,6 +321,8 @@ void shard_log_set_off_loop(struct shard_log *l, bool off_loop);
 void shard_log_set_sync(struct shard_log *l, usec_t sync_usec);
 /* See shard_log_config. Takes effect with the next step of zeroing ahead. */
 void shard_log_set_reserve(struct shard_log *l, uint64_t reserve_bytes);
+/* While this is set and a quarter of the reserve is used, small writes wait for each other, and so need less padding. */
+void shard_log_set_paced(struct shard_log *l, bool is_paced);
 
 /* From now on a roll does not wait until the space is freed that is zeroed and not used: it goes a
  * second later. Who does not know of it takes such a file for damaged. */

@@ -9,6 +9,7 @@ setup() {
         [ "$(id -u)" -eq 0 ] || skip 'needs root to mount'
         cd "$BATS_TEST_TMPDIR" || return
         cluster_setup
+        settings=(--set log.segment_size=2M --set log.reserve=10M) policy=(--cleanup acked)
 }
 
 teardown() {
@@ -32,14 +33,14 @@ start_full() {
                 mount -t tmpfs -o size=96M none "$cluster/$node/disk" || skip 'cannot mount'
                 fallocate -l 66M "$cluster/$node/disk/filler"
         done
-        cluster_start "$1" --set log.segment_size=2M --set log.reserve=10M
-        drmqctl topics create jobs next --partitions 1 --cleanup acked
+        cluster_start "$1" "${settings[@]}"
+        drmqctl topics create jobs next --partitions 1 "${policy[@]}"
         drmq-recv jobs -g workers -e
         start_gateway
         ${before_filling:-true}
         # At the first rejections, a node returns the space that it had prepared.
         for _ in 1 2 3; do
-                run ! timeout 120 drmq-send jobs --timeout 2s "${@:3}" < <(yes "\"$(printf "%0$2d" 0)\"" 3>&-)
+                run ! timeout 120 drmq-send jobs --timeout 2s "${@:3}" < <(${lines_of:-yes} "\"$(printf "%0$2d" 0)\"" 3>&-)
                 [[ $output == *'are rejected'* ]]
         done
         n_jobs=$(field jobs messages)
@@ -151,4 +152,65 @@ drains() {
                 teardown
                 rm -r "${cluster:?}"/*
         done
+}
+
+# tmpfs reports small sectors. Most disks have large ones, with which an acknowledgement takes more space than its job.
+use_defaults() { settings=(--set log.sector_size=4096); }
+free_kib() { df -k --output=avail "$cluster/1/disk" | tail -n 1; }
+never_ran_out() { ! grep 'No disk space is left' "$cluster"/*/log; }
+
+# Takes and acknowledges one job at a time, so that no two of them share a write.
+work_singly() {
+        timeout 300 python3 -B "$BATS_TEST_DIRNAME/work-singly.py" "$url" "$n_jobs" >>runs
+}
+
+@test "with the default settings, a queue is worked off one job at a time" {
+        use_defaults
+        start_full 1 3000
+        work_singly
+        drains
+        never_ran_out
+}
+
+@test "so it is on three nodes" {
+        use_defaults
+        start_full 3 3000
+        work_singly
+        drains
+        never_ran_out
+}
+
+@test "so it is if the topic has no policy, and can then be purged" {
+        use_defaults
+        policy=()
+        start_full 1 3000
+        work_singly
+        drmqctl topics purge jobs --yes
+        drains
+        never_ran_out
+}
+
+@test "the keys of a backlog do not use up the reserve" {
+        keyed() { awk 'BEGIN { for (i = 0;; i++) print i % 500 ":" }'; }
+
+        use_defaults
+        before_filling=true lines_of=keyed start_full 1 1 --key-separator :
+        timeout 300 drmq-recv jobs -g workers --per-key 1 -e | wc -l >count
+        [ "$(<count)" = "$n_jobs" ]
+        patience=120 wait_until has_messages jobs 0
+        drmq-send other --timeout 60s 'there is room again'
+        never_ran_out
+}
+
+@test "workers leave the last quarter of the reserve to a purge" {
+        use_defaults
+        policy=()
+        start_full 1 3000
+        # Another program leaves too little space to start the cleaner.
+        fallocate -l "$(($(free_kib) - 5000))K" "$cluster/1/disk/more"
+        run -1 work_singly
+        [[ $output == *'disk is full'* ]]
+        never_ran_out
+        drmqctl topics purge jobs --yes
+        drmq-send other --timeout 60s 'there is room again'
 }

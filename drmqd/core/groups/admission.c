@@ -305,9 +305,12 @@ static void plan_level(struct admission *a, const struct group *g, unsigned leve
 static bool must_save_space(const struct admission *a, const struct group *g, unsigned level) {
         uint64_t first, last;
 
-        return group_keys_are_fair(g) && !group_keys_have_unread_leases(g) &&
-               (shard_log_is_below_reserve(a->shard->log) || shard_lacks_room(a->shard)) &&
-               group_keys_next_run(g, level, &first, &last);
+        if (!g->keys || group_keys_have_unread_leases(g) ||
+            !(shard_log_is_below_reserve(a->shard->log) || shard_lacks_room(a->shard)))
+                return false;
+        /* With few keys, each of them can be running while a long queue waits. */
+        return group_keys_next_run(g, level, &first, &last) ||
+               (level == 0 && g->n_leased > 0 && group_keys_n_blocked(g) >= SPAN_MESSAGES_MAX);
 }
 
 /* Starts a job, unless the group has enough admitted messages. Returns 0 or -ENOMEM. */

@@ -51,6 +51,7 @@ struct enforcer {
         uint64_t n_synced_changes; /* shard 0's policies.n_changes, as far as it is logged here */
         bool must_sync_all;
         uint64_t open_index; /* the first index of the open segment at the last check for padding */
+        uint64_t open_mib;   /* the size of that segment at the last check on a full disk */
         bool sorts;          /* log.sort at that check */
         bool must_enable_cleaner;
         bool is_frozen;
@@ -504,7 +505,16 @@ static bool needs_rows_early(const struct enforcer *e) {
                row_bytes + cleaner_floor_bytes(s->cleaner) < free_bytes / 2;
 }
 
-/* Checks once for each segment. */
+/* Whether readers are using up the reserve, and the cleaner has the room to reclaim what they write (I11 of cleaner.h). */
+static bool needs_reserve_back(const struct shard *s) {
+        struct shard_log_stats stats;
+
+        shard_log_stats(s->log, &stats);
+        return !shard_log_has_room(s->log, ROOM_OUTPUT, 0) &&
+               cleaner_row_bytes(s->cleaner) + stats.reserve_bytes / 2 < stats.free_bytes;
+}
+
+/* Checks once for each segment, and on a full disk once for each MiB. */
 static void notice_padding(struct enforcer *e) {
         const struct shard *s = e->shard;
         struct shard_log_segment open;
@@ -512,6 +522,10 @@ static void notice_padding(struct enforcer *e) {
         if (s->state->policies.is_enabled || !has_level(e))
                 return;
         shard_log_segment(s->log, shard_log_n_segments(s->log) - 1, &open);
+        if (shard_log_is_below_reserve(s->log) && open.used_bytes >> 20 != e->open_mib) {
+                e->open_mib = open.used_bytes >> 20;
+                e->must_enable_cleaner |= needs_reserve_back(s);
+        }
         if (open.first_index == e->open_index && e->sorts == e->broker->shard_config.cleaner.sorts)
                 return;
         e->sorts = e->broker->shard_config.cleaner.sorts;

@@ -31,6 +31,8 @@
 #include "log/recovery.h"
 #include "log/shard-log-internal.h"
 
+/* With sectors of 4 KiB, a paced log takes 400 KiB of padding per second. */
+#define PACE_USEC (10 * USEC_PER_MSEC)
 #define PAGE_BYTES 4096u
 /* The largest unit of the page cache, on machines with 4 KiB pages (J8). */
 #define FOLIO_BYTES_MAX (UINT64_C(2) << 20)
@@ -923,13 +925,32 @@ static void start_roll(struct shard_log *l) {
                 shard_log_fail(l, r, "closing a segment");
 }
 
+void shard_log_set_paced(struct shard_log *l, bool is_paced) {
+        l->is_paced = is_paced;
+}
+
+static void on_pace_timer(_unused_ struct io_timer *t, void *userdata) {
+        shard_log_try_start(userdata);
+}
+
+/* Sets the timer if it returns true. */
+static bool awaits_pace(struct shard_log *l, const struct group *g) {
+        if (!l->is_paced || l->free_bytes >= zero_reserve(l) / 4 * 3 ||
+            g != list_last(&l->groups, struct group, link))
+                return false;
+        if (io_now(l->io) < l->pace_usec)
+                return io_timer_set(l->io, &l->pace_timer, l->pace_usec) >= 0;
+        l->pace_usec = usec_add(io_now(l->io), PACE_USEC);
+        return false;
+}
+
 static void start_write(struct shard_log *l) {
         struct group *g = list_first(&l->groups, struct group, link);
 
         if (shard_log_is_writing(l))
                 return;
 
-        if (g) {
+        if (g && !awaits_pace(l, g)) {
                 const uint64_t end = group_end(g) + SEGMENT_FOOTER_BYTES;
 
                 if (!g->rolls && end <= shard_log_newest(l)->zeroed_pos) /* J4 */
@@ -970,6 +991,7 @@ void writes_init(struct shard_log *l) {
         list_init(&l->groups);
         list_init(&l->index_jobs);
         l->idle_timer = (struct io_timer){ .on_timer = on_idle_timer, .userdata = l };
+        l->pace_timer = (struct io_timer){ .on_timer = on_pace_timer, .userdata = l };
         l->sync_timer = (struct io_timer){ .on_timer = on_sync_timer, .userdata = l };
         l->write.job = (struct io_job){ .run = run_group,
                                         .done = on_group_done,
@@ -991,6 +1013,7 @@ void writes_forget(struct shard_log *l, uint64_t last_index) {
 
 void writes_done(struct shard_log *l) {
         l->member = journal_leave(l->member);
+        io_timer_cancel(l->io, &l->pace_timer);
         io_cancel(l->io, &l->write.job);
         io_cancel(l->io, &l->sync.job);
         LIST_FOREACH(&l->index_jobs, j, struct index_job, link) {
@@ -1015,6 +1038,15 @@ bool shard_log_has_room(const struct shard_log *l, enum room room, uint64_t n) {
         return !l->is_below_reserve ||
                (room != ROOM_ORDINARY && !l->is_short_of_space &&
                 l->free_bytes > zero_reserve(l) / 8 * eighths_kept[room] + l->pending_bytes + n);
+}
+
+/* The last quarter of the reserve is for the cleaner, and for the entries that delete messages or end a transaction.
+ * The free space was measured before the last step of zeroing. */
+static bool takes_floor(const struct shard_log *l, const struct entry *e, size_t n) {
+        return l->is_below_reserve && e->kind == ENTRY_GROUP && !entry_is_transactional(e) &&
+               l->free_bytes <
+                       zero_reserve(l) / 4 + MIN(zero_reserve(l) / 8, ZERO_STEP_BYTES_MIN) &&
+               !has_zeroed_room(l, /* has_messages= */ false, n, /* is_accepted= */ false);
 }
 
 /* What others have in their logs already may take half of the reserve: what is behind it, and would make
@@ -1054,7 +1086,8 @@ static int append(struct shard_log *l, const struct entry *e, enum room room, bo
         }
         if (entry_has_messages(e) && !has_zeroed_room(l, /* has_messages= */ true, n, is_accepted))
                 zero_admit(l, n);
-        if (!has_room(l, e, n, is_accepted) && !shard_log_has_room(l, room, n)) {
+        if ((!is_accepted && takes_floor(l, e, n)) ||
+            (!has_room(l, e, n, is_accepted) && !shard_log_has_room(l, room, n))) {
                 l->wanted_bytes = MAX(l->wanted_bytes, (uint64_t) n);
                 return -ENOSPC;
         }

@@ -77,6 +77,7 @@ struct cleaner {
         int barrier_error;
         struct waiter waiter;
         bool is_proposing;
+        bool is_reclaiming; /* I11 */
 
         /* The cleaner's own task. */
         struct cleaner_task work;
@@ -137,6 +138,8 @@ usec_t sort_pause_usec(struct cleaner *c);
 uint64_t cleaner_unadopted_bytes(const struct cleaner *c, uint64_t to_index);
 /* I10. Whether the memory is free, and no compaction waits for it. */
 bool cleaner_has_spare_memory(const struct cleaner *c);
+/* I11 */
+void cleaner_watch_log(struct cleaner *c);
 /* Starts the next task, or sets the timer for when one will be due. */
 void cleaner_choose(struct cleaner *c);
 /* Whether the bytes that the last step has read are exempt from log.clean_rate. */

@@ -15,6 +15,9 @@
 #define ADOPT_SEGMENTS_MAX 16u
 /* A rewrite leaves this much of the disk for the manifest and the log. */
 #define SPARE_BYTES (UINT64_C(1) << 20)
+/* I11. Between these bounds, the logs of all shards together may take an eighth of the free space. */
+#define SHORT_LOG_BYTES_MIN (UINT64_C(512) << 10)
+#define SHORT_LOG_BYTES_MAX (UINT64_C(4) << 20)
 #define SURVEY_EXTENTS_PER_STEP 100000u
 
 static struct cleaner *cleaner_of(struct cleaner_task *t) {
@@ -41,7 +44,8 @@ static bool has_come(struct cleaner *c, usec_t usec) {
 static void poll_soon(struct cleaner *c) {
         const bool is_awaited = c->status.is_cleaning ||
                                 (c->status.error == 0 &&
-                                 c->urgent_index > shard_log_store(c->shard->log)->last_index);
+                                 (c->is_reclaiming ||
+                                  c->urgent_index > shard_log_store(c->shard->log)->last_index));
 
         cleaner_wake(
                 c, usec_add(now_usec(c), is_awaited ? CLEANER_POLL_FAST_USEC : CLEANER_POLL_USEC));
@@ -657,6 +661,31 @@ void cleaner_log_entry(struct cleaner *c) {
         c->is_proposing = true;
         shard_propose(
                 c->shard, TAKE_PTR(p), shard_append_time_ms(c->shard), &c->waiter, on_proposed);
+}
+
+static uint64_t short_log_bytes(const struct cleaner *c) {
+        struct shard_log_stats stats;
+        uint64_t n_shards = 1;
+
+        shard_log_stats(c->shard->log, &stats);
+        if (c->config.cleaners)
+                LIST_FOREACH(c->config.cleaners, other, struct cleaner, link)
+                        n_shards += other != c;
+        return MIN(MAX(stats.free_bytes / 8 / n_shards, SHORT_LOG_BYTES_MIN), SHORT_LOG_BYTES_MAX);
+}
+
+void cleaner_watch_log(struct cleaner *c) {
+        struct shard_log *log = c->shard->log;
+        const uint64_t n_max =
+                c->shard->state->policies.is_enabled && is_short(c) ? short_log_bytes(c) : 0;
+
+        c->is_reclaiming =
+                n_max > 0 && used_bytes_after(log, shard_log_store(log)->last_index) >= n_max;
+        shard_log_set_paced(log, c->is_reclaiming);
+        /* While adoption fails, further segments would only take space. */
+        if (c->is_reclaiming && c->flush_index == 0 &&
+            cleaner_unadopted_bytes(c, checkpointed_index(c)) == 0)
+                cleaner_flush(c);
 }
 
 /* Takes the next step toward making flush_index adoptable. */

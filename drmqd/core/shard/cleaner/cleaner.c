@@ -359,6 +359,7 @@ void cleaner_on_applied(struct cleaner *c) {
         const bool is_first = c->enabled_index == 0;
 
         compactor_on_applied(c->compactor);
+        cleaner_watch_log(c);
         if (!ps->is_enabled || (!is_first && ps->n_deletions == c->seen_deletions))
                 return;
 

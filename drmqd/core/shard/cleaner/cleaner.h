@@ -31,6 +31,8 @@
  *  I9  Sorting starts only if no other task is due, and stops if space becomes short.
  *  I10 Only one compaction or rewrite of a node uses log.compact_memory at a time. Sorting waits for it; other
  *      rewrites do without it, and then read small batches one by one.
+ *  I11 Leases and acknowledgements take space long before they free any. On a full disk, the log is therefore
+ *      flushed every few MiB, and is paced until that is done.
  */
 
 #include "base/list.h"
