@@ -118,7 +118,7 @@ deps-model: deps-check
 	@make/deps.sh model
 check-model: export DRMQ_FILE_TIMEOUT ?= $(if $(MODEL),86400,900)
 check-model: deps-model product
-	$(call run_tests,tests/model/model.py)
+	$(call run_tests,tests/model/model.py tests/model/harness.bats)
 
 # See tests/bystanders/README.md. Either default has every event.
 FIRST_SEED ?= 1

@@ -6,7 +6,9 @@ import http.server
 import json
 import os
 import re
+import shutil
 import subprocess
+import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -94,6 +96,15 @@ class Cluster:
     def logs(self) -> str:
         return "\n".join(f"{path.name}: {line}" for path in sorted(self.directory.glob("*.log"))
                          for line in path.read_text().splitlines()[-10:])
+
+    def keep(self, prefix: Path, operations: list[str]) -> None:
+        """Saves the operations, and the logs and data of all processes, in a new directory."""
+        prefix.parent.mkdir(parents=True, exist_ok=True)
+        directory = Path(tempfile.mkdtemp(prefix=f"{prefix.name}.", dir=prefix.parent))
+        (directory / "operations").write_text("\n".join([*operations, ""]))
+        with contextlib.suppress(shutil.Error):  # for sockets, and files that the nodes remove meanwhile
+            shutil.copytree(self.directory, directory, dirs_exist_ok=True)
+        print(f"# The operations and logs are in {directory}", flush=True)
 
     @contextlib.contextmanager
     def timing(self) -> Iterator[None]:

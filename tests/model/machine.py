@@ -13,6 +13,7 @@ import math
 import time
 import types
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any, TypeVar
 
 import gaps
@@ -74,6 +75,8 @@ class Machine(RuleBasedStateMachine):
     cluster: Cluster
     proxy: Proxy
     interfaces: dict[str, Any]
+    findings: Path
+    is_strict: bool  # not even a stall excuses a difference
     splits = 0
     # These last for the whole run.
     counts: collections.Counter[tuple[str, str]] = collections.Counter()
@@ -108,12 +111,16 @@ class Machine(RuleBasedStateMachine):
             yield
         except Exception as error:
             self.is_abandoned = True
+            operations = [*self.history, *["(a request has stalled)"] * self.cluster.has_stalled, f"=> {error}"]
+            if not self.failures:
+                self.cluster.keep(self.findings, operations)
             self.cluster.check_processes()
-            if self.cluster.has_stalled:  # a client may have given up on a request that still took effect
+            # A client may have given up on a request that still took effect.
+            if self.cluster.has_stalled and not self.is_strict:
                 self.counts["examples", "abandoned"] += 1
                 print(f"# Abandoned an example after a stall: {self.history[-1:]}: {error}", flush=True)
                 return
-            self.failures.append([*self.history, f"=> {error}"])
+            self.failures.append(operations)
             raise Violation(error) from error
 
     def eventually(self, check: Callable[[], T]) -> T:
@@ -396,6 +403,13 @@ class Machine(RuleBasedStateMachine):
         if not queue.original(job):
             with self.limited(queue.name, "max_message_bytes", SIZE_LIMIT):
                 same("The response", self.attempt(name, "send", queue, job, also=("large",)), "large")
+            self.reuse_id(name, queue, job)
+
+    def reuse_id(self, name: str, queue: Queue, rejected: Job) -> None:
+        """A rejected send does not decide where the next job with its id goes."""
+        if rejected.id:
+            key = "d" if rejected.key == "a" else "a"
+            self.send_job(name, queue, self.new_job(name, {"user": rejected.user, "id": rejected.id, "key": key}))
 
     def fill(self, queue: Queue) -> None:
         """Gives each partition a job that stays, so that any size limit is reached."""
@@ -411,6 +425,7 @@ class Machine(RuleBasedStateMachine):
             self.fill(queue)
             with self.limited(queue.name, "max_partition_bytes", 1):
                 same("The response", self.attempt(name, "send", queue, job, 0.01, also=("full",)), "full")
+            self.reuse_id(name, queue, job)
 
     @step(name=via("expires"), q=queues, options=options, is_taken=st.booleans())
     def send_and_expire(self, name: str, q: int, options: dict[str, Any], is_taken: bool) -> None:
@@ -476,9 +491,6 @@ class Machine(RuleBasedStateMachine):
         if delivery := next(filter(None, takes), None):  # a worker can take 30 s to notice an added partition
             self.leases.append((name, queue, self.deliver(queue, delivery), delivery.lease))
             self.leases[-1][2].is_recorded = name != "tools"
-            if queue.partitions > 1:  # a receive asks every shard, and returns surplus jobs after its response
-                self.eventually(lambda: same("The number of running jobs", len(queue.having("running")),
-                                             len(self.http.listing(ADMIN, queue, "running"))))
         elif available:
             self.cluster.has_stalled = False  # the receive has waited on purpose
             raise Violation(f"No job was delivered, although {available} are ready")
@@ -583,6 +595,7 @@ class Machine(RuleBasedStateMachine):
             name, queue, job, lease = old
             if name == "sqs" and job.state in WAITING and queue in self.queues:
                 if [one for one in self.old_leases if one[2] is job][-1] is old and job.state == "ready":
+                    job.is_recorded = False  # its run has ended already, and no other has begun
                     self.end_lease(old, "ack")
                 return
             arguments = ("ack", USERS[1], queue, lease, None, []) if acknowledges else (
@@ -769,8 +782,7 @@ class Machine(RuleBasedStateMachine):
             rows = [row for row in self.do(name, "counts", ADMIN, queue) if row["topic"] == queue.name]
             row = next(row for row in rows if row["group"] == queue.group)
             same("The flag paused", bool(row["paused"]), queue.is_paused)
-            if not any(job.expires for job in queue.jobs):  # a restart forgets which jobs have expired
-                same("The lag, leased and delayed", (row["lag"], row["leased"], row["delayed"]), *queue.counts())
+            same("The lag, leased and delayed", (row["lag"], row["leased"], row["delayed"]), *queue.counts())
             pending = [sum(job.state in UNFINISHED for job in batch.jobs) for batch in queue.batches]
             listed = [row["pending"] for row in self.do(name, "list_batches", ADMIN, queue)]
             running = [n for n, batch in zip(pending, queue.batches) if batch.state == "running"]

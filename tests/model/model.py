@@ -25,6 +25,7 @@ from machine import Machine
 HERE = Path(__file__).resolve().parent
 TREE = Path(os.environ.get("MODEL_TREE") or HERE.parent.parent).resolve()
 BUILD = TREE / "build" if os.environ.get("MODEL_TREE") else Path(os.environ.get("DRMQ_BUILD", TREE / "build"))
+FINDINGS = HERE.parent.parent / "build/model"
 EXAMPLES = 20  # for each seed, which has a cluster of its own
 DEFAULT_SEEDS = 1, 2
 STEPS_MIN, STEPS_FOR_ALL = 300, 20_000
@@ -70,6 +71,7 @@ def run_seed(seed: int, deadline: float) -> bool:
         is_enough = time.monotonic() > deadline and Machine.counts["states", "compared"] >= STEPS_MIN
         return Machine(is_idle=is_enough and not Machine.failures)
 
+    Machine.findings, Machine.is_strict = FINDINGS / f"seed-{seed}", bool(os.environ.get("MODEL"))
     with new_cluster() as cluster:
         try:
             run_state_machine_as_test(new_machine, settings=SETTINGS)
@@ -77,12 +79,12 @@ def run_seed(seed: int, deadline: float) -> bool:
             comment(cluster.logs())
             if not (failures := Machine.failures):
                 comment(traceback.format_exc())
+                cluster.keep(Machine.findings, [traceback.format_exc()])
             for title, history in zip(("first", "shortest"), (*failures[:1], *sorted(failures, key=len))):
                 comment("\n  ".join([f"The {title} of {len(failures)} failures of seed {seed}:", *history]))
-            if len(failures) != 1 or os.environ.get("MODEL") or Machine.counts["failures", "not repeated"]:
-                return False
-            Machine.counts["failures", "not repeated"] += 1
-            failures.clear()
+            if len(failures) == 1:
+                comment("The difference did not recur, so it may be a race.")
+            return False
     comment(f"Seed {seed} has passed, after {Machine.counts['states', 'compared']} steps in all")
     return True
 
@@ -110,10 +112,10 @@ def shortcomings() -> list[str]:
 
 
 def main() -> int:
-    match = re.fullmatch(r"(\d+)(s|min|h)(?::(\d+))?", os.environ.get("MODEL") or "2min")
+    match = re.fullmatch(r"(\d+)(s|min|h|d)(?::(\d+))?", os.environ.get("MODEL") or "2min")
     if not match:
         sys.exit("MODEL must be DURATION[:SEED], such as 90s, 2min:1 or 1h:1000")
-    deadline = time.monotonic() + int(match[1]) * {"s": 1, "min": 60, "h": 3600}[match[2]]
+    deadline = time.monotonic() + int(match[1]) * {"s": 1, "min": 60, "h": 3600, "d": 86400}[match[2]]
     tune_hypothesis()
 
     print("1..2")

@@ -15,7 +15,7 @@ import threading
 from pathlib import Path
 
 # Tests write through to these directories, whose contents do not decide a result.
-SHARED = "build/ccache", "build/fuzz/found"
+SHARED = "build/ccache", "build/fuzz/found", "build/model"
 # Stands for a file whose name in the tree cannot be found.
 UNKNOWN = "?"
 

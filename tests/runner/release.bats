@@ -193,6 +193,7 @@ release() { : >"$runs" && TESTS=a STEPS=a TEST_FLAGS=--repeat tests/runner/relea
         run -0 tests/soak/soak.sh seeds
         mapfile -t seeds < <(grep -oP '^make check-new-seeds FIRST_SEED=\K\d+' "$runs")
         [ "${seeds[1]}" -gt "${seeds[0]}" ]
+        grep "^make check-model MODEL=[0-9a-z]*:${seeds[0]} " "$runs"
         [[ $output == *"make soak STEPS=seeds SOAK_FIRST=${seeds[0]}"* ]]
         grep 'not ok 1 race' "$(cut -d , -f 1 build/soak/findings)"
         SOAK_FIRST=x run -2 tests/soak/soak.sh

@@ -14,7 +14,7 @@ threads               cores  CPPFLAGS= check-threads
 fuzz                  cores  FUZZ_SECONDS=5 fuzz
 lint                  idle   DRMQ_LONG=1 lint-interop lint
 sanitized-unit        idle   check-unit
-model                 cores  check-model check-matrix
+model                 cores  MODEL=2min check-model check-matrix
 interop               cores  check-interop
 simulator             idle   DRMQ_LONG=1 check-sim
 sanitized-simulator   idle   check-seeds check-sim

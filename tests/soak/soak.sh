@@ -17,6 +17,7 @@ analyzer              idle   DRMQ_DEEP=1 TESTS=tests/lint/check-tidy.sh lint
 first-seeds           idle   check-seeds
 bystanders            cores  FIRST_SEED=$first check-bystanders
 seeds                 cores  FIRST_SEED=$first SOAK=${SOAK:-30min} check-new-seeds
+model                 cores  MODEL=${SOAK:-30min}:$first check-model
 fuzz                  cores  FUZZ_SECONDS=${FUZZ_SECONDS:-60} fuzz" "$@"
 
 directory=build/soak/$(date +%FT%H%M%S.%3N)

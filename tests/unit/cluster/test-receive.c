@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Receives of one request on a simulated cluster with two data shards. */
+/* Receives of one request, and the rules of jobs that depend on time or on races, on a simulated cluster with two data shards. */
 
 #include <stdio.h>
 
@@ -115,11 +115,12 @@ static void send_end(struct once *o) {
 
 #define SEND(...) send_end(send_begin((struct producer_message){ __VA_ARGS__ }))
 
-static struct leaser *receive_begin(uint32_t n_max, uint32_t lease_ms, usec_t wait_usec) {
+static struct leaser *
+receive_by(struct client *c, uint32_t n_max, uint32_t lease_ms, usec_t wait_usec) {
         struct leaser *v;
 
-        ASSERT_OK(leaser_new(worker.roster,
-                             &worker.topics,
+        ASSERT_OK(leaser_new(c->roster,
+                             &c->topics,
                              &(struct receiver_config){ .group = "g",
                                                         .topic = "t",
                                                         .n_max = n_max,
@@ -130,6 +131,10 @@ static struct leaser *receive_begin(uint32_t n_max, uint32_t lease_ms, usec_t wa
                              NULL,
                              &v));
         return v;
+}
+
+static struct leaser *receive_begin(uint32_t n_max, uint32_t lease_ms, usec_t wait_usec) {
+        return receive_by(&worker, n_max, lease_ms, wait_usec);
 }
 
 /* Returns the result. Each message must be in its first delivery. */
@@ -161,10 +166,10 @@ static void set_partitions(uint32_t n) {
 }
 
 /* The topic has one partition, the group exists, and the worker has cached both. */
-static void begin(void) {
+static void begin_seed(uint64_t seed) {
         Drmq__Proto__ShardAddRequest m = DRMQ__PROTO__SHARD_ADD_REQUEST__INIT;
 
-        cluster_fixture_init(&f, 1);
+        cluster_fixture_init(&f, seed);
         cluster_fixture_run(&f, 20 * USEC_PER_SEC);
         m.token = 1;
         ASSERT_EQ(request(SHARD_METADATA, FRAME_SHARD_ADD, &m), DRMQ_ERROR_NONE);
@@ -174,6 +179,10 @@ static void begin(void) {
         SEND();
         ASSERT_EQ(receive(1), 1);
         cluster_fixture_run(&f, 3 * USEC_PER_SEC);
+}
+
+static void begin(void) {
+        begin_seed(1);
 }
 
 static void end(void) {
@@ -240,7 +249,7 @@ TEST(shards_share_a_receive_by_priority_and_their_surplus_is_no_delivery, .timeo
         for (size_t i = 0; i < ELEMENTSOF(n_by_partition); i++)
                 ASSERT_GT(n_by_partition[i], 0);
 
-        /* The next receive finds the surplus even while that is being returned. */
+        /* The next receive finds the surplus. */
         v = receive_begin(30, LONG_MS, 0);
         RUN_UNTIL(leaser_result(v) != -EINPROGRESS);
         ASSERT_EQ(receive(1000), 7);
@@ -346,19 +355,23 @@ static void shift_clocks(int64_t ms) {
                 sim_server_shift_wall(f.servers + i, ms);
 }
 
-TEST(a_rate_goes_on_after_the_clock_is_set_back, .timeout_sec = 60) {
+static void set_group(uint32_t key, uint64_t value, uint64_t second) {
         Drmq__Proto__GroupAlterRequest m = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
-        Drmq__Proto__GroupStoredSetting rate = DRMQ__PROTO__GROUP_STORED_SETTING__INIT;
+        Drmq__Proto__GroupStoredSetting setting = DRMQ__PROTO__GROUP_STORED_SETTING__INIT;
 
-        begin();
-        rate.key = DRMQ_GROUP_RATE;
-        rate.value = 1;
-        rate.second = 1000;
+        setting.key = key;
+        setting.value = value;
+        setting.second = second;
         m.group = (char *) "g";
-        m.setting = (Drmq__Proto__GroupStoredSetting *[]){ &rate };
+        m.setting = (Drmq__Proto__GroupStoredSetting *[]){ &setting };
         m.n_setting = 1;
         m.call = 1;
         ASSERT_EQ(request(SHARD_METADATA, FRAME_GROUP_ALTER, &m), DRMQ_ERROR_NONE);
+}
+
+TEST(a_rate_goes_on_after_the_clock_is_set_back, .timeout_sec = 60) {
+        begin();
+        set_group(DRMQ_GROUP_RATE, 1, 1000);
         shift_clocks(LONG_MS / 4);
         cluster_fixture_run(&f, 20 * USEC_PER_SEC);
         for (unsigned i = 0; i < 4; i++)
@@ -401,6 +414,354 @@ TEST(a_malformed_receive_is_rejected, .timeout_sec = 60) {
                 m.lease_ms = cases[i].lease_ms;
                 ASSERT_EQ(request(m.shard, FRAME_GROUP_RECEIVE, &m),
                           cases[i].is_valid ? DRMQ_ERROR_NONE : DRMQ_ERROR_MALFORMED);
+        }
+        end();
+}
+
+/* ---- The order of a single worker ---- */
+
+/* The topic has a partition on each of two shards, which have different leaders. */
+static void begin_spread(uint64_t seed) {
+        begin_seed(seed);
+        set_partitions(2);
+        RUN_UNTIL(leader_of(partition_at(0)->shard) != leader_of(partition_at(1)->shard));
+        ASSERT_EQ(receive(1), 0);
+}
+
+/* Each receive begins as soon as the last one has its result. */
+static void check_order(uint64_t seed, bool has_two_gateways) {
+        uint64_t next[2] = { 1, 0 };
+        struct leaser *all[40];
+
+        begin_spread(seed);
+        for (size_t i = 0; i < ELEMENTSOF(all); i++) {
+                const struct consumer_message *m;
+
+                if (!has_two_gateways && i % 8 == 1)
+                        sim_server_pause(leader_of(partition_at(1)->shard), 270 * USEC_PER_MSEC);
+                all[i] = receive_by(
+                        has_two_gateways && i % 2 ? &sender : &worker, 1, LONG_MS, TIMEOUT_USEC);
+                if (i % 8 == 0) {
+                        struct once *sends[8];
+
+                        cluster_fixture_run(&f, USEC_PER_SEC);
+                        for (uint32_t k = 0; k < ELEMENTSOF(sends); k++)
+                                sends[k] =
+                                        send_begin((struct producer_message){ .partition = k % 2 });
+                        for (size_t k = 0; k < ELEMENTSOF(sends); k++)
+                                send_end(sends[k]);
+                }
+                RUN_UNTIL(leaser_result(all[i]) != -EINPROGRESS);
+                ASSERT_EQ(leaser_result(all[i]), 1);
+                m = leaser_message(all[i], 0);
+                ASSERT_EQ(leaser_receipt(all[i], 0)->run.first_offset, next[m->partition]);
+                next[m->partition]++;
+        }
+        for (size_t i = 0; i < ELEMENTSOF(all); i++)
+                ASSERT_EQ(receive_end(all[i]), 1);
+        end();
+}
+
+TEST(a_single_worker_gets_each_partition_in_order_through_two_gateways, .timeout_sec = 120) {
+        for (uint64_t seed = 1; seed <= 3; seed++)
+                check_order(seed, /* has_two_gateways= */ true);
+}
+
+TEST(a_single_worker_gets_each_partition_in_order_from_a_slow_shard, .timeout_sec = 120) {
+        for (uint64_t seed = 1; seed <= 3; seed++)
+                check_order(seed, /* has_two_gateways= */ false);
+}
+
+/* ---- Ids ---- */
+
+static struct once *id_begin(struct once_config config, struct producer_message m) {
+        struct once *o;
+
+        m.topic = "t";
+        m.timestamp_ms = sim_world_wall_ms(f.world);
+        config.is_id = true;
+        config.messages = &m;
+        config.n_messages = 1;
+        config.deadline_usec = USEC_INFINITY;
+        ASSERT_OK(once_new(sender.roster, &config, &o));
+        return o;
+}
+
+static struct id_outcome id_end(struct once *o) {
+        struct id_outcome outcome;
+
+        RUN_UNTIL(once_result(o) != -EINPROGRESS);
+        ASSERT_TRUE(once_id_outcome(o, 0, &outcome));
+        once_free(o);
+        return outcome;
+}
+
+static struct once *id_begin_at(const char *id, uint32_t partition) {
+        return id_begin((struct once_config){ .key = id },
+                        (struct producer_message){ .partition = partition });
+}
+
+static void set_topic(uint32_t tag, uint64_t value) {
+        Drmq__Proto__TopicAlterRequest m = DRMQ__PROTO__TOPIC_ALTER_REQUEST__INIT;
+        Drmq__Proto__TopicSetting setting = DRMQ__PROTO__TOPIC_SETTING__INIT;
+
+        setting.tag = tag;
+        setting.value = value;
+        m.name = (char *) "t";
+        m.setting = (Drmq__Proto__TopicSetting *[]){ &setting };
+        m.n_setting = 1;
+        ASSERT_EQ(request(SHARD_METADATA, FRAME_TOPIC_ALTER, &m), DRMQ_ERROR_NONE);
+        cluster_fixture_run(&f, 3 * USEC_PER_SEC);
+}
+
+static void send_too_large(const char *id, bool until_finished) {
+        static const uint8_t large[8000];
+        struct once *o =
+                id_begin((struct once_config){ .key = id, .until_finished = until_finished },
+                         (struct producer_message){
+                                 .partition = 1, .value = large, .value_size = sizeof(large) });
+
+        RUN_UNTIL(once_result(o) != -EINPROGRESS);
+        ASSERT_ERROR(once_result(o), EMSGSIZE);
+        once_free(o);
+}
+
+static struct receipt take(uint32_t lease_ms) {
+        struct leaser *v = receive_begin(1, lease_ms, 4 * TIMEOUT_USEC);
+        struct receipt receipt;
+
+        RUN_UNTIL(leaser_is_idle(v));
+        ASSERT_EQ(leaser_result(v), 1);
+        receipt = *leaser_receipt(v, 0);
+        leaser_free(v);
+        return receipt;
+}
+
+static void settle(struct receipt receipt, enum settle_kind kind, uint32_t time_ms) {
+        const struct receipts_config config = { .receipts = &receipt,
+                                                .n = 1,
+                                                .kind = kind,
+                                                .time_ms = time_ms,
+                                                .deadline_usec = USEC_INFINITY };
+        struct receipts *t;
+
+        ASSERT_OK(receipts_new(worker.roster, &config, &t));
+        RUN_UNTIL(receipts_result(t) != -EINPROGRESS);
+        ASSERT_OK(receipts_result_of(t, 0));
+        receipts_free(t);
+}
+
+TEST(a_rejected_send_neither_ties_its_id_to_a_partition_nor_frees_it, .timeout_sec = 60) {
+        begin();
+        set_partitions(4);
+        set_topic(POLICY_MESSAGE_BYTES, 4000);
+        for (uint32_t i = 0; i < 8; i++) {
+                const char id[] = { (char) ('a' + i), 0 };
+                struct id_outcome first, again;
+
+                send_too_large(id, /* until_finished= */ i >= 4);
+                first = id_end(id_begin_at(id, i % 4));
+                ASSERT_FALSE(first.is_duplicate);
+                ASSERT_EQ(first.partition, i % 4);
+                settle(take(LONG_MS), SETTLE_ACK, 0);
+                for (uint32_t k = 0; k < 8; k++) {
+                        if (k == 4)
+                                send_too_large(id, /* until_finished= */ true);
+                        again = id_end(id_begin_at(id, k % 4));
+                        ASSERT_TRUE(again.is_duplicate);
+                        ASSERT_EQ(again.partition, first.partition);
+                        ASSERT_EQ(again.offset, first.offset);
+                }
+        }
+        end();
+}
+
+/* All nodes stop in good order, so they start from checkpoints. */
+static void restart(void) {
+        for (unsigned i = 0; i < CLUSTER_FIXTURE_NODES; i++) {
+                sim_server_stop(f.servers + i);
+                RUN_UNTIL(f.servers[i].is_stopped);
+                sim_server_settle(f.servers + i);
+                sim_server_start(f.servers + i);
+                cluster_fixture_run(&f, 2 * USEC_PER_SEC);
+        }
+}
+
+static void swap_rosters(void) {
+        struct roster *roster = sender.roster;
+
+        sender.roster = worker.roster;
+        worker.roster = roster;
+}
+
+TEST(a_sender_that_was_paused_finds_that_its_id_has_moved, .timeout_sec = 60) {
+        struct id_outcome outcome;
+        struct once *waiting;
+        struct shard *home;
+        uint64_t index;
+
+        begin();
+        set_partitions(4);
+        home = shard_of(0);
+        index = raft_last_index(home->raft);
+        waiting = id_begin_at("x", 1);
+        RUN_UNTIL(raft_last_index(home->raft) > index);
+        sim_process_pause(sender.process, now() + 2 * USEC_PER_SEC);
+        cluster_fixture_run(&f, USEC_PER_SEC / 2);
+        swap_rosters();
+        ASSERT_EQ(id_end(id_begin_at("x", 2)).partition, 2);
+        swap_rosters();
+        settle(take(LONG_MS), SETTLE_ACK, 0);
+        outcome = id_end(waiting);
+        ASSERT_TRUE(outcome.is_duplicate);
+        ASSERT_EQ(outcome.partition, 2);
+        end();
+}
+
+TEST(racing_sends_of_an_id_to_different_partitions_store_one_message, .timeout_sec = 120) {
+        struct random random;
+
+        begin();
+        set_partitions(4);
+        set_topic(POLICY_MESSAGE_BYTES, 4000);
+        random_init(&random, 1);
+        for (unsigned round = 1; round <= 100; round++) {
+                struct once *sends[4];
+                uint64_t n_stored = 0;
+                char id[16];
+
+                (void) snprintf(id, sizeof(id), "%u", round);
+                if (round % 2)
+                        send_too_large(id, /* until_finished= */ false);
+                for (size_t i = 0; i < ELEMENTSOF(sends); i++) {
+                        sends[i] = id_begin_at(id, (uint32_t) random_between(&random, 0, 3));
+                        cluster_fixture_run(&f, random_between(&random, 0, 3000));
+                }
+                if (round % 10 == 1)
+                        sim_server_end(leader_of(partition_at(round / 10 % 2)->shard),
+                                       /* power_cut= */ true,
+                                       USEC_PER_SEC);
+                for (size_t i = 0; i < ELEMENTSOF(sends); i++)
+                        (void) id_end(sends[i]);
+                for (uint32_t i = 0; i < 4; i++) {
+                        const uint64_t partition_id = partition_at(i)->id;
+                        const struct partition *p =
+                                state_partition(shard_of(i)->state, partition_id);
+
+                        n_stored += p ? p->next_offset : 0;
+                }
+                ASSERT_EQ(n_stored, 1 + round);
+        }
+        end();
+}
+
+/* ---- Time. Each rule is checked without a fault, and across a restart of all nodes. ---- */
+
+#define WAIT_MS 42000u /* no multiple of the length of a long poll */
+
+static int64_t wall_ms(void) {
+        return sim_world_wall_ms(f.world);
+}
+
+/* The next job arrives WAIT_MS after @since_ms, and not earlier. */
+static struct receipt take_on_time(int64_t since_ms, bool restarts) {
+        struct receipt receipt;
+
+        if (restarts)
+                restart();
+        receipt = take(LONG_MS);
+        ASSERT_GE(wall_ms() - since_ms, WAIT_MS - 20);
+        ASSERT_LT(wall_ms() - since_ms, WAIT_MS + 500);
+        return receipt;
+}
+
+static uint64_t replace(uint64_t max_wait_ms, uint32_t delay_ms) {
+        const struct once_config config = { .key = "x",
+                                            .until_finished = true,
+                                            .max_waits_ms = &max_wait_ms };
+
+        return id_end(id_begin(config,
+                               (struct producer_message){ .not_before_ms = wall_ms() + delay_ms }))
+                .offset;
+}
+
+TEST(max_wait_counts_from_the_first_send_that_no_run_has_followed, .timeout_sec = 120) {
+        struct receipt receipt;
+        uint64_t offset;
+
+        begin();
+        for (unsigned round = 0; round < 2; round++) {
+                const int64_t first_ms = wall_ms();
+
+                for (unsigned i = 0; i < 4; i++) {
+                        offset = replace(WAIT_MS, WAIT_MS - 1000);
+                        cluster_fixture_run(&f, 3 * USEC_PER_SEC);
+                        if (round == 1 && i == 1)
+                                restart();
+                }
+                receipt = take_on_time(first_ms, /* restarts= */ false);
+                ASSERT_EQ(receipt.run.first_offset, offset);
+                settle(receipt, SETTLE_ACK, 0);
+        }
+
+        /* If it is not reached, each replacement starts the delay again. */
+        for (uint64_t max_wait_ms = 0; max_wait_ms <= LONG_MS; max_wait_ms += LONG_MS) {
+                (void) replace(max_wait_ms, WAIT_MS);
+                cluster_fixture_run(&f, 5 * USEC_PER_SEC);
+                const int64_t last_ms = wall_ms();
+
+                (void) replace(max_wait_ms, WAIT_MS);
+                settle(take_on_time(last_ms, /* restarts= */ false), SETTLE_ACK, 0);
+        }
+
+        /* Once it has passed, a replacement overtakes the backlog. */
+        SEND();
+        (void) replace(2000, LONG_MS);
+        cluster_fixture_run(&f, 3 * USEC_PER_SEC);
+        offset = replace(2000, LONG_MS);
+        ASSERT_EQ(take(LONG_MS).run.first_offset, offset);
+        end();
+}
+
+TEST(delays_back_offs_snoozes_and_extended_leases_end_on_time, .timeout_sec = 120) {
+        static const enum settle_kind kinds[] = { SETTLE_NACK, SETTLE_SNOOZE, SETTLE_EXTEND };
+
+        begin();
+        for (unsigned restarts = 0; restarts < 2; restarts++) {
+                int64_t since_ms = wall_ms();
+                struct receipt receipt;
+
+                SEND(.not_before_ms = since_ms + WAIT_MS);
+                receipt = take_on_time(since_ms, restarts);
+                for (size_t i = 0; i < ELEMENTSOF(kinds); i++) {
+                        since_ms = wall_ms();
+                        settle(receipt, kinds[i], WAIT_MS);
+                        receipt = take_on_time(since_ms, restarts);
+                }
+                settle(receipt, SETTLE_ACK, 0);
+        }
+        end();
+}
+
+TEST(a_job_that_expires_during_its_back_off_frees_its_key_and_its_id, .timeout_sec = 120) {
+        begin();
+        set_group(DRMQ_GROUP_PER_KEY, 1, 0);
+        cluster_fixture_run(&f, 3 * USEC_PER_SEC);
+        for (unsigned restarts = 0; restarts < 2; restarts++) {
+                struct once_config config = { .key = restarts ? "x" : "y" };
+                const int64_t since_ms = wall_ms();
+
+                /* No key waits for the first job, so nothing but its expiry time can free its id. */
+                (void) id_end(id_begin(
+                        config, (struct producer_message){ .expires_at_ms = since_ms + WAIT_MS }));
+                SEND(.key = "k", .key_size = 1, .expires_at_ms = since_ms + WAIT_MS);
+                SEND(.key = "k", .key_size = 1);
+                for (unsigned i = 0; i < 2; i++)
+                        settle(take(LONG_MS), SETTLE_NACK, LONG_MS);
+                settle(take_on_time(since_ms, restarts), SETTLE_ACK, 0);
+                config.until_finished = true;
+                ASSERT_FALSE(id_end(id_begin(config, (struct producer_message){})).is_duplicate);
+                settle(take(LONG_MS), SETTLE_ACK, 0);
         }
         end();
 }
