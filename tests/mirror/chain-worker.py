@@ -12,7 +12,8 @@ connection = http.client.HTTPConnection(URL.removeprefix("http://"))
 
 
 def post(verb: str, **body: object) -> Any:
-    connection.request("POST", f"/consumer-groups/g/topics/{FROM}/{verb}", json.dumps(body), {"Content-Type": "application/json"})
+    path = f"/consumer-groups/g/topics/{FROM}/{verb}"
+    connection.request("POST", path, json.dumps(body), {"Content-Type": "application/json"})
     response = connection.getresponse()
     assert response.status == 200, response.read()
     return json.load(response)
