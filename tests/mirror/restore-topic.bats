@@ -122,7 +122,7 @@ has_its_state() { # TOPIC
 }
 
 @test "retention that deletes restored messages gets a warning, and can be replaced" {
-        is_empty() { [ -z "$(drmq-recv "$1" -e)" ]; }
+        is_empty() { prints_nothing drmq-recv "$1" -e; }
         retention() { drmqctl topics describe "$1" --json | jq -r 'if .retention_forever then "forever" else .retention_ms end'; }
 
         start_drmqd
