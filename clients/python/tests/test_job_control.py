@@ -118,7 +118,8 @@ def test_a_running_worker_logs_each_new_limit_once(
     monkeypatch.setattr("drmq._leases.SETTINGS_SECONDS", 0.05)
     queue = drmq.Queue("q", group="limited")
     with queue.worker(lambda job: None):
-        for name, value, text in ("rate", '"5/s"', "--rate=5/s"), ("concurrency", "3", "--concurrency=3"):
-            queue._request("PATCH", "/consumer-groups/limited/settings", f'{{"{name}":{value}}}')
-            until(lambda: f"{text}, which an administrator" in caplog.text)
+        queue._request("PATCH", "/consumer-groups/limited/settings", '{"rate":"5/s"}')
+        until(lambda: "--rate=5/s, which an administrator" in caplog.text)
+        queue._request("PATCH", "/consumer-groups/limited/settings", '{"concurrency":3}')
+        until(lambda: "--concurrency=3, which an administrator" in caplog.text)
     assert caplog.text.count("All queues of group limited") == 2
