@@ -108,17 +108,11 @@ live_turn() {
 
 # Kafka keeps running, and stays warm. DRMQ gets a new node for each topic, so that its log holds nothing else.
 use_backlog_servers() {
-        local side drmq_config=$work/drmq.conf
+        local side
 
-        : >"$drmq_config"
         close_clients
         for side in drmq ${other_build:+kafka}; do has_topic || server_stop "$side-1"; done
         use client-1 drmq-1 kafka-1
-}
-
-reconfigure() { # [LINE]...
-        printf '%s\n' "$@" >"$work/drmq.conf"
-        kill -HUP "$(server_pids drmq-1)"
 }
 
 # use_backlog COUNT leaves that many messages on both sides. The rows that follow each other share them. Nothing is timed
@@ -128,10 +122,10 @@ use_backlog() {
 
         use_backlog_servers
         use_warm_kafka
-        reconfigure '[log]' clean_rate=off
+        side=drmq tool drmqctl config set log.clean_rate off >/dev/null
         for side in drmq kafka; do scatter "$1" >/dev/null; done
         for side in drmq ${other_build:+kafka}; do wait_sorted; done
-        reconfigure
+        side=drmq tool drmqctl config unset log.clean_rate >/dev/null
         sync -f "$work"
         note "$SECONDS s: the backlog is ready"
 }

@@ -93,7 +93,7 @@ note_version() { record_version "$1" "$("${@:2}" 2>&1 | grep -oE '[0-9]+(\.[0-9]
 # ---- DRMQ ----
 
 launch_drmq() { # NODES [OPTION]...
-        bench_cluster "$@" ${drmq_config:+--config "$drmq_config"}
+        bench_cluster "$@"
         cluster_brokers >"$server/address"
 }
 
